@@ -49,7 +49,8 @@ impl AdmissionQueue {
         Arc::clone(&self.turn).lock_owned()
     }
 
-    /// Spawns the task of a waiting connection.
+    /// Spawns the task in which a connection waits for admission. If the queue is full, the oldest waiting connection
+    /// is dropped.
     pub fn push(&mut self, wait: impl Future<Output = ()> + Send + 'static) {
         while self.tasks.try_join_next().is_some() {}
         self.oldest_first.retain(|task| !task.is_finished());
@@ -62,8 +63,9 @@ impl AdmissionQueue {
     }
 }
 
-/// Whether the first request has the client id of a broker. A broker sends that small request in a single write. TLS
-/// hides the request, so a broker puts `NODE_MARK` into its ClientHello.
+/// Whether a new connection comes from a broker, judging by the client id in its first request. One peek is enough,
+/// because a broker sends that small request in a single write. TLS hides the request, so in that case this looks for
+/// `NODE_MARK`, which brokers put into their ClientHello.
 pub(crate) async fn is_from_broker(stream: &TcpStream) -> bool {
     let mut bytes = [0; PEEKED_BYTES];
     let mut length = stream.peek(&mut bytes).await.unwrap_or(0);

@@ -128,7 +128,7 @@ impl Broker {
     /// Runs all work that became due because a test advanced the clocks.
     pub(crate) async fn catch_up(&self) {
         if let Some(shared) = self.started.shared.upgrade() {
-            // No reply means that the broker is stopping.
+            // Ignore the result, because this fails only if the broker is stopping.
             let _ = control::catch_up(&shared).await;
         }
     }
@@ -167,7 +167,7 @@ impl Broker {
     /// Not cancel-safe: the shutdown continues if the future is dropped.
     ///
     /// # Errors
-    /// When not everything could be closed cleanly.
+    /// Some part of the broker could not be shut down cleanly.
     pub async fn shutdown(mut self) -> Result<(), StopError> {
         self.stop.take();
         let outcome = match self.ended.take() {
@@ -179,7 +179,8 @@ impl Broker {
         {
             return Err(StopError::Panicked);
         }
-        // Tests use temporary directories, so every test also checks that a clean shutdown leaves valid files.
+        // In debug builds, verify temporary log directories after a clean shutdown. Tests use such directories, so each
+        // test also checks that the files are valid.
         if cfg!(debug_assertions) && outcome.is_ok() && self.started.temporary.is_some() {
             self.started.log_dirs.iter().for_each(|log_dir| verify_log_dir(log_dir));
         }

@@ -57,7 +57,7 @@ impl Clock {
     }
 }
 
-/// The machine's wall clock.
+/// The system time, in ms since the Unix epoch.
 fn wall_clock_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis)
 }

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
     use std::sync::mpsc::{Receiver, channel};
 
-    /// Only a failing test reaches this timeout.
+    /// The timeout for waits. It is generous, so that only a failing test reaches it.
     const WAIT_MAX: Duration = Duration::from_secs(60);
 
     /// Spawns a thread that waits on `signal` without a timeout. When the wait ends, the returned channel reports

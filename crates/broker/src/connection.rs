@@ -172,7 +172,8 @@ pub(crate) async fn serve(
     }
 }
 
-/// Removes a connection's state however its task ends, so a handler that panics loses only its own connection.
+/// Removes a connection's state when its task ends, even by a panic. So a handler that panics affects only its own
+/// connection.
 struct CloseGuard<'a> {
     shell: &'a WorkerShell,
     id: ConnectionId,
@@ -211,7 +212,7 @@ struct Connection<'a> {
     /// Why the connection will close. Once set, the socket is no longer read, but received requests are still handled
     /// and ready responses are still sent.
     close_reason: Option<CloseReason>,
-    /// When bytes last arrived, by [`WorkerShell::elapsed_us`].
+    /// When bytes last arrived, on the [`WorkerShell::elapsed_us`] clock.
     active_us: u64,
     /// When the last response was written to the socket, on the clock of [`WorkerShell::elapsed_ms`]. The idle timeout
     /// restarts then, so that a request that was parked for minutes does not make its client look idle.
@@ -237,7 +238,7 @@ enum Reservation {
     NotRequested,
     /// Other connections hold the memory that this frame needs. Reading pauses meanwhile.
     Requested(Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>),
-    /// The frame may be read.
+    /// Any memory that the frame needs is reserved, so reading may continue.
     Granted { _permit: Option<OwnedSemaphorePermit> },
 }
 
@@ -343,7 +344,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Sends ready responses, then handles received requests. Reads more only if none is left.
+    /// Sends the ready responses, then handles the received requests. Reads from the socket only if no received request
+    /// is waiting.
     async fn round(&mut self) -> Result<Next, CloseReason> {
         self.collect_responses(WorkerShell::elapsed_us);
         self.apply_injected_faults(Duration::ZERO).await?;

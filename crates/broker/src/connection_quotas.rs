@@ -14,7 +14,7 @@ pub(crate) enum Refusal {
     /// The `max.connections` limit is reached.
     #[error("max.connections={max} are open")]
     TooMany { max: usize },
-    /// `max.connections.per.ip`.
+    /// The `max.connections.per.ip` limit is reached.
     #[error("max.connections.per.ip={max} are open from this address")]
     TooManyFromAddress { max: usize },
 }
@@ -61,7 +61,7 @@ impl ConnectionQuotas {
         next.saturating_duration_since(now)
     }
 
-    /// Whether `max.connections` are open.
+    /// Whether the broker has reached its `max.connections` limit.
     pub fn is_full(&self, settings: &NetworkSettings) -> bool {
         self.counts.lock().all >= settings.connections_max
     }

@@ -1,8 +1,8 @@
 //! A dry run of startup: reports what would prevent a start on a broker's log directories, without changing them.
 //!
-//! Startup writes to disk, because it claims new directories and recovers the metadata. So the dry run uses an
-//! in-memory copy of what startup reads: the names in each log directory, its small files, each partition's identity
-//! and the metadata log. Records are not copied.
+//! A real startup writes to disk when it claims new directories and recovers the metadata. So the dry run uses an
+//! in-memory copy of what startup reads: each log directory's listing and small files, each partition's identity, and
+//! the metadata log. Topic data is not copied.
 
 use crate::acceptor::bind;
 use crate::log_dir_check;
@@ -38,7 +38,7 @@ pub struct StartCheck {
     pub advertised: Vec<Endpoint>,
     /// The voters as this node last knew them. Empty if it has joined no quorum.
     pub voters: Vec<BrokerId>,
-    /// The problems that the start will report, each with its remedy.
+    /// The warnings that the node will report at startup, each with its remedy.
     pub warnings: Vec<String>,
 }
 
@@ -201,7 +201,8 @@ fn is_read(name: &str) -> bool {
     name == "meta.properties" || name.starts_with('.') || name.ends_with("-checkpoint")
 }
 
-/// Whether a directory is named like a partition. Others, such as `lost+found`, may be unreadable.
+/// Whether a directory is named like a partition. This excludes directories such as `lost+found`, which may be
+/// unreadable.
 fn may_be_partition(name: &str) -> bool {
     name.rsplit_once('-').is_some_and(|(_, number)| number.parse::<u32>().is_ok())
 }

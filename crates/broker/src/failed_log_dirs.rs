@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 /// controller.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
-/// How long the controller may take to answer.
+/// The timeout for reporting failed log directories to the controller.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Watches the log directories for as long as the broker runs.

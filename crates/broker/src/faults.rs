@@ -23,13 +23,13 @@ pub(crate) struct InjectedFaults {
     pub shutdown_grace_ms: AtomicU64,
     /// Whether reads and writes on connections are paused.
     paused: AtomicBool,
-    /// Whether the broker stops without notifying other nodes.
+    /// Whether a test has killed the broker, so that it stops without notifying other nodes.
     killed: AtomicBool,
     /// How long requests wait before they are handled, in ms.
     delay_ms: AtomicU64,
     /// The number of times that all connections were dropped.
     disconnect_epoch: AtomicU64,
-    /// Whether `refusals` has entries, so that requests can skip the lock.
+    /// Whether `refusals` has entries. While it has none, requests need not take its lock.
     has_refusals: AtomicBool,
     refusals: Mutex<Vec<Refusal>>,
 }

@@ -21,7 +21,7 @@ const HUGE_FRAMES_MAX: usize = 4;
 const MIN_RATE_BYTES_PER_S: u64 = 256 * 1024;
 /// The base time allowed for receiving any frame, however small.
 const GRACE_MS: u64 = 30_000;
-/// Bytes that one permit of the pool stands for.
+/// The number of bytes per semaphore permit in the memory pool.
 const UNIT_BYTES: usize = 1024;
 
 const _: () = assert!(SMALL_FRAME_MAX < MEDIUM_FRAME_MAX && MEDIUM_FRAME_MAX < POOL_BYTES);

@@ -108,7 +108,7 @@ impl JobPool {
         }
     }
 
-    /// Finishes what is queued and ends the threads.
+    /// Waits for the queued jobs to finish and the threads to exit.
     pub fn stop(&self) {
         self.queue.lock().take();
         for thread in std::mem::take(&mut *self.threads.lock()) {

@@ -55,7 +55,7 @@ impl RequestTimestamps {
     }
 }
 
-/// How long the requests of one API took.
+/// The request latency statistics of one API.
 struct ApiLatencies {
     count: AtomicU64,
     /// The number of requests that wait for a response.
@@ -245,7 +245,7 @@ fn bucket_of(took_us: u64) -> usize {
     ((octave << SUB_BUCKETS_LOG2) + (took_us >> octave)) as usize
 }
 
-/// The midpoint of a bucket, in us.
+/// The midpoint of a histogram bucket, in microseconds.
 fn middle_us(bucket: usize) -> f64 {
     let octave = (bucket >> SUB_BUCKETS_LOG2).saturating_sub(1);
     let first = ((bucket - (octave << SUB_BUCKETS_LOG2)) as u64) << octave;

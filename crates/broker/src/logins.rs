@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 /// How long a connection to a SASL listener may stay unauthenticated, in ms.
 pub(crate) const LOGIN_TIME_MAX_MS: u64 = 60_000;
 
-/// The largest frame before a login, whatever `sasl.server.max.receive.size` allows. With larger frames,
+/// The maximum frame size before authentication, even if `sasl.server.max.receive.size` is higher. With larger frames,
 /// unauthenticated clients could reserve all the memory that producers need. Only Kerberos has larger messages.
 pub(crate) const LOGIN_FRAME_BYTES_MAX: usize = SMALL_FRAME_MAX - PREFIX_BYTES;
 

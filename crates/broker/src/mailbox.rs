@@ -15,7 +15,7 @@ pub(crate) enum Message {
     Accepted {
         /// The socket, non-blocking.
         stream: TcpStream,
-        /// Name of the listener that accepted it.
+        /// The name of the listener that accepted the connection.
         listener: Arc<str>,
         /// The client's address.
         peer: SocketAddr,
@@ -26,7 +26,7 @@ pub(crate) enum Message {
     Resume(Ticket, Wake),
     /// Recheck every connection and every deadline, for example after a test has injected a fault.
     Recheck,
-    /// Send the responses that can be sent, close the connections and exit.
+    /// Tells the worker to send any responses that it still can, close its connections and exit.
     Stop,
 }
 

@@ -42,7 +42,7 @@ struct Source {
     controller: ControllerHandle,
     me: BrokerId,
     directory: DirectoryId,
-    /// Where this node's controller can be reached, if it listens.
+    /// The endpoint of this node's controller, or `None` if it has no listener.
     endpoint: Option<Endpoint>,
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn controller_options(
     }
 }
 
-/// Starts the controller, and has the node apply the metadata that it commits. Without other voters, the node has all
+/// Starts the controller, and has the node apply the committed metadata. If this node is the only voter, it has all
 /// metadata when this returns.
 pub(crate) fn start_controller(
     prepared: &mut PreparedBroker,
@@ -169,8 +169,8 @@ fn apply_metadata(shared: &Arc<Shared>, committed: &Committed, should_log: bool)
     shared.deliver(&mut out);
 }
 
-/// Whether any log directory has belonged to a cluster. Such a node must not bootstrap a new one, even if its metadata
-/// directory is empty, because that cluster would have the old id and none of the topics.
+/// Whether any log directory has belonged to a cluster. If so, the node must not bootstrap a cluster even if its
+/// metadata directory is empty: the new cluster would have the old cluster's id but none of its topics.
 fn was_in_cluster(server: &ServerConfig, disk: &dyn Disk) -> Result<bool, LogDirError> {
     server.log_dirs.iter().try_fold(false, |was, path| {
         let log_dir = inspect_log_dir(disk, path)?;

@@ -380,7 +380,7 @@ const QUANTILES: [(&str, f64); 6] = [
 /// fully received until its response is written to the socket.
 fn latencies(page: &mut Page, shared: &Shared) {
     let mut summaries = Latencies::summaries(&shared.latencies, shared.clock.elapsed_us());
-    // Kafka distinguishes consumer fetches from follower fetches. Here every Fetch is reported as a consumer fetch.
+    // Also report the Fetch metrics under Kafka's name `FetchConsumer`. Unlike in Kafka, they include follower fetches.
     let fetches = summaries.iter().find(|(api, _)| *api == "Fetch").cloned();
     summaries.extend(fetches.map(|(_, summary)| ("FetchConsumer", summary)));
     for (of, measured) in TIME_METRICS.into_iter().enumerate() {

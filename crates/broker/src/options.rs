@@ -14,7 +14,7 @@ pub type SetLogLevel = Arc<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 /// Returns the process's log level, in the form that [`SetLogLevel`] accepts.
 pub type GetLogLevel = Arc<dyn Fn() -> String + Send + Sync>;
 
-/// Wraps a broker's disk.
+/// A function with which a test wraps a broker's disk.
 pub(crate) type WrapDisk = dyn Fn(Arc<dyn Disk>) -> Arc<dyn Disk> + Send + Sync;
 
 /// The options for starting a broker: its configuration, and hooks that only the embedding program can provide.
@@ -31,7 +31,7 @@ pub struct BrokerOptions {
     pub set_log_level: Option<SetLogLevel>,
     /// The callback for `GET /log-level`. Without it the level cannot be read.
     pub get_log_level: Option<GetLogLevel>,
-    /// The registry for schema validation, unless the settings name one.
+    /// The built-in schema registry, which schema validation uses unless the settings specify another one.
     #[doc(hidden)]
     pub embedded_registry: Option<EmbeddedRegistry>,
     /// Opens a store for tiered storage whose URL does not begin with `file:`.

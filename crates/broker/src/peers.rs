@@ -74,7 +74,7 @@ impl Peers {
         let threads = std::mem::replace(&mut *self.0.lock(), stopped);
         let handles: Vec<_> = threads.running.into_values().map(|(_, handle)| handle).collect();
         for handle in handles {
-            // A thread that panicked has already reported it.
+            // Ignore the join error, because a thread that panicked has already reported its panic.
             let _ = handle.join();
         }
     }
@@ -228,8 +228,8 @@ type OpenConnection = (Address, Connection);
 /// The outcome of a request that has not failed.
 enum Exchange {
     Response(PeerResponse),
-    /// A newer request replaced this one before its response arrived. It holds `None` if the broker is stopping
-    /// instead.
+    /// The wait for the response was abandoned. Holds the newer request that replaced this one, or `None` if the broker
+    /// is stopping.
     Replaced(Option<Box<OutboundRequest>>),
 }
 
@@ -414,7 +414,7 @@ mod tests {
     async fn a_replaced_request_keeps_its_connection_while_no_new_one_opens() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let leader = Some(target(&listener.local_addr().unwrap().to_string()));
-        // The leader serves its first connection only.
+        // The fake leader accepts only one connection, so the requests below succeed only if they reuse it.
         tokio::spawn(async move {
             fake_leader(listener.accept().await?.0, FetchResponse::default()).await
         });

@@ -26,7 +26,7 @@ pub(crate) fn collect() -> Vec<Metric> {
     metrics
 }
 
-/// Virtual and resident memory.
+/// This process's virtual and resident memory sizes, in that order.
 fn memory_bytes() -> Option<[f64; 2]> {
     let pages = fs::read_to_string("/proc/self/statm").ok()?;
     let mut pages = pages.split_whitespace().map(str::parse::<f64>);

@@ -1,8 +1,8 @@
 //! Splits a connection's bytes into frames, without copying small ones.
 //!
-//! Bytes are read into a buffer that all connections of a worker share; whole frames are split off
-//! it. Only what is left of an unfinished frame moves into a buffer of the connection's own, sized
-//! for exactly that frame. An idle connection holds no buffer.
+//! Bytes are read into a buffer that all connections of a worker share, and complete frames are split off it. Only an
+//! incomplete frame is copied to a per-connection buffer, sized for exactly that frame. An idle connection holds no
+//! buffer.
 
 use crate::security::Session;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -23,7 +23,7 @@ pub(crate) struct Receiver {
     partial: BytesMut,
     /// The size of the whole frame, including the prefix. 0 until [`FRAME_HEAD_BYTES`] have arrived.
     expected_bytes: usize,
-    /// Whether the last read filled the shared buffer, so that more bytes probably wait.
+    /// Whether the last read filled the shared buffer, which suggests that the socket has more bytes to read.
     is_behind: bool,
 }
 
@@ -38,7 +38,7 @@ pub(crate) enum Received {
     End,
 }
 
-/// Why no more can be read.
+/// The reason why reading from a connection failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReceiveError {
     #[error("{0}")]
@@ -54,7 +54,7 @@ impl Receiver {
         self.expected_bytes
     }
 
-    /// The received part of the current frame, without its prefix. It includes the API key once
+    /// The bytes of the current frame received so far, without the length prefix. They include the API key once
     /// [`frame_bytes`](Self::frame_bytes) is known.
     pub fn partial_frame(&self) -> &[u8] {
         self.partial.get(PREFIX_BYTES..).unwrap_or_default()
@@ -184,7 +184,7 @@ mod tests {
         bytes
     }
 
-    /// Feeds `bytes` to the frame splitter in pieces of `piece` bytes, as reads would.
+    /// Simulates socket reads of `piece` bytes each, and returns the frames that the receiver extracts from `bytes`.
     fn frames_by_pieces(bytes: &[u8], piece: usize) -> Vec<Bytes> {
         let mut receiver = Receiver::default();
         let mut frames = Vec::new();

@@ -76,7 +76,7 @@ pub(crate) struct Shared {
     pub peer_security: PeerSecurity,
     /// Connections that were rejected, or closed because of what the client sent.
     pub refused_connections: AtomicU64,
-    /// Automatic topic creations that the controller has rejected.
+    /// Counts the automatic topic creations that the controller has rejected.
     pub failed_auto_creations: AtomicU64,
     /// Rate-limits repeated warnings, such as for rejected connections and failed topic creations.
     pub warning_limiter: WarningLimiter,
@@ -159,7 +159,7 @@ impl Shared {
 /// The state of one pass that carries out the effects in an outbox.
 struct Delivery<'a> {
     shared: &'a Arc<Shared>,
-    /// The worker whose thread this is, if any. Wake-ups for its parked requests go into `own`.
+    /// The worker that runs on the current thread, if any. Wake-ups for its parked requests go into `own`.
     worker: Option<u16>,
     own: &'a mut Vec<(Ticket, Wake)>,
     /// The wake-ups for other workers' parked requests, grouped so that each worker is notified once.
@@ -178,7 +178,8 @@ impl Shell for Delivery<'_> {
 
     fn submit(&mut self, command: OpenCommand, asker: Option<Requester>) {
         let shared = Arc::clone(self.shared);
-        // No request waits for an automatic topic creation, so keep the names to log its failures.
+        // Keep the topic names of an automatic creation, so that failures can be logged. No client request waits for
+        // the result, so they would otherwise go unnoticed.
         let asked_about = match &command {
             OpenCommand::Plain(Command::CreateTopics(create)) if asker.is_none() => {
                 create.topics.iter().map(|topic| topic.name.clone()).collect()

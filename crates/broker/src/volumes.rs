@@ -52,7 +52,7 @@ fn choose(
 ) -> Result<ServerConfigBuilder, ServerConfigError> {
     let Some(&volume) = volumes.first() else { return Ok(settings) };
     let on_volume = settings.clone().preset("log.dirs", volume);
-    // Ignore invalid settings here. The caller gets the error when it builds them.
+    // Ignore invalid settings here. The caller gets the same error later, when it builds the `ServerConfig`.
     let [before, after] = [&settings, &on_volume]
         .map(|one| one.clone().build().map(|server| server.log_dirs).unwrap_or_default());
     if before == after {

@@ -4,7 +4,7 @@
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// How long repeats of a logged event are only counted, in ms.
+/// After an event is logged, its repeats are counted instead of logged for this many ms.
 const SUPPRESS_MS: u64 = 60_000;
 
 /// The most event kinds that are tracked at once, which also bounds the lines per minute. Further kinds share one

@@ -200,7 +200,8 @@ impl WorkerShell {
         });
     }
 
-    /// Completes the TLS handshake of a new connection, and gives it the principal of its certificate.
+    /// Completes the TLS handshake of a new connection, and sets the connection's principal from the client's
+    /// certificate.
     pub async fn accept_tls(
         &self,
         id: ConnectionId,
@@ -326,7 +327,7 @@ impl WorkerShell {
     fn expire(&self) {
         let now = self.shared.clock.now();
         loop {
-            // Not a `while let`, which would keep the worker borrowed in the loop's body.
+            // Avoid `while let`, because it would keep the worker borrowed during the loop's body.
             let expired = self.worker.borrow_mut().pop_expired(now);
             let Some(ticket) = expired else { break };
             self.resume(ticket, Wake::Deadline);
@@ -440,7 +441,7 @@ impl WorkerShell {
         }
     }
 
-    /// Real milliseconds since the broker's start, for connection timeouts.
+    /// The real time elapsed since the broker started, in ms. Connection timeouts use it.
     pub fn elapsed_ms(&self) -> u64 {
         self.shared.clock.elapsed_ms()
     }

@@ -1,4 +1,4 @@
-//! Misbehaving or idle connections do not affect other clients.
+//! Tests that misbehaving or idle connections do not affect other clients.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -15,7 +15,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
-/// A timeout long enough for a loaded machine. Only a failing test reaches it.
+/// A timeout that is long enough even on a busy machine. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn broker() -> Broker {
@@ -29,7 +29,7 @@ fn connect(broker: &Broker) -> TcpStream {
     stream
 }
 
-/// A request with its length prefix, under correlation id 7.
+/// Encodes a request as a length-prefixed frame with correlation id 7.
 fn framed<R: Request>(request: &R, version: i16) -> Vec<u8> {
     let mut writer = Writer::new();
     encode_request(&mut writer, request, version, 7, None).expect("it can be said");
@@ -43,7 +43,7 @@ fn good_frame() -> Vec<u8> {
     framed(&ApiVersionsRequest::default(), 0)
 }
 
-/// Sends a request and reads the whole response.
+/// Sends an ApiVersions request, and returns whether the response has the matching correlation id.
 fn is_served(mut stream: &TcpStream) -> bool {
     stream.write_all(&good_frame()).expect("sent");
     gets_response(stream)
@@ -61,7 +61,7 @@ fn gets_response(mut stream: &TcpStream) -> bool {
 /// Whether the peer has closed the connection without sending more bytes.
 fn is_closed(mut stream: &TcpStream) -> bool {
     let mut rest = Vec::new();
-    // A reset also counts as a close.
+    // Ignore a read error, because a TCP reset also counts as a close.
     let error = stream.read_to_end(&mut rest).err();
     rest.is_empty() && error.is_none_or(|error| error.kind() == std::io::ErrorKind::ConnectionReset)
 }
@@ -89,7 +89,7 @@ async fn a_malformed_frame_closes_only_its_own_connection() {
         assert!(is_closed(&stream), "{what}");
         assert!(is_served(&other), "{what}: the others are served");
     }
-    // A connection that closes in the middle of a frame.
+    // A client that disconnects in the middle of a frame must not affect other connections either.
     let mut stream = connect(&broker);
     stream.write_all(&good_frame()[..6]).expect("sent");
     stream.shutdown(Shutdown::Write).expect("closed");
@@ -132,8 +132,8 @@ fn delete(topics: &[&str]) -> Vec<u8> {
     framed(&request, 1)
 }
 
-/// The broker can receive only four requests over 2 MiB at a time. Requests that wait behind earlier ones must not use
-/// up those slots.
+/// The broker can receive only four requests over 2 MiB at a time. A request that is queued behind another on its
+/// connection must not take one of those slots yet.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_request_reserves_no_memory_before_its_turn() {
     const WAITING: usize = 4;
@@ -162,13 +162,14 @@ async fn a_large_request_reserves_no_memory_before_its_turn() {
             stream
         })
         .collect();
-    // One worker serves all connections, so this response shows that it has seen the partial requests above.
+    // One worker thread serves all connections, so a response on `admin` shows that the worker has seen the partial
+    // requests above.
     assert!(is_served(&admin));
     let mut other = connect(&broker);
     other.write_all(&large).expect("sent");
     assert!(gets_response(&other), "nobody holds its room");
 
-    // Deleting the topic completes the fetches.
+    // Delete the topic to end the waiting fetches, so that the large requests behind them can be read.
     admin.write_all(&delete(&["quiet"])).expect("sent");
     assert!(gets_response(&admin));
     for mut stream in waiting {
@@ -194,7 +195,7 @@ async fn a_thousand_idle_connections_do_not_block_an_active_one() {
     let idle: Vec<_> = (0..1_000).map(|_| connect(&broker)).collect();
     let active = connect(&broker);
     assert!(is_served(&active));
-    // The first, a middle and the last idle connection still work.
+    // Spot-check that the broker still serves the idle connections.
     for index in [0, 500, 999] {
         assert!(is_served(&idle[index]), "{index}");
     }

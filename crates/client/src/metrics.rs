@@ -38,7 +38,7 @@ impl Metric {
         self.name.ends_with("-total")
     }
 
-    /// Its name in Prometheus, as the JMX exporter spells it:
+    /// The metric's Prometheus name in the JMX exporter's format, e.g.
     /// `kafka_producer_producer_metrics_record_send_total`.
     pub fn prometheus_name(&self) -> String {
         let kind = self.group.split('-').next().unwrap_or_default();

@@ -21,8 +21,8 @@ pub struct Family {
 }
 
 impl Page {
-    /// The family of this name. A new one is a counter if its name ends in `_total`, and otherwise a gauge.
-    /// The page declares it even if it gets no sample.
+    /// Returns the metric family with this name, creating it if needed. A new family is a counter if its name ends in
+    /// `_total`, and otherwise a gauge. It appears on the page even without samples.
     pub fn family(&mut self, name: &str) -> &mut Family {
         self.0.entry(name.to_owned()).or_insert_with(|| Family {
             name: name.to_owned(),
@@ -88,8 +88,8 @@ impl Display for Page {
     }
 }
 
-/// Escapes backslashes and newlines. Leaves quotes alone, because they must be escaped in label values but not in help
-/// text.
+/// Escapes backslashes and newlines. Does not escape quotes, because this is also used for help text, where they must
+/// stay unescaped.
 fn escape(text: &str) -> String {
     text.replace('\\', r"\\").replace('\n', r"\n")
 }

@@ -252,7 +252,7 @@ async fn create_topics_goes_to_the_controller_and_survives_a_broken_connection()
                 _ => created(received),
             }),
         );
-    // The second attempt ends when its request times out, the third one is answered.
+    // The first attempt loses its connection, the second times out on an incomplete response, and the third succeeds.
     let admin = AdminClient::on(client(&brokers, &["one:1"]));
     let outcomes = admin.create_topics(creation(&["a", "b"])).await;
     assert_eq!(outcomes.len(), 2);
@@ -408,10 +408,11 @@ async fn a_frozen_broker_is_skipped_after_the_request_timeout() {
     assert!((1_000..1_100).contains(&client.now_ms()), "{}", client.now_ms());
 }
 
-/// A broker that is partitioned from the controllers keeps reporting itself as the leader until the network heals.
+/// The client must not rely on one broker for metadata, because a broker that is cut off from the controllers keeps
+/// reporting itself as the leader until the network heals.
 #[tokio::test(start_paused = true)]
 async fn unchanged_metadata_makes_the_client_try_another_broker_if_it_responds() {
-    // The other broker is healthy, or freezes after the handshake, or before it.
+    // Three cases: the second broker is healthy, stops responding after ApiVersions, or never responds.
     for (shakes_hands, answers) in [(true, true), (true, false), (false, false)] {
         let received = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&received);
@@ -558,7 +559,8 @@ impl Transport for Cut {
                 let (out, back) = if outgoing { (after, unlimited) } else { (unlimited, after) };
                 let mut requests = their_reader.take(out);
                 let mut answers = (&mut reader).take(back);
-                // When either direction ends, both are closed.
+                // Forward bytes both ways, and close the connection when either direction ends or reaches its byte
+                // limit.
                 tokio::select! {
                     _ = tokio::io::copy(&mut requests, &mut writer) => {}
                     _ = tokio::io::copy(&mut answers, &mut their_writer) => {}

@@ -1,4 +1,4 @@
-//! The tokio shell over real sockets.
+//! Tests the tokio-based client over real TCP sockets.
 
 // Tests may panic on unexpected results.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
@@ -13,7 +13,7 @@ use headwater_protocol::messages::describe_cluster::DescribeClusterResponse;
 use headwater_protocol::wire::Str;
 use tokio::net::{TcpListener, TcpSocket};
 
-/// A broker on a free port of 127.0.0.1 that writes `piece` bytes at a time.
+/// Starts a mock broker on 127.0.0.1 and returns its port. The broker writes its responses `piece` bytes at a time.
 async fn listen(piece: usize) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();

@@ -1,6 +1,6 @@
 //! Counts the lines of all services' logs by their level, and prints the counts of each minute.
 //!
-//! Every topic whose name begins with `logs-` is read, those that are created later included.
+//! Reads every topic whose name begins with `logs-`, including topics that are created later.
 //!
 //! ```text
 //! cargo run -p headwater-consumer --example log_aggregation -- localhost:9092
@@ -27,7 +27,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 pub(crate) async fn aggregate(bootstrap: &str, every: Duration) -> Result<(), Box<dyn Error>> {
     let config = ConsumerConfig::new(bootstrap)?.group("log-aggregation");
-    // Turn off auto-commit. Offsets are committed manually, once the counts of their log lines are printed.
+    // Turn off auto-commit. This example commits offsets only after it has printed the counts that include those
+    // records.
     let config = config.offset_reset(OffsetReset::Earliest).auto_commit(None);
     let mut consumer = Consumer::new(config)?;
     let counts = Counts::default();
@@ -68,15 +69,15 @@ impl Counts {
     }
 }
 
-/// Each line is counted by one member, however often partitions change hands.
+/// Ensures that each line is counted by only one group member, even across rebalances.
 impl RebalanceListener for Counts {
-    /// Print and commit, so that the next owner resumes after the printed lines.
+    /// Prints the counts and commits, so that the partitions' next owner does not count the same log lines again.
     fn revoked(&mut self, consumer: &ConsumerHandle, _: &[TopicPartition]) {
         self.print();
         consumer.commit().in_background();
     }
 
-    /// Discard the counts, because other members read these lines again.
+    /// Discards the counts, because the partitions' new owners will count the uncommitted log lines again.
     fn lost(&mut self, _: &ConsumerHandle, _: &[TopicPartition]) {
         self.take();
     }

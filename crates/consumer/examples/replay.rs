@@ -26,7 +26,7 @@ pub(crate) async fn replay(
 ) -> Result<u64, Box<dyn Error>> {
     let mut consumer = Consumer::new(ConsumerConfig::new(bootstrap)?)?;
     let partitions = consumer.partitions(topic).await?;
-    // A partition without a record at or after this timestamp starts at its end.
+    // If a partition has no record at or after this timestamp, the consumer starts at that partition's end.
     consumer.assign(partitions.into_iter().map(|at| (at, StartAt::Timestamp(since))));
     let mut count = 0;
     let mut records = consumer.until_end().await?;

@@ -34,7 +34,7 @@ const HEARTBEAT_FROM: i16 = 1;
 pub struct Connections<B> {
     /// The connections for requests that brokers answer at once, such as Metadata and ListOffsets.
     pub plain: B,
-    /// For Fetch requests.
+    /// The connections for Fetch requests.
     pub fetching: B,
     /// The connections for requests to the group coordinator.
     pub group: B,

@@ -1,4 +1,4 @@
-//! The former names of released methods.
+//! Keeps the method names of earlier releases working.
 
 use crate::ConsumerError;
 use crate::core::membership::{StreamsEvent, StreamsMember};

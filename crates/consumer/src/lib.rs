@@ -7,7 +7,7 @@
 //! [`core`] does no I/O: it takes responses and the time, and returns requests and records. [`calls`] sends the
 //! requests. The feature `net` runs both in a tokio task.
 //!
-//! Start reading at `core/mod.rs`. The crate does not know the producer, or any crate of the broker.
+//! Start reading at `core/mod.rs`. This crate depends on neither the producer nor any broker crate.
 //!
 //! - One state machine tracks the position in each partition. The two group protocols only supply the target
 //!   assignment, and are notified once the consumer has applied it.
@@ -26,7 +26,7 @@ mod share_calls;
 /// Internal API for the other crates of Headwater. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
-    /// The share consumer without I/O or clock, and the function that carries out its calls.
+    /// The share consumer's state machine, which uses no I/O or clock, and `execute`, which sends its requests.
     pub mod share {
         pub use crate::core::share::{Acknowledged, Action, Call, Consumer, Options, Outcome};
         pub use crate::share_calls::execute;
@@ -40,7 +40,7 @@ pub use core::{
     GroupSettings, Isolation, OffsetReset, Record, RecordHeader, Settings, StartAt, TopicPartition,
     Unreadable,
 };
-/// Admin calls, connections, and the types within errors and settings.
+/// The client crate, which provides admin calls, connections, and the types used in this crate's errors and settings.
 pub use headwater_client as client;
 pub use headwater_client::core::{
     AdminError, BackoffPolicy, CallError, ConfigError, Disposition, GroupMember, Refusal, Subject,
@@ -59,7 +59,7 @@ pub use headwater_types::ErrorCode;
 #[cfg(feature = "net")]
 pub use net::*;
 
-/// All types in this crate's API can be named without depending on another crate.
+/// Tests that a program can name the types in this crate's API without depending on another crate.
 ///
 /// ```
 /// use headwater_consumer::{ConsumerError, ErrorCode};
@@ -86,7 +86,8 @@ pub use net::*;
 #[cfg(doctest)]
 struct Named;
 
-/// Compiles the guide's examples as doctests. They also need the producer, which this crate's tests can use.
+/// Compiles the guide's examples as doctests. They need both the consumer and the producer, and this crate's tests can
+/// use both.
 #[cfg(all(doctest, feature = "net"))]
 #[doc = include_str!("../manual/from-rdkafka.md")]
 struct FromRdkafka;

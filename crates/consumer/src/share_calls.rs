@@ -1,4 +1,4 @@
-//! Carries out the calls of a share consumer.
+//! Sends the requests of a share consumer's core to the brokers.
 
 use crate::calls::Connections;
 use crate::core::share::{Call, Outcome};

@@ -1,4 +1,4 @@
-//! Groups of both protocols, coordinated by our broker and by Apache Kafka.
+//! Tests the classic and consumer group protocols against both Headwater and Apache Kafka.
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
@@ -41,7 +41,7 @@ impl RebalanceListener for Owners {
     }
 }
 
-/// Members join and leave while records are written. Every record is read, in order.
+/// Checks that every record is read in order, while members join and leave and records are being produced.
 async fn members_come_and_go(
     bootstrap: &str,
     topic: &str,
@@ -171,7 +171,8 @@ impl RebalanceListener for ManualOffsetsListener {
     }
 }
 
-/// A listener's seek takes effect before the next record, and its commit before the next member gets the partition.
+/// Checks that a rebalance listener's seek takes effect before the next record is returned, and that its offset commit
+/// completes before another member gets the partition.
 async fn listeners_seek_and_commit(bootstrap: &str, protocol: GroupProtocol, topic: &str) {
     let client = client(bootstrap);
     create(&client, topic, 2).await;
@@ -267,7 +268,7 @@ async fn groups_of_both_protocols(bootstrap: &str) {
     for protocol in [GroupProtocol::Consumer, GroupProtocol::Classic] {
         let name = format!("brittle-{protocol:?}-{run}");
         let mut config = config(bootstrap, &name, protocol);
-        // Fetch one batch at a time, so that a response fits into the connection's byte limit.
+        // Fetch one batch at a time, because the test transport closes each connection after 3,500 received bytes.
         config.settings.fetch_max_bytes = 1;
         let group = config.settings.group.as_mut().unwrap();
         group.assignors = vec![Assignor::CooperativeSticky];

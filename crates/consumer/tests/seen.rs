@@ -197,7 +197,8 @@ fn a_program_without_a_runtime_reads_and_commits() {
     runtime.block_on(broker.shutdown()).unwrap();
 }
 
-/// Blocks on its own runtime, as synchronous database clients do.
+/// Creates a Tokio runtime and blocks on it, as synchronous database clients do. This panics if it is called from async
+/// code.
 fn wait_as_databases_do() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(tokio::task::yield_now());

@@ -57,7 +57,7 @@ pub use self::shell::{
     Answer, ControllerHandle, MemberError, OnCommitted, QuorumNetwork, QuorumOptions, RaftTimings,
     SessionAnswer, StartError,
 };
-/// The disk and the log that store the metadata.
+/// The crate that provides the disk and log types in which the metadata is stored.
 pub use headwater_log as log;
 /// The commands that a controller takes, and the image that it publishes.
 pub use headwater_metadata as metadata;

@@ -15,7 +15,8 @@ impl Drain for Bridge {
 
     fn log(&self, record: &Record<'_>, _: &OwnedKVList) -> Result<(), Never> {
         let message = record.msg();
-        // Map Raft's "info" to debug, because it logs every election step. We reserve "info" for role changes.
+        // Log the Raft library's "info" messages at debug level, because it emits one for every election step. We
+        // reserve "info" for role changes.
         match record.level() {
             Level::Critical | Level::Error => tracing::error!(target: "raft", "{message}"),
             Level::Warning => tracing::warn!(target: "raft", "{message}"),

@@ -35,7 +35,7 @@ pub enum RecoveryError {
     /// The quorum has no member with this node id and metadata directory.
     #[error("this metadata directory does not belong to node {0}")]
     OtherNode(BrokerId),
-    /// A counter is too close to the end of its range.
+    /// The recovery cannot advance an epoch or producer id, because it is too close to its maximum.
     #[error("an epoch or a producer id is too large to jump ahead")]
     Exhausted,
     /// The metadata directory's `voter-set` file is damaged, or cannot be read or written.
@@ -136,7 +136,7 @@ impl Recovery {
             .filter(|&id| id != self.node && self.image.member(id).is_none())
     }
 
-    /// The report with which the node introduces itself, if its quorum has other members.
+    /// The report that this node sends to introduce itself to the other quorum members. `None` if there are no others.
     #[cfg_attr(not(feature = "net"), allow(dead_code))]
     pub(crate) fn report_to_others(&self) -> Option<&Report> {
         self.report_to_others.as_ref()
@@ -147,7 +147,8 @@ impl Recovery {
         self.last_index - self.committed_index
     }
 
-    /// Makes the survivor the only voter. If this is interrupted, the node refuses to start until it is repeated.
+    /// Makes the surviving node the only voter. If the recovery is interrupted, the node refuses to start until the
+    /// recovery is run again.
     ///
     /// # Errors
     /// Advancing an epoch, the log index or the producer id would overflow, or the disk fails.

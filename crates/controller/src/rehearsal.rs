@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub use self::DryRunError as RehearsalError;
 pub use self::dry_run as rehearse;
 
-/// The cluster as a member last knew it.
+/// The last cluster state stored in a quorum member's metadata directory.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct LastKnown {

@@ -12,8 +12,8 @@ use headwater_metadata::image::Image;
 use headwater_types::{BrokerId, EndOffset, ErrorCode};
 use std::collections::BTreeMap;
 
-/// Ticks of silence after which a node whose port refuses connections counts as dead. A live node is heard more often,
-/// because it responds to Raft's heartbeats.
+/// A node counts as dead if its port refuses connections and it has sent nothing for this many ticks. A live node is
+/// never silent that long, because it responds to Raft heartbeats.
 const REFUSED_TICKS: u32 = 3;
 
 /// Ticks after which a refused connection is forgotten. While a port stays closed, a new attempt is refused every few
@@ -47,7 +47,7 @@ pub enum SessionState {
 /// Why a broker is to be fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FenceReason {
-    /// Its session has expired.
+    /// The broker's session has expired.
     SessionExpired,
     /// Connections to the broker are refused, so its process is gone.
     ConnectionRefused,
@@ -155,8 +155,8 @@ impl Sessions {
         self.brokers.retain(|&id, session| {
             image.broker(id).is_some_and(|known| known.epoch == session.epoch)
         });
-        // A newly active controller waits `FIRST_CONTACT_TICKS` before fencing a silent previous quorum leader, because
-        // the silence may mean that this node was isolated.
+        // Wait `FIRST_CONTACT_TICKS` after becoming active before fencing the previous quorum leader. It may only have
+        // seemed silent because this node was isolated.
         let has_session_ended = |node: &Process| {
             self.active_ticks >= FIRST_CONTACT_TICKS && node.silent_ticks > self.timeout_ticks
         };
@@ -389,7 +389,7 @@ mod tests {
         assert_eq!(code(stale), ErrorCode::StaleBrokerEpoch);
         let unknown = sessions.heartbeat(&heartbeat(2, 5, 7), &image);
         assert_eq!(code(unknown), ErrorCode::BrokerIdNotRegistered);
-        // The old process's heartbeats do not keep the new one's session alive.
+        // A heartbeat with a stale broker epoch must not renew the current incarnation's session.
         ticks(&mut sessions, TIMEOUT, &image);
         assert!(sessions.heartbeat(&heartbeat(1, 4, 7), &image).is_err());
         assert_eq!(sessions.tick(Some(&image)).len(), 1);

@@ -1,4 +1,4 @@
-//! The former names of released methods.
+//! Keeps the method names of earlier releases working.
 
 use crate::{Machine, Output, Shard, Timers, Turn};
 use headwater_types::Now;

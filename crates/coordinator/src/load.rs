@@ -1,4 +1,4 @@
-//! Rebuilds a machine's state by replaying its log.
+//! Rebuilds a coordinator's state machine by replaying its log.
 
 use crate::open_transactions::OpenTransactions;
 use crate::{Machine, Shard};
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use headwater_protocol::records::{EndTransactionMarker, ValidBatch};
 use headwater_types::{EndOffset, Now, Offset};
 
-/// How large a batch may be once it is uncompressed.
+/// The maximum size of a batch after decompression.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 
 /// A state machine that is being loaded from its log. It cannot handle requests yet.

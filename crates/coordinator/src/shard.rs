@@ -46,7 +46,7 @@ pub struct Shard<M: Machine> {
 }
 
 struct DeferredReplies<R> {
-    /// The end offset that must be committed first.
+    /// The replies are sent once the high watermark reaches this offset.
     end: EndOffset,
     since_ms: u64,
     replies: Replies<R>,

@@ -1,4 +1,4 @@
-//! Tests of the shard with a minimal machine: a map of counters.
+//! Tests the coordinator shard with a minimal state machine: a map of counters.
 
 use crate::{Loader, LogRecord, Machine, Replies, Shard, Turn};
 use bytes::Bytes;

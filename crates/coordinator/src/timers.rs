@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Timers by name, at most one each.
+/// A set of named timers. Each name has at most one deadline.
 ///
 /// For a deadline that moves often, such as a session that each heartbeat extends, the caller stores the deadline
 /// itself and does not reschedule on each change. When the timer fires, the caller checks the stored deadline and

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 
 /// The context in which a state machine handles one input. It collects the resulting records, responses and events.
 pub struct Turn<'a, M: Machine> {
-    /// The time.
+    /// The current time.
     pub now: Now,
     /// The machine's view of the cluster.
     pub world: &'a M::World,
@@ -100,8 +100,8 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.replies.push((ticket, response));
     }
 
-    /// Lets a machine that wraps another one pass the current input to it. Runs `step` with a `Turn` for the inner
-    /// machine, and converts its outputs back.
+    /// Passes the current input to an inner state machine. Runs `step` with a `Turn` for that machine, and converts the
+    /// outputs to the outer machine's types.
     #[doc(hidden)]
     pub fn delegate<Inner>(
         &mut self,

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
 
 impl GroupCoordinator {
-    /// ListGroups, with its filters by state and type.
+    /// Handles ListGroups, applying the request's state and type filters.
     pub(crate) fn list_groups(
         &self,
         turn: &mut Turn<'_>,
@@ -121,7 +121,7 @@ impl GroupCoordinator {
     }
 }
 
-/// Whether a group has a state and a type that the request asks for.
+/// Whether a group matches the request's state and type filters. An empty filter matches every group.
 fn matches_filters(request: &ListGroupsRequest, group: &ListedGroup) -> bool {
     let passes = |filter: &[Str], value: &str| {
         filter.is_empty() || filter.iter().any(|one| one.trim().eq_ignore_ascii_case(value))

@@ -52,7 +52,7 @@ pub struct Request {
 /// The sender and context of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// The client id of the request; empty where it has none.
+    /// The request's client id, or empty if it has none.
     pub client_id: Str,
     /// Where the request came from.
     pub host: IpAddr,
@@ -70,13 +70,13 @@ pub struct Caller {
 pub enum Api {
     /// Become or stay a member of a classic group.
     JoinGroup(JoinGroupRequest),
-    /// Submit or fetch the assignment.
+    /// Fetch a classic member's assignment. The group leader also submits the assignments of all members.
     SyncGroup(SyncGroupRequest),
     /// Keep a classic member's session alive.
     Heartbeat(HeartbeatRequest),
     /// Remove members from a group.
     LeaveGroup(LeaveGroupRequest),
-    /// Commit offsets. Topics have both name and id, where those exist.
+    /// Commit offsets. Each topic in the request carries both its name and its id, if they are known.
     OffsetCommit(OffsetCommitRequest),
     /// Fetch committed offsets. Uses the layout of version 8 and later, and topics have both name and id.
     OffsetFetch(OffsetFetchRequest),

@@ -36,12 +36,12 @@ pub trait ClusterView {
     fn each_topic(&self, visit: &mut dyn FnMut(&Str));
 }
 
-/// A topic as groups see it.
+/// The topic metadata that the group coordinator needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Topic {
     /// The topic id.
     pub id: TopicId,
-    /// How many partitions it has; `>= 1`.
+    /// The topic's partition count, at least 1.
     pub partitions: i32,
 }
 
@@ -52,11 +52,12 @@ pub struct GroupSettings {
     pub consumer_session_timeout_ms: Option<i32>,
     /// `consumer.heartbeat.interval.ms`.
     pub consumer_heartbeat_interval_ms: Option<i32>,
-    /// `consumer.assignment.interval.ms`.
+    /// The group's `consumer.assignment.interval.ms`: the minimum time between two target assignments.
     pub consumer_assignment_interval_ms: Option<i32>,
 }
 
-/// The settings of one streams group: its own `streams.*`, or the broker's `group.streams.*`. Times are in ms.
+/// The effective settings of one streams group. Each comes from the group's `streams.*` config if set, and otherwise
+/// from the broker's `group.streams.*`. Times are in ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StreamsSettings {
@@ -66,7 +67,7 @@ pub struct StreamsSettings {
     pub session_timeout_ms: i32,
     /// How often members send heartbeats.
     pub heartbeat_interval_ms: i32,
-    /// The least time between two assignments.
+    /// The minimum time between two computations of the target assignment.
     pub assignment_interval_ms: i32,
     /// How long the first rebalance of an empty group is delayed, so that more members can join.
     pub initial_rebalance_delay_ms: i32,
@@ -97,7 +98,7 @@ pub struct ShareSettings {
     pub session_timeout_ms: i32,
     /// How often members send heartbeats.
     pub heartbeat_interval_ms: i32,
-    /// The least time between two assignments.
+    /// The minimum time between two computations of a group's target assignment.
     pub assignment_interval_ms: i32,
     /// How long the group waits for the share coordinator to initialise, reset or delete share state.
     pub initialize_retry_interval_ms: u64,
@@ -154,7 +155,7 @@ pub struct Settings {
     pub group_consumer_session_timeout_ms: i32,
     /// How often members of a consumer group send heartbeats.
     pub group_consumer_heartbeat_interval_ms: i32,
-    /// The least time between two assignments of a consumer group.
+    /// The minimum interval between two target assignments of a consumer group.
     pub group_consumer_assignment_interval_ms: i32,
     /// The maximum number of members of a consumer group.
     pub group_consumer_max_size: usize,

@@ -78,11 +78,11 @@ pub enum Cause {
 /// Why a member was removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// It sent no heartbeat within its session timeout.
+    /// The member sent no heartbeat within its session timeout.
     Silent,
-    /// It did not rejoin, or did not revoke its partitions, within its rebalance timeout.
+    /// The member did not rejoin, or did not revoke its partitions, within its rebalance timeout.
     Late,
-    /// It sent no SyncGroup within its rebalance timeout.
+    /// The member sent no SyncGroup within its rebalance timeout.
     Unsynced,
 }
 

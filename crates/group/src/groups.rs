@@ -1,6 +1,7 @@
 //! All groups of one partition of `__consumer_offsets`, and the dispatch of their requests.
 //!
-//! One id names one kind of group. An empty share group keeps its id until it is deleted.
+//! A group id belongs to only one type of group at a time. The id of a share group cannot be reused by another type
+//! until that group is deleted, even if it is empty.
 
 use crate::api::{Api, Request, Response};
 use crate::classic::ClassicGroup;
@@ -60,7 +61,7 @@ pub(crate) enum Members {
     Streams(Box<StreamsGroup>),
 }
 
-/// The group that an id names.
+/// A reference to a group of any type.
 #[derive(Clone, Copy)]
 pub(crate) enum GroupRef<'a> {
     Classic(&'a ClassicGroup),
@@ -435,8 +436,8 @@ impl Machine for GroupCoordinator {
         cluster: &dyn ClusterView,
         reverted: &[Record],
     ) -> Replies<Response> {
-        // The failed write may have come from the offset expiry scan, unless it had only share group records. Make the
-        // scan skip its current group, so that it does not repeat that write.
+        // Make the offset expiry scan skip its current group, in case the scan caused the failed write and would repeat
+        // it. A write of only share group records cannot have come from the scan.
         if reverted.iter().any(|record| record.share_group().is_none()) {
             self.skip_failed_expiry();
         }
@@ -464,7 +465,7 @@ impl Machine for GroupCoordinator {
                 Members::Classic(mut group) => {
                     replies.extend(group.fail_waiting(ErrorCode::NotCoordinator));
                 }
-                // These groups have no waiting requests.
+                // Consumer and streams groups never have waiting requests.
                 Members::Consumer(_) | Members::Streams(_) => {}
             }
         }

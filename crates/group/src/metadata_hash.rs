@@ -24,9 +24,9 @@ pub(crate) fn hash_of_topics(names: BTreeSet<&Str>, cluster: &(impl ClusterView 
 
 /// The hashed parts of a topic.
 struct HashedTopic<'a> {
-    /// Its id.
+    /// The topic id.
     id: TopicId,
-    /// Its name.
+    /// The topic name.
     name: &'a str,
     /// The racks of each partition's replicas, where known.
     racks: Vec<Vec<Str>>,
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
     use headwater_types::Uuid;
 
-    /// Computed by Apache Kafka 4.3.1 (`Utils.computeTopicHash`, `computeGroupHash`).
+    /// The expected hashes come from Apache Kafka 4.3.1 (`Utils.computeTopicHash`, `computeGroupHash`).
     #[test]
     fn the_hash_matches_kafka() {
         let orders = hash_topic(HashedTopic {

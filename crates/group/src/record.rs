@@ -44,7 +44,7 @@ macro_rules! records {
         }
 
         impl Record {
-            /// Reads a record of the log; `None` for a type that the coordinator ignores.
+            /// Decodes a `__consumer_offsets` record. Returns `None` for a record type that the coordinator ignores.
             ///
             /// # Errors
             ///
@@ -55,7 +55,8 @@ macro_rules! records {
                 let (mut key, value) = match kind {
                     // Offset records need no copy here, because their fields are copied when they are stored.
                     0 | 1 => (key, value),
-                    // Copy other records, so that they do not keep their batch in memory.
+                    // Copy the bytes of all other record types, because a stored slice would keep the whole batch in
+                    // memory.
                     _ => (Reader::new(copy_bytes(&key.into_rest())), value.as_deref().map(copy_bytes)),
                 };
                 Ok(Some(match kind {
@@ -204,7 +205,7 @@ impl RecordValue for ShareGroupMetadataValue {}
 impl RecordValue for ShareGroupCurrentMemberAssignmentValue {}
 impl RecordValue for ShareGroupStatePartitionMetadataValue {}
 
-/// As in Kafka, bytes that a newer version adds after the known fields are ignored.
+/// Decodes a record's value. As in Kafka, bytes that a newer version adds after the known fields are ignored.
 fn decode_value<V: Message>(value: Option<Bytes>) -> Result<Option<V>, DecodeError> {
     let Some(value) = value else { return Ok(None) };
     let mut value = Reader::new(value);

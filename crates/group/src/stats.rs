@@ -21,7 +21,7 @@ impl GroupCoordinator {
 }
 
 impl<'a> GroupStats<'a> {
-    /// Kafka's name of its type.
+    /// The group's type, as Kafka names it.
     pub fn kind(&self) -> &'static str {
         match &self.group_state.members {
             Members::Classic(_) => "classic",
@@ -39,7 +39,7 @@ impl<'a> GroupStats<'a> {
         }
     }
 
-    /// How many members it has.
+    /// The number of members in the group.
     pub fn members(&self) -> usize {
         match &self.group_state.members {
             Members::Classic(group) => group.members().len(),

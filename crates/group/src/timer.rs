@@ -18,7 +18,7 @@ pub(crate) enum Timer {
         /// The group id.
         group: Str,
     },
-    /// A classic group's sync deadline may have passed.
+    /// The deadline for a classic group's SyncGroup requests may have passed.
     Sync {
         /// The group id.
         group: Str,

@@ -42,7 +42,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, SystemTime};
 
-/// How long to wait for Kafka's response if our coordinator has responded.
+/// How long to wait for Apache Kafka's response to a request that Headwater's coordinator has already answered.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// How long to wait for Kafka's response if our coordinator has not responded. It must be long enough for Kafka to
@@ -318,7 +318,8 @@ fn play(oracle: &str, group: &Str, seed: u64) -> usize {
             let frame = read(&mut client.stream, patience);
             let their = frame.map(|frame| answer(frame, &api, version));
             let (Some(our), Some(their)) = (&our, &their) else {
-                // Kafka never responds to a request that was replaced, or whose member was removed while it waited.
+                // Kafka may stay silent where we respond: it never answers a waiting request that was superseded, or
+                // whose member was removed. The reverse is a failure.
                 assert!(their.is_none(), "seed {seed}: {api:?}\nKafka: {their:?}");
                 if our.is_some() {
                     return alike;

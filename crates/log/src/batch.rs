@@ -7,7 +7,7 @@ pub(crate) use headwater_protocol::records::{
 
 use crate::config::CompressionChoice;
 
-/// Most bytes that the records of one batch may decompress to.
+/// The maximum decompressed size of one batch's records, in bytes.
 pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 /// The codec that a topic's `compression.type` requires, or `None` to keep the producer's codec.

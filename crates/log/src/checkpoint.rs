@@ -43,7 +43,7 @@ fn checksum(lines: &[impl AsRef<str>]) -> String {
     format!("{CHECKSUM}{:08x} ", hasher.finalize())
 }
 
-/// Reads a file with a value for each partition.
+/// Parses the text of a checkpoint file that has one value per partition.
 fn parse_partitions<V>(
     text: &str,
     parse_value: impl Fn(&str) -> Option<V>,

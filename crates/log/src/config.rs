@@ -13,7 +13,7 @@ pub enum TimestampType {
 /// How much of a batch is validated before it is appended (`record.validation`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecordValidation {
-    /// Header and CRC.
+    /// Validates only the batch header and the CRC.
     Header,
     /// Validates every record, as Apache Kafka does.
     #[default]
@@ -34,7 +34,7 @@ pub enum CompressionChoice {
     Snappy,
     /// LZ4, with the given compression level.
     Lz4(i32),
-    /// zstd at a level.
+    /// zstd, with the given compression level.
     Zstd(i32),
 }
 
@@ -59,7 +59,7 @@ pub struct LogConfig {
     pub flush_messages: u64,
     /// `flush.ms`: a sync is due when the oldest unsynced record is this old.
     pub flush_ms: u64,
-    /// `max.message.bytes`: the largest batch.
+    /// `max.message.bytes`: the maximum size of a record batch.
     pub max_message_bytes: u32,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
@@ -85,7 +85,7 @@ pub struct LogConfig {
     pub file_delete_delay_ms: u64,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: u64,
-    /// `record.validation`.
+    /// `record.validation`: how much of a batch is validated before it is appended.
     pub record_validation: RecordValidation,
     /// Whether the log directory's journal makes small appends durable. It is for logs that are synced after every
     /// append (`durability=fsync`). A log that is synced only occasionally needs no journal.

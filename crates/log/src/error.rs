@@ -19,7 +19,7 @@ pub enum OpenError {
     OtherTopic {
         /// The partition directory.
         folder: PathBuf,
-        /// The id in its `partition.metadata`.
+        /// The topic id in the directory's `partition.metadata` file.
         found: TopicId,
         /// The topic id that the caller expected.
         expected: TopicId,
@@ -78,7 +78,7 @@ pub enum AppendError {
         /// The offending records, if they are known.
         records: Vec<RecordProblem>,
     },
-    /// The records cannot be read, though the batch's CRC is right.
+    /// The batch's CRC is valid, but its records cannot be decoded.
     #[error("the batch cannot be read: {problem}")]
     Corrupt {
         /// A description of the problem.
@@ -130,12 +130,12 @@ pub enum AppendError {
     /// A replicated batch does not continue the log.
     #[error("a batch at offset {found} came where {expected} was expected")]
     OffsetGap {
-        /// End of the log.
+        /// The log end offset, where the batch should have started.
         expected: EndOffset,
         /// The batch's base offset.
         found: Offset,
     },
-    /// The file system has no room: the log is as before, and may be written again later.
+    /// The file system is full. The log is unchanged, so the append can be retried later.
     #[error("no space left: {0}")]
     Full(#[source] DiskError),
     /// A write or a sync failed, now or earlier. The log rejects appends until it is reopened.
@@ -147,7 +147,7 @@ pub enum AppendError {
 }
 
 impl AppendError {
-    /// Kafka's code for it.
+    /// The Kafka error code for this error.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::BatchTooLarge { .. } => ErrorCode::MessageTooLarge,
@@ -184,7 +184,7 @@ pub enum FollowError {
     OlderEpoch {
         /// The batch's leader epoch.
         epoch: LeaderEpoch,
-        /// The preceding leader epoch.
+        /// The leader epoch of the preceding batch.
         latest: LeaderEpoch,
     },
     /// An append error that is not specific to followers.
@@ -204,7 +204,7 @@ impl From<FollowError> for AppendError {
 /// Why a new leader epoch could not be recorded.
 #[derive(Debug, thiserror::Error)]
 pub enum LeadError {
-    /// The epoch is stale: the log has records of a later epoch, or has already been the leader in one.
+    /// The epoch is stale: the log has records of a later epoch, or this replica has already led in a later epoch.
     #[error("leader epoch {epoch} is over, the log's latest is {latest}")]
     OlderEpoch {
         /// The epoch that the caller tried to begin.
@@ -241,7 +241,7 @@ pub enum ReadError {
 /// The log was not changed as asked.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
-    /// The offset lies beyond what may be deleted.
+    /// The requested offset is above the high watermark, which is the limit for deleting records.
     #[error("offset {offset} lies beyond {limit}")]
     OutOfRange {
         /// The requested offset.
@@ -265,6 +265,6 @@ pub enum ChangeError {
 pub struct EpochEnd {
     /// The largest epoch that is not above the one asked for.
     pub epoch: LeaderEpoch,
-    /// Where the next epoch starts, or the end of the log.
+    /// The start offset of the next leader epoch, or the log end offset if there is no later epoch.
     pub end: EndOffset,
 }

@@ -12,17 +12,17 @@
 //!
 //! # Internals
 //!
-//! The crate knows bytes, offsets and producers, but no requests. Tests replace the `Disk` to simulate power loss.
-//! After `log/mod.rs` and `log_dir/mod.rs`, read `journal/mod.rs`.
+//! The crate deals with bytes, offsets and producer state, but not with Kafka requests. Tests replace the `Disk` to
+//! simulate power loss. After `log/mod.rs` and `log_dir/mod.rs`, read `journal/mod.rs`.
 //!
 //! ## Syncs and recovery
 //!
 //! A log directory starts a sync when the previous one has finished and a partition has unsynced records. All
 //! partitions that are written during a sync share the next sync. A failed sync takes the directory offline.
 //!
-//! A log knows four offsets: its start, its recovery point (all before it is in the log's own synced files), its
-//! durable end (in those files or in the journal), and its end. `log/recovery.rs` uses them to tell a torn tail
-//! from damage.
+//! A log tracks four offsets: the log start offset, the recovery point, the durable end and the log end offset. Records
+//! before the recovery point are synced in the log's own files. Records before the durable end are synced there or in
+//! the journal. `log/recovery.rs` uses these offsets to tell a torn tail from damage.
 //!
 //! ## Damage
 //!
@@ -59,7 +59,7 @@
 //!
 //! ## Compaction
 //!
-//! `log/clean/mod.rs` describes the steps, which work on closed segments.
+//! Compaction rewrites only closed segments. `log/clean/mod.rs` describes its steps.
 //!
 //! - A batch that loses no record is copied byte for byte. In other batches the remaining records keep their
 //!   offsets, sequences and codec.

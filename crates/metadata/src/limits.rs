@@ -2,7 +2,7 @@
 //!
 //! A command that exceeds a limit gets an error that names it, so memory use stays bounded.
 
-/// How far a quorum recovery raises all epochs.
+/// The amount that a quorum recovery adds to every epoch.
 pub const RECOVERY_EPOCH_JUMP: i32 = 1_000_000;
 
 /// The maximum number of records per command. It is Kafka's limit for one user operation, and keeps a metadata log
@@ -62,14 +62,15 @@ pub const TOKENS_PER_REQUESTER_MAX: usize = 10_000;
 /// The maximum number of mirrors in a cluster.
 pub const MIRRORS_MAX: usize = 100;
 
-/// The maximum number of partition failures recorded for a mirrored topic. One more fails the whole topic.
+/// The maximum number of partition failures recorded for a mirrored topic. If more partitions fail, the whole topic is
+/// marked as failed.
 pub const MIRROR_FAILURES_MAX: usize = 16;
 
-/// The maximum length of a failure's reason, in characters.
+/// The maximum length of the reason text stored for a mirroring failure, in characters.
 pub const MIRROR_REASON_CHARS_MAX: usize = 300;
 
-/// How far stopping a mirrored topic raises its leader epochs. A source that keeps running must not reach the same
-/// epochs, or a reverse mirror would not see where the logs diverge.
+/// The amount added to a topic's leader epochs when its mirroring stops. A source that keeps running must not reach the
+/// same epochs, or a reverse mirror would not see where the logs diverge.
 pub const MIRROR_STOP_EPOCH_JUMP: i32 = 1_000;
 
 /// When the first mirror is created, the next producer id jumps to a random multiple of this, away from the ids that

@@ -5,8 +5,8 @@ use crate::image::FeatureRange;
 /// The feature's name.
 pub const FEATURE: &str = "headwater.version";
 
-/// The level of a new cluster. A single node stays at it until it needs a higher one, so that Headwater's first release
-/// can still open its directories.
+/// The feature level of a new cluster. A single-node cluster upgrades only when it needs a higher level, so that
+/// Headwater's first release can still open its log directories.
 pub const FIRST: i16 = 1;
 
 /// The feature level that introduces quorum member records.
@@ -19,10 +19,10 @@ pub const SECURITY: i16 = 3;
 /// The level that allows mirrors. The cluster upgrades to it when the first mirror is created.
 pub const MIRRORS: i16 = 4;
 
-/// The level that allows tiered topics. The cluster upgrades to it when tiering is first enabled.
+/// The feature level that allows tiered topics. The cluster upgrades to this level when tiering is first enabled.
 pub const TIERS: i16 = 4;
 
-/// The levels that this program supports.
+/// The feature levels that this release supports.
 pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: MIRRORS };
 
 /// Kafka's feature flag for share groups (KIP-932). Level 1 enables both share groups and their dead-letter topics.

@@ -93,7 +93,7 @@ pub fn authorized_operations(
         .fold(0, |bits, operation| bits | 1 << operation.code())
 }
 
-/// The operations that make sense for a kind of resource, as Kafka's `AclEntry` lists them.
+/// The ACL operations that apply to a resource type, as listed in Kafka's `AclEntry`.
 const fn supported_operations(resource: Resource<'_>) -> &'static [Operation] {
     use Operation::*;
     match resource {

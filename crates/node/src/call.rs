@@ -193,8 +193,8 @@ impl<'a> Call<'a> {
         self.encode::<R>(&response)
     }
 
-    /// Encodes a response to this request. Returns `None` if the request's version cannot express it, which closes the
-    /// connection.
+    /// Encodes a response to this request. Returns `None` if the response cannot be encoded in the request's version.
+    /// The connection is then closed.
     ///
     /// A field that the version lacks must keep its default value, unless Kafka's schema marks it as ignorable. So a
     /// handler must not set, for example, the leader epoch of ListOffsets before version 4.

@@ -63,7 +63,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// A connection that has just been accepted.
+    /// Creates the state for a newly accepted connection.
     pub fn new(context: RequestContext) -> Self {
         Self {
             context,
@@ -113,7 +113,7 @@ impl Connection {
         self.slots.push_back(Slot::Waiting { ticket, pipelined_api });
     }
 
-    /// Sets or clears the API whose requests may begin while this one waits.
+    /// Sets or clears the API whose later requests may start while the request in slot `number` is still waiting.
     pub(crate) fn set_pipelined_api(&mut self, number: SlotNumber, api: Option<ApiKey>) {
         if let Some(Slot::Waiting { pipelined_api, .. }) = self.slot(number) {
             *pipelined_api = api;
@@ -179,7 +179,7 @@ impl Connection {
         self.may_begin(&[])
     }
 
-    /// Whether to close once everything that is ready was sent.
+    /// Whether the connection should close once all ready responses have been sent.
     pub fn is_closing(&self) -> bool {
         self.closing
     }

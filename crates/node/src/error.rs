@@ -12,15 +12,15 @@ pub(crate) trait ToCode {
     fn to_code(&self) -> ErrorCode;
 }
 
-/// The code for an error.
+/// Returns the Kafka error code for `error`.
 pub(crate) fn code_of(error: &impl ToCode) -> ErrorCode {
     error.to_code()
 }
 
 impl PartitionError {
     /// The error code for a consumer. A damaged batch gives CORRUPT_MESSAGE, which consumers report to the application
-    /// like a wrong checksum. They would silently retry KAFKA_STORAGE_ERROR, expecting another replica to become the
-    /// leader.
+    /// like a checksum failure. KAFKA_STORAGE_ERROR is unsuitable, because consumers would retry silently while waiting
+    /// for a new leader.
     pub(crate) fn code_for_reader(&self) -> ErrorCode {
         match self {
             Self::Read(ReadError::Damaged(_)) => ErrorCode::CorruptMessage,
@@ -98,7 +98,7 @@ pub(crate) enum RecordsError {
         /// The number of batches.
         count: usize,
     },
-    /// The request's version is older than the codec.
+    /// The batch uses zstd, which this Produce version does not allow.
     #[error("produce requests before version {ZSTD_FROM} may not use zstd")]
     ZstdTooEarly,
     /// The batch is malformed.

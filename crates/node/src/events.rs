@@ -31,9 +31,9 @@ pub enum NodeEvent {
         /// The work that recovery did.
         recovered: Recovered,
     },
-    /// A log is corrupt. Until it is repaired, records after the damage are not served, and nothing is appended.
+    /// A log is corrupt. The damaged records are not served, and appends fail if the damage is at the log end.
     LogDamaged {
-        /// Which partition.
+        /// The affected replica.
         replica: Replica,
         /// The location and kind of the damage.
         damage: Arc<Damage>,
@@ -53,7 +53,7 @@ pub enum NodeEvent {
     /// Some group or transaction records could not be decoded and were skipped, so the older values of their keys stay
     /// in force.
     GroupRecordsSkipped {
-        /// Which partition of the internal topic.
+        /// The partition of the internal topic that holds the skipped records.
         replica: Replica,
         /// The number of skipped records.
         count: usize,
@@ -62,21 +62,21 @@ pub enum NodeEvent {
         /// The reason why the first record was skipped.
         problem: String,
     },
-    /// The groups or transactions of a partition cannot be coordinated: its log cannot be read.
+    /// A group or transaction coordinator failed to load, because its partition's log cannot be read.
     GroupsNotLoaded {
-        /// Which partition of the internal topic.
+        /// The affected partition of the internal topic.
         replica: Replica,
         /// The error.
         problem: String,
     },
-    /// A coordinator aborts a transaction, because it is open for longer than its timeout.
+    /// The coordinator aborts a transaction that has exceeded its timeout.
     TransactionTimedOut {
         /// The transactional id.
         id: Str,
-        /// Its timeout, in ms.
+        /// The transaction timeout, in ms.
         timeout_ms: i32,
     },
-    /// A coordinator aborts a transaction, because a new producer takes its id over.
+    /// The coordinator aborts a transaction, because a new producer has taken over the transactional id.
     TransactionFenced {
         /// The transactional id.
         id: Str,
@@ -130,7 +130,7 @@ pub enum NodeEvent {
     },
     /// A log was compacted.
     LogCompacted {
-        /// Which partition.
+        /// The compacted replica.
         replica: Replica,
         /// The statistics of the compaction.
         stats: CleaningStats,
@@ -181,22 +181,23 @@ pub enum NodeEvent {
     LogDiscarded {
         /// The affected replica.
         replica: Replica,
-        /// The reason.
+        /// The reason why the log was discarded.
         reason: DiscardReason,
     },
     /// The new copy of a damaged replica is in sync, and the damaged files were removed.
     ReplicaRepaired {
-        /// Which partition.
+        /// The affected replica.
         replica: Replica,
     },
     /// A log directory holds a partition that the metadata does not assign to this broker. The files stay.
     StrayReplica {
-        /// Which partition.
+        /// The stray replica.
         replica: Replica,
     },
-    /// The files of a deleted replica, or those that an unfinished move has left, could not be removed. The next start tries again.
+    /// The files of a deleted replica, or of an unfinished move between log directories, could not be removed. The
+    /// broker retries at its next startup.
     RemovalFailed {
-        /// Which partition, and where the files are.
+        /// The replica whose files could not be removed.
         replica: Replica,
         /// The disk's error.
         problem: String,
@@ -250,11 +251,11 @@ pub struct TruncatedRecords {
 /// A transaction of a mirror's source that was open when mirroring stopped, and that the leader has aborted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorAbort {
-    /// Which partition.
+    /// The replica in which the transaction was aborted.
     pub replica: Replica,
     /// The transaction's producer.
     pub producer: ProducerId,
-    /// Its first offset.
+    /// The transaction's first offset.
     pub first: Offset,
 }
 

@@ -43,8 +43,8 @@ pub(crate) fn is_in_metadata(name: &str) -> bool {
     [version::FEATURE, SHARE_FEATURE, TRANSACTION_VERSION].contains(&name)
 }
 
-/// Whether share groups are enabled. They are in a new cluster; an older one needs an operator to raise the feature
-/// level.
+/// Whether share groups are enabled. A new cluster enables them by default. In an older cluster, an operator must raise
+/// the feature level.
 pub(crate) fn has_share_groups(image: &Image) -> bool {
     image.feature_level(SHARE_FEATURE) > 0
 }

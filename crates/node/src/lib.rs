@@ -200,7 +200,7 @@ pub use self::Timer as Due;
 pub use self::TransactionMetrics as TransactionFigures;
 pub use self::TruncatedRecords as CutRecords;
 
-/// For our own crates. Any release may change it.
+/// Items for Headwater's own crates. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::clients::schemas::{

@@ -37,11 +37,11 @@ use std::sync::{Arc, OnceLock};
 
 /// The inputs for starting a node.
 pub struct NodeStart {
-    /// This broker.
+    /// This broker's id.
     pub me: BrokerId,
     /// The broker's startup configuration.
     pub server: Arc<ServerConfig>,
-    /// Its log directories, opened and locked.
+    /// The broker's log directories, opened and locked.
     pub folders: Vec<Arc<BrokerLogDir>>,
     /// Authorizes requests.
     pub authorizer: Arc<dyn Authorizer>,
@@ -94,7 +94,7 @@ pub struct Node {
     pub(crate) shares: ShareSubsystem,
 }
 
-/// Dropping a node does not sync its logs. Only a clean stop does.
+/// Dropping a node does not fsync its logs. Only a clean shutdown does.
 impl Drop for Node {
     fn drop(&mut self) {
         // Break the `Arc` cycles formed by replica moves, waiting cleaners and dirty partitions, which would otherwise
@@ -105,7 +105,7 @@ impl Drop for Node {
 }
 
 impl Node {
-    /// A broker that knows nothing of its cluster yet.
+    /// Creates a broker with an empty metadata image.
     pub fn new(start: NodeStart) -> Self {
         let image = Arc::new(Image::default());
         let settings = Arc::new(BrokerConfig::resolve(layers(&start.server, &image, start.me)));
@@ -237,7 +237,7 @@ impl Node {
         fetchers::address_of(&self.view.load().image, broker, &self.server.inter_broker_listener)
     }
 
-    /// The groups that this broker coordinates.
+    /// Returns the status of each group that this broker coordinates.
     pub fn group_statuses(&self, now: Now, out: &mut Outbox) -> GroupStatuses {
         self.group_statuses_with_ranges(now, out).0
     }
@@ -303,13 +303,13 @@ impl Node {
         self.report_changes(out);
     }
 
-    /// The partitions of the offsets topic that have group timers due at `now`. Use it to check whether any work
-    /// remains when several threads call [`Node::poll_groups`].
+    /// The partitions of `__consumer_offsets` that have group timers due at `now`. When several threads call
+    /// [`Node::poll_groups`], this shows whether any work remains.
     pub fn groups_due(&self, now: Now) -> Vec<i32> {
         self.groups.coordinator.due_partitions(now)
     }
 
-    /// Does the due work of the groups in a partition of the offsets topic, as requested by
+    /// Runs the group coordinator's due work for one `__consumer_offsets` partition, as requested by
     /// [`Timer::Groups`](crate::Timer::Groups).
     #[doc(alias = "attend")]
     pub fn poll_groups(&self, partition: i32, now: Now, out: &mut Outbox) {
@@ -318,7 +318,7 @@ impl Node {
         self.end_round(out);
     }
 
-    /// Whether a log directory gets no new replicas (KIP-1066).
+    /// Whether a log directory is cordoned, meaning that no new replicas are placed in it (KIP-1066).
     pub(crate) fn is_cordoned(&self, log_dir: &Arc<BrokerLogDir>, settings: &BrokerConfig) -> bool {
         self.storage.log_dirs.is_cordoned(log_dir, settings)
     }

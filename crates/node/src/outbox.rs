@@ -19,7 +19,7 @@ use headwater_types::Ticket;
 pub enum Wake {
     /// A partition has reached the awaited offset, or may have.
     Reached,
-    /// Its deadline has passed.
+    /// The parked request's deadline has passed.
     Deadline,
     /// The controller has responded to the parked request's command.
     Command(Box<OpenOutcome>),
@@ -31,7 +31,7 @@ pub enum Wake {
     Transaction(Box<headwater_transaction::Response>),
     /// A share coordinator has answered.
     ShareState(Box<StateResult>),
-    /// The shell has probed a mirror's source.
+    /// The result of the shell's probe of a mirror's source cluster.
     MirrorProbed(Box<Result<MirrorProbeResult, CommandError>>),
     /// The shell has answered a request of the Tier API.
     Tier(Box<TierResponse>),
@@ -54,8 +54,7 @@ pub enum Pool {
     Open,
     /// For work that no request waits for.
     Background,
-    /// For compaction: [`CLEANERS_MAX`](crate::CLEANERS_MAX) tasks may run at a time, and each may
-    /// take long.
+    /// For compaction tasks, which may run for a long time. At most [`CLEANERS_MAX`](crate::CLEANERS_MAX) run at once.
     Clean,
 }
 

@@ -9,8 +9,8 @@ use crate::reply::Reply;
 use headwater_types::{Ticket, WorkerId};
 use std::collections::BTreeSet;
 
-/// The maximum number of parked requests per worker. A connection whose request exceeds the limit is closed. The limit
-/// is about ten times the need of 10,000 connections with five requests each.
+/// The maximum number of parked requests per worker. A connection whose request exceeds the limit is closed. For scale,
+/// 10,000 connections with five requests each use about a tenth of it.
 pub const PARKED_MAX: usize = 1 << 19;
 
 /// Whether a resumed request is done.
@@ -42,7 +42,7 @@ pub(crate) enum ResumeOutcome {
     Ready(Reply),
     /// The response is ready, and the connection closes after it.
     ReadyThenClose(Reply),
-    /// Nothing is to be sent.
+    /// The request is complete, and gets no response.
     Silent,
     /// The connection's throttle time has ended. The parked entry was only a placeholder for that delay, so nothing is
     /// sent.
@@ -97,7 +97,7 @@ impl ParkedTable {
         Self { worker, slots: Vec::new(), free: Vec::new(), deadlines: BTreeSet::new() }
     }
 
-    /// A ticket for a handler that may park; `None` when the table is full.
+    /// Reserves a ticket for a request that may be parked. Returns `None` if the table is full.
     pub fn reserve(&mut self) -> Option<Ticket> {
         if let Some(index) = self.free.pop() {
             let (generation, state) = self.slots.get_mut(index as usize)?;
@@ -176,7 +176,7 @@ impl ParkedTable {
         }
     }
 
-    /// Puts back a request with a new deadline.
+    /// Parks a resumed request again, with a new deadline.
     pub fn put_back_until(
         &mut self,
         ticket: Ticket,
@@ -192,7 +192,7 @@ impl ParkedTable {
         self.put_back(ticket, entry);
     }
 
-    /// Releases the ticket of a request that was taken out and is done.
+    /// Releases the ticket and deadline of a completed request. The caller has already taken `entry` out of its slot.
     pub fn finish(&mut self, ticket: Ticket, entry: &Entry) {
         if let Some(deadline_ms) = entry.deadline_ms {
             self.deadlines.remove(&(deadline_ms, ticket));

@@ -1,4 +1,4 @@
-//! The field by which a broker identifies itself to another broker that has connected to it.
+//! The DescribeCluster tagged field with which a broker identifies itself to a connecting broker.
 //!
 //! Kafka's DescribeCluster identifies the cluster, but not the responding broker. So a broker marks its request with a
 //! tagged field (KIP-482), and the response has one too. Release 0.1.0 ignores the field.
@@ -18,7 +18,7 @@ const IDENTITY_TAG: u32 = 10_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PeerIdentity {
-    /// Its node id.
+    /// The broker's node id.
     pub broker: BrokerId,
     /// The ids of the broker's log directories. They tell two brokers apart even if operators have given their clusters
     /// the same cluster id.
@@ -47,7 +47,8 @@ impl PeerIdentity {
         }
     }
 
-    /// The broker that has answered [`PeerIdentity::request`]. `None` if it does not identify itself.
+    /// Reads the broker's identity from its response to [`PeerIdentity::request`]. Returns `None` if the response has
+    /// no identity.
     pub fn read_from(response: &DescribeClusterResponse) -> Option<Self> {
         let (broker, log_dirs) =
             response.unknown_tagged_fields.get(IDENTITY_TAG)?.split_first_chunk()?;

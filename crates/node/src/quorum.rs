@@ -6,13 +6,13 @@ use headwater_types::{BrokerId, DirectoryId};
 /// One member of the quorum, voter or observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumReplica {
-    /// Its node id.
+    /// The member's node id.
     pub node: BrokerId,
     /// The id of its metadata directory.
     pub directory: DirectoryId,
     /// The end offset of the replica's metadata log.
     pub log_end: i64,
-    /// When it last fetched, by the leader's wall clock in ms; -1 if unknown.
+    /// When the replica last fetched, in ms on the leader's wall clock; -1 if unknown.
     pub last_fetch_ms: i64,
     /// When the replica was last caught up with the leader, in ms; -1 if unknown.
     pub last_caught_up_ms: i64,
@@ -29,10 +29,9 @@ pub struct QuorumStatus {
     pub high_watermark: i64,
     /// The voting members.
     pub voters: Vec<QuorumReplica>,
-    /// The members that replicate without voting.
+    /// The members that replicate the metadata log but do not vote.
     pub observers: Vec<QuorumReplica>,
-    /// Where the voters' controllers can be reached, as far as known. A quorum of one opens no port
-    /// and names none.
+    /// The known endpoints of the voters' controllers. Empty for a single-node quorum, which opens no controller port.
     pub endpoints: Vec<(BrokerId, Vec<Endpoint>)>,
 }
 
@@ -47,7 +46,7 @@ pub trait QuorumSource: Send + Sync {
     }
 }
 
-/// A node without a quorum, for tests.
+/// A `QuorumSource` for tests, which always reports an empty quorum status.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoQuorum;
 

@@ -9,8 +9,9 @@
 //! * Each partition carries the offset up to which the follower's log is on stable storage. Kafka has no such field,
 //!   because there a record counts as replicated once it is in the page cache.
 //! * A per-partition flag reports that the follower's log is damaged, so that the leader directs no consumer to it.
-//! * A per-partition flag reports that the follower uses `durability=fsync`. If only the leader does, the response says
-//!   so. The two may learn of a config change at different times, and the stronger durability applies.
+//! * A per-partition flag reports that the follower uses `durability=fsync`. A flag in the response reports that only
+//!   the leader uses it. Leader and follower may learn of a config change at different times, so the stronger
+//!   durability applies.
 //! * A per-partition flag reports that the follower's disk is full, so that producers do not wait for that follower.
 //! * A per-partition flag reports that the follower refuses to truncate, because the leader lacks committed records.
 //!   The leader then gives up its leadership.
@@ -168,7 +169,8 @@ pub fn wants_sync(data: &PartitionData) -> bool {
     data.unknown_tagged_fields.get(SYNC_TAG).is_some()
 }
 
-/// Adds to the response which tombstones and transaction markers compaction may have removed from the leader's log.
+/// Adds a tagged field to the fetch response. It tells the follower which tombstones and transaction markers compaction
+/// may have removed from the leader's log.
 pub fn set_removed_markers(data: &mut PartitionData, removed: RemovedMarkers) {
     if removed != RemovedMarkers::default() {
         let field = [removed.end.0.to_be_bytes(), removed.count.to_be_bytes()].concat();

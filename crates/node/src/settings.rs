@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// No configs.
+/// An empty config map, used for a resource without overrides.
 static NONE: Configs = Configs::new();
 
 /// Returns this broker's config layers: its static config, and the dynamic cluster-wide and per-broker configs from the
@@ -123,7 +123,7 @@ pub(crate) fn durability(config: &TopicConfig) -> Durability {
     }
 }
 
-/// A local retention limit with this value is the same as the total retention limit.
+/// The value of `local.retention.ms` or `local.retention.bytes` that means "use the total retention limit".
 const AS_TOTAL: i64 = -2;
 
 /// Returns a tiered topic's retention limits: first the total retention, then the local retention.
@@ -182,7 +182,8 @@ pub(crate) fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -
     }
 }
 
-/// A compacted topic rolls within `max.compaction.lag.ms`, because records in the active segment cannot be compacted.
+/// The effective `segment.ms`. For a compacted topic it is capped at `max.compaction.lag.ms`, because records in the
+/// active segment cannot be compacted.
 fn segment_ms(config: &TopicConfig) -> i64 {
     match config.cleanup_policy.compact {
         true => config.segment_ms.min(config.max_compaction_lag_ms),

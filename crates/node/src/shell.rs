@@ -13,7 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 /// The environment that carries out a node's effects.
 pub trait Shell {
-    /// Resumes a request, perhaps of another worker.
+    /// Resumes a parked request, which may belong to another worker.
     fn wake(&mut self, ticket: Ticket, wake: Wake);
 
     /// Sends a command to the active controller. Once the node's metadata includes the decision, the shell passes the
@@ -36,7 +36,7 @@ pub trait Shell {
 #[non_exhaustive]
 #[doc(alias = "Due")]
 pub enum Timer {
-    /// [`Node::poll_groups`] for a partition.
+    /// Runs [`Node::poll_groups`] for the given partition of `__consumer_offsets`.
     Groups(i32),
     /// Runs [`Node::replicate`] to fetch from the given leader.
     Replication(BrokerId),
@@ -44,13 +44,13 @@ pub enum Timer {
     Transactions(i32),
     /// Pending transaction markers can make progress.
     Markers,
-    /// Schema registry lookups are queued. Only the real broker's shell has a registry.
+    /// Schema registry lookups are waiting to run. Only the real broker has a registry client.
     #[doc(hidden)]
     SchemaLookups,
-    /// Share partitions that this broker leads have work.
+    /// Work is due in the share partitions that this broker leads.
     #[doc(hidden)]
     Shares,
-    /// The coordinator of a partition of `__share_group_state` has work.
+    /// Work is due in the share coordinator for this partition of `__share_group_state`.
     #[doc(hidden)]
     ShareStates(i32),
     /// Requests to share coordinators or other brokers can make progress.
@@ -68,7 +68,8 @@ pub enum Timer {
 pub enum Requester {
     /// A parked request.
     Request(Ticket),
-    /// The leader replicas that proposed the ISR changes in this AlterPartition command.
+    /// The partition leaders on this broker. The value is the AlterPartition command with the ISR changes that they
+    /// proposed.
     InSync(AlterPartition),
 }
 

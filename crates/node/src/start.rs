@@ -1,5 +1,6 @@
-//! A broker's startup steps, in order: it checks and opens its log directories, gives the controller its rules,
-//! compares its log directories with the metadata, and registers. Shells chain these steps.
+//! A broker's startup steps, in order: it checks and opens its log directories, gives the controller its config rules
+//! and policy, compares its log directories with the metadata, and registers. The real broker and the simulation each
+//! call these steps in turn.
 
 use crate::features;
 use crate::node::Node;
@@ -212,7 +213,7 @@ pub fn missing_copies(node: &Node) -> Vec<String> {
 /// case the directory is new.
 ///
 /// # Errors
-/// A log directory cannot be used, or they belong to different clusters.
+/// A log directory cannot be used, or the directories belong to different clusters.
 #[doc(alias = "open_folders")]
 pub fn open_log_dirs(
     server: &ServerConfig,
@@ -252,7 +253,7 @@ pub fn open_log_dirs(
 fn restore_clean_shutdown(log_dirs: &[LogDir]) {
     for dir in log_dirs {
         if let Some(clean_shutdown) = dir.clean_shutdown() {
-            // If this fails, the next startup assumes a crash.
+            // Ignore errors: without the marker, the next startup merely recovers as after a crash.
             let _ = dir.close_clean(&[], clean_shutdown.broker_epoch);
         }
     }
@@ -285,7 +286,7 @@ pub fn initialize(cluster_id: String) -> InitializeCluster {
     }
 }
 
-/// The controller's policy for these settings.
+/// Builds the controller's policy (topic defaults, config rules and supported features) from the server's settings.
 pub fn policy(server: &ServerConfig) -> Policy {
     let settings = BrokerConfig::resolve(Layers::at_start(server));
     // Base the default replication factor on the expected number of brokers. They register one by one, and a topic
@@ -391,8 +392,9 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
     }
 }
 
-/// Builds the broker's registration command. The command names the broker epoch that it replaces, because it may reach
-/// the controller after this process has ended. After STALE_BROKER_EPOCH, a starting broker retries with a new command.
+/// Builds the broker's registration command. It names the broker epoch that it replaces, so that a command that arrives
+/// after this process has ended cannot replace a newer registration. After STALE_BROKER_EPOCH, a starting broker
+/// retries with a new command.
 pub fn registration_command(node: &Node, registration: RegisterBroker) -> Command {
     let replaced_epoch = node.view().image.broker(node.me()).map_or(-1, |known| known.epoch);
     Command::RegisterBrokerAfter { registration, replaced_epoch }

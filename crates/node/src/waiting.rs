@@ -16,8 +16,8 @@ const JOB_WAIT_MAX_MS: i64 = 300_000;
 pub(crate) enum Condition {
     /// The log is open.
     Open,
-    /// This many bytes can be read from this offset at once, without a background task that first loads or validates
-    /// them.
+    /// The given number of bytes can be read from the given offset immediately. No background task has to load or
+    /// validate them first.
     Warm(Offset, usize),
     /// A search for this timestamp can run without a task first loading data from disk or validating it.
     WarmTime(i64),

@@ -27,7 +27,7 @@ use thiserror::Error;
 /// 100,000 partitions takes a tenth of it.
 pub const REQUEST_MEMORY_BYTES_MAX: usize = 64 << 20;
 
-/// Why a frame cannot be answered, so that its connection must be closed.
+/// The reason why a request frame cannot be answered. Its connection must then be closed.
 #[derive(Debug, Error)]
 #[expect(missing_docs, reason = "each message says it")]
 pub enum FrameError {
@@ -54,7 +54,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// A worker without connections.
+    /// Creates a worker that has no connections yet.
     pub fn new(id: WorkerId) -> Self {
         Self {
             id,
@@ -206,8 +206,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Resumes a parked request. Returns its connection if that may now have a response to send, or accept another
-    /// request.
+    /// Resumes a parked request. Returns its connection if the connection may now be ready to send a response or accept
+    /// another request.
     #[doc(hidden)]
     pub fn handle_wake(
         &mut self,
@@ -271,7 +271,8 @@ impl Worker {
         Some(id)
     }
 
-    /// Whether the shell should measure its calls for [`Worker::charge_time`].
+    /// Whether any quotas are set. If so, the caller should time its request handling and report it with
+    /// [`Worker::charge_time`].
     #[doc(hidden)]
     pub fn has_quotas(&self) -> bool {
         self.has_quotas
@@ -285,7 +286,8 @@ impl Worker {
         }
     }
 
-    /// A request whose deadline has passed: it is to be resumed with [`Wake::Deadline`].
+    /// Returns the ticket of the next parked request whose deadline has passed. The caller must resume it with
+    /// [`Wake::Deadline`].
     pub fn pop_expired(&mut self, now: Now) -> Option<Ticket> {
         self.parked.pop_expired(now.monotonic_ms)
     }
@@ -311,8 +313,7 @@ impl Worker {
 
     /// Removes a connection and its parked requests.
     pub fn disconnect(&mut self, node: &Node, id: ConnectionId) {
-        // The outbox can be discarded, because it only asks for the share sessions' record locks to be released at
-        // once. The next tick releases them anyway.
+        // Discarding the outbox only delays the release of the share sessions' record locks until the next tick.
         self.disconnect_into(node, id, &mut Outbox::new());
     }
 

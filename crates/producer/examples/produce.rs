@@ -22,11 +22,11 @@ pub(crate) async fn produce(bootstrap: &str) -> Result<(), Box<dyn Error>> {
     for order in 1..=1_000 {
         let customer = format!("customer-{}", order % 10);
         let value = format!(r#"{{"order": {order}}}"#);
-        // Waits for room in the producer's memory, not for the broker.
+        // `send` waits for space in the producer's buffer, but not for the broker's acknowledgement.
         last = Some(producer.send(Record::to("orders").key(&customer).value(&value)).await?);
     }
     if let Some(delivery) = last {
-        // Waits for the broker.
+        // Wait until the broker has acknowledged the last record.
         let metadata = delivery.await?;
         println!(
             "the last order is {}-{} at {:?}",

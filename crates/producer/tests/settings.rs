@@ -72,7 +72,8 @@ fn a_setting_without_effect_is_named_in_the_log() {
             let line = told(name, value);
             assert!(line.contains("WARN") && line.contains(name), "{line}");
         }
-        // No warning for a setting that takes effect, matches the fixed behaviour, or does not apply here.
+        // These settings cause no warning: the first is supported, the second asks for what this client always does,
+        // and the third applies only to Java.
         for (name, value) in [
             ("connections.max.idle.ms", "1000"),
             ("metadata.recovery.strategy", "rebootstrap"),

@@ -1,5 +1,5 @@
-//! Tracing spans of sent records. This test has its own binary, because `tracing` caches across all threads whether a
-//! span is enabled.
+//! Tests the tracing spans of sent records. It needs its own binary, because `tracing` caches process-wide whether a
+//! span is enabled, so other tests could interfere.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! The former names of released methods.
+//! The former names of renamed methods, kept for compatibility with earlier releases.
 
 use crate::{
     EpochEnd, FetchRefused, Fetched, Follower, FollowerFetch, FollowerRun, IsrLimits, IsrMetadata,

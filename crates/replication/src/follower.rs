@@ -27,8 +27,8 @@ pub struct EpochEnd {
 }
 
 impl EpochEnd {
-    /// The point where a fetcher's log diverges from this one, if it does (KIP-320). `self` is this log's lookup of the
-    /// fetcher's latest epoch, and `end` is the fetcher's log end.
+    /// The point where a fetcher's log diverges from the local log, if it does (KIP-320). `self` is the result of
+    /// looking up the fetcher's `latest_epoch` in the local log, and `end` is the fetcher's log end offset.
     pub fn divergence(self, end: EndOffset, latest_epoch: LeaderEpoch) -> Option<Self> {
         (self.epoch < latest_epoch || self.end < end).then_some(self)
     }
@@ -50,7 +50,7 @@ pub struct LogPosition {
     pub syncs: bool,
     /// Whether the replica's disk has been full for a while.
     pub is_full: bool,
-    /// Whether some of its records cannot be read.
+    /// Whether some of the replica's records are unreadable.
     pub is_damaged: bool,
 }
 
@@ -142,7 +142,8 @@ impl Follower {
         self.high_watermark
     }
 
-    /// Whether the leader has responded, and this replica has all records that were committed then.
+    /// Whether this replica has reached the high watermark that the leader last reported. False before the leader's
+    /// first response.
     pub fn has_caught_up(&self) -> bool {
         self.has_response && self.high_watermark >= self.leaders_high_watermark
     }
@@ -213,8 +214,8 @@ impl Follower {
         self.high_watermark = self.high_watermark.min(end);
     }
 
-    /// Records the log end after an append, or after a response without records. Returns the new high watermark if it
-    /// moved.
+    /// Advances the high watermark to the leader's, capped at the local log end offset `end`. Call it after an append
+    /// or a response without records. Returns the new high watermark if it moved.
     pub fn appended(&mut self, end: EndOffset) -> Option<EndOffset> {
         let known = self.leaders_high_watermark.min(end);
         if known <= self.high_watermark {

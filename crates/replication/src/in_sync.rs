@@ -17,8 +17,8 @@ pub struct IsrMetadata {
     /// The high watermark does not advance while the ISR is smaller than this (KIP-966). It is `min.insync.replicas`,
     /// capped at the number of replicas.
     pub min: usize,
-    /// Whether a replica outside the ISR is still eligible to lead (KIP-966). It has only the records that were
-    /// committed when it left, so the high watermark must not advance.
+    /// Whether the partition has an eligible leader replica outside the ISR (KIP-966). Such a replica may lack all
+    /// records after those committed when it left, so the high watermark must not advance.
     pub has_eligible: bool,
 }
 

@@ -12,13 +12,14 @@ use crate::in_sync::{IsrLimits, IsrMetadata, IsrProposal, IsrResponse, IsrState}
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Offset};
 use std::collections::BTreeMap;
 
-/// Where a record must be stored on every in-sync replica before it counts as committed.
+/// Whether a record must be synced to disk on every in-sync replica before it counts as committed, or need only be in
+/// their page caches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Durability {
     /// On stable storage, so the record survives a power cut of all replicas at once.
     #[default]
     Fsync,
-    /// The page cache, as in Apache Kafka. A record survives as long as one in-sync replica keeps running.
+    /// In the page cache, as in Apache Kafka. A record survives as long as one in-sync replica keeps running.
     Replicated,
 }
 
@@ -35,7 +36,7 @@ pub struct LeaderStart {
     pub in_sync: Vec<BrokerId>,
     /// End of the local log.
     pub log_end: EndOffset,
-    /// How far the local log is on stable storage.
+    /// The offset up to which the local log is synced to disk.
     pub durable_end: EndOffset,
     /// The highest high watermark that this replica knew before it became leader.
     pub high_watermark: EndOffset,
@@ -57,7 +58,7 @@ pub struct FollowerReport {
 pub struct FollowerRun {
     /// The follower.
     pub replica: BrokerId,
-    /// The epoch of its broker's registration, which rises with each start of the broker.
+    /// The follower's broker epoch, which increases each time that broker starts.
     pub broker_epoch: i64,
     /// Increases with each fetch within one broker epoch. A follower fetches over several connections, so fetches may
     /// arrive out of order.
@@ -79,7 +80,7 @@ pub enum Fetched {
 /// Why a leader rejects a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchRefused {
-    /// The follower is in an earlier epoch.
+    /// The fetch has an older leader epoch than the leader's.
     Fenced,
     /// The follower is in a later epoch than this broker knows.
     UnknownEpoch,
@@ -90,7 +91,7 @@ pub enum FetchRefused {
     Restarted,
 }
 
-/// The written and the durable end of one replica's log.
+/// One replica's log end offset, and the offset up to which its log is fsynced.
 #[derive(Clone, Copy, Debug, Default)]
 struct EndOffsets {
     log: EndOffset,
@@ -191,7 +192,8 @@ impl FollowerState {
 pub struct Leader {
     broker_id: BrokerId,
     epoch: LeaderEpoch,
-    /// The log end when this broker became leader. The log may have records of the same epoch before it.
+    /// The log end offset when this broker became leader. Earlier records may have the same leader epoch, so this is
+    /// not always the epoch's start offset.
     start: EndOffset,
     /// A client may have been told that the records before this offset are deleted. So a replica cannot join the ISR
     /// until its log start offset reaches this offset.
@@ -207,7 +209,8 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// A leader that has just been elected (or found itself elected at start).
+    /// Creates the leader state for a replica that was just elected, or that is already the leader when the broker
+    /// starts.
     pub fn new(start: LeaderStart) -> Self {
         Self::with_isr_metadata(start, IsrMetadata::default())
     }
@@ -259,7 +262,7 @@ impl Leader {
             .any(|id| id != self.broker_id && is_silent(id))
     }
 
-    /// How many replicas are in sync, this one included.
+    /// The size of the committed ISR, including the leader.
     pub fn in_sync_count(&self) -> usize {
         self.isr.committed().len()
     }
@@ -425,8 +428,8 @@ impl Leader {
     /// if the response to an earlier request was lost. Call it every second or two, but not while a request is in
     /// flight.
     ///
-    /// `may_join` says whether the metadata allows a broker with this broker epoch (-1 for any) in the ISR. The call
-    /// may move the high watermark.
+    /// `may_join` returns whether the metadata allows a broker with the given broker epoch (-1 for any) to join the
+    /// ISR. This method may also advance the high watermark.
     #[doc(alias = "review_in_sync")]
     pub fn propose_isr_change(
         &mut self,
@@ -529,8 +532,8 @@ impl Leader {
         self.isr.is_under_min_isr() || others.any(|replica| self.end_of(*replica) < end)
     }
 
-    /// How far a replica has got for the purpose of the high watermark: its log end offset, or its synced end offset if
-    /// the topic requires fsync.
+    /// The replica's offset that counts toward the high watermark: its log end offset, or its synced end offset if the
+    /// topic requires fsync.
     fn end_of(&self, replica: BrokerId) -> EndOffset {
         let ends = match replica == self.broker_id {
             true => self.local,

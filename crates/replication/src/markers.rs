@@ -1,7 +1,7 @@
 //! Keeps deleted keys from coming back through a replica that has missed their tombstones.
 //!
-//! Compaction removes a *marker* (a tombstone, or the end of a transaction) some time after the records that it
-//! invalidates. An example of the danger:
+//! In this module, a *marker* is a tombstone or a transaction's commit or abort marker. Compaction removes a marker
+//! some time after it removes the records that the marker invalidates. This can go wrong as follows:
 //!
 //! 1. A follower copies `k=1` at offset 5, and goes away.
 //! 2. The leader appends a tombstone for `k` at offset 9. Compaction removes offset 5, and later offset 9.
@@ -18,7 +18,8 @@ use headwater_types::EndOffset;
 pub struct RemovedMarkers {
     /// Compaction has removed no tombstone or transaction marker at or after this offset.
     pub end: EndOffset,
-    /// Increases with each removal. Counts are comparable only within one leader epoch.
+    /// Incremented whenever compaction may have removed tombstones or transaction markers. Counts are comparable only
+    /// within one leader epoch.
     pub count: u64,
 }
 

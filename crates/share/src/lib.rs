@@ -1,7 +1,8 @@
 //! The delivery state of share groups (KIP-932), without I/O or clock.
 //!
-//! A share partition is one group's delivery state in one partition. The partition's leader keeps its locks in memory.
-//! The share coordinator keeps the rest in `__share_group_state`. The members are in `headwater-group`.
+//! A share partition is one group's delivery state in one partition. The partition leader keeps the acquisition locks
+//! in memory, and the share coordinator stores the remaining state in `__share_group_state`. Group membership is
+//! handled in `headwater-group`.
 //!
 //! Only Headwater's own crates use this one. Any release may change it.
 //!
@@ -18,7 +19,7 @@
 //! - The leader updates its in-memory state before it writes it to the coordinator, and never rolls back. Only
 //!   responses and dead letters wait for that write.
 //! - Each write holds the whole state. The coordinator merges it monotonically, so the order of writes does not matter.
-//! - The coordinator accepts writes only from the leader that read the state last.
+//! - The coordinator accepts writes only from the partition leader that most recently read the state.
 
 mod partition;
 mod sessions;
@@ -27,7 +28,7 @@ mod states;
 #[cfg(test)]
 mod tests;
 
-/// For our own crates. Any release may change it.
+/// Internal API for other Headwater crates. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::partition::{

@@ -26,7 +26,7 @@ pub struct SessionRequest<'a> {
     pub member: &'a str,
     /// 0 opens a session and -1 closes it.
     pub epoch: i32,
-    /// The request came on this connection.
+    /// The connection on which the request arrived.
     pub connection: ConnectionKey,
     /// Whether the request is a ShareFetch. A ShareAcknowledge cannot change the session's partitions.
     pub is_fetch: bool,

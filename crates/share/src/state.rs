@@ -13,11 +13,12 @@ pub(crate) const GROUP_ID_BYTES_MAX: usize = i16::MAX as usize;
 pub struct ShareKey {
     /// The group's id.
     pub group: Arc<str>,
-    /// The partition. A recreated topic has another id, and so another state.
+    /// The partition. It is identified by topic id, so a recreated topic does not inherit the old topic's share state.
     pub partition: TopicPartition,
 }
 
-/// The key of FindCoordinator. Its hash chooses the partition of `__share_group_state`.
+/// Formats the key as FindCoordinator expects it. The hash of this string selects the partition of
+/// `__share_group_state`.
 impl fmt::Display for ShareKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}:{}", self.group, self.partition.topic, self.partition.partition.0)
@@ -33,7 +34,7 @@ pub enum DeliveryState {
     Acknowledged = 2,
     /// The record is waiting to be written to the dead letter topic (KIP-1191).
     Archiving = 3,
-    /// The broker has stopped delivering the record, or the offset has no record for the group.
+    /// The record will not be delivered again, or the offset holds no record that the group can consume.
     Archived = 4,
 }
 
@@ -43,7 +44,7 @@ impl DeliveryState {
         self as i8
     }
 
-    /// The state with this number. Kafka's "acquired" (1) counts as available.
+    /// Converts Kafka's code to a state, or returns `None` for an unknown code. Acquired (1) maps to `Available`.
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             0 | 1 => Some(Self::Available),
@@ -55,7 +56,7 @@ impl DeliveryState {
     }
 }
 
-/// Consecutive offsets with one state and delivery count.
+/// A range of offsets that share the same delivery state and delivery count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateBatch {
     /// The first offset.
@@ -101,7 +102,7 @@ pub struct ShareState {
 }
 
 impl ShareState {
-    /// Whether DescribeShareGroupOffsets shows no offset, if the log ends at `end`.
+    /// Whether DescribeShareGroupOffsets must hide the start offset. `end` is the partition's end offset.
     ///
     /// Kafka shows no offset while a group waits for a partition's first record, because it has not stored a start
     /// offset yet. Headwater does store one, so that a new leader skips no record, and hides it to match Kafka. A start
@@ -153,7 +154,7 @@ pub enum StateOp {
     Read(LeaderEpoch),
     /// WriteShareGroupState.
     Write(StateWrite),
-    /// DeleteShareGroupState.
+    /// DeleteShareGroupState, which removes the share partition's stored state.
     Delete {
         /// The request's fencing token, which must be greater than the stored one.
         fence: Option<Fence>,

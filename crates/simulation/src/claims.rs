@@ -9,8 +9,9 @@ pub use self::ConfirmedOwnership as Agreed;
 
 /// The partitions that the members of each group believe they own.
 ///
-/// Responses may be delayed, so a member's assignment may be stale for a while. Two members conflict over a partition
-/// only if one definitely owned it for the whole time that the other's request was in flight.
+/// Responses may be delayed, so a member's assignment may be stale for a while. A conflict is therefore reported only
+/// if a response confirms one member as a partition's owner, while another member definitely owned it from that request
+/// until that response.
 #[derive(Debug, Default)]
 pub struct Claims {
     /// For each group and partition, the members that believe they own it, and since when.
@@ -56,8 +57,8 @@ impl Claims {
         }
     }
 
-    /// Describes the conflict if another member definitely owned the partition during this request, having neither
-    /// given it up nor timed out.
+    /// Checks whether two members owned the partition at once. Returns a description if another member owned it
+    /// throughout the request that confirmed `ownership`, without releasing it or timing out.
     pub fn contradicts(&self, ownership: &ConfirmedOwnership<'_>) -> Option<String> {
         let owners = self.owners.get(ownership.group)?.get(&ownership.key)?;
         let surely = |(other, since): &(&String, &Micros)| {
@@ -73,7 +74,8 @@ impl Claims {
         ))
     }
 
-    /// Finds a group that has had members, and one of `keys` that has no owner in it.
+    /// Finds a group in which one of the partitions in `keys` has no owner, and returns both. Groups that never had
+    /// members are ignored.
     pub fn unread(&self, keys: &[Key]) -> Option<(&str, Key)> {
         self.owners.iter().find_map(|(group, owned)| {
             let is_read = |key: &Key| owned.get(key).is_some_and(|owners| !owners.is_empty());

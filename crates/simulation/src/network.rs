@@ -29,7 +29,7 @@ impl MachineId {
         usize::try_from(broker.0).ok()?.checked_sub(1).map(Self)
     }
 
-    /// The broker that runs on the machine.
+    /// The id of the broker that runs on this machine.
     pub fn broker(self) -> BrokerId {
         BrokerId(i32::try_from(self.0 + 1).unwrap_or(i32::MAX))
     }
@@ -40,7 +40,7 @@ impl MachineId {
     }
 }
 
-/// An endpoint of connections.
+/// A participant in the simulated network, which can be one end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Party {
     /// A client, which opens connections but accepts none.
@@ -54,7 +54,7 @@ pub enum Party {
 pub enum Port {
     /// The broker's listener, for clients and other brokers.
     Broker,
-    /// The other voters connect to it.
+    /// The controller listener, to which the other voters connect.
     Controller,
 }
 
@@ -65,14 +65,14 @@ pub struct PipeId(pub u64);
 /// A side of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
-    /// The party that connected.
+    /// The side that opened the connection.
     Client,
-    /// The machine that was connected to.
+    /// The machine that accepts the connection.
     Server,
 }
 
 impl Side {
-    /// The first release's name of [`Side::Server`].
+    /// The former name of [`Side::Server`], kept for compatibility.
     #[expect(non_upper_case_globals, reason = "it stands for a variant")]
     pub const Machine: Self = Self::Server;
 
@@ -90,7 +90,7 @@ impl Side {
 pub enum Piece {
     /// At the server, a connection request. At the client, its acceptance.
     Open,
-    /// Some of the bytes that were sent.
+    /// The next fragment of the connection's byte stream.
     Bytes(Bytes),
     /// The peer has closed or refused the connection.
     End,
@@ -112,14 +112,14 @@ pub struct Arrival {
 pub struct Ends {
     /// The party that connected.
     pub client: Party,
-    /// The machine that was connected to.
+    /// The machine that accepted the connection.
     pub server: MachineId,
     /// The server's port.
     pub port: Port,
 }
 
 impl Ends {
-    /// The party at a side.
+    /// Returns the party at the given end of the connection.
     pub fn at(&self, side: Side) -> Party {
         match side {
             Side::Client => self.client,
@@ -128,10 +128,10 @@ impl Ends {
     }
 }
 
-/// How fast bytes travel, one way.
+/// The network's one-way latency and fragmentation settings.
 #[derive(Clone, Copy, Debug)]
 pub struct Speed {
-    /// Usual delay.
+    /// The typical one-way latency.
     pub delay: Micros,
     /// The probability, per mille, that a fragment of the sent bytes is split again.
     pub split_per_mille: u64,
@@ -190,7 +190,7 @@ struct DeliveryQueue {
 }
 
 impl Network {
-    /// A network without connections.
+    /// Creates a network with no open connections.
     pub fn new(speed: Speed, random: Random) -> Self {
         Self {
             pipes: BTreeMap::new(),
@@ -215,12 +215,12 @@ impl Network {
         (id, arrival)
     }
 
-    /// The server accepts a connection request.
+    /// Accepts a connection request on the server side, and schedules the reply's arrival at the client.
     pub fn accept(&mut self, now: Micros, pipe: PipeId, arrivals: &mut Vec<Arrival>) {
         self.push(now, pipe, Side::Client, Piece::Open, arrivals);
     }
 
-    /// One side sends bytes.
+    /// Sends bytes from one side of a connection to the other.
     pub fn send(
         &mut self,
         now: Micros,
@@ -254,7 +254,8 @@ impl Network {
         if let Some(lost) = self.pipes.get(&pipe)
             && let Some(gone) = lost.vanished
         {
-            // The vanished side has forgotten the connection, so only the other side can close it.
+            // One side has lost the connection's state without closing it, as in a power cut. Only the other side can
+            // still close the connection.
             if from != gone {
                 self.pipes.remove(&pipe);
             }
@@ -269,7 +270,7 @@ impl Network {
         }
     }
 
-    /// Resets a connection. Bytes in flight are lost, and both sides eventually see the end.
+    /// Resets a connection. Bytes in flight are lost, and both sides eventually see the connection close.
     pub fn reset(&mut self, now: Micros, id: PipeId, arrivals: &mut Vec<Arrival>) {
         for to in [Side::Client, Side::Server] {
             if let Some(pipe) = self.pipes.get_mut(&id) {
@@ -353,7 +354,7 @@ impl Network {
         Ok(piece)
     }
 
-    /// Whether the peer has vanished silently, and this side has sent nothing since.
+    /// Whether the peer of side `from` went down without closing the connection, and `from` has sent nothing since.
     pub(crate) fn has_vanished(&self, pipe: PipeId, from: Side) -> bool {
         self.pipes.get(&pipe).is_some_and(|pipe| pipe.vanished == Some(from.other()))
     }
@@ -363,7 +364,7 @@ impl Network {
         self.pipes.get(&pipe).map(|pipe| pipe.ends)
     }
 
-    /// The connections that a party has, or had not long ago, and its side of each.
+    /// Returns a party's open and recently closed connections, each with the party's side (client or server).
     pub fn pipes_of(&self, party: Party) -> Vec<(PipeId, Side)> {
         let side_of = |pipe: &Pipe| {
             [Side::Client, Side::Server].into_iter().find(|side| pipe.ends.at(*side) == party)

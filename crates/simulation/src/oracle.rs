@@ -29,7 +29,7 @@ pub enum TopicKind {
     Stable,
     /// The topic loses its oldest records to DeleteRecords requests.
     Trimmed,
-    /// Retention deletes its oldest records.
+    /// The topic loses its oldest records to retention.
     Aging,
     /// Compaction removes all but the newest record of each key.
     Compacted,
@@ -56,12 +56,13 @@ impl TopicKind {
         }
     }
 
-    /// Whether the log start offset of such a topic never advances.
+    /// Whether topics of this kind never advance their log start offset.
     pub fn keeps_its_front(self) -> bool {
         matches!(self, Self::Stable | Self::Compacted)
     }
 
-    /// The kind of a topic that is named like `stable-0`. A user's program may have topics of other names.
+    /// Parses the kind from a topic name such as `stable-0`. Returns `None` for other names, such as those of a user
+    /// program's topics.
     pub fn of(name: &str) -> Option<Self> {
         let (prefix, _) =
             name.split_once('-').filter(|(_, number)| number.parse::<u32>().is_ok())?;
@@ -72,11 +73,11 @@ impl TopicKind {
 /// A topic that exists, as far as clients know.
 #[derive(Clone, Debug)]
 pub struct Topic {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its id.
+    /// The topic id.
     pub id: TopicId,
-    /// How many partitions it has.
+    /// The topic's partition count.
     pub partitions: i32,
     /// The topic's kind, which determines how it may lose records.
     pub kind: TopicKind,
@@ -104,14 +105,14 @@ pub struct Violation {
     pub at: Micros,
     /// Which rule was broken.
     pub rule: &'static str,
-    /// The details.
+    /// A description of the violation.
     pub what: String,
 }
 
-/// Counts of the clients' work.
+/// The totals of the simulated clients' operations and records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Operations of clients: batches sent, fetches, changes of topics and configs.
+    /// The number of client operations: batches sent, fetches, and changes to topics and configs.
     pub operations: u64,
     /// The number of acknowledged records.
     pub acknowledged: u64,
@@ -126,7 +127,7 @@ pub struct Tally {
 pub struct Oracle {
     /// How many machines there are.
     machines: usize,
-    /// The newest metadata that any of several machines has applied.
+    /// The newest metadata image applied by any machine of a multi-node cluster.
     image: Option<Arc<Image>>,
     /// The class of faults that the cluster's topics are configured to survive.
     hazard: Option<Hazard>,
@@ -161,18 +162,19 @@ pub struct Oracle {
     committed: BTreeMap<Key, i64>,
     /// The highest acknowledged offset commit of each group and partition.
     group_offsets: BTreeMap<(String, Key), i64>,
-    /// The records that members of groups have finished.
+    /// The records that group members have processed, by group and partition.
     processed: BTreeMap<(String, Key), Progress>,
     claims: Claims,
     ledger: Ledger,
     jobs: Jobs,
-    /// Event counts, by their names in a report.
+    /// How often each kind of event occurred, keyed by the name that the report shows.
     counts: BTreeMap<&'static str, u64>,
     /// Whether a fault has made any machine's wall clock jump.
     clocks_differ: bool,
     /// When the coordinator of each `__transaction_state` partition last changed.
     coordinator_moved_at: BTreeMap<i32, Micros>,
-    /// When a transaction coordinator last moved while the wall clocks differed.
+    /// The last time that a transaction coordinator moved to another broker while the machines' wall clocks were
+    /// skewed.
     skewed_move_at: Option<Micros>,
     lossy: BTreeSet<Key>,
     invariants: Invariants,
@@ -184,8 +186,8 @@ pub struct Oracle {
     disrupted_until: Micros,
     /// Until this time a fault may delay requests even in a cluster that has otherwise recovered.
     delay_until: Micros,
-    /// While a minority of the machines is unavailable: for each available machine, the time since which it has been
-    /// part of a healthy majority.
+    /// The time at which each available machine became part of a healthy majority. Used only while a minority of the
+    /// machines is unavailable.
     settled: BTreeMap<MachineId, Micros>,
 }
 
@@ -200,7 +202,8 @@ impl Oracle {
         self.machines.max(1)
     }
 
-    /// Whether there are several machines. In that case a client may get a stale response, and retries.
+    /// Whether the run has several machines. If so, a broker's metadata may be stale, so clients must retry such
+    /// responses.
     pub fn is_cluster(&self) -> bool {
         self.machines > 1
     }
@@ -282,7 +285,8 @@ impl Oracle {
         self.deleted.contains(&id)
     }
 
-    /// Records that a producer has received acknowledgements for this partition up to the offset `before`.
+    /// Records that a producer has received acknowledgements for this partition up to, but not including, the offset
+    /// `before`.
     #[doc(alias = "told")]
     pub fn record_acknowledged(&mut self, key: Key, before: i64) {
         let told = self.acknowledged.entry(key).or_default();
@@ -291,7 +295,7 @@ impl Oracle {
         }
     }
 
-    /// The end offset up to which a partition was acknowledged to producers.
+    /// The offset after the last record of this partition that was acknowledged to a producer, or 0 if there is none.
     #[doc(alias = "told_before")]
     pub fn acknowledged_before(&self, key: Key) -> i64 {
         self.acknowledged.get(&key).and_then(|told| told.last()).map_or(0, |(before, _)| *before)
@@ -309,8 +313,8 @@ impl Oracle {
         self.history.deleted_below(key, Offset(below));
     }
 
-    /// Records that a partition's only copy was damaged. From now on only the content of its records is checked. Damage
-    /// at the log end looks like a torn write, so offsets may be reused.
+    /// Records that a partition's only copy was damaged. From now on only its records' content is checked, because
+    /// damage at the log end looks like a torn write and offsets may be reused.
     pub fn damaged(&mut self, key: Key) {
         self.flipped.insert(key);
         let partition = self.partitions.values().find(|partition| partition.key == key);
@@ -325,12 +329,13 @@ impl Oracle {
         self.invariants.forget(key);
     }
 
-    /// Whether a partition's only copy was damaged, or given up in an unclean election.
+    /// Whether a partition may legitimately have lost records, because its only copy was damaged or it had an unclean
+    /// election.
     pub fn is_rotten(&self, key: Key) -> bool {
         self.lossy.contains(&key)
     }
 
-    /// Whether bits may have changed in the only good copy of a partition.
+    /// Whether injected bit flips may have corrupted a partition's only intact replica.
     pub fn is_flipped(&self, key: Key) -> bool {
         self.flipped.contains(&key)
     }
@@ -386,7 +391,7 @@ impl Oracle {
         self.processed.entry((group.to_owned(), key)).or_default().done(offset);
     }
 
-    /// The first offset that no member of a group has processed.
+    /// The partition's first offset that the group has not processed yet.
     pub fn processed_before(&self, group: &str, key: Key) -> i64 {
         self.processed.get(&(group.to_owned(), key)).map_or(0, Progress::before)
     }
@@ -401,8 +406,8 @@ impl Oracle {
         &mut self.jobs
     }
 
-    /// Notes that a broker has acknowledged or served a record of a user's program, and checks that no different record
-    /// had the same offset. `content` is a digest of the record.
+    /// Tracks a user program's record that a broker acknowledged or served, and reports a violation if a different
+    /// record had the same offset. `content` is a digest of the record.
     pub fn note_program_record(&mut self, id: TopicPartition, offset: i64, content: u64) {
         if !self.was_unclean(id) && !self.program_records.record(id, offset, content) {
             let topic = self.image().and_then(|image| image.topic(id.topic));
@@ -434,13 +439,14 @@ impl Oracle {
         self.clocks_differ = true;
     }
 
-    /// Whether a transaction that began at `since` may be aborted before its timeout. A new coordinator compares its own
-    /// wall clock with the start time that its predecessor has stored.
+    /// Whether a transaction that began at `since` may be aborted before its timeout. Clock skew can cause that after a
+    /// coordinator change, because the new coordinator compares its own wall clock with the start time that its
+    /// predecessor stored.
     pub(crate) fn may_time_out_early(&self, since: Micros) -> bool {
         self.skewed_move_at.is_some_and(|at| at >= since)
     }
 
-    /// The owners of partitions in groups.
+    /// The record of which member owns each partition in each group.
     pub fn claims(&mut self) -> &mut Claims {
         &mut self.claims
     }
@@ -511,7 +517,7 @@ impl Oracle {
         self.violations.push(Violation { at: self.now, rule, what });
     }
 
-    /// The broken rules.
+    /// The invariant violations recorded so far.
     pub fn violations(&self) -> &[Violation] {
         &self.violations
     }

@@ -1,4 +1,4 @@
-//! The plan of a run, generated from its seed.
+//! The plan of a simulation run: its machines, clients and faults, all generated from the seed.
 
 mod cluster;
 mod long;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// The time at which faults begin. Topics and producers exist by then.
 const FAULTS_START: Micros = 5 * SECOND;
-/// The time at which faults end on a single machine.
+/// The time at which fault injection ends in a single-machine run.
 const RUN_TIME: Micros = 240 * SECOND;
 /// The time at which faults end in a cluster. It is earlier than on a single machine, because a cluster does more work
 /// per simulated second.
@@ -35,7 +35,7 @@ const EXPIRY_PER_MILLE: u64 = 100;
 /// One machine of a run.
 #[derive(Clone, Debug)]
 pub struct MachinePlan {
-    /// The machine and its broker.
+    /// The configuration of the machine and its broker.
     pub config: MachineConfig,
     /// The machine's simulated clocks.
     pub clock: Clock,
@@ -46,7 +46,7 @@ pub struct MachinePlan {
 pub struct Plan {
     /// The source of all randomness.
     pub seed: u64,
-    /// When the faults are over.
+    /// The simulated time at which the faults end.
     pub heals_at: Micros,
     /// The machines.
     pub machines: Vec<MachinePlan>,
@@ -60,17 +60,17 @@ pub struct Plan {
     pub producers: Vec<ProducerPlan>,
     /// The clients that read while the producers write.
     pub readers: Vec<ReaderPlan>,
-    /// The members of groups.
+    /// The clients that join consumer groups.
     pub members: Vec<MemberPlan>,
-    /// How many transactional producers make transfers in the bank.
+    /// The number of tellers, which are the bank workload's transactional producers.
     pub tellers: u32,
     /// Multiplies the pauses of the tellers (the bank workload's transactional producers) and of the table writer.
     pub slowdown: u64,
-    /// The programs that write with our own library.
+    /// The simulated programs that use `headwater-producer`.
     pub producer_programs: Vec<ProgramPlan>,
-    /// The programs that read with our own library.
+    /// The simulated applications that consume with `headwater-consumer`.
     pub consumer_programs: Vec<ConsumerPlan>,
-    /// The faults.
+    /// The faults to inject.
     pub faults: Vec<Fault>,
 }
 
@@ -80,12 +80,12 @@ impl Plan {
         Random::named(seed, "machines").pick(&[1, 3, 3, 3, 5]).copied().unwrap_or(1)
     }
 
-    /// A setting that all brokers are started with.
+    /// Looks up a static config that all brokers share. Returns `None` if it is not set explicitly.
     pub(crate) fn setting(&self, name: &str) -> Option<&str> {
         Layers::at_start(&self.machines.first()?.config.server).set_text(name)
     }
 
-    /// Whether a topic without a `durability` of its own commits only synced records.
+    /// Whether records must be fsynced before they are committed, in topics that do not override `durability`.
     pub(crate) fn syncs_by_default(&self) -> bool {
         !self.setting("durability").is_some_and(is_replicated)
     }
@@ -93,7 +93,7 @@ impl Plan {
     /// Generates the plan of a single-machine run from a seed.
     ///
     /// # Errors
-    /// The broker's configuration is refused, which is a bug.
+    /// The generated broker config is invalid, which is a bug.
     pub fn draw(seed: u64) -> Result<Self, ServerConfigError> {
         Self::draw_with_machines(seed, 1)
     }
@@ -278,7 +278,7 @@ impl Plan {
         calm
     }
 
-    /// The same run with other faults.
+    /// Returns a copy of this plan with its faults replaced by `faults`.
     #[must_use]
     pub fn with_faults(&self, faults: Vec<Fault>) -> Self {
         Self { faults, ..self.clone() }
@@ -314,7 +314,7 @@ pub(crate) fn hazard_of(cluster: Option<&ClusterPlan>) -> Hazard {
     cluster.map_or(Hazard::PowerCuts, |cluster| cluster.hazard)
 }
 
-/// Whether a value of `durability` commits records before they are synced.
+/// Whether a `durability` config value is `replicated`, with which records are committed before they are fsynced.
 fn is_replicated(durability: &str) -> bool {
     durability.trim().eq_ignore_ascii_case("replicated")
 }

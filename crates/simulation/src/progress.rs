@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 /// The records of a partition that some member has processed. The partition's offsets must have no gaps.
 #[derive(Debug, Default)]
 pub struct Progress {
-    /// All records before this offset are done.
+    /// All records before this offset have been processed.
     before: i64,
-    /// The offsets above `before` that are already done.
+    /// The offsets above `before` that were processed out of order.
     ahead: BTreeSet<i64>,
 }
 
 impl Progress {
-    /// Marks a record as done. Marking it twice has no effect.
+    /// Marks a record as processed. Marking it again has no effect.
     pub fn done(&mut self, offset: i64) {
         if offset >= self.before {
             self.ahead.insert(offset);

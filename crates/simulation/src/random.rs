@@ -2,7 +2,7 @@
 
 use headwater_types::SplitMix64;
 
-/// A pseudo-random stream that its seed determines.
+/// A deterministic, seeded random number generator.
 #[derive(Clone, Debug)]
 pub struct Random {
     stream: SplitMix64,
@@ -23,14 +23,14 @@ impl Random {
         Self { stream: SplitMix64::new(state) }
     }
 
-    /// The next number.
+    /// Returns the next random `u64`.
     pub fn draw(&mut self) -> u64 {
         self.stream.draw()
     }
 
     /// A number below `end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
-        // Scale by multiplication. The bias is negligible.
+        // Map the random `u64` to `0..end` by taking the high 64 bits of the product. The bias is negligible.
         let product = u128::from(self.draw()) * u128::from(end);
         u64::try_from(product >> 64).unwrap_or(0)
     }

@@ -1,4 +1,4 @@
-//! A run: machines, network and clients share one event queue and one thread.
+//! Runs one simulation. Its machines, network and clients share one event queue and one thread.
 
 mod inject;
 mod phases;
@@ -45,7 +45,7 @@ const SWEEPS_PER_COMPARISON: u32 = 4;
 const GRACE_PERIOD: Micros = 3 * SECOND;
 /// How long a cluster needs to elect a controller, and then leaders of partitions.
 const ELECTION_TIME: Micros = 5 * SECOND;
-/// How long a broker is down at most.
+/// The maximum time that a broker stays down.
 const LONGEST_DOWN: Micros = 4 * SECOND;
 /// The last octet of the IP address from which machines connect.
 pub(crate) const PEER_OF_MACHINES: u8 = 250;
@@ -58,19 +58,19 @@ pub(crate) const PROGRAM_RECORDS: &str = "records of programs";
 enum Event {
     /// A machine's timer fires.
     Timer(MachineId, Timer),
-    /// Something arrives on a connection.
+    /// The network delivers a connection's next item: its opening, some bytes, or its close.
     Arrival(Arrival),
     /// A client has asked to be woken.
     Wake(ClientId, Micros),
     /// A fault begins. The number is its index in the plan.
     Fault(usize),
-    /// A machine's full disk has room again.
+    /// A machine's disk-full fault ends.
     DiskSpaceFreed(MachineId),
     /// A scheduled crash is overdue: the broker did not reach the triggering disk operation in time.
     CrashOverdue(MachineId),
     /// A machine is replaced.
     Replace {
-        /// The machine.
+        /// The machine to replace.
         machine: MachineId,
         /// The seed that decides which unsynced data survives.
         seed: u64,
@@ -90,23 +90,23 @@ enum Event {
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// A hash of all events, which differs between different runs.
+    /// A hash of all events, for checking whether two runs were identical.
     pub hash: u64,
     /// The number of events.
     pub events: u64,
-    /// Virtual time that has passed.
+    /// The duration of the run, in simulated time.
     pub time: Micros,
-    /// The work that clients did.
+    /// Counts of the clients' activity, such as records acknowledged and read.
     pub tally: Tally,
     /// Faults that happened.
     pub faults: Vec<Fault>,
     /// The total number of broker starts and stops on all machines.
     pub lives: u32,
-    /// The rules that were broken.
+    /// The invariant violations found in the run.
     pub violations: Vec<Violation>,
 }
 
-/// The rule that a run breaks if it does not end.
+/// The name of the violation that is reported when a run never ends.
 pub(crate) const TIME_PASSES: &str = "time passes";
 
 /// After this many events at one instant, a run counts as an endless loop.
@@ -136,20 +136,20 @@ pub struct Simulation {
     arrivals: Vec<Arrival>,
     /// The number of completed sweeps (periodic checks of all logs).
     sweeps: u32,
-    /// The machine that has lost committed records, until the cluster has recovered from that.
+    /// The machine that has lost committed records, if any. It is cleared once the cluster has recovered from the loss.
     impaired: Option<MachineId>,
     /// The minority of machines that stay down, or have hung disks, while the rest are healed.
     away: Vec<MachineId>,
     /// The time since which the machines in `away` have been unavailable.
     away_since: Micros,
-    /// A pending fault that is triggered when a leader next requests to add a follower to an ISR.
+    /// A pending fault that fires the next time a leader proposes to add a follower to an ISR.
     slow_join: Option<SlowJoin>,
     /// The configured replication factor of the offsets topic.
     offsets_replicas: usize,
 }
 
 impl Simulation {
-    /// A run that has not begun.
+    /// Sets up a simulation for `plan`, without running it.
     pub fn new(plan: Plan, trace: Trace) -> Self {
         let seed = plan.seed;
         let stream = |label: &str| Random::named(seed, label);
@@ -253,18 +253,19 @@ impl Simulation {
         self.work_until = self.work_until.max(work_until);
     }
 
-    /// Runs to the end, or until something is found wrong.
+    /// Runs the simulation until it completes or finds a violation.
     pub fn run(self) -> (Outcome, Trace) {
         let (outcome, trace, _) = self.run_and_count();
         (outcome, trace)
     }
 
-    /// As [`Simulation::run`]. It also returns how often transactions were committed, bits were flipped, and so on.
+    /// Like [`Simulation::run`], but also returns event counts by name, such as committed transactions and flipped
+    /// bits.
     pub fn run_and_count(self) -> (Outcome, Trace, BTreeMap<&'static str, u64>) {
         self.run_watched(&|_| {})
     }
 
-    /// As [`Simulation::run_and_count`]. It calls `before_event` with the time of each event.
+    /// Like [`Simulation::run_and_count`], but calls `before_event` before each event, with that event's time.
     pub(crate) fn run_watched(
         mut self,
         before_event: &dyn Fn(Micros),
@@ -528,7 +529,7 @@ impl Simulation {
         }
     }
 
-    /// A machine's side of one of its connections.
+    /// Whether machine `id` is the client or the server of the connection `pipe`.
     fn side(&self, pipe: PipeId, id: MachineId) -> Side {
         match self.network.ends(pipe) {
             Some(ends) if ends.client == Party::Machine(id) => Side::Client,
@@ -721,7 +722,7 @@ impl Simulation {
         (0..self.machines.len()).map(MachineId)
     }
 
-    /// Asks a broker to stop.
+    /// Begins a clean shutdown of a machine's broker, which then stays down for `down`.
     fn stop(&mut self, id: MachineId, down: Micros, now: Micros) {
         if let Some(machine) = self.machines.get_mut(id.0) {
             let effects = machine.stop(down, now);

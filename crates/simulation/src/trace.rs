@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io::Write;
 
-/// Lines that are kept; older ones are forgotten.
+/// The number of most recent trace lines to keep.
 const LINES_KEPT: usize = 400;
 
-/// Kinds of events in the hash of a run.
+/// Tags that identify each kind of event when it is added to a run's trace hash.
 pub(crate) const KIND_TIMER: u64 = 1;
 pub(crate) const KIND_ARRIVAL: u64 = 2;
 pub(crate) const KIND_WAKE: u64 = 3;
@@ -24,7 +24,7 @@ pub struct Trace {
     events: u64,
     keeps_text: bool,
     lines: VecDeque<String>,
-    /// Whether each line is printed as it comes.
+    /// Whether each trace line is printed as soon as it is logged.
     follow: bool,
     /// If set, the text omits events that concern only other machines.
     only: Option<MachineId>,
@@ -57,7 +57,7 @@ impl fmt::Display for Recorded {
 }
 
 impl Trace {
-    /// A trace that also keeps a line of text for each event, which is slower.
+    /// Creates a trace that also describes each event in a line of text. This slows down the run.
     pub fn in_words() -> Self {
         Self { keeps_text: true, ..Self::default() }
     }
@@ -67,13 +67,13 @@ impl Trace {
         Self { keeps_text: true, follow: true, ..Self::default() }
     }
 
-    /// Omits from the text the events that concern only other machines.
+    /// Filters the trace's text, dropping events that concern only machines other than `machine`.
     #[must_use]
     pub fn of_machine(self, machine: MachineId) -> Self {
         Self { only: Some(machine), ..self }
     }
 
-    /// Keeps every event for [`Trace::first_difference`], which costs 32 bytes each.
+    /// Keeps every event in memory for [`Trace::first_difference`]. Each event takes 32 bytes.
     #[must_use]
     pub fn recorded(self) -> Self {
         Self { recorded: Some(Vec::new()), ..self }
@@ -126,7 +126,7 @@ impl Trace {
         }
     }
 
-    /// Logs a line, if text is enabled.
+    /// Adds a line to the trace, unless the trace keeps only its hash.
     #[doc(alias = "say")]
     pub fn log(&mut self, at: Micros, words: impl FnOnce() -> String) {
         if !self.keeps_text {
@@ -134,7 +134,7 @@ impl Trace {
         }
         let line = format!("{:>12} {}", Seconds(at), words());
         if self.follow {
-            // If the reader has closed its pipe, the run goes on without printing.
+            // If stderr is closed, for example by a pipe into `head`, stop printing but continue the run.
             self.follow = writeln!(std::io::stderr(), "{line}").is_ok();
         }
         if self.lines.len() == LINES_KEPT {
@@ -153,7 +153,7 @@ impl Trace {
         self.events
     }
 
-    /// The last lines, if text is enabled.
+    /// The most recent lines of the trace. Empty if the trace keeps only its hash.
     pub fn lines(&self) -> impl Iterator<Item = &str> {
         self.lines.iter().map(String::as_str)
     }

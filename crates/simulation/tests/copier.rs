@@ -1,6 +1,7 @@
-//! Two members copy a topic with `exactly_once`, while they and the brokers are killed: the output equals the input.
+//! Tests `exactly_once`: two group members copy a topic while they and the brokers are killed. The output must equal
+//! the input.
 //!
-//! `COPIER_SEEDS=100..200` runs other seeds.
+//! To run other seeds, set an environment variable such as `COPIER_SEEDS=100..200`.
 
 use headwater_consumer::client::admin::{UpdateFeatures, UpgradeType};
 use headwater_consumer::client::{environment, parse_bootstrap};

@@ -1,5 +1,5 @@
-//! A small order service under faults, as a user would test it. `docs/rust/simulating-your-application.md` quotes this
-//! code, and the last test checks that they match.
+//! Tests a small order service under faults, as a user would. `docs/rust/simulating-your-application.md` quotes this
+//! code, and the last test checks that the quotes are up to date.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

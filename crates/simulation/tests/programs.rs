@@ -1,4 +1,4 @@
-//! Programs that misbehave, and clusters that are set up wrongly: the report names each.
+//! Tests that the simulation's report identifies misbehaving programs and misconfigured clusters.
 
 #![allow(clippy::panic, reason = "helpers of tests")]
 
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A fault-free cluster of one broker, whose simulation may end after just one second.
+/// A single-broker cluster without faults. Its fault phase lasts only one second, to keep the run short.
 fn small() -> Cluster {
     Cluster::new(1).calm().fault_time(SECOND)
 }
@@ -176,8 +176,9 @@ fn the_time_limit_counts_from_the_end_of_the_faults() {
     report.assert_ok();
 }
 
-/// Guards against two false alarms. A user's topic must not be mistaken for one of the simulator's own, such as
-/// `victim-0`. And the disk check, which simulates a power cut once a minute, must allow for `durability=replicated`.
+/// Tests that the simulator raises neither of two false alarms. It must not mistake a user's topic for one of its own,
+/// such as `victim-0`. Its disk check, which simulates a power cut once a minute, must accept that
+/// `durability=replicated` acknowledges records before an fsync.
 #[test]
 fn similar_names_and_a_lower_durability_break_no_rule_of_the_cluster() {
     for brokers in [1, 3] {

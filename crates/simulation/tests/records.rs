@@ -1,4 +1,4 @@
-//! The cluster must keep the records of users' programs, unless their settings allow a loss.
+//! Tests the simulation's check that the cluster loses no records of a user's programs, unless the configs allow it.
 
 use headwater_consumer::client::admin::{
     CreateTopics, ElectLeaders, ElectionType, NewTopic, PartitionKey,
@@ -20,8 +20,9 @@ fn topic_with(configs: &[(&str, &str)]) -> NewTopic {
     NewTopic { configs: configs.collect(), ..NewTopic::default() }
 }
 
-/// Creates a topic, and writes a record each second. Each record gets a new producer, so that earlier data loss cannot
-/// affect it. While a record is unacknowledged, the program requests a leader election every 2 s.
+/// Runs a program that creates a topic and writes `count` records, one per second. Each record uses a new producer, so
+/// that the loss of earlier records cannot cause sequence errors. While a record is unacknowledged, the program
+/// requests a leader election every 2 s.
 fn write(cluster: Cluster, topic: NewTopic, count: u32, election: ElectionType) -> Report {
     cluster.without_comparison().run(move |scenario| {
         let topics = [("t".to_owned(), topic.clone())].into();
@@ -51,7 +52,8 @@ fn write(cluster: Cluster, topic: NewTopic, count: u32, election: ElectionType) 
 fn acknowledged_records_are_checked_even_if_no_program_reads_them() {
     let cut = FaultKind::PowerCut { operations: None, down: 1, again: None, seed: 0 };
     let cluster = Cluster::new(1).fault_time(5 * SECOND).listed_faults(vec![fault(3, 0, cut)]);
-    // These configs make the broker rewrite the batches. The check must still recognise the records.
+    // These configs make the broker rewrite the batches. The simulation must still match the stored records to the
+    // acknowledged ones.
     let topic =
         topic_with(&[("compression.type", "gzip"), ("message.timestamp.type", "LogAppendTime")]);
     let report = write(cluster, topic, 5, ElectionType::Preferred);

@@ -1,4 +1,4 @@
-//! Checks that a seed gives the same run each time, and that the broker breaks no rule. These are a few short runs.
+//! Tests, with a few short runs, that a seed gives the same run each time and that the broker violates no invariant.
 //! `cargo xtask simulate` runs whole ranges of seeds, and the seeds that once found a bug.
 
 #![allow(clippy::expect_used, reason = "helpers of tests")]
@@ -63,7 +63,7 @@ fn without_faults_no_rule_is_broken_and_the_broker_never_crashes() {
         let outcome = run(short(seed).with_faults(Vec::new()));
         assert_eq!(outcome.violations, []);
         assert_eq!(outcome.faults, []);
-        // The first start, the clean stop at the end, and the restart each count once.
+        // `lives` counts starts and stops: the first start, the clean stop at the end, and the restart.
         assert_eq!(outcome.lives, 3, "seed {seed}");
     }
 }

@@ -1,11 +1,11 @@
-//! Short runs with a share group. `cargo xtask simulate --shares` runs whole ranges of seeds.
+//! Tests share groups in short simulation runs. `cargo xtask simulate --shares` runs whole ranges of seeds.
 
 #![allow(clippy::expect_used, reason = "helpers of tests")]
 
 use headwater_simulation::{Outcome, Plan, Simulation, Trace};
 use std::collections::BTreeMap;
 
-/// A run whose clients work for 30 s on one machine, or for 10 s in a cluster.
+/// Draws a shortened plan, in which the clients run for 30 s against a single broker, or for 10 s against a cluster.
 fn short(seed: u64, machines: usize) -> Plan {
     Plan::draw_for_share_group(seed, machines).expect("a plan").shortened(8)
 }

@@ -25,7 +25,7 @@ impl BufferPool {
         found.unwrap_or_else(|| Vec::with_capacity(length + length / 16))
     }
 
-    /// Wraps a buffer in `Bytes`. It returns to the pool when the last slice is dropped.
+    /// Wraps a buffer in `Bytes`. Unless it is small, the buffer goes back to the pool when its last slice is dropped.
     pub fn wrap(&self, buffer: Vec<u8>) -> Bytes {
         if buffer.len() < BUFFER_BYTES_MIN {
             return Bytes::from(buffer);

@@ -16,15 +16,15 @@ use object_store::{ClientOptions, ObjectStore, RetryConfig};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The client retries only a few times, because the broker retries with its own backoff and reports the problem
-/// meanwhile.
+/// The object store client's retry limit. It is low because the broker also retries, with its own backoff, and reports
+/// the problem between attempts.
 const RETRIES_MAX: usize = 2;
 
 /// No retry starts once this much time has passed since the first attempt. Each attempt times out after 30 s, unless
 /// the `timeout` option overrides that.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(45);
 
-/// Makes the store for an `s3://`, `gs://` or `az://` URL. It sends no request and starts no thread.
+/// Creates the store for an `s3://`, `gs://` or `az://` URL, without sending a request or starting a thread.
 pub fn open(settings: &StoreSettings) -> Result<Arc<dyn Store>, Error> {
     let target = target(settings, &|name| std::env::var(name).ok())?;
     let client = build(target.cloud, &target.options)
@@ -71,10 +71,10 @@ fn build(cloud: Cloud, options: &Options) -> object_store::Result<Box<dyn Object
     }
 }
 
-/// An HTTP connector that makes `object_store` retry each request whose connection broke. MinIO closes the connection
-/// after each HTTP 412 response.
+/// An HTTP connector that makes `object_store` retry each request whose connection broke. It is needed because MinIO
+/// closes the connection after each HTTP 412 response.
 ///
-/// Retrying a conditional write that has already succeeded then gives a conflict, which callers treat as an unknown
+/// If a conditional write had already succeeded, its retry gets a conflict. Callers treat a conflict as an unknown
 /// outcome.
 #[derive(Debug)]
 struct Reconnecting;

@@ -10,7 +10,7 @@ use object_store::signer::Url;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-/// Option values by the library's canonical option name. They include secrets.
+/// Option values, keyed by their canonical names in the `object_store` crate. They may contain secrets.
 pub(crate) type Options = BTreeMap<String, String>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,7 +185,7 @@ fn parse_url(url: &str) -> Result<(Cloud, &str, &str), Error> {
     Ok((cloud, bucket, prefix))
 }
 
-/// The options that the settings give.
+/// Builds the object store client's options from the broker's settings.
 fn configured_options(
     cloud: Cloud,
     bucket: &str,

@@ -1,4 +1,4 @@
-//! Blocking calls with deadlines, over an asynchronous client.
+//! Implements the blocking `Store` trait on top of the async `object_store` client, with a deadline for each call.
 
 use crate::buffers::BufferPool;
 use crate::explain::{Action, explain, too_short};
@@ -15,7 +15,8 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
-/// The size of each part of an upload but the last, because some stores demand equal parts. A smaller object takes one PUT.
+/// The part size of a multipart upload. All parts but the last have exactly this size, because some stores require
+/// equal parts. A smaller object is uploaded with one PUT.
 pub(crate) const PART_BYTES: usize = 8 << 20;
 
 /// The time limit for one store call or one part of a multipart upload, including retries, pagination and
@@ -204,7 +205,7 @@ impl CloudStore {
                 .thread_name("tier-cloud")
                 .enable_all()
                 .build()?;
-            // Another thread may have set the runtime first.
+            // Ignore the error. It means that another thread created a runtime first, and that one is used.
             let _ = self.runtime.set(BackgroundRuntime(Some(runtime)));
         }
         let runtime = self.runtime.get().and_then(|background| background.0.as_ref());

@@ -1,4 +1,4 @@
-//! Tests of the options, of the calls on a store in memory, and of errors from a server on loopback.
+//! Tests the store options, operations on an in-memory store, and the handling of errors from a local test server.
 
 use crate::explain::{Action, explain};
 use crate::internal::open;
@@ -126,13 +126,14 @@ fn objects_of_any_size_are_written_read_and_listed() {
     assert_eq!(store.list("t/0/").unwrap(), ["x.log"]);
     store.delete("t/0/x.log").unwrap();
     assert_eq!(store.get("t/0/x.log", 1).unwrap_err().kind, ErrorKind::NotFound);
-    // Check that the store can be dropped inside an async task, as the broker may do, although it now owns a runtime.
+    // The broker may drop the store inside an async task. Check that this does not panic: the store now owns a tokio
+    // runtime, and dropping one there normally would.
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async move { drop(store) });
 }
 
-/// A store whose server responds to every request with this status and body. The receiver gets each request's first
-/// line.
+/// Returns a store backed by a mock HTTP server that always responds with `status` and `body`, and a channel that
+/// receives each HTTP request line.
 fn store_responding_with(status: u16, body: String) -> (Arc<dyn Store>, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());

@@ -19,7 +19,7 @@ pub(crate) struct Batch {
     /// The batch's first offset. For message formats v0 and v1, it is the last offset instead.
     pub base: Offset,
     pub end: EndOffset,
-    /// The largest timestamp of its records, or -1.
+    /// The largest record timestamp in the batch, or -1 if there is none.
     pub max_timestamp: i64,
     pub epoch: LeaderEpoch,
     pub has_records: bool,

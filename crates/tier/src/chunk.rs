@@ -177,7 +177,7 @@ pub fn replica_start(
     Ok((leaders_start, None))
 }
 
-/// Reads and checks the objects of a segment. Returns their size.
+/// Downloads and verifies a segment's objects in the store. Returns their total size in bytes.
 pub fn verify_segment(
     store: &dyn Store,
     location: &RemoteLocation,

@@ -78,7 +78,7 @@ fn trim_epochs(manifest: &mut Manifest) {
     add_epochs(&mut manifest.epochs, &old, start, end);
 }
 
-/// Adds the epochs that `from` has for the offsets `start..end`.
+/// Appends to `epochs` the leader epochs in `from` that cover the offsets `start..end`.
 fn add_epochs(epochs: &mut Vec<EpochStart>, from: &[EpochStart], start: Offset, end: EndOffset) {
     for one in from.iter().filter(|one| end.covers(one.start.max(start))) {
         let start = one.start.max(start);
@@ -137,8 +137,8 @@ pub(crate) fn local_start(manifest: &Manifest, local: &LocalState, now_ms: i64) 
         return manifest.start;
     }
     let segments = local.segments.iter().filter(|one| one.end.covers(manifest.start));
-    // If a segment's newest timestamp is in the future, use its modification time, as Kafka does. Otherwise an uploaded
-    // segment would stay on disk.
+    // If a segment's newest timestamp is in the future, use its modification time, as Kafka does. A future timestamp
+    // would keep an uploaded segment on the local disk beyond its retention.
     let segments = segments.map(|one| {
         let since_ms = if one.newest_ms > now_ms { one.modified_ms } else { one.newest_ms };
         (one.end, one.bytes, since_ms)

@@ -11,7 +11,7 @@ pub enum ErrorKind {
     Conflict,
     /// The store did not respond, or returned a transient error. A write may have happened, or may still happen.
     Unavailable,
-    /// The operator has to change credentials, a setting or the store.
+    /// An error that the operator must fix by changing the credentials, a setting or the store.
     Misconfigured,
     /// The object is corrupt: its content differs from what was uploaded.
     Damaged,
@@ -32,7 +32,7 @@ pub struct Error {
 }
 
 impl Error {
-    /// An error of that kind.
+    /// Creates an error with the given kind and message.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into() }
     }
@@ -52,7 +52,7 @@ impl Error {
     }
 }
 
-/// Turns the error of a missing object into `None`.
+/// Converts a `NotFound` error to `Ok(None)`.
 pub(crate) fn if_found<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
         Err(error) if error.kind == ErrorKind::NotFound => Ok(None),

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 const TEMPORARY: &str = "~new-";
 
-/// A temporary file that has not changed for this long was left by a crash.
+/// A temporary file that has not changed for this long is assumed to be left over from a crash.
 const TEMPORARY_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The number of lock files; each key hashes to one of them. They are never removed, so they are kept outside the
@@ -199,7 +199,7 @@ impl FileStore {
         }
         drop(lock);
         match sync_parent(path) {
-            // Another deletion has removed the directory.
+            // There is nothing to sync if a concurrent deletion has removed the directory.
             Err(error) if is_missing(&error) => {}
             synced => synced?,
         }

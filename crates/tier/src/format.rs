@@ -16,11 +16,11 @@ const VERSION: u64 = 1;
 
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
-/// The maximum number of entries in `segments` and `cut` together. This leaves a quarter of the manifest's size limit
-/// for the rest.
+/// The maximum number of segments in a manifest, counting both `segments` and the truncated ones in `cut`. This leaves
+/// a quarter of the manifest's size limit for its other fields.
 pub(crate) const SEGMENTS_MAX: usize = 200_000;
 
-/// The size limit of an index or a snapshot, because each is read whole.
+/// The maximum size of an index or a producer snapshot. It bounds memory use, because each is read into memory whole.
 const BLOB_BYTES_MAX: u64 = 1 << 30;
 
 /// The size limit of a segment's batches, so that no sum of sizes overflows.
@@ -39,7 +39,8 @@ pub(crate) fn load_with_version(
     Ok((decode(&bytes, location)?, version))
 }
 
-/// Raises the revision, and writes the manifest if the stored one has the version `expected`.
+/// Increments the manifest's revision and writes the manifest, provided that the stored object's version is still
+/// `expected`.
 pub(crate) fn save(
     store: &dyn Store,
     manifest: &mut Manifest,
@@ -185,7 +186,7 @@ fn parse_epoch(json: &Value) -> Option<EpochStart> {
     Some(EpochStart { epoch: LeaderEpoch(epoch), start: Offset(start) })
 }
 
-/// The first invariant that does not hold.
+/// Describes the first invariant that the manifest violates, or returns `None` if the manifest is valid.
 fn violated_invariant(manifest: &Manifest) -> Option<&'static str> {
     let Manifest { segments, cut, epochs, start, .. } = manifest;
     let is_sound = |one: &Segment| {

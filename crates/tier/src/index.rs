@@ -1,4 +1,5 @@
-//! The object `.chunks`, which lists a segment's chunks and aborted transactions. All numbers are big-endian.
+//! The format of a remote segment's `.chunks` object, which lists its chunks and aborted transactions. All numbers are
+//! big-endian.
 //!
 //! ```text
 //! version: u32, chunks: u64, aborted transactions: u64

@@ -1,7 +1,8 @@
 //! Tiered storage (KIP-405): the old segments of a partition in an object store.
 //!
-//! Each partition has one manifest in the store, which lists its segments there. Only the leader replaces it, with a
-//! conditional write. A new leader writes first, which fences the old one.
+//! Each partition has one manifest in the object store, which lists the partition's uploaded segments. Only the leader
+//! replaces the manifest, with a conditional write. A new leader begins by writing the manifest, which fences the old
+//! leader.
 //!
 //! - A local segment is deleted only after its copy was read back and a write of the manifest was confirmed.
 //! - An object is deleted only if a manifest whose write was confirmed does not list it, and no later manifest can list

@@ -17,18 +17,18 @@ pub struct LocalSegment {
     pub end: EndOffset,
     /// The segment's size.
     pub bytes: u64,
-    /// Its largest timestamp, or its modification time if it has no timestamps.
+    /// The segment's largest record timestamp, or its modification time if no record has a timestamp.
     pub newest_ms: i64,
     /// The segment's modification time.
     pub modified_ms: i64,
 }
 
-/// Limits of age and size. `None` keeps everything.
+/// Retention limits by age and by size. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// The maximum age.
     pub ms: Option<u64>,
-    /// The maximum size.
+    /// The maximum total size of the retained segments, in bytes.
     pub bytes: Option<u64>,
 }
 
@@ -37,7 +37,7 @@ pub struct Retention {
 pub struct LocalState {
     /// The local log start offset.
     pub start: Offset,
-    /// The end of the log.
+    /// The log end offset.
     pub end: EndOffset,
     /// The last stable offset. Only segments that end at or before it are uploaded.
     pub last_stable: EndOffset,
@@ -53,13 +53,13 @@ pub struct LocalState {
     pub retention: Retention,
     /// The retention limits for the local tier.
     pub local_retention: Retention,
-    /// `remote.log.copy.disable`.
+    /// `remote.log.copy.disable`: whether uploads to the remote tier are turned off.
     pub is_copy_disabled: bool,
     /// Whether the cluster's metadata says that the partition has uploaded a segment. Then its manifest must exist.
     pub has_uploads: bool,
     /// The topic's number of partitions.
     pub partitions: i32,
-    /// The topic's own configs.
+    /// The topic-level config overrides.
     pub configs: BTreeMap<String, String>,
 }
 

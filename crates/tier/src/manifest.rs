@@ -92,7 +92,7 @@ impl BlobDigest {
 /// A segment in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment {
-    /// Its first offset.
+    /// The segment's first offset.
     pub base: Offset,
     /// The segment's end offset, exclusive. After an unclean election the stored object may hold batches beyond it,
     /// which are ignored.
@@ -141,7 +141,8 @@ pub struct Manifest {
     pub revision: u64,
     /// The log start offset that clients see. It may lie inside a remote segment, or in the local log.
     pub start: Offset,
-    /// Sorted, without overlaps, and each ends after `start`. The records in a gap are lost.
+    /// The remote segments, sorted by offset. They do not overlap, and each ends after `start`. A gap between two
+    /// segments means that records were lost.
     pub segments: Vec<Segment>,
     /// The leader epochs in `segments` with their start offsets, in ascending order.
     pub epochs: Vec<EpochStart>,

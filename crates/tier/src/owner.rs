@@ -19,7 +19,7 @@ pub fn owner(store: &dyn Store) -> Result<Option<String>, Error> {
     if_found(store.get(KEY, BYTES_MAX))?.map(|(bytes, _)| decode(&bytes)).transpose()
 }
 
-/// Checks with one read that this cluster owns the prefix.
+/// Checks that this cluster owns the object store's prefix. The check takes a single read.
 pub fn check_owner(store: &dyn Store, cluster_id: &str) -> Result<(), Error> {
     match owner(store)? {
         Some(found) if found == cluster_id => Ok(()),

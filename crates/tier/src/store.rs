@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub struct Version {
     /// The object's ETag.
     pub tag: Option<String>,
-    /// The generation or version id.
+    /// The object's generation number or version id, depending on the store.
     pub id: Option<String>,
 }
 
@@ -56,7 +56,8 @@ pub trait Store: Send + Sync {
     /// Writes an object of any size. If `parts` yields an error, the upload stops and returns that error.
     fn upload(&self, key: &str, parts: &mut Parts<'_>) -> Result<(), Error>;
 
-    /// The sorted names directly below `dir`, which is empty or ends in `/`. The names of directories end in `/`.
+    /// Lists the names directly below `dir`, in sorted order. `dir` must be the empty string or end in `/`.
+    /// Subdirectory names in the result end in `/`.
     fn list(&self, dir: &str) -> Result<Vec<String>, Error>;
 
     /// Deletes an object. A missing object is not an error.
@@ -66,17 +67,17 @@ pub trait Store: Send + Sync {
 /// The broker's settings that begin with `remote.log.storage.`.
 #[derive(Clone, Default)]
 pub struct StoreSettings {
-    /// `url`.
+    /// `remote.log.storage.url`.
     pub url: String,
     /// `remote.log.storage.endpoint`.
     pub endpoint: Option<String>,
-    /// `region`.
+    /// The object store's region.
     pub region: Option<String>,
     /// `access.key.id`.
     pub access_key_id: Option<String>,
     /// `secret.access.key`.
     pub secret_access_key: Option<String>,
-    /// `options`, which may hold secrets.
+    /// `remote.log.storage.options`, which may contain secrets.
     pub options: Option<String>,
 }
 
@@ -86,5 +87,5 @@ impl fmt::Debug for StoreSettings {
     }
 }
 
-/// Makes the client of a store. It sends no request.
+/// A function that creates an object store's client, without contacting the store.
 pub type OpenStore = fn(&StoreSettings) -> Result<Arc<dyn Store>, Error>;

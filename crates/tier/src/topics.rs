@@ -1,4 +1,4 @@
-//! Work on whole topics in the store: listing, deleting and taking over.
+//! Lists, deletes and takes ownership of whole topics in the object store.
 
 use crate::decide::drop_snapshots;
 use crate::error::{Error, ErrorKind, if_found};

@@ -74,7 +74,8 @@ struct Chunker {
 }
 
 impl Chunker {
-    /// Reads and checks the next chunk. The error is a phrase for an error message.
+    /// Reads and validates the next chunk. On failure, returns a short reason that the caller embeds in its error
+    /// message.
     fn next_chunk(&mut self) -> Result<Option<Bytes>, String> {
         let bytes = Bytes::from(self.read().map_err(|error| error.to_string())?);
         let batches = batches::check(&bytes, self.next, self.local.end)?;

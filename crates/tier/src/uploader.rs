@@ -40,7 +40,7 @@ pub struct Step {
 pub enum LogMessage {
     /// Records were deleted on purpose.
     Deletion(String),
-    /// Records were lost.
+    /// Reports an unintended loss of records.
     Loss(String),
 }
 
@@ -69,8 +69,8 @@ pub struct Uploader {
 struct Claim {
     manifest: Arc<Manifest>,
     version: Version,
-    /// Whether the uploader waits for the local log to reach the manifest's end, because that log was empty although
-    /// the partition has uploads.
+    /// Whether the uploader is paused until the local log reaches the manifest's end offset. This happens if the local
+    /// log was empty although the partition has uploaded segments.
     is_waiting: bool,
     is_listed: bool,
     /// Segments that the manifest does not list, but that may still have objects in the remote store.
@@ -84,7 +84,7 @@ enum Work {
 }
 
 impl Uploader {
-    /// An uploader that does not own the manifest yet.
+    /// Creates an uploader that has not claimed the partition's manifest yet.
     pub fn new(location: RemoteLocation, cluster_id: String, leader_epoch: LeaderEpoch) -> Self {
         Self {
             location,
@@ -102,8 +102,8 @@ impl Uploader {
     /// number of objects. An idle step does not call the store. `throttle` gets the size of each chunk, index or
     /// snapshot that is uploaded or verified. It may block, and its error ends the step.
     ///
-    /// After an error, the next step claims the manifest again. If the offsets are the same as last reported, that step
-    /// also goes on with its work, so that a persistent problem fails every step.
+    /// After an error, the next step claims the manifest again. If the claim finds no new offsets to report, that step
+    /// also retries the work, so that a persistent problem fails every step.
     pub fn step(
         &mut self,
         store: &dyn Store,

@@ -5,7 +5,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, ProducerId};
 use std::sync::Arc;
 
-/// A request to the coordinator of one partition.
+/// A request to the coordinator of one `__transaction_state` partition.
 #[derive(Clone, Debug)]
 pub enum Request {
     /// A producer's operation on a transactional id.
@@ -16,7 +16,7 @@ pub enum Request {
     List(Arc<Filter>),
 }
 
-/// An operation of a producer, or of a partition's leader on its behalf.
+/// A change to a transactional id's state, requested by the producer or by a partition leader on the producer's behalf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// InitProducerId: the sender takes over the transactional id, and fences the previous producer.
@@ -28,9 +28,9 @@ pub enum Change {
     },
     /// Adds partitions to the transaction. Adding the first ones begins it.
     Add {
-        /// The sender.
+        /// The producer id and epoch of the request's sender.
         producer: Producer,
-        /// The partitions.
+        /// The partitions to add.
         partitions: Partitions,
         /// The transaction protocol that the sender uses.
         protocol: Protocol,
@@ -42,9 +42,9 @@ pub enum Change {
         /// The partitions.
         partitions: Partitions,
     },
-    /// EndTxn.
+    /// An EndTxn request, which commits or aborts the transaction.
     End {
-        /// The sender.
+        /// The producer id and epoch in the request.
         producer: Producer,
         /// Whether to commit rather than abort.
         commit: bool,

@@ -9,7 +9,7 @@ use headwater_types::{ErrorCode, ProducerId, buggify};
 /// ends the transaction within Kafka's default batch limit of 1 MiB.
 const PARTITIONS_BYTES_MAX: usize = 512 << 10;
 
-/// The coordinator's next action for a producer's request that it has not rejected.
+/// The coordinator's next action for a valid producer request.
 pub(crate) enum Verdict {
     /// The transaction state does not change. The producer continues with this producer id and epoch.
     Unchanged(Producer),
@@ -53,8 +53,8 @@ pub(crate) fn decide(
     }
 }
 
-/// The state after the coordinator aborts an open transaction on its own. The markers' higher epoch fences the
-/// producer.
+/// The state after the coordinator itself decides to abort an open transaction. The abort markers carry a bumped epoch,
+/// which fences the producer.
 pub(crate) fn fenced(current: &Transaction, protocol: Protocol, now_ms: i64) -> Transaction {
     Transaction {
         producer: current.producer.bumped(),
@@ -98,7 +98,7 @@ fn init_producer_id(
     };
     let is_current = |sender| sender == current.producer || sender == current.next_producer();
     // Reject a fenced producer before looking at the transaction's state, so that it cannot abort its successor's
-    // transaction, as it can in Apache Kafka.
+    // transaction. Apache Kafka does not prevent that.
     if expected.is_some_and(|sender| !is_current(sender) && !is_repeat(sender)) {
         return Err(ErrorCode::ProducerFenced);
     }
@@ -229,8 +229,8 @@ fn end_txn_v2(
     }
     check_sender(current, sender)?;
     if current.state.is_prepared() {
-        // The sender is ending a new transaction while the markers of its previous one are still being written. Hold
-        // the request until they are.
+        // The producer is ending a new transaction while its previous transaction's markers are still being written.
+        // Hold the request until that finishes.
         return Ok(Verdict::Hold);
     }
     if commit && current.state != State::Ongoing {

@@ -17,7 +17,8 @@ pub trait ClusterView {
 /// The settings of a coordinator. All times are in ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// The protocol of the finalised `transaction.version`. The coordinator uses it when it aborts a transaction itself.
+    /// The transaction protocol that the finalised `transaction.version` selects. It applies to aborts that the
+    /// coordinator initiates.
     pub protocol: Protocol,
     /// `transaction.max.timeout.ms`.
     pub timeout_max_ms: i32,
@@ -67,7 +68,7 @@ pub struct Decision {
 pub struct Markers {
     /// The content of each marker.
     pub decision: Decision,
-    /// The partitions that each get a marker.
+    /// The partitions to which the transaction marker must be written.
     pub partitions: Partitions,
 }
 
@@ -77,15 +78,15 @@ pub struct Markers {
 pub enum Notification {
     /// This decision's transaction marker is committed in all of the transaction's partitions.
     MarkersWritten(Decision),
-    /// Like `MarkersWritten`, but some partitions rejected the marker because they know a newer producer epoch. This
-    /// means that the transaction log has lost records of the transactional id.
+    /// Like `MarkersWritten`, but some partitions rejected the marker because they have seen a newer producer epoch.
+    /// The transaction log must therefore have lost records for this transactional id.
     MarkersStale(Decision),
 }
 
 /// A request or report from the coordinator to its broker. It is emitted once the corresponding record is committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The broker has to write the markers of a decision.
+    /// The broker must write a transaction's commit or abort markers.
     WriteMarkers(Markers),
     /// The coordinator aborts a transaction, because it is open for longer than its timeout.
     TimedOut {

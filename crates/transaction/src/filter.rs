@@ -13,7 +13,7 @@ const PATTERN_BYTES_MAX: usize = 1 << 20;
 /// Transient states that Apache Kafka has only in memory. A filter may name them, but they match nothing.
 const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-/// The conditions that an id must meet to be listed.
+/// The conditions that a transactional id must meet to appear in a ListTransactions response.
 #[derive(Clone, Debug)]
 pub struct Filter {
     /// The transaction states to list. `None` matches all states.
@@ -26,7 +26,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// The filter of a request.
+    /// Builds the filter from a ListTransactions request.
     ///
     /// # Errors
     /// The request's transactional id pattern is not a valid regular expression.

@@ -24,7 +24,8 @@
 //! know API versions, partitions' logs, or how a marker reaches its leader.
 //!
 //! - Each transactional id has at most one open transaction.
-//! - The coordinator writes Complete when all markers are committed. A new coordinator sends the markers again.
+//! - The coordinator writes CompleteCommit or CompleteAbort once all transaction markers are committed. After an
+//!   earlier failover, the new coordinator resends the markers.
 
 mod api;
 mod decide;

@@ -13,7 +13,7 @@ use headwater_types::ProducerId;
 const KEY_VERSION: i16 = 0;
 const VALUE_VERSION: i16 = 1;
 
-/// Kafka's status code for an id that is being deleted.
+/// Kafka's code for the transaction state `Dead`, in which a transactional id is being deleted.
 const DEAD: i8 = 6;
 
 /// A transactional id with its newest state.

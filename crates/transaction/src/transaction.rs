@@ -4,10 +4,11 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The highest epoch that a producer gets. `i16::MAX` is reserved for the markers that end its last transaction.
+/// The highest epoch that a producer gets. `i16::MAX` is reserved for the commit or abort markers of the producer's
+/// last transaction.
 pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
 
-/// Partitions, by the names of their topics.
+/// Partition indexes, grouped by topic name.
 pub type Partitions = BTreeMap<Str, BTreeSet<i32>>;
 
 /// A producer id with an epoch.
@@ -20,12 +21,12 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// The producer that a request names.
+    /// Wraps the raw producer id and epoch from a request.
     pub fn new(id: i64, epoch: i16) -> Self {
         Self { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
     }
 
-    /// The same id in the next epoch.
+    /// Returns the same producer id with its epoch bumped by one.
     pub(crate) fn bumped(self) -> Self {
         Self::new(self.id.0, self.epoch.0.saturating_add(1))
     }
@@ -67,9 +68,9 @@ pub enum State {
     PrepareCommit = 2,
     /// The abort is decided, and its markers are being written.
     PrepareAbort = 3,
-    /// Each partition has its commit marker.
+    /// The commit marker has been written to every partition of the transaction.
     CompleteCommit = 4,
-    /// Each partition has its abort marker.
+    /// The abort marker has been written to every partition of the transaction.
     CompleteAbort = 5,
 }
 
@@ -100,7 +101,8 @@ impl State {
         Self::ALL.into_iter().find(|state| state.name() == name)
     }
 
-    /// Whether markers are being written.
+    /// Whether the state is PrepareCommit or PrepareAbort: the outcome is decided, and the transaction markers are
+    /// being written.
     pub fn is_prepared(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
@@ -151,7 +153,7 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    /// A producer without a transaction.
+    /// Creates the `Empty` state, for a producer that has not begun a transaction.
     pub(crate) fn empty(producer: Producer, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer,
@@ -179,7 +181,7 @@ impl Transaction {
         self.next_id.map_or(self.producer, |id| Producer::new(id.0, 0))
     }
 
-    /// The state once all markers are written.
+    /// Returns the transaction's state after its commit or abort markers have been written to all partitions.
     pub(crate) fn completed(&self, now_ms: i64) -> Self {
         Self {
             producer: self.next_producer(),

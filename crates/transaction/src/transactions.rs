@@ -39,7 +39,7 @@ type Turn<'a> = headwater_coordinator::Turn<'a, Transactions>;
 #[derive(Debug, Default)]
 pub struct Transactions {
     by_id: BTreeMap<Str, Transaction>,
-    /// The ids whose transaction is not complete.
+    /// The transactional ids that have an unfinished transaction.
     open: BTreeSet<Str>,
     /// For each transactional id, the requests that wait until its markers are written, oldest first.
     held: BTreeMap<Str, Vec<HeldChange>>,
@@ -142,8 +142,8 @@ impl Transactions {
         }
     }
 
-    /// Writes a transactional id's next state to the log, updates its timer, and requests the markers if it is a
-    /// Prepare state.
+    /// Writes a transactional id's next state to the log, and updates the id's timer. For PrepareCommit or
+    /// PrepareAbort, also asks for the transaction markers to be written.
     fn transition_to(&mut self, turn: &mut Turn<'_>, id: &Str, next: Transaction) {
         let state = next.state;
         match state {
@@ -215,7 +215,7 @@ impl Transactions {
         }
     }
 
-    /// Deletes ids that were idle for too long, one batch at a time.
+    /// Runs one bounded step of the scan that deletes expired transactional ids.
     fn expire(&mut self, turn: &mut Turn<'_>) {
         let settings = turn.world.settings();
         let behind = self.expiry_cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
@@ -243,7 +243,8 @@ impl Transactions {
     }
 }
 
-/// The decision of a transaction whose markers are being written.
+/// Returns the commit or abort decision of a transaction in PrepareCommit or PrepareAbort, and `None` in any other
+/// state.
 fn decision_of(id: &Str, current: &Transaction) -> Option<Decision> {
     Some(Decision {
         id: id.clone(),

@@ -1,4 +1,5 @@
-//! Tests the coordinator on an in-memory log: Kafka's response tables, and random histories against a model.
+//! Tests the transaction coordinator on an in-memory log. Responses are checked against tables of Kafka's behaviour,
+//! and random request sequences against a model.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -35,7 +36,7 @@ impl ClusterView for Broker {
     }
 }
 
-/// A coordinator with its log.
+/// A transaction coordinator under test, with an in-memory log.
 struct Harness {
     shard: Shard,
     world: Broker,
@@ -72,7 +73,7 @@ impl Harness {
         }
     }
 
-    /// A coordinator whose producer has this epoch and no transaction.
+    /// Creates a coordinator with one producer, which has the given epoch and no open transaction.
     fn with_producer(protocol: Protocol, epoch: i16) -> (Self, Producer) {
         let mut harness = Self::new(protocol);
         let producer = Producer::new(harness.request(init(None)).unwrap().id.0, epoch);
@@ -137,7 +138,8 @@ impl Harness {
         self.answers.remove(&ticket).map(|response| response.producer())
     }
 
-    /// Sends a change and returns its outcome. If the request is held, time advances until it times out.
+    /// Sends a request and returns its outcome. If the coordinator defers the response, advances the clock so that the
+    /// request times out.
     fn request(&mut self, change: Change) -> Outcome {
         let ticket = self.send(change);
         self.commit();
@@ -156,7 +158,7 @@ impl Harness {
         }
     }
 
-    /// Tells the coordinator that all transaction markers it requested were written, and returns them.
+    /// Notifies the coordinator that all its pending transaction markers were written. Returns those markers.
     fn write_markers(&mut self) -> Vec<Markers> {
         let markers = std::mem::take(&mut self.markers);
         for one in &markers {
@@ -177,7 +179,7 @@ impl Harness {
         markers
     }
 
-    /// Another broker takes over with the committed records.
+    /// Simulates a coordinator failover: drops the uncommitted records, and loads a new coordinator from the rest.
     fn reload(&mut self) {
         self.log.truncate(self.committed);
         self.markers.clear();
@@ -503,16 +505,16 @@ fn a_transaction_has_a_bounded_number_of_partitions() {
 #[derive(Default)]
 struct Client {
     producer: Option<Producer>,
-    /// The request that it retries until it gets a response, and the ticket of the last attempt.
+    /// The request that this client retries until it gets a response, and the ticket of the last attempt.
     asked: Option<(Change, u32)>,
-    /// The number of this client's current transaction in the model.
+    /// The id by which `Model` tracks this client's current transaction.
     transaction: usize,
 }
 
-/// The partitions, and the outcomes of the clients' transactions.
+/// The test's model of which transaction is open in each partition, and how each transaction ended.
 #[derive(Default)]
 struct Model {
-    /// The transaction that is open in each partition.
+    /// Maps each partition to the number that identifies its open transaction.
     open: BTreeMap<i32, usize>,
     /// Whether each transaction committed, according to its markers or its EndTxn response.
     outcomes: BTreeMap<usize, bool>,

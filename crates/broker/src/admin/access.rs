@@ -54,8 +54,8 @@ pub(crate) fn check(server: &ServerConfig) -> Result<(), String> {
     }
 }
 
-/// Returns a warning if other machines can make changes through the admin port, and either its token travels
-/// unencrypted, or it has no authentication although a listener is secured.
+/// Returns a warning if the admin port accepts remote changes insecurely: its token is sent unencrypted, or it has no
+/// authentication although a Kafka listener uses TLS or SASL.
 pub(crate) fn warning(server: &ServerConfig) -> Option<String> {
     let host = &server.metrics_listener.as_ref()?.host;
     if !server.metrics_remote_changes
@@ -97,7 +97,8 @@ impl Caller {
         server: &ServerConfig,
         authorization: Option<&str>,
     ) -> Option<(StatusCode, &'static str)> {
-        // A dual-stack socket reports an IPv4 client with an IPv4-mapped IPv6 address.
+        // Canonicalize the address before the loopback check, because a dual-stack socket reports an IPv4 client with
+        // an IPv4-mapped IPv6 address.
         if !server.metrics_remote_changes && !self.address.to_canonical().is_loopback() {
             return Some((StatusCode::FORBIDDEN, LOCAL_ONLY));
         }

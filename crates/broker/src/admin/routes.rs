@@ -30,7 +30,7 @@ type TextResponse = (StatusCode, String);
 struct AdminState {
     shared: Arc<Shared>,
     log_level: LogLevel,
-    /// The permit for requests that take partition locks.
+    /// Admits one request at a time among those that take partition locks.
     locking: Arc<Semaphore>,
     readiness: Arc<Semaphore>,
 }
@@ -140,8 +140,8 @@ fn compact(
     }
 }
 
-/// Runs `make` on a blocking thread, once `turn` grants a permit. The calling thread must not block, because it sends
-/// the broker's heartbeats.
+/// Runs `make` on tokio's blocking pool after acquiring a permit from `turn`. The calling thread must not block,
+/// because it also sends the broker's heartbeats.
 async fn run_blocking(
     turn: &Arc<Semaphore>,
     make: impl FnOnce() -> TextResponse + Send + 'static,

@@ -1,4 +1,4 @@
-//! Metrics of the certificates, by listener.
+//! TLS certificate metrics for each listener.
 
 use super::Page;
 use crate::shared::Shared;

@@ -4,7 +4,7 @@ use super::Page;
 use crate::shared::Shared;
 use headwater_metadata::extension::{QuotaEntity, QuotaKey};
 
-/// The metric names of a quota's rate and throttle time.
+/// The names of a quota's two metrics: its rate and its throttle time.
 fn names(key: QuotaKey) -> Option<[&'static str; 2]> {
     Some(match key {
         QuotaKey::Produce => {

@@ -53,7 +53,7 @@ const CLIENT_ID: &str = "headwater-mirror";
 pub(super) struct Config {
     /// The rate limit for copying records from the source, in bytes per second. It applies to each broker separately.
     pub throttle: Option<u64>,
-    /// -1 means this cluster's default replication factor.
+    /// The replication factor of mirror topics, or -1 for this cluster's default.
     pub replication_factor: i16,
     pub interval: Duration,
     pub copies_acls: bool,

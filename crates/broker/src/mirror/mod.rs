@@ -1,4 +1,4 @@
-//! Mirrors: the thread that copies other clusters.
+//! Runs the mirror thread, which replicates other clusters into this one.
 //!
 //! Each broker fetches the records of the partitions that it leads (`fetch`). One broker copies topics, configs,
 //! offsets, ACLs and quotas, and finishes cut-overs (`sync`). The tasks keep their state in the metadata, so they may
@@ -32,7 +32,7 @@ use tokio::task::{LocalSet, spawn_local};
 const EPOCH_HEADROOM: i32 = 100;
 /// A mirrored partition's local leader epoch is raised when it is less than this far above the source's.
 const EPOCH_HEADROOM_MIN: i32 = 10;
-/// How long the controller may take for a command.
+/// How long to wait for the controller's response to a command.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How soon a task that has panicked starts again.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
@@ -97,7 +97,7 @@ fn wake(shared: &Arc<Shared>) {
     }
 }
 
-/// The body of the thread.
+/// The main function of the mirror thread.
 fn run(shared: &Arc<Shared>, stopped: oneshot::Receiver<()>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build();
     let runtime =

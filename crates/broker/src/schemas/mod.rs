@@ -1,4 +1,4 @@
-//! The shell of schema validation: it sends the node's lookups to a schema registry, and logs the rejections.
+//! The I/O side of schema validation: sends the node's lookups to a schema registry, and logs rejected records.
 
 mod registry;
 

@@ -34,7 +34,7 @@ pub(crate) struct Stores {
     last_load: Mutex<LoadAttempt>,
 }
 
-/// The inputs and the outcome of the last attempt to load the stores.
+/// The inputs and the outcome of the last attempt to load the TLS key and trust stores.
 struct LoadAttempt {
     settings: Vec<(String, Option<Secret>)>,
     files: Vec<(String, Option<Secret>)>,
@@ -143,9 +143,9 @@ impl Stores {
         }
         let (next, reading) = load(&self.name, layers);
         *last = reading;
-        // Skip `check_next` if the settings have changed, because `check` validated them when they were altered. It
-        // could also wrongly reject them: after a restart, the current TLS stores come from the broker's config file
-        // and may be several certificate rotations old.
+        // Skip `check_next` if the settings have changed, because `check` validated them when they were altered.
+        // `check_next` could also wrongly reject them: after a restart, the current TLS stores come from the broker's
+        // config file and may be several certificate rotations old.
         let checked = next.and_then(|next| match has_new_settings && next.has_key() {
             true => Ok(next),
             false => self.check_next(&next, false).map(|()| next),

@@ -50,8 +50,8 @@ pub(crate) async fn handshake(
         stream.peek(&mut [0]).await.ok().filter(|count| *count > 0)?;
         Some(TlsAcceptor::from(tls.server_config()).accept(stream).into_fallible().await)
     };
-    // Keep the future, which owns the socket, alive beyond `timeout`. The failure is then counted before the client
-    // sees the connection close.
+    // Pin the future outside `timeout`, so that its socket stays open when the timeout fires. The failure is then
+    // counted before the client sees the connection close.
     let attempt = std::pin::pin!(attempt);
     let Ok(outcome) = timeout(time_max, attempt).await else {
         refuse("slow clients", "the TLS handshake took too long".to_owned());

@@ -1,4 +1,4 @@
-//! Several brokers of one cluster.
+//! A multi-broker cluster for tests.
 
 use super::port::Port;
 use super::{TestBroker, must};
@@ -32,7 +32,7 @@ pub struct TestCluster {
     brokers: Vec<TestBroker>,
     /// The controller ports, reserved so that no other socket gets one while its broker is down.
     controllers: Vec<Port>,
-    /// The settings of all brokers.
+    /// The settings that every broker starts with.
     settings: Vec<(String, String)>,
 }
 
@@ -82,7 +82,7 @@ impl TestCluster {
     /// Starts another broker-only node, and returns its `node.id`.
     ///
     /// # Panics
-    /// It cannot be started.
+    /// The node cannot be started.
     #[track_caller]
     pub fn add_broker(&mut self) -> usize {
         self.add("broker", None)
@@ -124,7 +124,7 @@ impl TestCluster {
         self.brokers.iter().map(TestBroker::bootstrap).collect::<Vec<_>>().join(",")
     }
 
-    /// A broker by its `node.id`, which begins at 1.
+    /// Returns the broker with this `node.id`. Node ids start at 1.
     ///
     /// # Panics
     /// There is no such broker.
@@ -179,7 +179,7 @@ impl TestCluster {
     /// Like `wait_until_active`, and also waits until all replicas on the active brokers are in sync.
     ///
     /// # Panics
-    /// That has not happened after five minutes.
+    /// The brokers are not active, or the replicas are not in sync, after five minutes.
     #[track_caller]
     pub fn wait_until_in_sync(&self) {
         self.wait_until_active();

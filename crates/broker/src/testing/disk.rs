@@ -1,4 +1,4 @@
-//! The real disk, with faults that a test injects.
+//! Wraps the real disk so that a test can inject faults.
 //!
 //! This disk skips fsyncs, because they would take most of a small test's time. A written file outlives the process
 //! anyway, and no test ends in a power failure.
@@ -25,7 +25,7 @@ pub enum DiskState {
     Broken,
 }
 
-/// The state that a test and its broker's disk share.
+/// The disk faults that a test has injected, shared between the test and its broker's disk.
 #[derive(Debug, Default)]
 pub(super) struct DiskFaults {
     state: Mutex<State>,
@@ -115,7 +115,7 @@ impl Disk for FaultyDisk {
     }
 
     fn open_shared(&self, path: &Path) -> Result<Arc<dyn DiskFile>, DiskError> {
-        // Shared files are read-only, so no fault applies.
+        // Shared files are read-only, and the injected faults do not affect reads.
         self.inner.open_shared(path)
     }
 

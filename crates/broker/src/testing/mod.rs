@@ -135,7 +135,8 @@ impl TestBroker {
         &self.bootstrap
     }
 
-    /// Where a running broker serves metrics and readiness, if it was started with `metrics.listener`.
+    /// The address of the metrics and readiness endpoints. `None` unless the broker is running and has
+    /// `metrics.listener` set.
     pub fn metrics_address(&self) -> Option<std::net::SocketAddr> {
         self.running.as_ref()?.metrics_address()
     }
@@ -223,7 +224,7 @@ impl TestBroker {
         self.faults.kill(true);
         self.cut_connections();
         self.disk.set_killed(true);
-        // The shutdown cannot write to disk, so its error is expected.
+        // Ignore the shutdown's error, which is expected now that disk writes are disabled.
         let _ = wait_for(running.shutdown());
         self.disk.set_killed(false);
         self.faults.kill(false);
@@ -240,7 +241,7 @@ impl TestBroker {
         must("make a new folder", std::fs::create_dir(self.log_dir()));
     }
 
-    /// Changes a setting for the broker's next start, as an operator edits its file.
+    /// Changes a static setting, like an edit of `server.properties`. It takes effect at the broker's next start.
     pub fn set(&mut self, name: &str, value: &str) {
         self.settings.retain(|(known, _)| known != name);
         self.settings.push((name.to_owned(), value.to_owned()));

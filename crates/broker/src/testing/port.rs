@@ -6,8 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 /// A free port on loopback, held until it is dropped.
 ///
-/// A socket that is bound but not listening keeps the system from handing the port out as a free one. The broker can
-/// still listen there, because it binds the port by number.
+/// The socket is bound but not listening, so the OS does not assign the port to a bind of port 0. The broker can still
+/// listen on the port, because it binds it explicitly.
 #[derive(Debug)]
 pub(crate) struct Port {
     pub number: u16,

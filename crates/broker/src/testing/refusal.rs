@@ -47,7 +47,7 @@ pub enum Api {
 }
 
 impl Api {
-    /// The API of a request, if a test can reject it.
+    /// Returns the API of a request frame, or `None` if tests cannot inject errors for that API.
     pub(crate) fn of(frame: &Bytes) -> Option<Self> {
         let header = RequestHeader::decode(&mut Reader::new(frame.clone())).ok()?;
         Some(match ApiKey::from_code(header.api_key)? {
@@ -75,14 +75,15 @@ impl Api {
 /// An injected error response.
 pub(crate) struct InjectedResponse {
     pub reply: Reply,
-    /// Whether the response carries the test's error code. If not, the client retries and gets the code then.
+    /// Whether the response carries the injected error code. An incremental fetch may list no partition to put the code
+    /// on, so it first gets a session error that makes the client send a full fetch.
     pub has_code: bool,
 }
 
 /// Builds the error response for a request. Returns `None` if the request expects no response or cannot be decoded.
 pub(crate) fn refuse(api: Api, frame: Bytes, code: ErrorCode) -> Option<InjectedResponse> {
     match api {
-        // A produce with acks=0 gets no error response either.
+        // A Produce request with acks=0 never gets a response, even for an error.
         Api::Produce => build_response(frame, |request: ProduceRequest| {
             (request.acks != 0).then(|| (request.refused(code, None), true))
         }),

@@ -85,16 +85,16 @@ impl TestSecurity {
         self.with_protocol()
     }
 
-    /// The settings for `start_with`. Chain your own to them.
+    /// The broker settings to pass to `start_with`. Use `chain` to add other settings.
     pub fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
         self.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// The settings of a client that connects as `user`, without `bootstrap.servers`. They have librdkafka's names, which
-    /// Headwater's clients take too.
+    /// Returns the settings of a client that connects as `user`, without `bootstrap.servers`. They use librdkafka's
+    /// property names, which Headwater's clients also accept.
     ///
     /// # Panics
-    /// The brokers demand a login, and the user was not added.
+    /// If the brokers require SASL authentication and `user` was not added.
     #[track_caller]
     pub fn client_properties(&self, user: &str) -> Vec<(String, String)> {
         let mut properties = Vec::new();

@@ -128,7 +128,8 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
     pub fn demand(&mut self, download: Download<K, J>, ticket: Option<Ticket>) {
         let is_new = !self.pending.contains_key(&download.key);
         let waiting = ticket.map(|ticket| ((ticket.worker, ticket.place), ticket));
-        // Indexes have twice the queue limit, so that they can enter a queue that is full of chunks.
+        // Double the queue limit for an index download, so that it is accepted even when chunk downloads have filled
+        // the queue.
         let queued_max = self.limits.queued.saturating_mul(1 + usize::from(download.is_index));
         if is_new && self.queue.len() >= queued_max {
             return self.overflow.extend(waiting);
@@ -298,7 +299,7 @@ mod tests {
         std::iter::from_fn(|| cache.start_next(now_ms)).map(|download| download.key).collect()
     }
 
-    /// Demands and downloads chunks at the time 0.
+    /// Loads one chunk into the cache for each character of `keys`, completing each download at time 0.
     fn load(cache: &mut TestCache, keys: &str) {
         for key in keys.chars() {
             cache.demand(chunk(key), None);

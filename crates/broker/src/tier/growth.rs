@@ -31,7 +31,7 @@ type Sizes = BTreeMap<(DirectoryId, TopicPartition), u64>;
 #[derive(Default)]
 struct Growth {
     sizes: Sizes,
-    /// The time of each sample, and the growth of each log directory since the one before.
+    /// For each sample: its time, and how many bytes each log directory grew since the previous sample.
     samples: VecDeque<(u64, BTreeMap<DirectoryId, i128>)>,
 }
 

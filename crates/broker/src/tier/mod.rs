@@ -51,7 +51,7 @@ const TICK_MS_MIN: u64 = 5;
 const TICK_MS_MAX: u64 = 500;
 /// The longest single sleep of a throttled thread, so that it soon notices a changed rate limit or a shutdown.
 const PAUSE_MS_MAX: u64 = 100;
-/// How long the controller may take for a command.
+/// The timeout for a command submitted to the controller.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The limits for running and queued Tier requests. Status requests are counted separately.
 const REQUESTS_RUNNING_MAX: usize = 4;
@@ -65,7 +65,7 @@ pub(crate) struct Tier {
     clock: Clock,
     /// The broker's settings as of the last tick.
     settings: Mutex<Arc<BrokerConfig>>,
-    /// Set when the broker has joined its cluster.
+    /// The cluster id, set once the broker has joined its cluster.
     cluster_id: OnceLock<String>,
     is_stopped: AtomicBool,
     /// Whether the next tick should run at once.

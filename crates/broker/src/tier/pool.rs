@@ -63,7 +63,7 @@ mod tests {
     use super::*;
     use std::sync::mpsc::channel;
 
-    /// Only a failing test reaches this timeout.
+    /// The timeout for waits. It is generous, so that only a failing test reaches it.
     const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
 
     #[test]

@@ -302,7 +302,8 @@ mod tests {
         queued_kinds(|out| schedule.set_leaderships([(KEY, lead)].into(), out))
     }
 
-    /// Ends a step at the time 0, under the default settings.
+    /// Calls `Schedule::end` at time 0 with the default settings. Returns the kinds of the newly queued steps, and any
+    /// change in the reported problem.
     fn end(
         schedule: &mut Schedule,
         running: RunningStep,

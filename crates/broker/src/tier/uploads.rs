@@ -30,7 +30,7 @@ pub(super) struct Uploads {
     quick: Pool,
     copiers: Pool,
     throttle: Mutex<Throttle>,
-    /// The partitions that have uploaded segments, which the controller has not yet recorded in the metadata.
+    /// The partitions that have uploaded segments, but are not yet marked as uploaded in the cluster metadata.
     unreported: Mutex<BTreeSet<(TopicId, Uuid, i32)>>,
     reports: Pool,
 }

@@ -119,8 +119,8 @@ async fn handshake(
     let stream = match TlsAcceptor::from(tls.server_config()).accept(stream).into_fallible().await {
         Ok(stream) => stream,
         Err((error, stream)) => {
-            // This empty refusal only delays the close, so that a TCP reset does not overtake the TLS alert. The peer
-            // reads nothing after the alert.
+            // Call `refuse` only to delay the close, so that a TCP reset does not overtake the TLS alert. The message
+            // is empty because the peer reads nothing after the alert.
             refuse(plain(stream), "").await;
             return Err(error);
         }

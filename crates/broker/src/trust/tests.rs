@@ -1,4 +1,4 @@
-//! Real clusters whose nodes use TLS and log in to each other.
+//! Tests TLS and authentication between the nodes of real clusters.
 
 use super::check_security;
 use crate::ServerConfig;
@@ -37,7 +37,8 @@ fn authority() -> Authority {
     Authority::new("authority", SystemTime::now()).unwrap()
 }
 
-/// The settings for a new certificate from `issuer`, and a trust store with `trusted`.
+/// Returns `ssl.*` properties: a keystore with a new certificate for `name` signed by `issuer`, and a truststore with
+/// the CA `trusted`.
 fn stores(issuer: &Authority, name: &str, trusted: &Authority) -> String {
     let own = issuer.issue(name, &["127.0.0.1"]).unwrap();
     let [key, chain, trusted] =
@@ -55,7 +56,8 @@ fn start(text: &str) -> TestCluster {
     )
 }
 
-/// Writes a record that two replicas must have.
+/// Produces one record with acks=all, using the properties in `client`. The acknowledgement requires replication, so it
+/// shows that the brokers can connect to each other.
 async fn write(cluster: &TestCluster, client: &str) {
     let text =
         format!("bootstrap.servers={}\ndelivery.timeout.ms=300000\n{client}", cluster.bootstrap());
@@ -161,7 +163,7 @@ fn a_controller_that_has_not_caught_up_admits_only_super_users() {
     let tool = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=tool\nsasl.password=secret";
     let port = cluster.broker(1).shared().node.server().controller_listeners[0].port;
     [3, 2, 1].into_iter().for_each(|node| cluster.broker(node).kill());
-    // The start of node 1 waits for a majority, so it needs a thread of its own.
+    // Restart node 1 on a separate thread, because its startup blocks until a majority of the voters is up.
     let mut first = std::mem::replace(cluster.broker(1), TestBroker::start());
     let reason = std::thread::scope(|scope| {
         scope.spawn(|| first.restart());
@@ -192,7 +194,7 @@ async fn an_anonymous_caller_needs_cluster_action_too() {
     }
 }
 
-/// Without `controller.quorum.voters` the nodes take each other's addresses from the metadata.
+/// The nodes learn each other's new addresses from the metadata, because `controller.quorum.voters` is not set.
 #[tokio::test]
 async fn a_plaintext_quorum_moves_to_a_secured_listener_by_rolling_restarts() {
     let ours = authority();

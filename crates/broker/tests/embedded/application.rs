@@ -109,7 +109,7 @@ async fn each_order_is_billed_once_although_the_service_is_killed() {
             }));
         tokio::select! {
             ended = &mut service => panic!("{ended:?}"),
-            // As after `kill -9`, no destructor aborts the transaction.
+            // Simulate `kill -9`: leak the service, so that no destructor aborts its transaction.
             () = crash.notified() => std::mem::forget(service),
         }
     };

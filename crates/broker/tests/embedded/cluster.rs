@@ -1,4 +1,4 @@
-//! Nodes of one process that form a cluster.
+//! Tests clusters whose nodes all run in one process.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
 
@@ -26,8 +26,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// A test fails after waiting this long for its cluster.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// Reserves the controllers' ports. A socket that is bound but not listening keeps a port from being handed out, and
-/// still lets a broker listen there.
+/// Reserves a port for each controller. Each socket is bound with `SO_REUSEADDR` but does not listen, so the OS does
+/// not assign its port to anyone else, yet a broker can still listen on it.
 struct Ports(BTreeMap<i32, (u16, Socket)>);
 
 impl Ports {
@@ -64,7 +64,7 @@ impl Ports {
             .unwrap()
     }
 
-    /// A node's config in the form of an Apache Kafka properties file.
+    /// Builds a node's config by parsing a Kafka-style `server.properties`.
     fn config(&self, node: i32, dir: &TempDir) -> ServerConfig {
         let voter = |(id, (port, _)): (&i32, &(u16, Socket))| format!("{id}@127.0.0.1:{port}");
         let voters: Vec<String> = self.0.iter().map(voter).collect();
@@ -154,7 +154,7 @@ async fn three_brokers_form_a_cluster_and_one_can_leave_and_return() {
 async fn a_broker_that_waits_for_the_others_can_be_stopped() {
     let (ports, dir) = (Ports::take(), tempfile::tempdir().unwrap());
     for _ in 0..2 {
-        // The second start uses the directory that the first one left.
+        // The second iteration checks that the broker can reuse the directory of an interrupted startup.
         let started = Broker::start_until(ports.config(1, &dir), std::future::ready(())).await;
         assert!(started.unwrap().is_none());
     }
@@ -177,7 +177,8 @@ async fn create(admin: &AdminClient, name: &str) {
     admin.create_topics(call).await.remove(name).unwrap().unwrap();
 }
 
-/// Appends a record to topic `old`. A group then reads one record and commits it. Returns that record's offset.
+/// Produces a record to topic `old`, then consumes and commits the next record as group `g`. Returns the consumed
+/// record's offset.
 async fn write_and_read_on(broker: &Broker) -> i64 {
     let producer = Producer::new(ProducerConfig::new(broker.bootstrap())).unwrap();
     producer.send(Record::to("old").value("v")).await.unwrap().await.unwrap();
@@ -258,13 +259,13 @@ async fn a_broker_stops_if_no_controller_learns_of_its_failed_log_directory() {
     producer.send(record()).await.unwrap().await.unwrap();
     one.shutdown().await.unwrap();
 
-    // Broker 2 is now the leader. The failing write hits only the log directory that holds the partition, so its other
-    // log directory stays online.
+    // Broker 2 is now the leader. Make a write fail on it. Only the partition's log directory fails, and the broker
+    // must stop even though its other one is still online.
     two.set_disk(DiskState::Broken);
     let _refused = producer.send(record()).await.unwrap();
     let is_open = async || TcpStream::connect(two.bootstrap()).is_ok();
     wait_until("the stop", is_open, |is_open| !is_open).await;
-    // This panics with the reason why the broker stopped.
+    // The broker has already stopped itself, so `stop` panics with the broker's error.
     two.stop();
 }
 
@@ -369,7 +370,8 @@ async fn an_auto_created_topic_gets_the_defaults_of_the_broker_that_was_asked() 
         usual.given().iter().fold(ServerConfig::builder(), |all, (name, text)| all.set(name, text));
     let own = own.set("num.partitions", "6").set("default.replication.factor", "1");
     let second = Broker::start(own.build().unwrap()).await.unwrap();
-    // Send a raw Metadata v0 request for topic `t`, because a client might choose the other broker.
+    // Make the second broker auto-create topic `t` by sending it a raw Metadata v0 request. A client might send the
+    // request to the other broker.
     let request = [0, 0, 0, 17, 0, 3, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 0, 1, b't'];
     let mut connection = std::net::TcpStream::connect(second.bootstrap()).unwrap();
     std::io::Write::write_all(&mut connection, &request).unwrap();
@@ -436,7 +438,8 @@ async fn a_node_that_has_lost_its_metadata_never_bootstraps_a_cluster() {
     let config = |servers| ports.dynamic(1, "broker,controller", servers, &dir);
     Broker::start(config(1)).await.unwrap().shutdown().await.unwrap();
     std::fs::remove_dir_all(dir.path().join("__cluster_metadata-0")).unwrap();
-    // This start is stopped while it waits for the other voters, and leaves the file `voter-set` behind.
+    // Cancel a startup while it waits for the other voters. This leaves a `voter-set` file behind, which must not let
+    // the next startup bootstrap a cluster.
     assert!(Broker::start_until(config(3), std::future::ready(())).await.unwrap().is_none());
     let error = Broker::start(config(1)).await.unwrap_err().to_string();
     assert!(error.contains("there is no metadata log"), "{error}");

@@ -210,8 +210,8 @@ async fn pipelined_produces_are_answered_in_order_and_a_stop_releases_the_direct
         if life == 0 {
             assert_eq!(client.create_topic("orders"), 0);
         }
-        // After several bursts of five requests, a group commit may wait for five again. The smaller bursts check that
-        // it still completes with fewer.
+        // After several bursts of five requests, the broker may delay its next fsync until five appends have arrived.
+        // The smaller bursts check that it does not wait forever.
         for in_flight in [5, 5, 5, 5, 2, 1, 5, 5] {
             (0..in_flight).for_each(|_| client.begin_produce("orders"));
             for _ in 0..in_flight {
@@ -233,10 +233,10 @@ async fn an_empty_log_directory_of_a_cluster_does_not_bootstrap_a_new_cluster() 
     let broker = Broker::start(config_with_log_dir(&first)).await.expect("a broker starts");
     broker.shutdown().await.expect("stopped cleanly");
 
-    // The second log directory is new, and gets no partition.
+    // Restart with a second, new log directory, which holds no partitions during the test.
     let broker =
         Broker::start(config_with_log_dirs(&[&first, &second])).await.expect("a broker starts");
-    // Copy the directory as a kill at this moment would leave it.
+    // Copy the directory while the broker is running, to get the state that a kill would leave.
     std::fs::create_dir(&killed).expect("made");
     for entry in std::fs::read_dir(&second).expect("there") {
         let path = entry.expect("readable").path();
@@ -309,7 +309,7 @@ async fn a_start_that_fails_leaves_nothing_running() {
         Broker::start(config_with_log_dir(dir.path())).await.expect_err("another cluster");
     assert!(matches!(refused, StartError::Folder(_)), "{refused}");
     assert_eq!(std::fs::read(&proof).expect("still there"), proven);
-    // After a crash there is no clean-shutdown file, and a failed start does not create one.
+    // Simulate a crash by removing the clean shutdown file. A failed startup must not recreate it.
     std::fs::remove_file(&proof).expect("removed");
     Broker::start(config_with_log_dir(dir.path())).await.expect_err("another cluster");
     assert!(!proof.exists());
@@ -342,7 +342,7 @@ async fn a_formatted_directory_still_counts_as_new_after_a_failed_first_start() 
         let config = ServerConfig::embedded().set("log.dirs", data);
         config.set("metadata.log.dir", metadata).build().expect("sound settings")
     };
-    // A file blocks the path of the metadata log's directory.
+    // Make the first start fail, by putting a regular file where the metadata log's directory belongs.
     std::fs::create_dir(&metadata).expect("made");
     let in_the_way = metadata.join("__cluster_metadata-0");
     std::fs::write(&in_the_way, "").expect("written");
@@ -365,8 +365,8 @@ async fn a_broker_whose_metadata_cannot_be_written_stops_by_itself() {
     let mut broker = Broker::start(server).await.expect("a broker starts");
     let mut client = Client::connect(&broker);
     assert_eq!(client.create_topic("first"), 0);
-    // The controller handles commands in order, so once this dry run returns, the snapshot after creating `first` is
-    // written.
+    // Use a validate-only request as a barrier. The controller handles commands in order, so when it returns, the
+    // snapshot triggered by creating `first` has been written.
     assert_eq!(client.try_create_topic("second", true), Some(0));
     let metadata = dir.path().join("__cluster_metadata-0");
     std::fs::rename(&metadata, dir.path().join("gone")).expect("renamed");

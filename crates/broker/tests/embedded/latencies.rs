@@ -1,4 +1,4 @@
-//! The request latency metrics.
+//! Tests the request latency metrics.
 
 #![allow(clippy::expect_used, reason = "helpers of tests")]
 
@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The highest Fetch version that identifies topics by name.
 const FETCHES_BY_NAME: i16 = 12;
 
-/// Reads one value from the metrics page.
+/// Fetches `/metrics`, and returns the value of the series whose name and labels are `line`.
 fn metric(broker: &Broker, line: &str) -> f64 {
     let address = broker.metrics_address().expect("it was asked for");
     let mut stream = TcpStream::connect(address).expect("it listens");
@@ -50,8 +50,8 @@ async fn a_requests_total_time_includes_its_wait() {
     let partitions =
         vec![FetchPartition { partition_max_bytes: 1_000_000, ..FetchPartition::default() }];
     let fetch = FetchRequest {
-        // Wait much longer than the time asserted below, because a busy machine may spend part of `max_wait_ms` inside
-        // the handler, which does not count as remote time.
+        // Set `max_wait_ms` far above the remote time asserted below. On a busy machine, part of the wait is spent in
+        // the handler and does not count as remote time.
         max_wait_ms: 3_000,
         min_bytes: 1,
         max_bytes: 1_000_000,

@@ -1,4 +1,5 @@
-//! A client that does not read its response stalls only itself. Its worker keeps serving the other connections.
+//! Tests that a client that does not read its responses stalls only its own connection, while the worker thread keeps
+//! serving the others.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 

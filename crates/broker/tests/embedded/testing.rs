@@ -41,7 +41,8 @@ async fn log_start(broker: &TestBroker) -> i64 {
 
 #[tokio::test]
 async fn advancing_the_clock_triggers_retention_and_expires_sessions() {
-    /// Enough groups to overflow a stack of [`STACK_BYTES`] if they were handled recursively.
+    /// Enough groups to overflow a stack of [`STACK_BYTES`] if the broker recursed once per group while expiring
+    /// sessions.
     const GROUPS: usize = 1_000;
     const STACK_BYTES: usize = 256 << 10;
     let broker = TestBroker::start_with([("offsets.topic.num.partitions", "1")]);

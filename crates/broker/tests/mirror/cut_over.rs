@@ -1,4 +1,4 @@
-//! Stopping a mirror with and without its source, and failing back.
+//! Tests stopping a mirror, with the source cluster up or down, and failing back to the source.
 
 use crate::support::{
     COMMITTED, CheckResult, MIRROR, Pair, Side, broker, same, start, three_brokers, write,
@@ -16,12 +16,13 @@ async fn begin_stop(pair: &Pair) {
     pair.until_state("orders", State::Stopping).await;
 }
 
-/// Leaves a transaction open at the end of the source's `orders`, and waits until its record is mirrored.
+/// Writes a record to the source's topic `orders` in a transaction that stays open, and waits until the record is
+/// mirrored.
 async fn open_transaction(pair: &Pair) -> TransactionalProducer {
     let mut producer = pair.source.transactional().await;
     let transaction = producer.begin();
     transaction.send(Record::to("orders").value("open")).await.unwrap().await.unwrap();
-    // Dropping the transaction would abort it.
+    // Leak the transaction to keep it open, because dropping it would abort it.
     std::mem::forget(transaction);
     pair.until_copied("orders").await;
     producer
@@ -96,7 +97,7 @@ async fn some_topics_stop_and_then_all_and_each_stop_can_be_repeated() {
 async fn a_name_conflict_blocks_the_whole_cut_over_until_the_local_topic_is_deleted() {
     let (_source, _target, pair) = start();
     mirror_with_conflict(&pair).await;
-    // Without the conflict, the cut-over would end well within this time.
+    // An unblocked cut-over takes far less than 3 s, so a timeout here shows that the conflict blocks it.
     let report = pair.try_stop(|options| options.timeout = Some(Duration::from_secs(3))).await;
     assert!(!report.is_complete, "{report:#?}");
     assert_eq!(conflicts(&report.findings), [("_schemas", true)]);
@@ -183,7 +184,7 @@ async fn a_local_record_is_never_mistaken_for_a_mirrored_producers_duplicate() {
         producer_ids(&pair.target, "local").await,
         producer_ids(&pair.source, "orders").await
     );
-    // Write with a new source producer, which gets the producer id that the target would have assigned next.
+    // Provoke a producer id collision: this new source producer gets the id that the target would have assigned next.
     pair.source.write("orders", 3..4).await;
     pair.stop().await;
 

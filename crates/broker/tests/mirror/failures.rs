@@ -7,7 +7,8 @@ use headwater_operations::mirror::{self, State};
 use headwater_protocol::extension::mirror::finding;
 use std::path::Path;
 
-/// Waits until `orders` has failed, checks that its three records are kept, and returns the reason.
+/// Waits until mirroring of `orders` has failed, checks that the target still has its three records, and returns the
+/// failure reason.
 async fn failure(pair: &Pair) -> String {
     pair.until_state("orders", State::Failed).await;
     let kept = [(0, "0"), (1, "1"), (2, "2")];

@@ -1,4 +1,4 @@
-//! Mirrors between brokers that run inside the test process.
+//! Tests cluster mirroring, with source and target brokers that run inside the test process.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Records keep their offsets while they are copied.
+//! Tests that a mirror copies records and preserves their offsets.
 
 use crate::support::{
     COMMITTED, CheckResult, MIRROR, Pair, UNCOMMITTED, broker, same, start, start_with,
@@ -138,7 +138,8 @@ async fn a_throttle_holds_records_back_until_it_is_lifted() {
     for _ in 0..20 {
         producer.send(Record::to("orders").value(&value)).await.unwrap().await.unwrap();
     }
-    // At this rate the copy would take more than half an hour.
+    // Throttle the mirror to 1,000 bytes per second, so that copying `orders` cannot finish during the test: it would
+    // take over half an hour.
     pair.create(&[(THROTTLE, "1000")]).await;
     pair.until("a first record", async || same(pair.target.ends("orders").await?[0] > 0, true))
         .await;
@@ -176,8 +177,8 @@ async fn our_leader_epoch_follows_a_jump_at_the_source() {
     lower.until_copied("orders").await;
     let before = lower.target.leader_epoch("orders").await.unwrap();
 
-    // Stopping `upper` makes the second cluster's leader epoch jump, beyond the epoch that `lower` had given the third
-    // cluster's copy.
+    // Stopping the mirror `upper` raises the second cluster's leader epoch above the third cluster's. The mirror
+    // `lower` must then raise the third cluster's epoch too.
     upper.stop().await;
     upper.write_to_target("orders", 2..4).await;
     lower.until_copied("orders").await;
@@ -232,8 +233,8 @@ async fn mirroring_continues_while_each_of_three_brokers_is_killed_in_turn() {
         write_to_all().await;
         target.broker(node).kill();
         write_to_all().await;
-        // New topics must still be mirrored. When broker 1, which creates their copies, is killed, another broker takes
-        // over.
+        // New topics must still be mirrored. Broker 1 normally creates them in the target cluster, so another broker
+        // must take over when broker 1 is killed.
         let topic = format!("without-{node}");
         pair.source.create_topic(&topic, 1, &[]).await;
         pair.until_copied("orders").await;

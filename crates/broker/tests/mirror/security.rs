@@ -1,4 +1,4 @@
-//! Mirrors of secured clusters, and the permission to manage mirrors.
+//! Tests mirroring from clusters that require TLS or SASL, and the authorization of requests that manage mirrors.
 
 use crate::support::{MIRROR, Pair, Side, broker};
 use headwater_broker::testing::{TestBroker, TestSecurity};

@@ -20,7 +20,8 @@ async fn start_of(side: &Side, group: &str) -> CheckResult<i64> {
     Ok(offset.start.ok_or("no start")?)
 }
 
-/// Returns a member of `workers` that has accepted the records up to `last`, and the first offset that it received.
+/// Starts a consumer in the share group `workers`, and accepts records until it has received offset `last`. Returns the
+/// consumer and the first offset that it received.
 async fn work(pair: &Pair, side: &Side, last: i64) -> (ShareConsumer, i64) {
     let mut worker = ShareConsumer::from_properties(side.with(&[("group.id", "workers")])).unwrap();
     worker.subscribe(["jobs"]);

@@ -17,14 +17,14 @@ use std::ops::Range;
 use std::time::Duration;
 use tokio::time::{interval, timeout};
 
-/// The name of each test's mirror.
+/// The mirror name that all tests use.
 pub const MIRROR: &str = "old";
 pub const COMMITTED: &str = "read_committed";
 pub const UNCOMMITTED: &str = "read_uncommitted";
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Only a test that fails waits this long.
+/// The timeout for every wait in these tests. A passing test never reaches it.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 const QUICK: [(&str, &str); 6] = [
@@ -80,7 +80,7 @@ pub fn three_brokers(settings: Settings<'_>) -> TestCluster {
     TestCluster::start_with(3, all)
 }
 
-/// A source and a target of one broker each, without a mirror.
+/// Starts single-broker source and target clusters. No mirror is created yet.
 pub fn start() -> (TestBroker, TestBroker, Pair) {
     start_with(&[], &[])
 }
@@ -125,7 +125,7 @@ impl Side {
         Self { admin: AdminClient::from_properties(&properties).unwrap(), properties }
     }
 
-    /// The settings of a client of this cluster.
+    /// Returns the client properties for connecting to this cluster, extended or overridden by `more`.
     pub fn with(&self, more: Settings<'_>) -> BTreeMap<String, String> {
         self.properties.clone().into_iter().chain(owned(more)).collect()
     }
@@ -148,7 +148,7 @@ impl Side {
         consumer
     }
 
-    /// As [`write`], with a new idempotent producer.
+    /// Calls [`write`] with a new idempotent producer.
     pub async fn write(&self, topic: &str, numbers: Range<i64>) -> Vec<i64> {
         write(&self.producer(&[]), topic, numbers).await
     }
@@ -229,7 +229,7 @@ impl Side {
         self.admin.alter_configs(call).await.into_values().next().unwrap().unwrap();
     }
 
-    /// Commits for partition 0.
+    /// Sets the group's committed offset for partition 0 of `topic`.
     pub async fn commit(&self, group: &str, topic: &str, offset: CommittedOffset) {
         let offsets = [(PartitionKey::new(topic, 0), offset)].into();
         let call = AlterGroupOffsets { group: group.to_owned(), offsets };
@@ -260,7 +260,8 @@ impl Pair {
             .await;
     }
 
-    /// Creates a topic with one partition and `count` records, and then the mirror. Waits for the copy.
+    /// Creates a source topic with one partition and `count` records, creates the mirror, and waits until the records
+    /// are mirrored.
     pub async fn mirror_topic(&self, topic: &str, count: i64) {
         self.source.create_topic(topic, 1, &[]).await;
         self.source.write(topic, 0..count).await;
@@ -277,7 +278,8 @@ impl Pair {
         panic!("the test has waited in vain for {goal}: {reason}\nthe mirror: {description:#?}")
     }
 
-    /// Waits for a step that has to succeed.
+    /// Awaits `step` and returns its value. On an error or a timeout, fails the test and prints `goal` and the mirror's
+    /// status.
     pub async fn must<T, E: Debug>(
         &self,
         goal: &str,
@@ -336,7 +338,8 @@ impl Pair {
         .await
     }
 
-    /// Plans and executes a mirror stop (cut-over), and returns its report even if the stop did not complete.
+    /// Stops the mirror for a cut-over, with the options that `choose` sets. Returns the report even if the stop did
+    /// not complete.
     pub async fn try_stop(&self, choose: impl FnOnce(&mut StopOptions)) -> StopReport {
         let (admin, mut options) = (&self.target.admin, StopOptions::default());
         choose(&mut options);

@@ -1,4 +1,4 @@
-//! HTTPS on the admin port, and the credentials that a change needs.
+//! Tests HTTPS on the admin port, and the credentials required for requests that change the broker's state.
 
 use crate::tls::{METRICS, PATIENCE};
 use headwater_broker::testing::{TestBroker, TestSecurity};

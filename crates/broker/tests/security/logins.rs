@@ -7,7 +7,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Long enough for a loaded machine, and shorter than the broker's timeout for an unfinished frame.
+/// The socket read timeout. It allows for a busy machine, but is shorter than the broker's timeout for an incomplete
+/// frame, so that a test cannot pass just because that timeout closed the connection.
 const PATIENCE: Duration = Duration::from_secs(25);
 
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
@@ -38,7 +39,7 @@ fn connect(broker: &TestBroker) -> TcpStream {
     stream
 }
 
-/// Returns `None` if the broker has closed the connection.
+/// Reads one response frame. Returns `None` if the broker has closed the connection.
 fn receive(mut stream: &TcpStream) -> Option<Vec<u8>> {
     let mut length = [0; 4];
     if let Err(error) = stream.read_exact(&mut length) {

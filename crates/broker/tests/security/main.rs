@@ -1,4 +1,4 @@
-//! Brokers with TLS, SASL, ACLs and quotas, over real sockets.
+//! Tests TLS, SASL, ACLs and quotas against brokers on real sockets.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 

@@ -1,4 +1,4 @@
-//! Records and bad input on listeners with TLS.
+//! Tests producing, consuming and malformed input on TLS listeners.
 
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::http::Call;
@@ -77,7 +77,7 @@ async fn records_of_all_sizes_are_sent_over_tls_from_memory_and_from_files() {
     ] {
         let mut broker = TestBroker::start_with(security.settings().chain([
             ("ssl.enabled.protocols", protocol),
-            // A small send buffer makes the responses block.
+            // Use a small send buffer, so that large responses fill the socket and exercise partial TLS writes.
             ("socket.send.buffer.bytes", "32768"),
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
             ("super.users", "User:alice"),

@@ -10,7 +10,7 @@ use headwater_protocol::messages::update_features::{FeatureUpdateKey, UpdateFeat
 use headwater_types::ErrorCode;
 use std::time::Duration;
 
-/// Leaves offsets 0 and 1 accepted, and 2 acquired by the member.
+/// Produces three records, and returns a member that has accepted offsets 0 and 1 and still holds the lock on offset 2.
 async fn work(fixture: &Fixture) -> Member {
     fixture.produce(0..3).await;
     let mut a = fixture.join("a").await;

@@ -1,4 +1,4 @@
-//! Records are delivered to the members, and redelivered until they are completed.
+//! Tests that a share group delivers records to its members, and redelivers them until they are completed.
 
 use crate::member::{ACCEPT, REJECT, RELEASE, RENEW, VERSION};
 use crate::support::{Fixture, TIMEOUT_MS, TOPIC, WAIT_MAX, metric, until};
@@ -134,7 +134,7 @@ async fn a_read_committed_group_skips_aborted_records() {
 async fn the_gaps_of_a_compacted_topic_leave_no_lag() {
     let mut fixture = Fixture::start(1).await;
     fixture.configure_topic(&[("cleanup.policy", "compact")]).await;
-    // The keys repeat after three offsets.
+    // The records cycle through three keys, so compaction removes offsets 0 and 1.
     for offsets in [0..1, 1..4, 4..5] {
         fixture.produce(offsets).await;
     }

@@ -1,11 +1,12 @@
-//! A confirmed acknowledgement survives the failure of its broker.
+//! Tests that a share acknowledgement survives a broker failure once the broker has confirmed it.
 
 use crate::member::{ACCEPT, Member, RELEASE};
 use crate::support::{Fixture, STATE_TOPIC, TOPIC, until};
 use headwater_types::ErrorCode;
 use std::time::Duration;
 
-/// Leaves offsets 0 and 2 accepted, 1 released, and 3 acquired by the member.
+/// Produces four records and has a member acquire them. The member accepts offsets 0 and 2, releases 1, and keeps 3
+/// locked.
 async fn work(fixture: &Fixture) -> Member {
     fixture.produce(0..4).await;
     let mut a = fixture.join("a").await;
@@ -20,7 +21,7 @@ async fn finish(fixture: &Fixture) {
     fixture.produce(4..5).await;
     let mut b = fixture.join("b").await;
     let taken = b.take_through(4).await;
-    // The delivery count of offset 3 depends on whether its release was stored.
+    // Offset 3 has delivery count 2 if its release was persisted before the failure, and 1 otherwise.
     assert!(matches!(taken[..], [(1, 2), (3, 1 | 2), (4, 1)]), "{taken:?}");
     b.accept_all().await;
     fixture.until_at(5, 0).await;

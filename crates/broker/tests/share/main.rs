@@ -1,4 +1,4 @@
-//! Share groups on brokers inside the test process, with raw requests.
+//! Tests share groups by sending raw protocol requests to in-process brokers.
 
 #![allow(
     clippy::unwrap_used,

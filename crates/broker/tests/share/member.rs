@@ -16,7 +16,7 @@ pub const RENEW: i8 = 4;
 
 pub const VERSION: i16 = 2;
 
-/// The first and the last offset, and the type of acknowledgement.
+/// Acknowledgement batches, each as (first offset, last offset, acknowledgement type).
 pub type Acks<'a> = &'a [(i64, i64, i8)];
 
 pub struct Member {
@@ -106,7 +106,8 @@ impl Member {
         assert_eq!(self.try_acknowledge(acks).await, ErrorCode::None, "{acks:?}");
     }
 
-    /// Accepts everything that the last `take_through` acquired, including markers and gaps.
+    /// Acknowledges as accepted all offsets that the last `take_through` acquired, including transaction markers and
+    /// gaps.
     pub async fn accept_all(&mut self) {
         let acks: Vec<_> =
             self.acquired.iter().map(|&(first, last)| (first, last, ACCEPT)).collect();

@@ -1,4 +1,4 @@
-//! A cluster with the topic `jobs` of one partition, and the share group `workers`.
+//! A test fixture: a cluster with the single-partition topic `jobs` and the share group `workers`.
 
 use crate::member::Member;
 use bytes::Bytes;
@@ -24,7 +24,7 @@ pub const TOPIC: &str = "jobs";
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const STATE_TOPIC: &str = "__share_group_state";
 
-/// Only a test that fails waits this long.
+/// The timeout for waits. It is generous, so that only a failing test reaches it.
 pub const WAIT_MAX: Duration = Duration::from_secs(120);
 pub const TIMEOUT_MS: i32 = 120_000;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -242,7 +242,7 @@ impl Fixture {
         assert_eq!(response.responses[0].partition_responses[0].base_offset, offsets.start);
     }
 
-    /// The first committed records of a topic, as a plain consumer gets them.
+    /// Reads partition 0 of a topic from offset 0 with a single regular Fetch request, bypassing the share group.
     pub async fn read(&self, topic: &str) -> Vec<Record> {
         let partitions =
             vec![fetch::FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
@@ -278,7 +278,7 @@ impl Fixture {
         self.send(OFFSETS_TOPIC, 1, &request).await
     }
 
-    /// Joins the group, waits for the partition, and connects to its leader.
+    /// Joins the share group, waits until partition 0 is assigned, and connects to that partition's leader.
     pub async fn join(&self, id: &'static str) -> Member {
         let assigned = async || {
             let response = self.heartbeat(id, 0).await;
@@ -339,7 +339,7 @@ impl Fixture {
     }
 }
 
-/// The value of a metric with these labels.
+/// Fetches a metric's value from `/metrics`. `sample` is the metric's name and labels, exactly as they appear there.
 pub async fn metric(port: SocketAddr, sample: &str) -> Option<i64> {
     let page = Call::get(&format!("http://{port}/metrics")).send().await.unwrap().body;
     let page = String::from_utf8_lossy(&page);

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The store of each URL.
+/// The test object stores, by URL.
 static STORES: Mutex<BTreeMap<String, Arc<FaultyStore>>> = Mutex::new(BTreeMap::new());
 
 pub struct Bucket {
@@ -25,11 +25,11 @@ pub struct Bucket {
 pub enum State {
     #[default]
     Up,
-    /// Each call fails.
+    /// Every call to the object store fails.
     Down,
     /// Each call blocks until the state changes.
     Hanging,
-    /// The next conditional write of a manifest waits for [`State::Up`].
+    /// The next conditional write of a manifest blocks until the test sets the state to [`State::Up`].
     FreezingManifest,
     /// A manifest write is blocked. All other calls run normally.
     Frozen,

@@ -58,7 +58,7 @@ async fn a_new_replica_copies_only_the_local_part_and_knows_an_idle_producer() {
     let idle = side.producer(&[]);
     write(&idle, TOPIC, 0..5).await;
     side.fill(5..60).await;
-    // Turn off the separate local retention, so that the new replica keeps everything it copies.
+    // With -2, local retention follows `retention.bytes`, so the new replica keeps everything that it copies.
     side.set("local.retention.bytes", "-2").await;
 
     let key = PartitionKey::new(TOPIC, 0);

@@ -1,4 +1,4 @@
-//! The store fails, loses objects, or belongs to another cluster.
+//! Tests tiered storage when the object store fails, loses objects, or belongs to another cluster.
 
 use crate::bucket::State;
 use crate::clients::{Side, UNCOMMITTED, same, write};
@@ -112,8 +112,8 @@ async fn a_missing_manifest_is_not_replaced() {
 async fn nothing_is_written_below_the_prefix_of_another_cluster() {
     let (bucket, first, _) = start(&[]).await;
     until_positive(&first, "store_up").await;
-    // While the store is down, the second cluster cannot see that another cluster owns it, so it accepts a tiered
-    // topic.
+    // While the object store is down, the second cluster cannot see that the first cluster owns the prefix. It
+    // therefore allows a tiered topic to be created.
     bucket.set(State::Down);
     let second = bucket.broker("second");
     let side = Side::new(second.bootstrap(), Vec::new());

@@ -1,4 +1,4 @@
-//! Enabling and disabling tiering, and restoring topics.
+//! Tests enabling and disabling tiered storage, and restoring topics from the object store.
 
 use crate::bucket::Bucket;
 use crate::clients::{Pair, Side, broker, same};

@@ -1,4 +1,4 @@
-//! Tiered storage on brokers that run inside the test process.
+//! Tests tiered storage, with brokers that run inside the test process.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Clients see one log across both tiers.
+//! Tests that clients see the local and remote tiers as one continuous log.
 
 use crate::clients::{COMMITTED, CheckResult, UNCOMMITTED, same};
 use crate::support::{TOPIC, metric, numbered, start, until};

@@ -1,4 +1,4 @@
-//! The clients of one tiered topic.
+//! Test helpers that write to, read from and administer one tiered topic.
 
 use crate::bucket::Bucket;
 use crate::clients::{CheckResult, Settings, Side, UNCOMMITTED, poll, same};
@@ -28,7 +28,7 @@ pub async fn until<T>(goal: &str, check: impl AsyncFn() -> CheckResult<T>) -> T 
     outcome.unwrap_or_else(|reason| panic!("the test has waited in vain for {goal}: {reason}"))
 }
 
-/// One broker with a tiered topic that has no records yet.
+/// Starts one broker and creates an empty tiered topic, with the extra configs in `more`.
 pub async fn start(more: Settings<'_>) -> (Bucket, TestBroker, Side) {
     let bucket = Bucket::create();
     let broker = bucket.broker("first");
@@ -88,8 +88,8 @@ impl Side {
         }
     }
 
-    /// Writes `numbers`, and asserts that each record's offset equals its value. Then waits until at most the last
-    /// thirty records are still local.
+    /// Produces `numbers`, and asserts that each record's offset equals its value. Then waits until all but the last
+    /// thirty records have been removed from local disk.
     pub async fn fill(&self, numbers: Range<i64>) {
         assert_eq!(self.write(TOPIC, numbers.clone()).await, Vec::from_iter(numbers.clone()));
         self.until_local_start(numbers.end - 30).await;

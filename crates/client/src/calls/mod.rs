@@ -1,10 +1,10 @@
 //! Sends a client's request to the right broker and returns the response. This code is shared by all shells (the I/O
 //! layers).
 //!
-//! Cores decide what to request, and shells provide connections and time. This module sits between them: it chooses a
-//! broker and a version, fetches missing metadata, and updates the cached metadata from responses. This straight-line
-//! code awaits only [`Brokers`] and [`Link`], so it runs both on tokio and in simulation. It names no runtime, socket
-//! or clock.
+//! The cores (state machines without I/O) decide what to request, and the shells provide connections and time. This
+//! module sits between them: it chooses a broker and a version, fetches missing metadata, and updates the cached
+//! metadata from responses. It awaits only [`Brokers`] and [`Link`], and uses no runtime, socket or clock directly, so
+//! it runs both on tokio and in the simulation.
 
 mod in_flight;
 mod routing;
@@ -80,7 +80,7 @@ pub trait Brokers: Clone + Send + Sync + 'static {
         address: &Address,
     ) -> impl Future<Output = Result<Self::Link, CallError>> + Send;
 
-    /// Milliseconds since the client began.
+    /// The time since the client was created, in ms.
     fn now_ms(&self) -> u64;
 
     /// Waits until `now_ms` reaches `ms`.
@@ -117,7 +117,7 @@ pub trait Link: Clone + Send + Sync + 'static {
     /// Delays later requests by the broker's throttle time (KIP-219).
     fn throttled(&self, throttle: Duration);
 
-    /// The highest version of a request that both sides know.
+    /// The highest version of a request that both the client and the broker support.
     ///
     /// # Errors
     /// If the client and the broker have no version in common.

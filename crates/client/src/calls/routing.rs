@@ -239,8 +239,8 @@ async fn any_connection<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
                 tried.insert(address, error.to_string());
                 spoke.get_or_insert(error);
             }
-            // The peer is reachable but fails with a non-retriable error. If all candidates fail, this is the most
-            // informative error.
+            // The peer is reachable but fails with a non-retriable error. Keep that error to return if all candidates
+            // fail, because it is the most informative.
             Err(error) => {
                 tried.insert(address, error.to_string());
                 strange.get_or_insert(error);

@@ -55,7 +55,7 @@ pub fn parse_bootstrap(text: &str) -> Result<Vec<Address>, AddressError> {
 }
 
 fn parse_one(text: &str) -> Option<Address> {
-    // Kafka's own tools accept a listener's protocol as a prefix.
+    // Accept and ignore a `PLAINTEXT://` prefix, as Kafka's tools do.
     let text = text.strip_prefix("PLAINTEXT://").unwrap_or(text);
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {

@@ -106,7 +106,7 @@ impl Cluster {
         self.brokers.get(&id)
     }
 
-    /// Every requested topic that exists, sorted by name.
+    /// The cached metadata of all topics, sorted by name. Includes only existing topics that the client has requested.
     pub fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<Topic>> {
         self.topics.values()
     }
@@ -116,7 +116,7 @@ impl Cluster {
         self.topics.get(name)
     }
 
-    /// The name that a topic id stands for.
+    /// Looks up a topic's name by its id.
     pub fn topic_name(&self, id: TopicId) -> Option<&str> {
         self.names.get(&id).map(String::as_str)
     }
@@ -126,7 +126,7 @@ impl Cluster {
         self.topic_errors.get(name).copied()
     }
 
-    /// The leader of a partition with its epoch.
+    /// A partition's leader and leader epoch.
     pub fn leader(&self, topic: &str, partition: i32) -> Option<(BrokerId, LeaderEpoch)> {
         let partition = self.topics.get(topic)?.partitions.get(&partition)?;
         partition.leader.map(|leader| (leader, partition.leader_epoch))
@@ -137,7 +137,7 @@ impl Cluster {
         self.coordinators.get(group).and_then(|outcome| outcome.as_ref().ok()).copied()
     }
 
-    /// Turns a destination into a broker.
+    /// Resolves a destination, such as a partition's leader, to a broker, using the cached metadata.
     ///
     /// # Errors
     /// If the cached metadata has no broker for the destination. A metadata refresh may fix any of these errors.
@@ -189,7 +189,8 @@ impl Cluster {
         next
     }
 
-    /// The metadata after a response for some topics. The other topics are unchanged.
+    /// Returns a copy of the metadata, updated from a response that covers only some topics. The other topics are
+    /// unchanged.
     #[must_use]
     pub fn after_some_topics(&self, response: &MetadataResponse) -> Cluster {
         let mut next = self.with_brokers(response);
@@ -214,7 +215,7 @@ impl Cluster {
         Some(next)
     }
 
-    /// The metadata after a leader hint, or `None` if the hint changes nothing.
+    /// Returns a copy of the metadata with a leader hint applied, or `None` if the hint changes nothing.
     #[must_use]
     pub fn after_hint(&self, hint: &LeaderHint) -> Option<Cluster> {
         let topic = self.topics.get(&hint.topic)?;
@@ -260,8 +261,8 @@ impl Cluster {
         next
     }
 
-    /// The metadata without a group's coordinator, after that broker returned NOT_COORDINATOR or was unreachable.
-    /// `None` if none was cached.
+    /// A copy of the metadata with the group's cached coordinator cleared, or `None` if none was cached. Use it when
+    /// that broker returns NOT_COORDINATOR or is unreachable.
     #[must_use]
     pub fn without_coordinator(&self, group: &str) -> Option<Cluster> {
         self.coordinators.contains_key(group).then(|| {
@@ -485,8 +486,8 @@ mod tests {
     }
 
     proptest! {
-        /// In any order of responses and hints, a topic's leader epoch never decreases, and the maps between names and
-        /// ids stay consistent.
+        /// Whatever the order of Metadata responses and leader hints, a leader epoch never decreases, and the maps
+        /// between topic names and ids stay consistent.
         #[test]
         fn epochs_only_grow(
             steps in prop::collection::vec((0u8..4, 0usize..2, 1u8..3, 0i32..9, 1i32..3), 1..40),

@@ -1,4 +1,4 @@
-//! The few places where the client core touches the wire codec.
+//! Encodes requests and decodes responses for the client core.
 
 use super::error::{ConnectionError, SendError};
 use super::versions::VersionRange;

@@ -1,4 +1,4 @@
-//! Why a client cannot start: one error for all kinds of clients.
+//! The configuration error type that all kinds of clients share.
 
 use super::address::AddressError;
 use super::setting_names::suggest_setting;
@@ -22,7 +22,7 @@ pub enum ConfigError {
     NotSupported {
         /// The setting's name. The value is omitted, because it may be a secret.
         name: String,
-        /// The missing feature, and its alternative.
+        /// A description of the unsupported feature, and of what to use instead.
         missing: &'static str,
     },
     /// The value is invalid.

@@ -95,7 +95,7 @@ pub enum Event<T> {
     Failed {
         /// The caller's token.
         token: T,
-        /// Its API.
+        /// The request's API key.
         api: ApiKey,
         /// The cause.
         error: ConnectionError,
@@ -191,8 +191,8 @@ impl<T> Connection<T> {
         self.push_request(now_ms, request, options, Some(token))
     }
 
-    /// Queues a SASL request, even at the in-flight limit. The broker responds in order, so this request's timeout
-    /// starts at the latest deadline of the earlier requests.
+    /// Queues a SASL request, even at the in-flight limit. The broker answers the earlier requests first, so this
+    /// request's timeout starts only after all their deadlines.
     #[cfg(feature = "net")]
     pub(crate) fn send_login<R: Request>(
         &mut self,

@@ -15,7 +15,7 @@ use proptest::prelude::*;
 
 type TestConnection = Connection<u32>;
 
-/// A response as a broker frames it.
+/// Encodes a response as a broker would: length prefix, header and body.
 fn response_frame<M: Message>(
     correlation_id: i32,
     header_version: i16,
@@ -49,12 +49,13 @@ fn versions(apis: &[(i16, i16, i16)]) -> ApiVersionsResponse {
     ApiVersionsResponse { api_keys: apis.iter().map(api).collect(), ..Default::default() }
 }
 
-/// The versions of every test broker: ApiVersions, Metadata up to 12, DescribeCluster 0.
+/// The API versions that the fake brokers advertise by default: ApiVersions v0-4, Metadata v0-12 and DescribeCluster
+/// v0.
 fn default_versions() -> ApiVersionsResponse {
     versions(&[(18, 0, 4), (3, 0, 12), (60, 0, 0)])
 }
 
-/// Key, version and correlation id of each frame that waits to be written.
+/// Takes the connection's pending output, and returns each request's API key, API version and correlation id.
 fn sent(connection: &mut TestConnection) -> Vec<(i16, i16, i32)> {
     let mut inbox = Inbox::new(1 << 20);
     inbox.push(&connection.take_output().concat());
@@ -121,7 +122,8 @@ fn no_request_is_accepted_before_the_versions_are_known() {
 fn an_unsupported_api_versions_request_is_retried_within_the_brokers_range() {
     let mut connection = connection();
     assert_eq!(sent(&mut connection), [(18, 4, 0)]);
-    // The response has the layout of version 0, regardless of the requested version.
+    // An ApiVersions response with UNSUPPORTED_VERSION (35) is encoded as version 0, regardless of the requested
+    // version.
     let mut refusal = versions(&[(18, 0, 2)]);
     refusal.error_code = 35;
     connection.received_bytes(1_001, &response_frame(0, 0, &refusal, 0));
@@ -144,7 +146,8 @@ fn api_versions_falls_back_to_version_zero_if_the_broker_sends_no_range() {
 
 #[test]
 fn an_unusable_version_range_fails_the_negotiation() {
-    // A retry is useless if the range has only newer versions, or ends at the version that was just rejected.
+    // Each broker range leaves no lower ApiVersions version to retry with: it is entirely newer, ends at the version
+    // just rejected, or is negative.
     for range in [(18, 5, 9), (18, 0, 4), (18, -3, -1)] {
         let mut connection = connection();
         let mut refusal = versions(&[range]);
@@ -399,7 +402,7 @@ proptest! {
         prop_assert_eq!(closings, usize::from(connection.is_closed()));
     }
 
-    /// Responses arrive in request order, however their bytes are split.
+    /// The connection must deliver responses in request order, no matter how their bytes are split across reads.
     #[test]
     fn order_is_kept(count in 1usize..40, cuts in prop::collection::vec(1usize..50, 1..40)) {
         let mut connection = ready();

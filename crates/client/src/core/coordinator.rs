@@ -17,7 +17,7 @@ const KEY_TYPE_TRANSACTION: i8 = 1;
 pub struct FoundCoordinator {
     /// The group.
     pub group: String,
-    /// Its coordinator, or Kafka's error code.
+    /// The group's coordinator, or the error code of the failed lookup.
     pub outcome: Result<BrokerAddress, i16>,
 }
 
@@ -56,7 +56,7 @@ pub fn coordinators_found(
         });
         let outcome = match (error_code, address) {
             (0, Ok(address)) => Ok(address),
-            // Treat an invalid port like Kafka's error for a missing coordinator.
+            // If the coordinator's port is invalid, report COORDINATOR_NOT_AVAILABLE.
             (0, Err(_)) => Err(ErrorCode::CoordinatorNotAvailable.code()),
             (code, _) => Err(code),
         };

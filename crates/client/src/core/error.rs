@@ -24,7 +24,7 @@ pub enum Disposition {
 /// Identifies a broker in an error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Broker {
-    /// Its id; `None` for a bootstrap address whose id is not known.
+    /// The broker id. `None` for a bootstrap address whose broker id is not known.
     pub id: Option<BrokerId>,
     /// Host and port. Empty if only the id is known.
     pub address: String,
@@ -175,7 +175,7 @@ impl ConnectionError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
-    /// The versions are not negotiated yet.
+    /// The connection has not negotiated API versions yet.
     #[error("the connection is not ready yet")]
     NotReady,
     /// The connection has reached its limit of in-flight requests.
@@ -184,7 +184,7 @@ pub enum SendError {
         /// The number of in-flight requests.
         in_flight: usize,
     },
-    /// The broker does not support that version.
+    /// The broker does not support the request's API version.
     #[error("{0}")]
     Unsupported(Unsupported),
     /// The request cannot be encoded in that version.
@@ -192,7 +192,7 @@ pub enum SendError {
     Encode {
         /// The API.
         api: ApiKey,
-        /// The version it was to be sent in.
+        /// The API version chosen for the request.
         version: i16,
         /// The encoder's error message.
         reason: String,
@@ -278,7 +278,7 @@ pub enum CallError {
         api: ApiKey,
         /// The API version chosen for the request.
         version: i16,
-        /// The feature that this version lacks.
+        /// Describes what the request needs that this API version cannot express.
         reason: &'static str,
     },
 }
@@ -347,7 +347,8 @@ impl CallError {
         }
     }
 
-    /// Whether TLS or the login has failed. Another attempt needs other settings or credentials.
+    /// Whether the TLS handshake or SASL authentication has failed. Retrying is useless without different settings or
+    /// credentials.
     pub fn is_authentication(&self) -> bool {
         let (Self::Connection { cause, .. } | Self::Send { cause: SendError::Closed(cause), .. }) =
             self
@@ -578,7 +579,7 @@ pub enum AdminError {
     NotAnswered {
         /// The API.
         api: ApiKey,
-        /// The omitted item.
+        /// The requested item that is missing from the response.
         subject: Subject,
     },
 }

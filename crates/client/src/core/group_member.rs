@@ -61,7 +61,8 @@ impl GroupMember {
     }
 }
 
-/// Equality ignores positions and metadata, so a member stays equal to itself while it consumes.
+/// Compares only the member's identity and epoch. Positions and metadata are ignored, because they change as the member
+/// consumes.
 impl PartialEq for GroupMember {
     fn eq(&self, other: &Self) -> bool {
         let Self { group, member_id, epoch, instance_id, positions: _, metadata: _ } = self;

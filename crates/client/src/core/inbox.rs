@@ -36,7 +36,7 @@ impl Inbox {
         &mut self.buffer
     }
 
-    /// Adds bytes that were read elsewhere.
+    /// Appends received bytes by copying them from the caller's buffer.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
@@ -64,7 +64,7 @@ impl Inbox {
         self.expected = None;
         let frame = self.buffer.split_to(length).freeze();
         if self.buffer.is_empty() {
-            // Release the buffer: it belongs to the frame now, and an idle connection keeps none.
+            // Drop this reference to the frame's memory, so that an idle connection holds no buffer.
             self.buffer = BytesMut::new();
         }
         Ok(Some(frame))

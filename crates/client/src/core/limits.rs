@@ -31,8 +31,8 @@ pub const ADMIN_IDLE_MS_MAX: u64 = 5 * 60 * 1_000;
 /// The most topics in one Metadata, CreateTopics or DescribeTopicPartitions request.
 pub const KEYS_PER_REQUEST_MAX: usize = 1_000;
 
-/// Partitions that one page of DescribeTopicPartitions asks for: Kafka's own default limit
-/// (`max.request.partition.size.limit`).
+/// The maximum number of partitions per DescribeTopicPartitions page. It matches Kafka's default
+/// `max.request.partition.size.limit`.
 pub const PARTITIONS_PER_PAGE: i32 = 2_000;
 
 const _: () = assert!(RESERVED_BYTES_MAX <= RESPONSE_BYTES_MAX);

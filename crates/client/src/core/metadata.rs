@@ -3,7 +3,7 @@
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use headwater_protocol::wire::Str;
 
-/// Which topics a Metadata request is about.
+/// The topics to include in a Metadata request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetadataRequestFor {
     /// The brokers and the controller only.

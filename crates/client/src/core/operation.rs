@@ -132,7 +132,7 @@ pub(crate) fn controller_advice(refusal: &Refusal) -> Advice {
     }
 }
 
-/// How long and how often a [`Run`] tries.
+/// The deadline and retry limits of a [`Run`].
 #[derive(Clone, Copy, Debug)]
 pub struct RunPolicy {
     /// The call's deadline.

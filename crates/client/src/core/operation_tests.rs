@@ -334,8 +334,8 @@ fn controller_calls_retry_after_a_move_or_throttle_but_not_after_other_errors() 
 }
 
 proptest! {
-    /// For any responses and connection failures, every key gets exactly one result by the deadline, and no request is
-    /// sent after the deadline.
+    /// Whichever responses and connection failures occur, every key must get exactly one result by the deadline. No
+    /// request may be sent after the deadline.
     #[test]
     fn every_key_has_a_result_by_the_deadline(
         count in 1i32..20,
@@ -372,7 +372,7 @@ proptest! {
                 Action::Await => prop_assert!(!in_flight.is_empty() || refreshing),
                 Action::FindCoordinators(_) => prop_assert!(false, "no groups are asked for"),
             }
-            // One in-flight request or refresh completes, successfully or not.
+            // Complete one in-flight request or metadata refresh, with a random outcome.
             let &(outcome, which, pause_ms) = choices.next().unwrap();
             now_ms += pause_ms;
             if refreshing && (outcome == 0 || in_flight.is_empty()) {

@@ -97,7 +97,7 @@ pub fn reconnects_evenly<K: AsRef<str>, V>(properties: &[(K, V)]) -> bool {
     has("reconnect.backoff.ms") && !has("reconnect.backoff.max.ms")
 }
 
-/// Reads `connections.max.idle.ms`; a negative number leaves connections open, as in Java.
+/// Parses `connections.max.idle.ms`. As in the Java client, a negative value disables the idle timeout.
 ///
 /// # Errors
 /// The value is not a number. The error describes the valid values.

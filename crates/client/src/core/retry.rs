@@ -78,7 +78,7 @@ pub enum Advice {
 /// The retry decision for an error code in a broker's response. An unknown code is not retried.
 pub fn advice_for(code: i16) -> Advice {
     match ErrorCode::from_code(code) {
-        // The controller has moved, and only new metadata says where.
+        // The active controller has changed, so refresh the metadata to find the new one.
         Some(ErrorCode::NotController) => Advice::RefreshAndAgain,
         // The group's coordinator has moved, so look it up again with FindCoordinator.
         Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {

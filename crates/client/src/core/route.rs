@@ -1,4 +1,4 @@
-//! Routing: which broker must get a request.
+//! The types that describe which broker a request must be sent to.
 
 use headwater_types::{BrokerId, ErrorCode};
 use std::fmt;
@@ -65,7 +65,7 @@ pub enum Unroutable {
     /// The cluster has no such topic.
     #[error("topic {topic} does not exist")]
     UnknownTopic {
-        /// Its name.
+        /// The topic's name.
         topic: String,
     },
     /// The topic has no such partition.

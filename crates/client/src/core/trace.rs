@@ -29,7 +29,7 @@ pub struct TraceContext {
 }
 
 impl TraceContext {
-    /// The name of the header.
+    /// The key of the record header that carries the trace context.
     pub const HEADER: &'static str = "traceparent";
 
     /// Parses a header's value. Returns `None` for values that the standard says to ignore.
@@ -50,7 +50,7 @@ impl TraceContext {
         (ends && names && fields.next().is_none()).then_some(Self { trace_id, parent_id, flags })
     }
 
-    /// Whether the trace is recorded.
+    /// Whether the trace's W3C `sampled` flag is set.
     pub fn is_sampled(&self) -> bool {
         self.flags & 1 != 0
     }

@@ -5,7 +5,7 @@ use headwater_protocol::{ApiKey, Request};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Versions of one API, both ends included.
+/// An inclusive range of versions of one API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct VersionRange {
     /// The lowest version.
@@ -29,7 +29,7 @@ impl fmt::Display for VersionRange {
 pub struct Unsupported {
     /// The API.
     pub api: ApiKey,
-    /// The versions this client would send.
+    /// The API versions that this client can send.
     pub ours: VersionRange,
     /// The versions that the broker supports, or `None` if it does not know the API.
     pub theirs: Option<VersionRange>,
@@ -58,7 +58,7 @@ pub struct SupportedFeature {
     pub name: String,
     /// The lowest level.
     pub min: i16,
-    /// The highest level.
+    /// The highest supported level.
     pub max: i16,
 }
 
@@ -67,9 +67,9 @@ pub struct SupportedFeature {
 pub struct FinalizedFeature {
     /// Its name, e.g. `metadata.version`.
     pub name: String,
-    /// The lowest level.
+    /// The minimum finalised level.
     pub min: i16,
-    /// The maximum level, which is the level in effect.
+    /// The finalized maximum level. This is the level that the cluster uses.
     pub max: i16,
 }
 
@@ -141,7 +141,8 @@ impl BrokerVersions {
     /// The highest version of a request that both sides know.
     ///
     /// # Errors
-    /// If there is no common version. The caller needs a newer client or broker, or a different request.
+    /// The client and the broker have no version of this API in common. Upgrade one of them, or use a different
+    /// request.
     pub fn best<R: Request>(&self) -> Result<i16, Unsupported> {
         let ours = VersionRange {
             min: *<R as Request>::VERSIONS.start(),

@@ -62,7 +62,7 @@ pub struct AdminClient {
 }
 
 impl AdminClient {
-    /// An admin client over plain TCP. Nothing is connected yet.
+    /// Creates an admin client that uses plain TCP. It does not connect yet.
     pub fn new(config: ClientConfig) -> Self {
         Self { client: Client::new(config) }
     }
@@ -75,7 +75,7 @@ impl AdminClient {
     /// An admin client from client properties, including those of [`Security`].
     ///
     /// # Errors
-    /// As [`Security::with_config`].
+    /// Returns the same errors as [`Security::with_config`].
     pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigError> {
@@ -486,7 +486,7 @@ impl AdminClient {
         self.client.run(call).await
     }
 
-    /// The APIs and features of whichever broker is connected.
+    /// The API versions and features that an arbitrary broker supports.
     ///
     /// Cancel-safe: it changes nothing.
     ///

@@ -5,7 +5,7 @@ use super::environment;
 use crate::core::{Backoff, BackoffPolicy};
 use std::time::Duration;
 
-/// Pauses that double, with 20 % jitter. No pause is shorter than `first` or longer than `longest`.
+/// A backoff whose pauses double, with 20 % jitter. They stay between the `first` and `longest` arguments of `new`.
 #[derive(Clone, Debug)]
 pub struct ExponentialBackoff {
     backoff: Backoff,

@@ -1,4 +1,4 @@
-//! An admin client for programs without a runtime: the same admin client, with a thread of its own.
+//! A blocking admin client for programs without an async runtime. It runs the async client on its own thread.
 
 use super::admin::AdminClient;
 use super::own_runtime::OwnRuntime;
@@ -7,8 +7,8 @@ use crate::core::{ClientConfig, ConfigError};
 use std::future::Future;
 use std::ops::Deref;
 
-/// An [`AdminClient`] for programs without a tokio runtime: each of its calls is handed to
-/// [`BlockingAdminClient::wait`].
+/// An [`AdminClient`] for programs without a tokio runtime. Pass each call's future to [`BlockingAdminClient::wait`],
+/// which blocks until it completes.
 ///
 /// ```no_run
 /// use headwater_client::{BlockingAdminClient, ClientConfig, parse_bootstrap};
@@ -26,7 +26,7 @@ pub struct BlockingAdminClient {
 }
 
 impl BlockingAdminClient {
-    /// An admin client over plain TCP, and its thread. Nothing is connected yet.
+    /// Creates an admin client that uses plain TCP, and starts its thread. It does not connect yet.
     ///
     /// # Errors
     /// The thread cannot be started.
@@ -37,7 +37,7 @@ impl BlockingAdminClient {
     /// Creates an admin client that uses TLS, SASL authentication or both.
     ///
     /// # Errors
-    /// As [`BlockingAdminClient::new`].
+    /// Returns the same errors as [`BlockingAdminClient::new`].
     pub fn with_security(config: ClientConfig, security: Security) -> Result<Self, ConfigError> {
         let runtime = OwnRuntime::start("headwater-admin")?;
         Ok(Self { admin: AdminClient::with_security(config, security), runtime })
@@ -54,7 +54,7 @@ impl BlockingAdminClient {
         Self::with_security(config, security)
     }
 
-    /// Waits for a call, or for any other future.
+    /// Blocks the current thread until an admin call, or any other future, completes.
     ///
     /// # Panics
     /// If called from async code, which must not block.

@@ -68,12 +68,12 @@ struct SlotState {
 }
 
 impl Client {
-    /// A client over plain TCP. Nothing is connected yet.
+    /// Creates a client that uses plain TCP. It does not connect yet.
     pub fn new(config: ClientConfig) -> Self {
         Self::with_transport(config, Box::new(TcpTransport))
     }
 
-    /// A client with TLS, a login or both.
+    /// Creates a client that uses TLS, SASL authentication or both.
     pub fn with_security(config: ClientConfig, security: Security) -> Self {
         Self::with_transport(config, Box::new(security))
     }

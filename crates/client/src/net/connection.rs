@@ -178,7 +178,7 @@ impl Connection {
     /// Cancel-safe: if dropped early, nothing is sent.
     ///
     /// # Errors
-    /// When the connection cannot take the request; nothing was sent then.
+    /// The connection cannot accept the request. Nothing was sent.
     pub async fn send<R: Request>(
         &self,
         request: &R,

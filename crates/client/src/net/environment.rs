@@ -53,7 +53,7 @@ pub fn simulated() -> Option<Arc<dyn Environment>> {
     CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
 }
 
-/// The time since 1970.
+/// The wall-clock time since the Unix epoch. In a simulation, this is the simulated time.
 pub fn wall_time() -> Duration {
     match simulated() {
         Some(environment) => environment.wall_time(),

@@ -85,7 +85,8 @@ impl<'a> Call<'a> {
         self.read_response(pool::send_once(self.tls, self.request(self.url, None, body)?)).await
     }
 
-    /// Sends the request, and waits only for the response headers. The caller must limit the body.
+    /// Sends the request, and waits only for the response headers. The caller must apply its own limits when it reads
+    /// the response body.
     ///
     /// # Errors
     /// The URL is malformed, or the response headers did not arrive in time.

@@ -17,12 +17,13 @@ const SLOW_LOOKUP: Duration = Duration::from_millis(100);
 /// How long a cached DNS result counts as recent. Java caches a name for the same time.
 const CACHE_TTL: Duration = Duration::from_secs(30);
 
-/// The maximum number of names that a process caches.
+/// The maximum number of host names in the process-wide DNS cache.
 const NAMES_MAX: usize = 4_096;
 
 static NAMES: Mutex<BTreeMap<Address, watch::Sender<CacheEntry>>> = Mutex::new(BTreeMap::new());
 
-/// Which cached results may be used in place of a lookup. An old address may belong to another machine by now.
+/// Which cached addresses may replace a DNS lookup. Using an old address is risky, because it may now belong to another
+/// machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fallback {
@@ -141,7 +142,7 @@ mod tests {
         vec![SocketAddr::from(([127, 0, 0, host], 1))]
     }
 
-    /// Starts a lookup that lasts until the returned function gives it an outcome.
+    /// Starts a fake DNS lookup that blocks until the test calls the returned function with its result.
     fn hang(name: &watch::Sender<CacheEntry>) -> impl AsyncFnOnce(io::Result<Vec<SocketAddr>>) {
         let (answer, answered) = std::sync::mpsc::channel();
         start_lookup(name, move || answered.recv().unwrap());

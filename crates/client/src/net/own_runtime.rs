@@ -16,10 +16,10 @@ pub struct OwnRuntime {
 }
 
 impl OwnRuntime {
-    /// Starts the thread.
+    /// Starts the runtime on a new thread.
     ///
     /// # Errors
-    /// The thread cannot be started, or the program is simulated.
+    /// The thread cannot be started, or the program is running in a simulation.
     pub fn start(thread_name: &str) -> Result<Self, ConfigError> {
         if environment::simulated().is_some() {
             // Fail in simulation, because the new thread would use the real network.
@@ -40,7 +40,7 @@ impl OwnRuntime {
         self.handle.enter()
     }
 
-    /// Waits for a future.
+    /// Blocks the calling thread until `future` completes.
     ///
     /// # Panics
     /// If called from async code, which must not block.

@@ -1,9 +1,9 @@
-//! Keys and values as JSON, using serde.
+//! Serializes record keys and values as JSON, using serde.
 
 use super::{Deserialize, Encoded, FormatError, Serialize};
 use std::ops::Deref;
 
-/// A value that is written as JSON: anything with serde's traits.
+/// Wraps any serde-compatible type, so that it is serialized and deserialized as JSON.
 ///
 /// ```
 /// use headwater_client::typed::{Deserialize, FormatError, Json, Serialize};

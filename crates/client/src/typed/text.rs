@@ -1,4 +1,4 @@
-//! Keys and values in their text form.
+//! Serializes record keys and values as text, using `Display` and `FromStr`.
 
 use super::{Deserialize, Encoded, FormatError, Serialize};
 use std::fmt;

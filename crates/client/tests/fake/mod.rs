@@ -25,7 +25,7 @@ pub struct ReceivedRequest {
     pub api: ApiKey,
     pub version: i16,
     pub body: Bytes,
-    /// How many connections were opened before this one.
+    /// The index of the connection on which the request arrived, in the order in which connections were opened.
     pub connection: usize,
 }
 
@@ -46,7 +46,7 @@ impl ReceivedRequest {
 pub enum Reply {
     /// Responds with this body.
     Body(Vec<u8>),
-    /// Writes these bytes as they are, instead of a frame.
+    /// Sends these raw bytes instead of a framed response.
     Raw(Vec<u8>),
     /// Closes the connection.
     Close,
@@ -68,7 +68,7 @@ fn joined(segments: Vec<Segment>) -> Vec<u8> {
     segments.into_iter().map(memory).collect::<Vec<_>>().concat()
 }
 
-/// Serves one connection. `piece` is how many bytes of an answer are written at a time.
+/// Serves one connection, writing each response in pieces of `piece` bytes.
 pub async fn serve<S>(mut stream: S, handler: Handler, connection: usize, piece: usize)
 where
     S: AsyncRead + AsyncWrite + Unpin,

@@ -1,4 +1,4 @@
-//! Tests when a connection authenticates, and when it waits because of throttling.
+//! Tests the timing of a connection's SASL authentication and of its throttling delays.
 
 use super::*;
 use headwater_client::{OAuthToken, Security};
@@ -19,7 +19,7 @@ async fn requests_wait_for_one_reauthentication_even_if_its_caller_is_dropped() 
     let noted = Arc::clone(&seen);
     let answer = move |received: &ReceivedRequest| {
         let mut seen = noted.lock().unwrap();
-        // The third login is refused.
+        // Reject the third SaslAuthenticate request with SASL_AUTHENTICATION_FAILED (58).
         let error_code = if seen.matches('A').count() == 2 { 58 } else { 0 };
         let session = SaslAuthenticateResponse {
             error_code,
@@ -40,7 +40,8 @@ async fn requests_wait_for_one_reauthentication_even_if_its_caller_is_dropped() 
             sleep(2 * SECOND).await;
             Ok(OAuthToken::new("token", Duration::ZERO))
         });
-    // Allow one request in flight, so that the caller that waits for the login holds the only slot.
+    // Allow only one request in flight. This tests that reauthentication completes while a waiting caller holds the
+    // only slot.
     let config = ConnectionConfig { in_flight_max: 1, ..Default::default() };
     let connection =
         Connection::open(&security, &address("one:1"), None, config, SECOND).await.unwrap();

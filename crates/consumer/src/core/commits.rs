@@ -30,7 +30,7 @@ pub(super) type Offsets = BTreeMap<PartitionKey, CommittedOffset>;
 struct Commit {
     id: CommitId,
     offsets: Offsets,
-    /// Some of its partitions were revoked before it was sent.
+    /// Whether offsets were removed from this commit because their partitions were revoked before it was sent.
     has_revoked: bool,
 }
 
@@ -42,7 +42,7 @@ impl Commit {
     }
 }
 
-/// All commits of a consumer.
+/// Tracks a consumer's queued, in-flight and completed offset commits.
 #[derive(Debug)]
 pub(super) struct Commits {
     group: Option<String>,

@@ -54,8 +54,8 @@ enum Closing {
     Finished,
 }
 
-/// A member that leaves its group once its offset commits have completed. If it left earlier, the coordinator would
-/// reject them.
+/// A member that waits for its offset commits to complete before it leaves the group. Otherwise the coordinator would
+/// reject those commits.
 #[derive(Debug)]
 struct LeavingMember {
     /// The member id and epoch for the remaining commits. `None` if the group does not know the member, which then
@@ -80,7 +80,7 @@ struct DeliveredPosition {
     position: Position,
 }
 
-/// A consumer without I/O.
+/// The consumer's state machine. It does no I/O itself.
 #[derive(Debug)]
 pub struct Consumer {
     settings: Settings,
@@ -98,7 +98,7 @@ pub struct Consumer {
     ownership: Ownership,
     /// Commits before this barrier must complete before revoked partitions are released.
     revocation_barrier: CommitBarrier,
-    /// How often the group has changed the consumer's partitions.
+    /// The number of rebalances that have changed this consumer's assignment.
     rebalances: u64,
     positions: Positions,
     fetcher: Fetcher,
@@ -108,7 +108,7 @@ pub struct Consumer {
     missing: MissingTopics,
     calls: VecDeque<Call>,
     hints: VecDeque<LeaderHint>,
-    /// Records that were delivered to the application, but may not be processed yet.
+    /// The positions up to which records were delivered. The application may still be processing those records.
     delivered: Vec<DeliveredPosition>,
     /// When the application last stopped polling; `None` while it is waiting for records.
     last_poll_ms: Option<u64>,
@@ -116,7 +116,7 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// A consumer without partitions.
+    /// Creates a consumer with no subscription and no assigned partitions.
     pub fn new(settings: Settings, now_ms: u64) -> Self {
         let backoff = Backoff::new(settings.backoff, settings.seed);
         let group = settings.group.as_ref().map(|group| group.id.clone());
@@ -146,7 +146,7 @@ impl Consumer {
         }
     }
 
-    // ---- The shell's side ----
+    // ---- Methods that the I/O layer calls ----
 
     /// Returns the next action. Call it again until it says to wait.
     pub fn poll(&mut self, now_ms: u64, cluster: &Cluster) -> Action {
@@ -524,7 +524,8 @@ impl Consumer {
         self.maybe_send_leave();
     }
 
-    /// Sends the previous member's leave request once its join and its commits have completed.
+    /// Sends the pending request to leave the group, once the leaving member's in-flight join and offset commits have
+    /// completed.
     fn maybe_send_leave(&mut self) {
         let commits = &self.commits;
         let may_go = |leaving: &mut LeavingMember| {

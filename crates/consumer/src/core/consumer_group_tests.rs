@@ -285,7 +285,7 @@ fn a_commit_waits_until_the_member_has_joined() {
             !harness.in_flight.iter().any(|call| matches!(call, Call::Commit(_))),
             "{protocol:?}"
         );
-        // The commit is not sent either if the consumer leaves before it has joined.
+        // If the consumer unsubscribes before it has joined the group, the queued commit must still not be sent.
         harness.core.unsubscribe();
         harness.pump();
         assert!(

@@ -67,12 +67,12 @@ fn batch_at(offset: i64) -> Records {
     Records::in_memory(builder.finish().unwrap().into_bytes())
 }
 
-/// A broker's side of a fetch session.
+/// A fake broker that serves one fetch session.
 #[derive(Default)]
 struct Broker {
     epoch: i32,
     partitions: BTreeMap<i32, FetchPartition>,
-    /// An error that the next response returns for each partition, instead of records.
+    /// If set, the next response has this error for every partition, instead of records.
     error: Option<ErrorCode>,
 }
 
@@ -149,7 +149,8 @@ impl Harness {
         panic!("the core never waits");
     }
 
-    /// Completes a call. The broker executes it, and the response arrives or is lost.
+    /// Has the fake broker execute the in-flight call that `which` selects. The consumer gets the response if `arrives`
+    /// is set, and a connection error otherwise.
     fn end(&mut self, which: usize, arrives: bool) {
         if self.in_flight.is_empty() {
             return;
@@ -206,7 +207,7 @@ impl Harness {
         self.core.handle_response(self.now_ms, outcome);
     }
 
-    /// Polls as the application: marks earlier records as processed, and takes up to `count` more.
+    /// Simulates the application's poll: marks earlier records as processed, and takes up to `count` more.
     fn take(&mut self, count: usize) {
         self.core.begin_poll();
         self.processed = self.delivered.clone();
@@ -218,7 +219,8 @@ impl Harness {
                 self.core.read(broker, fetched);
             }
             Next::Rebalance(event) => panic!("{event:?} without a group"),
-            // The consumer reports a cluster that has never responded, and retries.
+            // Only retriable errors are allowed. The consumer returns one if no broker has responded yet, and keeps
+            // retrying.
             Next::Error(error) => assert_eq!(error.disposition(), Disposition::Retriable),
             Next::Nothing => {}
         }
@@ -311,7 +313,8 @@ fn a_cluster_that_never_responded_is_reported_soon() {
         let mut harness = Harness::new(settings());
         harness.cluster = Cluster::default();
         begin(&mut harness.core);
-        // The first failure is not reported, because a stopping broker may have caused it.
+        // The first failed metadata refresh is not reported to the application, because the broker may only be shutting
+        // down.
         for is_reported in [false, true, true] {
             harness.pump();
             let is_refresh = |call: &Call| matches!(call, Call::Refresh(_));

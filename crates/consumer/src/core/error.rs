@@ -122,7 +122,7 @@ pub enum ConsumerError {
     #[error("{partition}: this consumer no longer holds the record at offset {offset}")]
     #[non_exhaustive]
     LockLost {
-        /// The partition.
+        /// The record's partition.
         partition: TopicPartition,
         /// The offset of the first record whose lock was lost.
         offset: i64,
@@ -144,7 +144,7 @@ pub enum ConsumerError {
     #[error("the broker does not support {feature}: that needs {needs}")]
     #[non_exhaustive]
     Unsupported {
-        /// The feature.
+        /// The name of the unsupported feature.
         feature: &'static str,
         /// The broker versions that support the feature.
         needs: &'static str,

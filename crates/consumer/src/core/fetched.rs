@@ -163,7 +163,7 @@ impl Fetched {
         self.epoch
     }
 
-    /// Whether everything was read.
+    /// Whether all fetched batches and any decode error have been taken.
     pub fn is_exhausted(&self) -> bool {
         self.open_batch.is_none() && self.batches.is_empty() && self.decode_error.is_none()
     }
@@ -468,7 +468,8 @@ mod tests {
     #[test]
     fn a_corrupt_record_also_stops_the_single_record_path() {
         let good = batch(0, &["a", "b", "c", "d"], BatchOptions::default());
-        // The third record claims to be longer than the batch, but the checksum is valid.
+        // Corrupt the third record's length so that it exceeds the batch. Recompute the CRC, so that only record
+        // parsing can detect the corruption.
         let mut bytes = good.to_vec();
         let third = bytes.iter().rposition(|&byte| byte == b'b').unwrap() + 2;
         bytes[third] = 0x7e;

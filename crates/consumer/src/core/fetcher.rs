@@ -349,9 +349,8 @@ impl Fetcher {
         }
         let retry_ms = now_ms.saturating_add(self.settings.backoff.initial_ms);
         let rest_ms = now_ms.saturating_add(self.settings.backoff.max_ms);
-        // An error below may reset or stop the partition, but only once the application has processed all fetched
-        // records. Otherwise those records would be skipped and then committed. Until then, the fetch is repeated after
-        // a backoff.
+        // The errors handled below may reset or stop the partition. Delay that until the application has processed all
+        // fetched records, or the next commit would skip them. Meanwhile, repeat the fetch after a backoff.
         let is_done_so_far = assigned.processed.is_some_and(|done| done.offset >= params.offset);
         let code = ErrorCode::from_code(data.error_code);
         let is_recreated = matches!(code, Some(ErrorCode::None | ErrorCode::OffsetOutOfRange))

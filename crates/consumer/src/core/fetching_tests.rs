@@ -1,4 +1,5 @@
-//! Tests the consumer against badly timed fetch responses.
+//! Tests how the consumer handles fetch responses that arrive at awkward moments, such as while the application is
+//! still processing earlier records.
 
 use super::*;
 use crate::core::limits::FETCH_BYTES_MIN;
@@ -9,7 +10,7 @@ use headwater_types::{LeaderEpoch, ProducerEpoch, ProducerId};
 /// A batch with an invalid length.
 const DAMAGED: &[u8] = &[0xff; 100];
 
-/// The next request for records, if the core wants to send one.
+/// Runs the consumer and takes its next Fetch request, if it has sent one.
 fn next_fetch(harness: &mut Harness) -> Option<(BrokerId, FetchRequest)> {
     harness.pump();
     let is_fetch = |call: &Call| matches!(call, Call::Fetch { .. });
@@ -70,8 +71,8 @@ fn truncation_or_corruption_does_not_discard_fetched_records() {
         harness.core.assign([(at(0), StartAt::Offset(0))]);
         next_fetch(&mut harness).unwrap();
         respond(&mut harness, 1, records(0, batch_at(0)));
-        // The fault occurs twice: while the application processes the first three records, and while it processes the
-        // remaining four.
+        // Inject the faulty response twice: while the application processes the first three records, and while it
+        // processes the remaining four.
         for done in [0, 3] {
             harness.take(3 + done);
             let (_, request) = next_fetch(&mut harness).unwrap();
@@ -269,8 +270,7 @@ fn an_abandoned_record_is_reported_and_delivered_again() {
         harness.end(0, true);
         harness.take(20);
     }
-    // `hold` can still keep these records from being committed after `mark_processed`, because no commit has been made
-    // yet.
+    // Marking records as processed does not commit them yet, so `hold` can still block their commit.
     harness.core.mark_processed();
     let mut hold = |offset| harness.core.hold(&at(0), offset).unwrap();
     let since = hold(14);

@@ -6,9 +6,8 @@ use super::record::Record;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Sees records before the application does, and offsets once the group has stored them.
-/// Interceptors are called in the order in which [`Settings::interceptors`](super::Settings) has
-/// them; they must be quick.
+/// A hook that is called with records before the application gets them, and with offsets after they are committed.
+/// Interceptors run in the order of [`Settings::interceptors`](super::Settings), and must return quickly.
 ///
 /// ```
 /// use headwater_consumer::{ConsumerConfig, ConsumerInterceptor, Record};

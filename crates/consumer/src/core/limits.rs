@@ -1,4 +1,4 @@
-//! Every bound of the consumer's core, in one place.
+//! All fixed limits of the consumer's core.
 
 /// The maximum decompressed size of a batch. Memory is allocated as the codec produces output, so a batch that
 /// overstates its size costs little.

@@ -9,7 +9,7 @@ pub(super) struct MetadataRefresher {
     wanted: Option<MetadataRequestFor>,
     in_flight: Option<MetadataRequestFor>,
     member_wait: MemberWait,
-    /// Whether the cluster has ever answered.
+    /// Whether any metadata request has succeeded yet.
     has_metadata: bool,
     /// Whether a request for metadata has ever failed.
     has_failed: bool,
@@ -82,7 +82,7 @@ impl MetadataRefresher {
         is_old
     }
 
-    /// Whether the member of the group waits for metadata.
+    /// Whether this consumer's group member is waiting for a metadata refresh.
     pub(super) fn is_member_waiting(&self) -> bool {
         self.member_wait != MemberWait::No
     }

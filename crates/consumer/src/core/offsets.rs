@@ -38,10 +38,10 @@ pub struct CommittedOffset {
     pub metadata: String,
 }
 
-/// The member that commits. The coordinator rejects commits from former members.
+/// Identifies the group member that commits offsets, so that the coordinator can reject commits from former members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The member's id; empty for a consumer that only keeps its offsets in the group.
+    /// The member id. It is empty for a consumer that commits offsets without joining the group.
     pub member_id: Str,
     /// The member's epoch or the group's generation; -1 without membership.
     pub epoch: i32,
@@ -55,7 +55,7 @@ impl Default for Identity {
     }
 }
 
-/// Asks for the offsets that a group has committed; `None` where there is none.
+/// Fetches a group's committed offsets. The result is `None` for a partition that has no committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchOffsets {
     /// The group.

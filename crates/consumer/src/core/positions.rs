@@ -53,7 +53,7 @@ pub(super) struct PartitionState {
     /// The id of the topic that the position belongs to, for detecting a recreated topic. It is set from fetch
     /// responses only, because metadata may be stale.
     pub topic_id: Option<TopicId>,
-    /// The id that the metadata gives for the topic's name.
+    /// The topic's id according to the latest metadata.
     current_topic_id: Option<TopicId>,
     /// The lowest offset that may have been delivered since the partition was assigned, or since the application's last
     /// seek.
@@ -69,7 +69,7 @@ pub(super) struct PartitionState {
     /// Set when a possibly stale leader reports the position as out of range: the position's leader epoch, and the time
     /// of the first such report.
     out_of_range_since: Option<(i32, u64)>,
-    /// The application wants no records for now.
+    /// Whether the application has paused this partition.
     pub paused: bool,
     /// The partition is being revoked, so no more records are delivered.
     pub pending_revocation: bool,
@@ -94,7 +94,7 @@ pub(super) struct PartitionState {
 /// Start offsets that must be looked up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lookups {
-    /// Matches the lookup to its outcome.
+    /// An id that matches these lookups with their results.
     pub ticket: u64,
     /// Partitions that need a lookup of their committed offset.
     pub committed: Vec<PartitionKey>,
@@ -102,7 +102,7 @@ pub struct Lookups {
     pub listed: BTreeMap<PartitionKey, OffsetSpec>,
 }
 
-/// All partitions of the consumer.
+/// The consumer's position in each assigned partition.
 #[derive(Debug)]
 pub(super) struct Positions {
     reset: OffsetReset,
@@ -137,7 +137,7 @@ impl Positions {
         }
     }
 
-    /// The partition's state, unless a seek or reassignment has changed its generation from `generation`.
+    /// The partition's state if its generation is still `generation`. A seek or a reassignment changes the generation.
     pub(super) fn current(
         &mut self,
         source: &TopicPartition,

@@ -154,7 +154,7 @@ impl Record {
         read_headers(self.headers_count as usize, bytes)
     }
 
-    /// The last header of that name.
+    /// The value of the last header with this name. `None` if there is no such header, or its value is null.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
         let named = self.headers().filter(|header| header.key == name.as_bytes());
         named.last().and_then(|header| header.value)

@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub(super) struct FetchParams {
     /// The topic id, or zero if the cluster does not report topic ids.
     pub topic_id: TopicId,
-    /// Offset of the first record wanted.
+    /// The offset to fetch from.
     pub offset: i64,
     /// The current leader epoch, which makes a stale leader reject the fetch; -1 if it is unknown.
     pub leader_epoch: i32,
@@ -135,8 +135,8 @@ impl Session {
         }
     }
 
-    /// The last request was rejected or got no response. The next one starts a new session, replacing the old one if
-    /// that still exists.
+    /// Handles a fetch that was rejected or got no response. The next fetch starts a new session, which replaces the
+    /// old session if the broker still has it.
     pub(super) fn handle_error(&mut self, code: Option<ErrorCode>) {
         if code == Some(ErrorCode::FetchSessionIdNotFound) {
             self.id = 0;
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn without_a_session_every_fetch_is_full() {
         let mut session = Session::default();
-        // The first partition rotates, because a response may have no room for the others.
+        // Each request lists a different partition first, so that none starves if a response has room for only one.
         for order in [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]] {
             let request = session.request(partitions_at(&[(0, 5), (1, 5), (2, 5)]));
             assert_eq!((request.session_id, request.session_epoch), (0, 0));

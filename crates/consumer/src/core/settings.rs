@@ -21,7 +21,7 @@ pub enum StartAt {
     /// At the first record whose timestamp is at least this, in milliseconds since 1970; at the log end if there is
     /// none.
     Timestamp(i64),
-    /// At the first record that is no older than this.
+    /// At the first record whose timestamp is at most this far in the past.
     Ago(Duration),
 }
 
@@ -130,7 +130,7 @@ pub struct Settings {
     /// The limit on prefetched records, in compressed bytes. A single larger batch is still accepted. Paused partitions
     /// have a separate limit of the same size. (Java has no such setting.)
     pub prefetch_bytes: usize,
-    /// `max.poll.records`, `>= 1`
+    /// `max.poll.records`: the maximum number of records that one poll returns. At least 1.
     pub poll_records_max: usize,
     /// `max.poll.interval.ms`: a member that does not poll for this long leaves its group.
     pub poll_interval_max_ms: u64,

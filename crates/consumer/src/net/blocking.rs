@@ -1,4 +1,4 @@
-//! A consumer for programs without a runtime: the same consumer, with a thread of its own.
+//! A blocking consumer for programs without an async runtime. It runs the async consumer on a thread of its own.
 
 use super::engine::Callbacks;
 use super::{Consumer, ConsumerConfig};
@@ -50,7 +50,7 @@ impl BlockingConsumer {
         Self::with_security(config, Security::default())
     }
 
-    /// A consumer with TLS, a login or both.
+    /// Creates a consumer that uses TLS, SASL or both.
     ///
     /// # Errors
     /// As [`BlockingConsumer::new`].
@@ -75,7 +75,7 @@ impl BlockingConsumer {
         Self::with_security(config, security)
     }
 
-    /// The next records, see [`Consumer::poll_batch`]; `None` where none came in time.
+    /// Returns the next records, like [`Consumer::poll_batch`], or `None` if none arrive before the timeout.
     ///
     /// # Errors
     /// Any error that prevents reading. The next call continues with the other partitions.
@@ -84,7 +84,7 @@ impl BlockingConsumer {
         self.runtime.wait(batch).ok().transpose()
     }
 
-    /// The next record, see [`Consumer::poll_one`]; `None` where none came in time.
+    /// Returns the next record, or `None` on timeout. See [`Consumer::poll_one`].
     ///
     /// # Errors
     /// As [`BlockingConsumer::poll_batch`].

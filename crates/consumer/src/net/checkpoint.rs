@@ -1,4 +1,4 @@
-//! Tells whether a position that is stored outside of Kafka still belongs to its partition.
+//! Checks whether a consumer position that is stored outside Kafka still refers to the same log.
 //!
 //! An offset alone proves nothing. A recreated topic and another cluster have the same offsets, and a cluster that was
 //! restored from a backup reuses even its leader epochs. So a [`Checkpoint`] also has a fingerprint of the last record.

@@ -40,7 +40,7 @@ pub struct ConsumerConfig {
     pub(super) pending_group: Option<GroupSettings>,
 }
 
-/// Reads the text of a `consumer.properties`, as [`ConsumerConfig::from_properties`].
+/// Parses the text of a `consumer.properties` file, and passes its entries to [`ConsumerConfig::from_properties`].
 ///
 /// ```
 /// use headwater_consumer::ConsumerConfig;
@@ -166,7 +166,7 @@ impl ConsumerConfig {
         self
     }
 
-    /// A broker answers a fetch once it has this many bytes of records (`fetch.min.bytes`), or after
+    /// Sets `fetch.min.bytes`. A broker answers a fetch once it has this many bytes of records, or after
     /// [`ConsumerConfig::fetch_wait_max`].
     #[must_use]
     pub fn fetch_min_bytes(mut self, bytes: usize) -> Self {
@@ -202,7 +202,7 @@ impl ConsumerConfig {
         self
     }
 
-    /// Which records of transactions are read (`isolation.level`).
+    /// Sets `isolation.level`, which decides whether the consumer reads records of open and aborted transactions.
     #[must_use]
     pub fn isolation(mut self, isolation: Isolation) -> Self {
         self.settings.isolation = isolation;

@@ -58,8 +58,7 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// A consumer without partitions, in the tokio runtime that this is called in; nothing is
-    /// connected yet.
+    /// Creates a consumer on the current tokio runtime. It has no partitions and no connections yet.
     ///
     /// # Errors
     /// The settings are invalid, or there is no tokio runtime.
@@ -67,7 +66,7 @@ impl Consumer {
         Self::with_security(config, Security::default())
     }
 
-    /// A consumer with TLS, a login or both.
+    /// Creates a consumer that uses TLS, SASL or both.
     ///
     /// # Errors
     /// As [`Consumer::new`].
@@ -78,7 +77,7 @@ impl Consumer {
     /// Creates a consumer from client properties, including those of [`Security`].
     ///
     /// # Errors
-    /// As [`Security::with_config`] and [`Consumer::new`].
+    /// The same errors as [`Security::with_config`] and [`Consumer::new`].
     pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigError> {
@@ -115,7 +114,7 @@ impl Consumer {
         let (records_max, seed) = (settings.poll_records_max.max(1), settings.seed);
         let isolation = settings.isolation;
         let shared = Arc::new(Shared::new(client, settings, callbacks));
-        // The seed distinguishes the consumers of one program in the logs.
+        // Include the seed in the span, so that log lines from different consumers in one process can be told apart.
         let span = tracing::debug_span!("consumer", group = shared.group(), seed);
         tokio::spawn(run(Arc::clone(&shared)).instrument(span));
         Self {
@@ -142,7 +141,7 @@ impl Consumer {
     /// assignment.
     ///
     /// # Errors
-    /// [`ConsumerError::NoGroup`]
+    /// [`ConsumerError::NoGroup`] if the consumer has no `group.id`.
     pub fn subscribe(
         &mut self,
         topics: impl IntoIterator<Item = impl Into<Arc<str>>>,
@@ -401,7 +400,7 @@ impl Consumer {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// [`ConsumerError::NoGroup`], or the first partition that could not be looked up.
+    /// Returns [`ConsumerError::NoGroup`], or the error of the first partition whose lookup failed.
     pub async fn committed(
         &self,
         partitions: impl IntoIterator<Item = TopicPartition>,

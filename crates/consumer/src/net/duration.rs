@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Parses a duration. Returns `None` if it is malformed or negative.
+/// Parses an ISO 8601 duration, such as `PT1H30M`. Returns `None` if it is malformed or negative.
 pub(super) fn parse(text: &str) -> Option<Duration> {
     let text = text.to_ascii_uppercase();
     let rest = text.strip_prefix('P')?;

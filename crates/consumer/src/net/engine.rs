@@ -177,7 +177,7 @@ impl Drop for CloseGuard {
     }
 }
 
-/// Runs until the consumer was closed and has left its group.
+/// Runs the consumer's background task until the consumer has been closed and has left its group.
 pub(super) async fn run(shared: Arc<Shared>) {
     let last = CloseGuard(shared);
     let shared = &last.0;

@@ -82,12 +82,13 @@ impl ConsumerHandle {
     /// Resumes a paused partition.
     ///
     /// # Errors
-    /// [`ConsumerError::NotAssigned`]
+    /// [`ConsumerError::NotAssigned`] if the partition is not assigned to this consumer.
     pub fn resume(&self, partition: &TopicPartition) -> Result<(), ConsumerError> {
         self.change(|core| core.pause(partition, false))
     }
 
-    /// Keeps a record in progress beyond the next poll, see [`Consumer::ack_later`](super::Consumer::ack_later).
+    /// Keeps the next poll from marking this record as processed. See
+    /// [`Consumer::ack_later`](super::Consumer::ack_later).
     pub fn ack_later(&self, record: &Record) -> Ack {
         Ack::new(&self.shared, record)
     }

@@ -40,7 +40,7 @@ use parking_lot::Mutex;
 /// ```
 ///
 /// The callbacks block the polling task and delay the whole group's rebalance, so they must return quickly. They need
-/// not wait for a commit, and could do so only with another thread.
+/// not wait for an offset commit. Waiting is possible only if another thread drives the commit.
 pub trait RebalanceListener: Send + 'static {
     /// These partitions were assigned, and their records follow. Call [`ConsumerHandle::seek`] to choose where they
     /// start.

@@ -108,7 +108,7 @@ const PROTOCOL_SETTINGS: &[(&str, GroupProtocol)] = &[
     ("session.timeout.ms", GroupProtocol::Classic),
 ];
 
-/// Configs that Java programs set. They are accepted and ignored here.
+/// Java client configs that this client accepts but ignores.
 const IGNORED_SETTINGS: &[&str] = &[
     "auto.include.jmx.reporter",
     "check.crcs",
@@ -123,7 +123,8 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
     properties: impl IntoIterator<Item = (K, V)>,
 ) -> Result<ConsumerConfig, ConfigError> {
     let mut config = ConsumerConfig {
-        // Use the default connection settings, because a consumer keeps idle connections longer than an admin client.
+        // Override the connection settings of `ClientConfig::new`, because a consumer keeps idle connections open
+        // longer than an admin client.
         client: ClientConfig { connection: Default::default(), ..ClientConfig::new(Vec::new()) },
         settings: Settings::default(),
         pending_group: None,
@@ -303,7 +304,7 @@ mod tests {
         }
     }
 
-    /// `ConsumerConfig.configNames()` of Apache Kafka 4.3.1, less `ssl.*` and `sasl.*`.
+    /// `ConsumerConfig.configNames()` of Apache Kafka 4.3.1, without `ssl.*` and `sasl.*`.
     const JAVA_4_3: &str = "
         allow.auto.create.topics auto.commit.interval.ms auto.offset.reset bootstrap.servers
         check.crcs client.dns.lookup client.id client.rack config.providers connections.max.idle.ms

@@ -55,7 +55,7 @@ pub enum TypedError {
 }
 
 impl Consumer {
-    /// The same consumer with types for keys and values.
+    /// Wraps this consumer so that it deserializes keys as `K` and values as `V`.
     pub fn typed<K, V>(self) -> TypedConsumer<K, V>
     where
         K: for<'a> Deserialize<'a>,

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// delivering records, because a log may end with transaction markers or aborted records.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Reads records up to the end offsets at the time of the call to [`Consumer::until_end`].
+/// Reads records up to the end offsets that the partitions had when [`Consumer::until_end`] was called.
 #[derive(Debug)]
 pub struct UntilEnd<'a> {
     consumer: &'a mut Consumer,

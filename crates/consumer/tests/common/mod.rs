@@ -110,7 +110,8 @@ pub async fn write_batch(client: &Client, topic: &str, partition: i32, batch: by
             let answer = connection.call(&request, version, PATIENCE).await.unwrap();
             match answer.responses[0].partition_responses[0].error_code {
                 0 => return,
-                // A fresh topic takes a moment to have a leader.
+                // Retry on UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE and NOT_LEADER_OR_FOLLOWER, because a new
+                // topic may have no leader yet.
                 3 | 5 | 6 => {}
                 code => panic!("error {code}"),
             }
@@ -127,7 +128,7 @@ pub fn text(record: &headwater_consumer::Record) -> String {
     String::from_utf8(record.value().unwrap().to_vec()).unwrap()
 }
 
-/// Reads at least `count` values.
+/// Polls until at least `count` records have arrived, and returns their values as text.
 pub async fn read(consumer: &mut headwater_consumer::Consumer, count: usize) -> Vec<String> {
     let mut values = Vec::new();
     while values.len() < count {

@@ -1,4 +1,4 @@
-//! Consuming with manual assignment from an embedded broker.
+//! Tests a consumer with manually assigned partitions against an embedded broker.
 
 use crate::common::{broker, client, create, numbers, read, soon, text, write};
 use futures_util::TryStreamExt;
@@ -106,7 +106,8 @@ async fn until_end_reads_existing_records_and_leaves_later_ones() {
     assert_eq!(partitions, [0, 1, 2].map(|at| TopicPartition::new("t", at)));
     consumer.assign(partitions.iter().map(|at| (at.clone(), StartAt::Earliest)));
     let mut records = soon(consumer.until_end()).await.unwrap();
-    // Add newer records: some are polled in one batch with older ones, and one goes to an empty partition.
+    // Produce records past the end offsets, which `until_end` must not return. Some are polled in the same batch as
+    // older records, and one goes to a previously empty partition.
     write(&client, "t", 1, &numbers(600..700), Codec::None).await;
     write(&client, "t", 2, &numbers(700..701), Codec::None).await;
     let mut read: Vec<String> = Vec::new();

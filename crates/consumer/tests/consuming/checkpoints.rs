@@ -1,4 +1,4 @@
-//! Verifies checkpoints against logs with the same history and with a different one.
+//! Tests checkpoint verification, both against the original log and against logs with a different history.
 
 use crate::common::*;
 use headwater_client::admin::{DeleteRecords, PartitionKey};

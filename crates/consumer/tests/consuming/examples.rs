@@ -18,7 +18,7 @@ use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset, TopicPartition};
 use headwater_protocol::records::Codec;
 use std::time::Duration;
 
-/// Waits until a group has committed that offset.
+/// Waits until `group` has committed `offset` for partition 0 of `topic`.
 async fn committed(bootstrap: &str, group: &str, topic: &str, offset: i64) {
     let at = TopicPartition::new(topic, 0);
     let consumer = Consumer::new(ConsumerConfig::new(bootstrap).unwrap().group(group)).unwrap();

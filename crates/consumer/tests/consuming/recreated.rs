@@ -1,4 +1,4 @@
-//! Another client recreates the topic that the consumer reads.
+//! Tests a consumer whose topic is deleted and recreated by another client.
 
 use crate::common::{broker, client, create, numbers, read, soon, write};
 use headwater_client::core::admin::{DeleteTopics, ListGroupOffsets, TopicKey};
@@ -58,7 +58,8 @@ async fn a_position_in_the_old_topic_is_not_committed_for_the_new_one() {
     assert_eq!(read(&mut consumer, 3).await, numbers(0..3));
     consumer.pause(&partition).unwrap();
     recreate(&client, &numbers(10..15)).await;
-    // The consumer learns the recreated topic's id, and then reads another topic.
+    // Let the consumer learn the recreated topic's id, then read another topic so that it has an offset to commit. The
+    // commit must omit the old topic's offset.
     let topics = headwater_client::MetadataRequestFor::Topics(vec!["t".into()]);
     consumer.client().refresh(&topics).await.unwrap();
     create(&client, "other", 1).await;

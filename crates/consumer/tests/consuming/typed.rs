@@ -1,4 +1,4 @@
-//! Records with types, from a typed producer to a typed consumer.
+//! Tests sending typed records from a `TypedProducer` to a `TypedConsumer`.
 
 use crate::common::{broker, client, create, soon};
 use headwater_client_tests::Kafka;

@@ -28,8 +28,8 @@ pub enum Effect<T> {
         /// The command's result.
         outcome: Result<CommandReply, CommandError>,
     },
-    /// Write a snapshot of an image, then call [`Core::handle_snapshot_written`] or
-    /// [`Core::handle_snapshot_failed`]; meanwhile everything else may go on.
+    /// Write a snapshot of an image, then call [`Core::handle_snapshot_written`] or [`Core::handle_snapshot_failed`].
+    /// The core may keep running during the write.
     Snapshot {
         /// The last log entry that the snapshot covers, and the quorum members at that point.
         mark: SnapshotMark,
@@ -79,7 +79,7 @@ impl<T> Core<T> {
 }
 
 impl<T> Driver<T> {
-    /// Accepts a command. [`Driver::work`] carries it out together with the other pending ones.
+    /// Queues a command. [`Driver::work`] executes it together with the other pending commands.
     pub fn take(
         &mut self,
         ticket: T,

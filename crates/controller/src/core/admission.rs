@@ -1,7 +1,7 @@
 //! How the leader handles a node that introduces itself to the quorum.
 //!
-//! A node id belongs to one metadata directory at a time. A new directory replaces the old one only once the old
-//! process is silent. The new directory does not know the old one's votes, so it has another Raft id and begins as an
+//! A node id belongs to one metadata directory at a time. A node with a new directory is admitted only once the old
+//! process has stopped responding. That node has lost its earlier votes, so it gets a new Raft id and starts as an
 //! observer.
 
 use super::timeouts::HEARTBEAT_TICKS;

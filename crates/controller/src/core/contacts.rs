@@ -1,7 +1,7 @@
 //! Tracks when each quorum member last responded to the leader, and when it last had all committed entries.
 //!
-//! The crate `raft` has the flag `recent_active`, but clears it for all members once per election timeout. So the flag
-//! cannot tell a living member from a dead one.
+//! The `raft` crate's `recent_active` flag is not enough to tell live members from dead ones, because it is cleared for
+//! all members once per election timeout.
 
 use super::DiskHealth;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ struct Contact {
     since: usize,
     last_response: Option<usize>,
     caught_up: Option<usize>,
-    /// The disk health from its last heartbeat response.
+    /// The disk health that the member reported in its last heartbeat response.
     disk: Option<DiskHealth>,
     /// The commit index that the member must reach to count as caught up, and the tick at which this target was set.
     /// The target is fixed because, under constant load, a member may never have the newest entry.

@@ -20,8 +20,8 @@ const _: () = assert!(
 /// hanging, because it may flush much more data.
 const SYNC_ALLOWANCE: u32 = 2;
 
-/// A disk counts as faster than another only if it is at least this many times as fast. The margin excludes disks that
-/// merely stalled at the same time.
+/// A disk counts as faster than another only if it is at least this many times as fast. With this margin, two disks
+/// that stall at the same time count as equally slow.
 const FASTER_FACTOR: u32 = 3;
 
 /// Monitors the disks of one node. The caller probes each directory with a small write and a sync, and calls
@@ -49,7 +49,8 @@ impl Age {
 }
 
 impl DiskWatch {
-    /// The interval between checks. Nodes compare their counts of checks, so all releases must use the same value.
+    /// The interval between disk checks. Nodes measure disk delays in these intervals and compare them with each other,
+    /// so all releases must use the same value.
     #[doc(alias = "LOOK_EVERY")]
     pub const CHECK_EVERY: Duration = Duration::from_millis(500);
 
@@ -113,7 +114,8 @@ impl DiskHealth {
         self.phase == Phase::Works
     }
 
-    /// Whether this disk works and is so much faster than `other` that moving work to it helps.
+    /// Whether this disk is healthy and at least `FASTER_FACTOR` times as fast as `other`, so that moving work to it
+    /// helps.
     pub(super) fn is_faster_than(self, other: Self) -> bool {
         self.works() && self.worst_checks.saturating_mul(FASTER_FACTOR) <= other.worst_checks
     }

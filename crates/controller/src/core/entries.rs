@@ -9,7 +9,7 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The entries `first ..= last` without gaps, and the position just before them.
+/// A contiguous range of Raft log entries in memory, with the index and term of the entry before them.
 #[derive(Debug)]
 pub(crate) struct Entries {
     /// The index and term of the log entry that immediately precedes `entries`.

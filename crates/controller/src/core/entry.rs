@@ -43,11 +43,11 @@ impl EntryKind {
 pub struct LogEntry {
     /// Its index in the log, starting at 1.
     pub index: u64,
-    /// The term in which it was proposed.
+    /// The Raft term in which the entry was proposed.
     pub term: u64,
     /// The type of `data`.
     pub kind: EntryKind,
-    /// The content.
+    /// The entry's payload.
     pub data: Bytes,
 }
 

@@ -19,8 +19,8 @@ pub(super) struct EarlyElection {
 }
 
 impl<T> Core<T> {
-    /// If this node is the leader, transfers leadership to another live voter, preferring working disks and then the
-    /// longest log. Returns whether it found a successor.
+    /// If this node is the leader, transfers leadership to another live voter. Prefers voters with a healthy disk, and
+    /// among those the one with the longest log. Returns whether it found a successor.
     #[doc(alias = "hand_over")]
     pub fn transfer_leadership(&mut self) -> bool {
         let raft = &self.node.raft;
@@ -112,7 +112,7 @@ impl<T> Core<T> {
             (_, false) => {}
             (StateRole::Candidate | StateRole::PreCandidate, true) if is_due => {
                 raft.election_elapsed = 0;
-                // If this fails, the next timeout retries.
+                // Ignore an error, because the next election timeout starts another election.
                 let _ = self.node.campaign();
             }
             (_, true) => self.tick_early_election(),
@@ -127,7 +127,7 @@ impl<T> Core<T> {
         } else if ticks > 1 {
             Some(EarlyElection { ticks: ticks - 1, attempts })
         } else {
-            // If this fails, the next attempt or the usual timeout retries.
+            // Ignore an error, because the next early attempt or the normal election timeout starts another election.
             let _ = self.node.campaign();
             Some(EarlyElection {
                 ticks: self.timeouts.draw_early_election(),

@@ -49,8 +49,8 @@ impl<T> Core<T> {
 
     /// Whether a fenced broker must stay fenced, because its disks are not yet known to have recovered.
     pub(crate) fn waits_for_disk(&self, broker: BrokerId) -> bool {
-        // A new leader may not know the members' disk health yet. During its first lease period, a member stays fenced
-        // unless its disk is known to work.
+        // A new leader may not know the members' disk health yet. During that leader's first lease period, a member
+        // stays fenced unless its disk is known to be healthy.
         let is_new = self.contacts.age() < self.timeouts.lease_ticks();
         match self.disk_of_broker(broker) {
             Some(disk) => !disk.works() && (is_new || self.is_slower_than_peers(broker, disk)),

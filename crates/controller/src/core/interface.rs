@@ -11,17 +11,18 @@ use std::sync::Arc;
 /// The number of new log entries after which the controller writes a snapshot.
 pub const SNAPSHOT_ENTRIES: u64 = 10_000;
 
-/// Bytes of entries after which a snapshot is due, as in Kafka.
+/// The total size of new log entries after which the controller writes a snapshot, as in Kafka.
 pub const SNAPSHOT_BYTES: u64 = 20 * 1024 * 1024;
 
-/// The maximum size of one entry. The largest comes from a broker with a million partitions that joins or leaves.
+/// The maximum size of a metadata log entry. It allows for the worst case: a broker with a million partitions joins or
+/// leaves the cluster.
 pub const ENTRY_BYTES_MAX: usize = 200 * 1024 * 1024;
 
 /// The maximum total size of uncommitted entries, in bytes. Further proposals are rejected.
 pub const UNCOMMITTED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// Bytes of entries that may wait for a slow disk. Beyond it, a follower drops further entries and
-/// the leader sends them again.
+/// The maximum bytes of entries that may be queued for a slow disk. Beyond this limit a follower drops new entries, and
+/// the leader resends them later.
 pub(crate) const WAITING_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The feature whose level determines which records the log may hold.
@@ -40,7 +41,7 @@ pub struct CoreOptions {
     pub initialize: InitializeCluster,
     /// The policy that the controller applies when it validates commands.
     pub policy: Policy,
-    /// When a snapshot is due.
+    /// The thresholds that trigger a metadata snapshot.
     pub snapshot_every: SnapshotEvery,
 }
 
@@ -49,7 +50,7 @@ pub struct CoreOptions {
 pub struct SnapshotEvery {
     /// The number of new log entries that triggers a snapshot.
     pub entries: u64,
-    /// The bytes of entries since the last snapshot.
+    /// The total size of new log entries that triggers a snapshot, in bytes.
     pub bytes: u64,
 }
 
@@ -62,7 +63,7 @@ impl Default for SnapshotEvery {
 /// The state read from disk at startup.
 #[derive(Debug, Default)]
 pub struct Restored {
-    /// Raft's own state.
+    /// Raft's persistent state: the term, the vote and the commit index.
     pub hard_state: HardState,
     /// The newest readable snapshot. Its index is 0 if there is none.
     pub snapshot: SnapshotMark,
@@ -164,7 +165,7 @@ pub enum CoreError {
     Newer {
         /// The finalised level.
         level: i16,
-        /// The highest level that this version knows.
+        /// The highest feature level that this release supports.
         supported: i16,
     },
     /// The state on disk is inconsistent.

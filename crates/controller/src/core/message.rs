@@ -62,7 +62,7 @@ pub enum MessageError {
         /// The numeric message type.
         kind: u32,
     },
-    /// Content that no honest peer sends.
+    /// A field has a value that a correct peer never sends.
     #[error("a {kind:?} message with an impossible {field}")]
     Impossible {
         /// The Raft message type.
@@ -76,7 +76,8 @@ pub enum MessageError {
 const COMMIT_INDEX: &str = "commit index";
 
 impl MessageError {
-    /// Whether a leader says that this node has acknowledged entries which it lacks.
+    /// Whether the leader's commit index for this node is beyond this node's log. That means the node has lost entries
+    /// that it had acknowledged.
     pub(crate) fn shows_lost_entries(&self) -> bool {
         matches!(self, Self::Impossible { field: COMMIT_INDEX, .. })
     }

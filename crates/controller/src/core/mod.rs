@@ -95,8 +95,8 @@ pub struct Core<T> {
     early_election: Option<EarlyElection>,
     options: CoreOptions,
     committed: Arc<Image>,
-    /// The image with all proposals, and the last proposed index. It is set only while this node leads and has applied
-    /// all earlier entries.
+    /// The metadata image with all proposed entries applied, and the index of the last one. It is set only while this
+    /// node is the leader and has applied all earlier entries.
     proposed: Option<ProposedState>,
     /// The responses that wait for a commit, ordered by log index.
     waiting: VecDeque<PendingResponse<T>>,
@@ -113,7 +113,7 @@ pub struct Core<T> {
     partial_decision: PartialDecision,
     /// The cluster id, if the nodes agreed on it before the first election.
     agreed_cluster: Option<String>,
-    /// The image of a snapshot that a peer sent, until Raft takes it.
+    /// The metadata image of a snapshot received from a peer. It is held here until Raft installs the snapshot.
     installing: Option<(SnapshotMark, Arc<Image>)>,
 }
 
@@ -155,7 +155,7 @@ impl<T> Core<T> {
         Self::with_timeouts(options, restored, &QuorumTimeouts::default())
     }
 
-    /// The same as [`Core::new`], with other timeouts than the defaults.
+    /// Like [`Core::new`], but with custom quorum timeouts.
     pub(crate) fn with_timeouts(
         options: CoreOptions,
         restored: Restored,
@@ -353,7 +353,7 @@ impl<T> Core<T> {
         self.node.raft.raft_log.term(index).unwrap()
     }
 
-    /// Runs a message check against this node's current state.
+    /// Calls `by` with the state of this node that is needed to validate an incoming message.
     fn with_local_state<R>(&self, by: impl FnOnce(&LocalState<'_>) -> R) -> R {
         let log = &self.node.raft.raft_log;
         by(&LocalState {
@@ -436,8 +436,8 @@ impl<T> Core<T> {
         Ok((proposed.index, Ok(decision.reply)))
     }
 
-    /// Installs a peer's snapshot. It must be fully read and durably stored with this node's own snapshots, because the
-    /// log is discarded in its favour.
+    /// Installs a snapshot received from a peer. The caller must first read all of it and store it durably alongside
+    /// this node's own snapshots, because installing it discards the log.
     pub fn handle_snapshot(&mut self, from: u64, mark: SnapshotMark, image: Arc<Image>) {
         let raft = &self.node.raft;
         if !self.is_peer(from)
@@ -689,8 +689,8 @@ impl<T> Core<T> {
         }
     }
 
-    /// Validates and proposes a command of the controller itself, which needs no response, clock or random ids. It has
-    /// no effect if this node is not the active controller, or cannot propose now.
+    /// Validates and proposes a command that the controller issues itself. Such a command needs no response, clock or
+    /// random ids. Does nothing if this node is not the active controller, or cannot propose now.
     pub(crate) fn decide_internal(&mut self, command: OpenCommand) {
         let mut no_ids = || [0; 16];
         let mut env = Environment { now_ms: 0, ids: &mut no_ids };
@@ -756,7 +756,7 @@ fn snapshot_message(mark: &SnapshotMark, from: u64, to: u64, term: u64) -> raft:
     message
 }
 
-/// The index of the last entry that an image holds.
+/// The Raft index of the last entry applied to `image`.
 fn applied_index(image: &Image) -> u64 {
     u64::try_from(image.position().end.0).unwrap_or(0)
 }

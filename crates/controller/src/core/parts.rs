@@ -134,7 +134,8 @@ mod tests {
         assert_eq!(partial_decision.push(1, decoded(last)), records);
         assert!(!partial_decision.is_incomplete());
 
-        // The leader fails after only the first of a command's entries is committed.
+        // The leader fails after only the first of a command's entries is committed. The next term's first entry must
+        // discard that partial command.
         partial_decision.push(1, decoded(&entries[0]));
         assert!(partial_decision.push(2, MetadataEntry::default()).is_empty());
         assert!(!partial_decision.is_incomplete());

@@ -31,7 +31,8 @@ impl Restored {
         self.entries.iter().filter(|entry| entry.kind == EntryKind::Voters)
     }
 
-    /// All Raft ids that may be members. `first` are the voters with which the quorum began.
+    /// The Raft ids of all members, including those whose addition or removal is not yet committed. `first` lists the
+    /// quorum's initial voters.
     pub(crate) fn members(&self, first: &[u64]) -> BTreeSet<u64> {
         let mut members: BTreeSet<u64> = match self.snapshot.index {
             0 => first.iter().copied().collect(),
@@ -102,7 +103,7 @@ pub(super) fn check_version(policy: &Policy, image: &Image) -> Result<(), CoreEr
     }
 }
 
-/// Refuses a state on which the crate `raft` would abort, or with which this node must not vote.
+/// Rejects restored state that would make the `raft` crate panic, or with which this node must not vote.
 pub(super) fn check_restored(options: &CoreOptions, restored: &Restored) -> Result<(), CoreError> {
     let refuse = |reason: String| Err(CoreError::Inconsistent(reason));
     if options.raft_id == 0 || options.voters.is_empty() {

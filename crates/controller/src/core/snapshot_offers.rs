@@ -21,12 +21,12 @@ impl SnapshotOffers {
         self.idle_ticks.insert(member, 0);
     }
 
-    /// Keeps the members that still wait for a snapshot.
+    /// Stops tracking the members that are no longer waiting for a snapshot.
     pub(super) fn retain(&mut self, still_waits: impl Fn(u64) -> bool) {
         self.idle_ticks.retain(|&member, _| still_waits(member));
     }
 
-    /// Advances by one tick. Returns the members whose offer counts as lost.
+    /// Advances by one tick. Removes the snapshot offers that have timed out, and returns their recipients.
     pub(super) fn tick(&mut self) -> Vec<u64> {
         let mut lost = Vec::new();
         self.idle_ticks.retain(|&member, silent| {

@@ -26,7 +26,7 @@ pub struct QuorumStatus {
 pub struct VoterStatus {
     /// Its Raft id.
     pub raft_id: u64,
-    /// The end of its log as the leader knows it; -1 where this node does not lead.
+    /// The replica's log end offset as the leader knows it, or -1 if the reporting node is not the leader.
     pub log_end: EndOffset,
 }
 
@@ -59,7 +59,7 @@ pub struct RaftMetrics {
     pub vote: Option<BrokerId>,
     /// The end offset of this node's metadata log.
     pub log_end: EndOffset,
-    /// The end of its committed entries.
+    /// The end offset of the committed entries in this node's metadata log.
     pub high_watermark: EndOffset,
     /// The term of the last entry in this node's log.
     pub log_end_epoch: LeaderEpoch,
@@ -126,8 +126,8 @@ impl<T> Core<T> {
         (raft.term, (raft.leader_id != raft::INVALID_ID).then_some(raft.leader_id))
     }
 
-    /// A leader's heartbeats, or a follower's heartbeat response. They refer to no entry, so they may be sent at any
-    /// later time.
+    /// Builds the Raft messages that show this node is alive: heartbeats on a leader, or a heartbeat response on a
+    /// follower. They refer to no log entry, so they may be sent at any later time.
     #[cfg(feature = "net")]
     pub(crate) fn keep_alive_messages(&self) -> Vec<super::wire::RaftMessage> {
         use raft::eraftpb::MessageType::{MsgHeartbeat, MsgHeartbeatResponse};

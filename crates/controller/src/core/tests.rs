@@ -256,7 +256,7 @@ fn a_leader_whose_process_is_gone_is_replaced_at_once() {
     quorum.tick(Timeouts::new(0, &QuorumTimeouts::default()).lease_ticks() - 1);
     let second = quorum.leader().expect("a leader before the first one's lease ends");
     assert_ne!(second, first);
-    // A report that a non-leader is gone changes nothing.
+    // `first` is no longer the leader, so reporting it as gone again must not trigger an election.
     let third = (1..=3).find(|&id| id != first && id != second).unwrap();
     quorum.node(third).core.handle_gone(first);
     quorum.node(second).core.handle_gone(first);
@@ -314,11 +314,11 @@ fn metadata_of_a_newer_version_is_refused() {
     assert!(matches!(outcome, Err(CoreError::Newer { level: 1, supported: 0 })), "{outcome:?}");
 }
 
-/// Three voters and the messages between them.
+/// A test quorum of three voters that exchange their Raft messages in memory.
 struct Quorum {
     nodes: BTreeMap<u64, Node>,
     cut_off: BTreeSet<u64>,
-    /// Whether messages with entries are lost. Votes and heartbeats still arrive.
+    /// Whether the test network drops Raft messages that carry log entries. Votes and heartbeats still arrive.
     loses_entries: bool,
     /// The number of snapshots sent.
     snapshots: usize,

@@ -17,11 +17,11 @@ pub struct QuorumTimeouts {
     pub fetch: Duration,
     /// `election.timeout.ms`: how long a candidate waits for votes.
     pub election: Duration,
-    /// `election.backoff.max.ms`: the longest random pause that a candidate adds.
+    /// `election.backoff.max.ms`: the maximum random delay that a candidate adds before it retries an election.
     pub election_backoff_max: Duration,
     /// `request.timeout.ms`: how long a node waits for a response that needs no commit.
     pub request: Duration,
-    /// `retry.backoff.ms`: the first pause before a node connects again.
+    /// `retry.backoff.ms`: the initial backoff before a node reconnects.
     pub retry_backoff: Duration,
 }
 
@@ -61,7 +61,7 @@ const EARLY_ELECTION_TICKS: (usize, usize) = (1, 5);
 #[derive(Debug)]
 pub(super) struct Timeouts {
     random: SplitMix64,
-    /// The half-open range of ticks until a follower starts an election.
+    /// The range of a follower's election timeout, in ticks. The upper bound is exclusive.
     follower: (usize, usize),
     /// The half-open range of ticks until a candidate starts another election.
     candidate: (usize, usize),

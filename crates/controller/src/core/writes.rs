@@ -42,7 +42,7 @@ impl Writes {
         self.in_flight.is_none() && self.waiting.is_none()
     }
 
-    /// Whether the data of the `Step` with this number is durable.
+    /// Whether the writes of the `Step` with this sequence number are durable.
     pub(super) fn is_durable(&self, number: u64) -> bool {
         number <= self.durable
     }

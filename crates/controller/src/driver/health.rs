@@ -4,8 +4,8 @@ use super::Driver;
 use crate::core::{DiskHealth, node_of};
 use headwater_metadata::image::Vote;
 
-/// The ticks for which a response from another cluster's controller is remembered. This outlasts a restart of that
-/// controller.
+/// How long this node remembers a response from another cluster's controller, in ticks. It is longer than that
+/// controller takes to restart.
 const FOREIGN_QUORUM_TICKS: u32 = 100;
 
 /// The information from other controllers that determines whether this node reports itself as ready.
@@ -37,8 +37,8 @@ impl Readiness {
 }
 
 impl<T> Driver<T> {
-    /// Records the latest health of this node's disks. If they hang while the others' disks work, this node loses the
-    /// quorum's leadership, and its broker is fenced.
+    /// Records the latest health of this node's disks. If they hang while other nodes' disks are healthy, this node
+    /// loses the quorum's leadership, and its broker is fenced.
     #[doc(alias = "note_disk")]
     pub fn set_disk_health(&mut self, health: DiskHealth) {
         self.core.set_disk_health(health);

@@ -74,14 +74,14 @@ impl Addresses {
 }
 
 impl<T> Driver<T> {
-    /// `host:port` of all controllers that this node knows.
+    /// The `host:port` address of each controller that this node knows of.
     pub fn controllers(&self) -> BTreeMap<BrokerId, String> {
         let Addresses { recorded, reported: told } = &self.introductions.addresses;
         recorded.0.iter().chain(told).map(|(node, address)| (*node, address.clone())).collect()
     }
 
     /// The report with which this node introduces itself to all controllers, or `None` if no introduction is needed.
-    /// Call this every second tick, and pass the responses to [`Driver::take_report`].
+    /// Call this once every two ticks, and pass the responses to [`Driver::take_report`].
     #[doc(alias = "question")]
     pub fn introduction(&self) -> Option<Report> {
         let is_settled = match self.core.leadership() {

@@ -71,7 +71,7 @@ pub struct ControllerOptions {
     pub disk: Arc<dyn Disk>,
     /// The log directory that holds the metadata partition (`metadata.log.dir`).
     pub log_folder: PathBuf,
-    /// This node.
+    /// This controller's node id.
     pub node: BrokerId,
     /// The command that initializes a new cluster. The cluster's first leader runs it before any other.
     pub initialize: InitializeCluster,
@@ -121,7 +121,7 @@ pub struct Driver<T> {
     storage: Option<Box<Storage>>,
     /// The next Raft write. It waits here while another job uses the storage, or while the disk is full.
     pending_write: Option<PendingWrite>,
-    /// The error message if the disk is too full for the write.
+    /// The error message, set while the disk is too full for `pending_write`.
     disk_full: Option<String>,
     /// Whether the environment was notified that commands wait for disk space.
     reported_stall: bool,
@@ -199,7 +199,8 @@ impl<T> Driver<T> {
         )
     }
 
-    /// Opens the metadata directory of a quorum member. With other voters, there is no leader yet when this returns.
+    /// Opens the metadata directory of a quorum member. If the quorum has other voters, no leader is known yet when
+    /// this returns.
     ///
     /// # Errors
     /// The metadata directory cannot be used, or is full.
@@ -340,7 +341,7 @@ impl<T> Driver<T> {
         self.sessions = Some(Sessions::new(timeout_ticks));
     }
 
-    /// A tick of Raft's clock has passed.
+    /// Advances Raft's logical clock and the driver's timers by one tick.
     pub fn tick(&mut self) {
         self.core.handle_tick();
         self.fetcher.tick();
@@ -417,8 +418,8 @@ impl<T> Driver<T> {
         }
     }
 
-    /// If this node leads, starts a leadership transfer, and returns whether there is a successor. [`Driver::work`] and
-    /// the members' messages complete it.
+    /// If this node is the leader, starts a leadership transfer, and returns whether it found a successor. The transfer
+    /// completes later, through [`Driver::work`] and the members' messages.
     #[doc(alias = "hand_over")]
     pub fn transfer_leadership(&mut self) -> bool {
         self.core.transfer_leadership()
@@ -687,7 +688,7 @@ impl<T> Driver<T> {
         self.raft_id
     }
 
-    /// Whether this node leads and can decide commands.
+    /// Whether this node is the active controller: it leads the quorum and is ready to process commands.
     pub fn is_active(&self) -> bool {
         self.core.is_active()
     }
@@ -721,14 +722,15 @@ impl<T> Driver<T> {
         self.storage.as_mut().map_or(Ok(()), |storage| storage.close())
     }
 
-    /// Returns the tickets of all pending commands, when the controller stops without responding to them.
+    /// Abandons all pending commands and returns their tickets. Used when the controller stops before it has responded
+    /// to them.
     pub fn give_up(&mut self) -> impl Iterator<Item = T> {
         let deferred = std::mem::take(&mut self.deferred);
         deferred.into_iter().map(|(ticket, _)| ticket).chain(self.core.give_up())
     }
 }
 
-/// The live broker that a command removes from its ISRs, if any.
+/// The live broker that `command` removes from the ISRs, if any.
 fn departing_broker(command: &OpenCommand) -> Option<BrokerId> {
     let OpenCommand::Plain(command) = command else { return None };
     match command {

@@ -1,4 +1,4 @@
-//! Opens the metadata directory at startup, and rejects it if the node must not vote with it.
+//! Opens the metadata directory at startup, and rejects it if voting with its contents would be unsafe.
 
 use super::{ControllerOptions, Membership, OpenError};
 use crate::core::{CoreError, Restored};

@@ -123,7 +123,7 @@ impl SnapshotFetcher {
         None
     }
 
-    /// A tick has passed.
+    /// Advances the timeout of the current chunk request by one tick.
     pub(super) fn tick(&mut self) {
         if let Some(copy) = &mut self.0 {
             copy.ticks += 1;

@@ -57,15 +57,17 @@ impl SplitBrainGuard {
         Self { recovered_from: before, ..Self::default() }
     }
 
-    /// Counts the ticks without a leader. Pass `false` if this node is its quorum's only member.
+    /// Counts consecutive ticks without a leader. If this node is its quorum's only member, pass `false` even if it is
+    /// the leader.
     pub(super) fn tick(&mut self, has_leader: bool) {
         self.has_had_leader |= has_leader;
         self.leaderless_ticks =
             if has_leader { 0 } else { self.leaderless_ticks.saturating_add(1) };
     }
 
-    /// If the requester belongs to the quorum that this node's recovery replaced, adds this node's pre-recovery log end
-    /// to the response. The requester uses it to see whose metadata is newer.
+    /// If the requester belongs to the old quorum that this node replaced in a recovery, adds this node's pre-recovery
+    /// log end to the response. The requester compares it with its own log end to see which node has the newer
+    /// metadata.
     pub(super) fn add_former_log_end(&self, request: &Report, response: &mut Report) {
         if let Some(LogEnd { term, index }) = self.recovered_from
             && replaces(response, request).is_some()
@@ -84,16 +86,16 @@ impl SplitBrainGuard {
     ) -> Option<String> {
         if let Some(reason) = refusal_of_survivor(own, other) {
             if own.view.members.len() <= 1 {
-                // Stop only if `other` arrived in a response, because only responses are sure to come from the
-                // controllers in this node's settings. A node without peers keeps polling those controllers, so it can
-                // ignore reports in requests.
+                // Stop this node only if `other` arrived in a response, because only responses are sure to come from
+                // its configured controllers. Ignoring a report in a request is safe, because a node without peers
+                // keeps polling those controllers.
                 return (kind == ReportKind::Response).then_some(reason);
             }
         } else {
             let (recovered, former) = replaces(other, own)?;
             self.rival_term = self.rival_term.max(Some(recovered.recovered_term));
-            // A node that has had no leader since it started stops at once, but only on a response from the recovered
-            // node. Only that response shows whose metadata is newer.
+            // If this node has had no leader since startup, it stops as soon as the recovered node responds. Other
+            // reports do not stop it at once, because only that response shows whose metadata is newer.
             let is_survivor = recovered.voters.iter().any(|voter| voter.node == other.node);
             let is_starting = !self.has_had_leader && kind == ReportKind::Response && is_survivor;
             if !has_elected_leader(&own.view) {

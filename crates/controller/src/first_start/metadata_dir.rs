@@ -38,7 +38,7 @@ pub enum MetadataDirError {
         /// The metadata directory.
         path: PathBuf,
     },
-    /// Its log cannot be read.
+    /// The metadata log cannot be read.
     #[error(transparent)]
     Core(#[from] CoreError),
     /// A file operation failed.
@@ -52,7 +52,7 @@ impl MetadataDir {
     /// of a quorum that can grow.
     ///
     /// # Errors
-    /// The record or the Raft state is damaged or missing, or the disk fails.
+    /// The `voter-set` file or the Raft state is damaged or missing, or the disk fails.
     pub fn open(
         disk: Arc<dyn Disk>,
         log_dir: &Path,

@@ -39,14 +39,14 @@ pub use self::MetadataDir as VoterFolder;
 pub use self::MetadataDirError as FolderError;
 pub use self::MetadataDirRecord as FolderRecord;
 
-/// The nodes with which a node may begin a new cluster.
+/// The initial voters with which this node may bootstrap a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FirstVoters {
-    /// These nodes and this node itself: `controller.quorum.voters`.
+    /// The nodes listed in `controller.quorum.voters`, plus this node.
     Nodes(BTreeSet<BrokerId>),
     /// The nodes at the addresses in `controller.quorum.bootstrap.servers`. Applies only if this node is among them.
     At(BTreeSet<String>),
-    /// None: the node can only join an existing cluster.
+    /// The node has no initial voters, so it can only join an existing cluster.
     None,
 }
 
@@ -57,7 +57,7 @@ pub enum Next {
     Write(MetadataDirRecord),
     /// The node votes in this voter set, now and after every restart.
     Vote(VoterSet),
-    /// The caller must query the listed voters again. The map has the reason for waiting on each.
+    /// The caller must query the configured voters again. The map says why this node is still waiting for each of them.
     Wait(BTreeMap<BrokerId, Obstacle>),
 }
 
@@ -84,7 +84,7 @@ pub enum Obstacle {
     OtherSet,
 }
 
-/// The advice if a metadata directory was replaced before the first start completed.
+/// The advice for the operator when a metadata directory was replaced before the cluster's first start completed.
 const ADVICE: &str = "once every voter answers and none of them belongs to a cluster, remove the metadata \
                       directories of all voters and start again";
 
@@ -118,7 +118,8 @@ pub struct FirstStart {
 }
 
 impl FirstStart {
-    /// Resumes from the metadata directory's record. `listed` are the configured voters.
+    /// Resumes the quorum's bootstrap from `record`, the state stored in the metadata directory. `listed` holds the
+    /// configured voters.
     pub fn new(node: BrokerId, listed: BTreeSet<BrokerId>, record: MetadataDirRecord) -> Self {
         Self::with_profile(node, FirstVoters::Nodes(listed), record, Profile::default())
     }
@@ -131,7 +132,8 @@ impl FirstStart {
         profile: Profile,
     ) -> Self {
         if let (Stage::Empty, Some(id)) = (&record.stage, &profile.cluster_id) {
-            // The operator may have corrected `cluster.id` since the record was written.
+            // Prefer the configured `cluster.id`, because the operator may have corrected it since the record was
+            // written.
             record.cluster_id.clone_from(id);
         }
         let (listed, addresses) = match first {
@@ -205,8 +207,8 @@ impl FirstStart {
 
     /// Like [`FirstStart::take`], for a response from a known address.
     pub fn take_from(&mut self, address: &str, report: Report) {
-        // Form a cluster from a single bootstrap address only if it is known to mean this node alone. If it resolved to
-        // several nodes, each could reach itself and form its own cluster.
+        // A single bootstrap address may form a cluster only if it is known to resolve to this node alone. If several
+        // nodes shared the address, each could reach itself and form a separate cluster.
         let is_unique = self.addresses.len() > 1
             || self.is_address_local
             || self.profile.endpoint.as_ref().map(Endpoint::address).as_deref() == Some(address);
@@ -225,7 +227,8 @@ impl FirstStart {
         self.take(report);
     }
 
-    /// The reason why this node must give up, if any. Check it before carrying out [`FirstStart::next`].
+    /// The reason why this node cannot form or join the quorum, if any. Check it before carrying out
+    /// [`FirstStart::next`].
     pub fn failure(&self) -> Option<String> {
         if let Some((Refusal::Unfit(reason), _) | (Refusal::InUse(reason), REFUSALS_MAX..)) =
             &self.refusal
@@ -362,7 +365,8 @@ impl FirstStart {
     }
 
     fn obstacles_to_prepare(&self, proposal: &VoterSet) -> BTreeMap<BrokerId, Obstacle> {
-        // Until all listed voters have responded, this node's proposal may lack voters that other nodes already know.
+        // This node's proposal is incomplete until all listed voters have responded. Until then, another node's voter
+        // set may have extra voters without contradicting it.
         let is_complete = proposal.voters.len() == self.listed.len();
         let contradicts = |set: &VoterSet| match is_complete {
             true => set != proposal,

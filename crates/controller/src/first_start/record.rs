@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// The file name, in the directory of the metadata partition.
 const FILE: &str = "voter-set";
 
-/// First bytes of the file; the last one is the format's version.
+/// The file's magic bytes. The last byte is the format version.
 const MAGIC: [u8; 8] = *b"HWVOTE\0\x01";
 
 /// The maximum length of a cluster id, in bytes.
@@ -23,7 +23,7 @@ const FILE_BYTES_MAX: u64 = 4_096 + (MEMBERS_MAX as u64) * 20;
 /// A quorum voter, identified by its node id and the id of its metadata directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Voter {
-    /// The node.
+    /// The voter's node id.
     pub node: BrokerId,
     /// The id of the node's metadata directory.
     pub folder: Uuid,
@@ -144,7 +144,7 @@ impl MetadataDirRecord {
         Ok(write_whole_durably(disk, &dir.join(FILE), &self.encode())?)
     }
 
-    /// The record as bytes, for the file and for other voters.
+    /// Encodes the record, both for storing on disk and for sending to other voters.
     pub fn encode(&self) -> Bytes {
         let mut body = BytesMut::new();
         body.put_slice(&MAGIC);

@@ -24,7 +24,7 @@ pub struct Report {
     /// The initial voters with which the node would form a new cluster, including itself. Empty if it only joins an
     /// existing cluster, or does not know the voters yet.
     pub listed: BTreeSet<BrokerId>,
-    /// The record of its metadata directory.
+    /// The record stored in the node's metadata directory.
     pub record: MetadataDirRecord,
     /// The node's settings.
     pub profile: Profile,
@@ -41,7 +41,7 @@ pub struct Profile {
     pub directory: DirectoryId,
     /// The endpoint at which other nodes reach this node's controller.
     pub endpoint: Option<Endpoint>,
-    /// Whether it is a broker.
+    /// Whether the node has the broker role.
     pub is_broker: bool,
     /// Whether the node wants to be a voter.
     pub vote: Vote,
@@ -53,7 +53,7 @@ pub struct Profile {
 }
 
 impl Default for Profile {
-    /// A broker and voter without an advertised address.
+    /// The profile of a node that is both a broker and a voter, and has no advertised address.
     fn default() -> Self {
         Self {
             directory: DirectoryId::ZERO,
@@ -82,7 +82,7 @@ pub struct View {
 }
 
 impl Report {
-    /// The report of a node that knows no quorum.
+    /// Creates the report of a node that has not learned of a quorum yet.
     pub fn new(node: BrokerId, record: MetadataDirRecord, profile: Profile) -> Self {
         Self {
             node,

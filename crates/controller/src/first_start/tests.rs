@@ -59,7 +59,8 @@ impl Nodes {
         ));
     }
 
-    /// Delivers a response, if its request is newer than the last one answered.
+    /// Delivers the pending response at index `which`. Drops it if the receiver has restarted since the request, or
+    /// already has a newer response from the same node.
     fn deliver_response(&mut self, which: usize) {
         let (to, life, question, report) = self.responses.swap_remove(which);
         let last = self.answered.entry((to, report.node)).or_default();
@@ -125,7 +126,7 @@ impl Nodes {
         self.check();
     }
 
-    /// Lets all nodes exchange reports without faults.
+    /// Runs four fault-free rounds in which all nodes exchange their first-start reports.
     fn settle(&mut self) {
         self.responses.clear();
         for _ in 0..4 {
@@ -198,7 +199,8 @@ fn a_node_names_the_voters_that_it_waits_for() {
     let obstacle = wait(&nodes.nodes[0])[&BrokerId(1)].to_string();
     assert_eq!(obstacle, "its controller.quorum.voters lists 0, 1");
 
-    // A voter that returns with an empty directory is no longer a voter.
+    // A voter that restarts with an empty metadata directory has lost its place as a voter. It must wait, because the
+    // other nodes already have a cluster.
     nodes.settle();
     let record = empty(&mut nodes.random);
     nodes.restart(2, record);
@@ -245,7 +247,7 @@ fn a_voter_that_has_prepared_earlier_is_not_a_conflict() {
     reports.iter().for_each(|report| nodes[0].take(report.clone()));
     let Next::Write(prepared) = nodes[0].next() else { panic!("all have answered") };
     nodes[0].written(prepared);
-    // The second node has heard only from the first.
+    // Give node 1 only the report of node 0. It must keep waiting for node 2.
     let report = nodes[0].report();
     nodes[1].take(report);
     let silent = BTreeMap::from([(BrokerId(2), Obstacle::Silent)]);

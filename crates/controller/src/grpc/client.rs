@@ -51,8 +51,8 @@ impl Stream for Messages {
 }
 
 impl Peer {
-    /// The controller at an address like `http://host:9093`; must be called within a runtime. It does not
-    /// check which node answers there.
+    /// Creates a client for the controller at an address like `http://host:9093`, without checking that node's
+    /// identity. Must be called within a tokio runtime.
     ///
     /// # Errors
     ///
@@ -73,7 +73,7 @@ impl Peer {
         Self { quorum, sessions, cluster }
     }
 
-    /// Whether an address can be used.
+    /// Checks that `address` is a valid gRPC endpoint URI, without connecting to it.
     ///
     /// # Errors
     ///
@@ -102,7 +102,7 @@ impl Peer {
         Ok(self.quorum.clone().follow(request).await?.into_inner())
     }
 
-    /// Asks for a snapshot.
+    /// Requests a metadata snapshot from the peer, and returns the stream of its chunks.
     ///
     /// # Errors
     ///
@@ -168,7 +168,7 @@ pub(crate) fn url(address: &str) -> String {
     format!("http://{address}")
 }
 
-/// The settings of HTTP/2 for all connections to a controller.
+/// Builds an endpoint with the HTTP/2 keep-alive settings that all controller connections use.
 pub(super) fn endpoint(url: String) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(url)?
         .http2_keep_alive_interval(KEEP_ALIVE)

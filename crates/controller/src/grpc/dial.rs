@@ -120,8 +120,8 @@ impl LazyConnection {
         Self { target: Arc::new(target), state: watch::Sender::default() }
     }
 
-    /// Returns a client for the verified controller, for one call. Cancel-safe: a connection attempt continues for the
-    /// next caller.
+    /// Returns a client for one call to the verified controller, connecting first if needed. Cancel-safe: if the future
+    /// is dropped, the connection attempt continues for the next caller.
     pub async fn peer(&self) -> Result<Peer, DialError> {
         let attempts = {
             let state = self.state.borrow();
@@ -214,7 +214,7 @@ impl Target {
     }
 
     /// Whether to use the node that sent `report` without waiting for the host name's other addresses. A bootstrap
-    /// server qualifies only if it has a leader and peers, because it may otherwise be this node itself.
+    /// address may resolve to this node itself, so there the report must show a leader and more than one member.
     fn is_best(&self, report: &Report) -> bool {
         let has_company = report.view.leader.is_some() && report.view.members.len() > 1;
         report.quorum().is_some_and(|set| set.name() == self.quorum_name)
@@ -235,7 +235,7 @@ impl Target {
         Ok((open, report))
     }
 
-    /// Connects with the settings of each listener that may have this address.
+    /// Tries the security settings of each listener that may be at this address, until a handshake succeeds.
     async fn try_listeners(&self, at: SocketAddr) -> Result<(OpenConnection, Report), DialError> {
         let mut problem = DialError::NoController;
         for security in self.credentials.for_address(&self.address) {
@@ -249,7 +249,7 @@ impl Target {
         Err(problem)
     }
 
-    /// Logs in, begins HTTP/2, and asks for the controller's report.
+    /// Authenticates, starts HTTP/2, and requests the `Report` with which the controller identifies itself.
     async fn handshake(
         &self,
         stream: TcpStream,
@@ -297,13 +297,13 @@ impl Target {
     }
 }
 
-/// The addresses of `host:port`.
+/// Resolves `host:port` to socket addresses.
 pub(crate) async fn addresses_of(address: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
     let parsed = headwater_client::parse_bootstrap(address).map_err(io::Error::other)?;
     look_up(parsed.first().ok_or(io::ErrorKind::InvalidInput)?, Fallback::Any, limit).await
 }
 
-/// Opens a socket.
+/// Opens a TCP connection to `at`, with `limit` as the timeout.
 pub(crate) async fn connect(at: SocketAddr, limit: Duration) -> Result<TcpStream, DialError> {
     let outcome = timeout(limit, TcpStream::connect(at)).await.map_err(|_| DialError::Silent)?;
     outcome.map_err(|error| match error.kind() {

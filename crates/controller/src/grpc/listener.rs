@@ -54,7 +54,7 @@ pub fn plain(stream: TcpStream) -> Streams {
 pub(crate) struct Acceptor<F> {
     /// Authenticates and authorizes callers. If it is `None`, every caller may do everything.
     pub guard: Option<Arc<dyn Guard>>,
-    /// The metadata for authentication.
+    /// The cluster metadata that is used to authenticate callers.
     pub metadata: Metadata,
     /// The metadata for authorization. It is empty until the controller has caught up.
     pub acls: Metadata,
@@ -160,7 +160,8 @@ mod tests {
 
     type Accepted = UnboundedReceiverStream<io::Result<Connection>>;
 
-    /// A listener that allows one connection.
+    /// Opens a listener that allows one connection at a time. Returns its address, its accepted connections and its
+    /// rejections.
     async fn open(
         guard: Option<Arc<dyn Guard>>,
     ) -> (SocketAddr, Accepted, mpsc::UnboundedReceiver<&'static str>) {

@@ -11,7 +11,7 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// The largest content of a frame.
+/// The maximum size of a frame's payload, in bytes.
 const CONTENT_BYTES_MAX: u32 = 64 * 1024;
 
 /// The maximum length of a rejection's reason that the caller keeps, in characters.
@@ -50,7 +50,7 @@ impl Frame {
     /// Receives a frame of this kind.
     ///
     /// # Errors
-    /// `InvalidData` for a refusal, another kind or too long a frame.
+    /// `InvalidData` if the peer sends a rejection, a frame of another kind, or a frame that is too long.
     pub async fn read(self, streams: &mut Streams) -> io::Result<Secret> {
         let invalid = |why: &str| Err(io::Error::new(ErrorKind::InvalidData, why));
         let kind = streams.reader.read_u8().await?;

@@ -1,4 +1,4 @@
-//! A controller for tests of connections.
+//! A mock controller for testing gRPC connections.
 
 use super::*;
 use crate::first_start::{MetadataDirRecord, Profile, Report, Stage, Voter, VoterSet};
@@ -21,7 +21,8 @@ pub fn quorum_name(cluster: &str) -> String {
     voters(cluster).name()
 }
 
-/// The report of a member of a cluster, or of an empty node.
+/// Builds the report with which `node` introduces itself: as a member of `cluster`, or with an empty metadata directory
+/// if `cluster` is `None`.
 pub fn report(node: i32, cluster: Option<&str>) -> Report {
     let stage = cluster.map(voters).map_or(Stage::Empty, Stage::Committed);
     let record = MetadataDirRecord { folder: Uuid([1; 16]), cluster_id: String::new(), stage };
@@ -53,7 +54,7 @@ impl MockController {
         (own, address)
     }
 
-    /// Keeps a handle with which the connection can be cut.
+    /// Keeps a clone of the accepted socket, so that `cut` can shut the connection down.
     fn accept(&self, socket: TcpStream) -> std::io::Result<TcpStream> {
         let socket = socket.into_std()?;
         self.sockets.lock().unwrap().push(socket.try_clone()?);

@@ -34,10 +34,10 @@ pub trait Service: Send + Sync + 'static {
     /// Handles a Raft message. Returns `false` if the queue is full. The stream then ends, and the peer's Raft resends.
     fn raft_message(&self, message: RaftMessage) -> bool;
 
-    /// A peer requests a snapshot. Its chunks go into `out`.
+    /// Handles a peer's request for a snapshot, by sending the snapshot's chunks to `out`.
     fn snapshot(&self, request: SnapshotRequest, out: mpsc::Sender<Result<SnapshotChunk, Status>>);
 
-    /// A listed voter introduces itself, and asks about this node's metadata directory.
+    /// Handles a configured voter's introductory report. The reply describes this node's metadata directory.
     fn introduce(&self, report: VoterReport, reply: Reply<VoterReport>) {
         drop((report, reply));
     }
@@ -56,7 +56,7 @@ pub trait Service: Send + Sync + 'static {
     /// A broker sends a heartbeat.
     fn heartbeat(&self, request: HeartbeatRequest, reply: Reply<HeartbeatResponse>);
 
-    /// A broker forwards a command.
+    /// Handles a command that a broker has forwarded.
     fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>);
 
     /// Handles a broker's subscription to the metadata log. Entries are streamed to `out` until the broker stops

@@ -13,7 +13,7 @@ struct Fake {
     messages: Mutex<Vec<u64>>,
     /// The errors with which streams of Raft messages have ended.
     malformed: Mutex<Vec<Code>>,
-    /// Commands that are never answered.
+    /// The reply handles of commands that this fake deliberately leaves unanswered.
     held: Mutex<Vec<Reply<CommandResponse>>>,
 }
 
@@ -105,7 +105,7 @@ fn heartbeats_do_not_wait_for_commands() {
         let service = Arc::new(Fake::default());
         let server = tokio::spawn(router(Arc::clone(&service)).serve_with_incoming(incoming));
         let peer = Peer::new(format!("http://{address}")).unwrap();
-        // Send more commands than one connection carries at a time.
+        // Send more commands than one connection can have in flight. The heartbeat below must still get through.
         for _ in 0..1_000 {
             let peer = peer.clone();
             tokio::spawn(async move { peer.submit(CommandRequest::default()).await });
@@ -144,7 +144,8 @@ async fn a_malformed_and_an_oversized_message_are_refused_and_the_listener_goes_
     tokio::spawn(router(Arc::clone(&service)).serve_with_incoming(incoming));
     let mut client =
         tonic::client::Grpc::new(Endpoint::from_shared(address).unwrap().connect_lazy());
-    // The bytes are sent as field 1 of a message. Both requests have the cluster id there, which must be UTF-8.
+    // `send` encodes raw bytes as Protobuf field 1. In both request types that field is the cluster id, so bytes that
+    // are not UTF-8 make the request malformed.
     let mut send = async |path, cluster_id: bytes::Bytes| {
         client.ready().await.unwrap();
         let codec = tonic_prost::ProstCodec::<bytes::Bytes, ()>::default();

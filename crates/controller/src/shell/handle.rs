@@ -58,7 +58,7 @@ pub(super) struct PendingCommand {
     pub(super) target: Target,
 }
 
-/// The node that may carry a command out.
+/// The node on which a command may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
     /// Only this node. The command is not forwarded.
@@ -79,7 +79,7 @@ impl Caller {
         Self { callback: Some(callback), drop_error: stopped }
     }
 
-    /// Sets the error that the caller gets if this is dropped.
+    /// Sets the error that the callback receives if this `Caller` is dropped without a response.
     pub(super) fn set_drop_error(&mut self, error: fn() -> CommandError) {
         self.drop_error = error;
     }
@@ -90,7 +90,7 @@ impl Caller {
         }
     }
 
-    /// Takes out the callback. Its new owner must respond.
+    /// Takes out the callback without calling it. The code that takes it becomes responsible for sending the response.
     pub(super) fn into_callback(mut self) -> CommandCallback {
         self.callback.take().unwrap_or_else(|| Box::new(|_| {}))
     }
@@ -275,7 +275,7 @@ impl ControllerHandle {
         self.enqueue(ControllerRequest::Snapshot);
     }
 
-    /// How often the controller has refused input of its peers.
+    /// The total number of inputs from peers that the controller has rejected.
     pub fn refused_inputs(&self) -> u64 {
         self.shared.refused.total()
     }
@@ -297,7 +297,7 @@ impl ControllerHandle {
     }
 }
 
-/// The error if the controller has stopped.
+/// Returns the error that a command gets once the controller has stopped.
 pub(super) fn stopped() -> CommandError {
     CommandError::new(ErrorCode::NotController, "The controller has stopped.")
 }

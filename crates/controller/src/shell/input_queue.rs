@@ -36,7 +36,7 @@ const DETAIL_CHARS_MAX: usize = 300;
 pub(super) struct RefusalCounts(Mutex<BTreeMap<&'static str, u64>>);
 
 impl RefusalCounts {
-    /// Counts a refusal. Only the first one of each reason is logged.
+    /// Counts a rejected input. Only the first rejection for each reason is logged.
     pub(super) fn record(&self, reason: &'static str, detail: impl std::fmt::Display) {
         let mut counts = lock(&self.0);
         let count = counts.entry(reason).or_default();
@@ -73,7 +73,7 @@ pub(super) enum Input {
     Command(CommandRequest, Reply<CommandResponse>, OwnedSemaphorePermit),
     /// A forwarded command that the other node did not accept.
     NotAccepted(PendingCommand),
-    /// A broker's heartbeat has come to this node as the active controller.
+    /// A broker heartbeat, sent to this node because the broker considers it the active controller.
     Heartbeat(Heartbeat, Reply<HeartbeatResponse>),
     /// The controller port at this address has refused a connection.
     ConnectionRefused(String),

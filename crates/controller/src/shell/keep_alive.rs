@@ -32,7 +32,7 @@ pub(super) struct KeepAlive {
 /// A snapshot of the controller thread's state.
 struct ThreadState {
     at: Instant,
-    /// The term and the leader.
+    /// The current Raft term, and the leader's Raft id if it is known.
     leadership: (u64, Option<u64>),
     raft_id: u64,
     messages: Vec<RaftMessage>,
@@ -84,7 +84,7 @@ impl KeepAlive {
         state.leadership.1.filter(|leader| *leader != state.raft_id)
     }
 
-    /// Sends the broker's heartbeat from any thread.
+    /// Sends the broker's heartbeat to the active controller. It may be called from any thread.
     pub(super) fn heartbeat(&self, leader: u64, heartbeat: &Heartbeat, answer: SessionAnswer) {
         let (sender, outcome) = tokio::sync::oneshot::channel();
         let _entered = self.runtime.enter();

@@ -35,7 +35,7 @@ pub struct QuorumOptions {
     pub bootstrap: BTreeSet<String>,
     /// Whether a node with an empty metadata directory may bootstrap a cluster. Otherwise it only joins one.
     pub may_begin: bool,
-    /// Where the other nodes reach this one. A node that is only a broker has no listener.
+    /// The controller listener that other nodes connect to. `None` for a broker-only node.
     pub listener: Option<TcpListener>,
     /// The node's description of itself.
     pub profile: Profile,
@@ -91,7 +91,7 @@ impl QuorumOptions {
     }
 }
 
-/// A member of a quorum did not start.
+/// Why a quorum member failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
     /// The controller cannot start.
@@ -292,7 +292,7 @@ fn caught_up_image(shared: &Arc<Shared>) -> Metadata {
     Arc::new(move || if shared.caught_up.get().is_some() { newest() } else { Arc::clone(&empty) })
 }
 
-/// Serves the other nodes until the runtime ends.
+/// Spawns the gRPC server that handles requests from other nodes. It runs until the Tokio runtime shuts down.
 fn serve(
     listener: TcpListener,
     guard: Option<Arc<dyn Guard>>,

@@ -1,4 +1,4 @@
-//! Three controllers in one process that talk over loopback.
+//! Tests a quorum of three controllers that run in one process and communicate over loopback.
 
 use crate::driver::ControllerOptions;
 use crate::first_start::Profile;
@@ -17,14 +17,15 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Only a failing test waits for this long.
+/// The timeout for waits in these tests. It is generous, because only a failing test reaches it.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// The errors from a node that is not, or is no longer, the leader.
+/// The errors on which these tests retry a command. A node returns them if it is not the leader, or has just lost
+/// leadership.
 const RETRIED: [ErrorCode; 2] = [ErrorCode::NotController, ErrorCode::RequestTimedOut];
 
-/// The only broker. Its id differs from the voters' ids, so that stopping a voter does not fence it, which would
-/// prevent topic creation.
+/// The id of the tests' only broker. It differs from the voters' ids. Otherwise stopping a voter would fence the
+/// broker, and no topic could be created.
 const BROKER: BrokerId = BrokerId(9);
 
 struct Node {
@@ -246,12 +247,12 @@ fn a_node_with_a_new_disk_votes_again() {
     while quorum.nodes[&leader].handle.image().member(lost).is_none() {
         quorum.committed.recv_timeout(WAIT_MAX).unwrap();
     }
-    // Keep the port open, or the OS could give it to another test.
+    // Clone the listener to keep the port bound during the restart. Otherwise the OS could give it to another test.
     let listener = quorum.nodes[&lost].listener.try_clone().unwrap();
     quorum.nodes.remove(&lost).unwrap().stop();
     quorum.start_node(lost, listener);
     quorum.wait_for("before");
-    // Wait until the node votes again, because the rest of the test needs it for a majority.
+    // Wait until the restarted node is a voter again, because the rest of the test needs it for a majority.
     let votes = |quorum: &Quorum| {
         let status = quorum.nodes[&leader].handle.quorum();
         status.voters.iter().any(|voter| voter.node() == lost)
@@ -276,7 +277,7 @@ fn heartbeats_go_on_while_the_controllers_threads_are_busy() {
     let (leader, _) = quorum.decide(&create("before"));
     quorum.wait_for("before");
     let term = quorum.nodes[&leader].handle.quorum().epoch;
-    // The response callback blocks the node's thread until the sender is dropped.
+    // `occupy` keeps a node's controller thread blocked in a response callback, until the returned sender is dropped.
     let occupy = |node: &Node| {
         let (release, released) = mpsc::sync_channel(0);
         node.handle.submit(Command::DescribeQuorum, Box::new(move |_| released.iter().collect()));

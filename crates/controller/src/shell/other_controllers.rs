@@ -1,4 +1,4 @@
-//! Calls to the controllers of a cluster on behalf of a node that does not run yet.
+//! Calls a cluster's controllers on behalf of a node that has not started yet.
 //!
 //! The `Report` sent with these calls names no quorum and does not ask to join one, so sending it changes nothing on a
 //! controller.
@@ -25,7 +25,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// How long a controller may take to answer a tool.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a command waits for an active controller. The node that has just stopped may have been the leader.
+/// How long a command waits for an active controller to be elected. An election is needed if the stopped node was the
+/// quorum's leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause between two searches for the active controller.

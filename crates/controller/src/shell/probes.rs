@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-/// How long a lookup or a connection may take.
+/// The timeout for a probe's DNS lookup or connection attempt.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The pause between attempts to find an address at which a live broker accepts connections.

@@ -33,7 +33,7 @@ const READS_MAX: usize = 16;
 /// The maximum number of commands decided between two writes.
 const BATCH_MAX: usize = 1_000;
 
-/// Ticks without a leader after which a node warns: longer than an election takes.
+/// A node logs a warning after this many ticks without a leader, which is longer than an election takes.
 const LEADERLESS_TICKS: u32 = 30;
 
 /// How long a stopping leader waits for another voter to take over.
@@ -45,7 +45,7 @@ const LEADERLESS_MAX: usize = 1_000;
 /// The reason for rejecting input that names another quorum.
 const OTHER_CLUSTER: &str = "from another cluster";
 
-/// A controller did not start.
+/// The reason why a controller failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The stored metadata is unusable, or the directory cannot be written.
@@ -59,7 +59,7 @@ pub enum StartError {
     Thread(std::io::Error),
 }
 
-/// Everything that the thread owns.
+/// The state owned by the controller's thread.
 pub(super) struct Runner {
     driver: Driver<CommandCallback>,
     env: ThreadEnvironment,
@@ -81,12 +81,12 @@ pub(super) struct ThreadEnvironment {
 struct Peers {
     keep_alive: Arc<KeepAlive>,
     inputs: mpsc::Receiver<Input>,
-    /// A permit for each snapshot chunk that is being read.
+    /// Limits concurrent reads of snapshot chunks. Each read holds one permit.
     reads: Arc<Semaphore>,
-    /// Ticks without a leader.
+    /// How many ticks the quorum has been without a leader.
     leaderless_ticks: u32,
-    /// Whether the next tick sends this node's introduction and updates the broker probes. That happens at every second
-    /// tick.
+    /// Whether the next tick sends this node's `Report` to the other controllers and updates the broker probes. True
+    /// for every other tick.
     polls_next_tick: bool,
 }
 
@@ -273,7 +273,7 @@ impl Runner {
         self.driver.keep_sessions(u32::try_from(ticks).unwrap_or(u32::MAX));
     }
 
-    /// Runs until it is asked to stop, or cannot go on.
+    /// Runs the controller until it is asked to stop or hits a fatal error.
     pub(super) fn run(mut self, mut requests: mpsc::Receiver<ControllerRequest>) {
         match tokio::runtime::Builder::new_current_thread().enable_time().build() {
             Ok(runtime) => {
@@ -310,8 +310,8 @@ impl Runner {
             tracing::warn!(%error, "the metadata directory was not closed cleanly");
         }
         Self::refuse_all(&mut requests);
-        // Other voters may still commit the pending commands, so their outcome is unknown. That cannot happen with a
-        // single voter.
+        // If there are other members, they may still commit the pending commands, so report the outcome as unknown. A
+        // lone voter reports that it has stopped.
         let outcome = if self.driver.has_peers() { unknown_outcome } else { stopped };
         for answer in self.driver.give_up() {
             answer(Err(outcome()));

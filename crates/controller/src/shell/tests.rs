@@ -1,4 +1,4 @@
-//! Tests of whole controllers, each in its own directory.
+//! End-to-end tests of the controller. Each controller has its own directory.
 
 use super::*;
 use crate::core::{Committed, SnapshotEvery};
@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
 
-/// Only a failing test waits for this long.
+/// The timeout for waits in these tests. It is generous, because only a failing test reaches it.
 const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
 
 fn options(dir: &Path) -> ControllerOptions {
@@ -72,7 +72,7 @@ impl Running {
         image
     }
 
-    /// Copies the files that a crash at this moment would leave into a new directory.
+    /// Simulates a crash by copying the running controller's metadata files into a new directory.
     fn crashed_copy(&self, dir: &Path) -> tempfile::TempDir {
         let copy = tempfile::tempdir().unwrap();
         let from = dir.join("__cluster_metadata-0");
@@ -120,7 +120,7 @@ fn metadata_survives_a_clean_stop_and_a_crash() {
     let reply = running.submit(create(["a".into(), "b".into(), "not good".into()])).unwrap();
     let CommandReply::TopicsCreated(results) = reply else { panic!("{reply:?}") };
     assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 2);
-    // The image with a change is always published before the response.
+    // The topic must already be visible, because the controller publishes the new image before it responds.
     assert!(running.handle.image().topic_named("a").is_some());
     let before = running.stop();
 
@@ -151,7 +151,7 @@ fn the_log_stays_short_with_ten_thousand_topics() {
     let running = start(small.clone());
     running.submit(register(0)).unwrap();
     for batch in 0..100 {
-        // 100 topics of one partition in a request: 200 records.
+        // Each request creates 100 single-partition topics, which makes 200 metadata records.
         let names = (0..100).map(|number| format!("topic-{batch}-{number}"));
         running.submit(create(names)).unwrap();
     }
@@ -172,12 +172,13 @@ fn the_log_stays_short_with_ten_thousand_topics() {
     assert_eq!(snapshots, 2);
     let log: u64 =
         files.iter().filter(|(name, _)| name.ends_with(".log")).map(|(_, length)| length).sum();
-    // At most 300 entries of about 200 bytes each should remain in the log.
+    // Snapshots let old entries be deleted, so at most 300 entries of about 200 bytes should remain. The limit here has
+    // a wide margin.
     assert!(log < 200_000, "{files:?}");
 
     let running = start(small);
     assert_eq!(content(&running.handle.image()), content(&before));
-    // The first update after the start is the snapshot, as one delta from an empty image.
+    // After the restart, the first published update holds the whole snapshot, as one delta from an empty image.
     let followed = running.followed.lock().unwrap();
     assert!(followed[0].delta.topics_created.len() > 10_000);
     drop(followed);
@@ -290,7 +291,7 @@ fn a_full_disk_delays_commands_and_loses_none() {
     on_memory.disk = Arc::new(disk.clone());
     let running = start(on_memory.clone());
     running.submit(register(0)).unwrap();
-    // Room for a few more entries, but not for all.
+    // Limit the disk so that it fills up partway through the commands below.
     disk.plan_failures(|plan| plan.capacity_bytes = Some(8_000));
     let (sender, receiver) = mpsc::channel();
     for number in 0..100 {

@@ -19,7 +19,7 @@ pub struct RaftTimings {
     pub commit_mean_ms: f64,
     /// The maximum time from an append by this leader to its commit.
     pub commit_max_ms: f64,
-    /// The mean time from this node's candidacy until it knew a leader.
+    /// The mean election time: from when this node became a candidate until it knew the leader.
     pub election_mean_ms: f64,
     /// The longest election: from when this node became a candidate until it knew the leader.
     pub election_max_ms: f64,

@@ -138,7 +138,7 @@ impl EntryLog {
         self.sync()
     }
 
-    /// Deletes the segments that hold no entry after `index`.
+    /// Deletes the segments whose entries are all at or before `index`.
     pub(super) fn delete_to(&mut self, index: u64, now_ms: i64) -> Result<(), StorageError> {
         let before = Offset(offset_of(index.saturating_add(1)));
         let end = self.log.log_end();

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// The file in the metadata directory that holds the term, the vote and the commit index.
 pub const RAFT_STATE_FILE: &str = "raft-state";
-/// First bytes of a slot; the last one is the format's version.
+/// The magic bytes at the start of each slot. The last byte is the format version.
 const MAGIC: [u8; 8] = *b"HWRAFT\0\x01";
 /// The size of one slot: magic bytes, sequence number, term, vote, commit index and checksum.
 const SLOT_BYTES: usize = 8 + 4 * 8 + 4;
@@ -29,10 +29,10 @@ const SLOT_DISTANCE: u64 = 4096;
 #[derive(Debug)]
 pub(super) struct HardStateFile {
     file: Arc<dyn DiskFile>,
-    /// The sequence number of the newest slot. Odd numbers go into the second slot.
+    /// The sequence number of the latest write. Writes alternate between the two slots, with odd numbers in the second.
     number: u64,
     state: HardState,
-    /// How many slots hold the term and vote of `state`.
+    /// How many of the file's two slots hold the current term and vote.
     copies: usize,
 }
 

@@ -24,7 +24,7 @@ pub struct LostEntries {
     pub committed: u64,
 }
 
-/// Checks the metadata log in a log directory without changing any entry.
+/// Checks whether the metadata log in `log_dir` has lost committed entries. The check changes no entry.
 ///
 /// # Errors
 /// A file cannot be read.
@@ -40,7 +40,7 @@ pub fn find_lost_entries(
     // Count the snapshots' entries as committed too, because the stored commit index may lag behind them.
     let snapshots = snapshot::list(disk, &dir)?;
     let committed = snapshots.iter().map(|file| file.index).fold(committed, u64::max);
-    // Entry n has the offset n - 1.
+    // Raft entry n is stored at offset n - 1, so the commit index equals the end offset of the committed entries.
     let end = EndOffset(i64::try_from(committed).unwrap_or(i64::MAX));
     let around = CheckpointedState { recovery_point: Some(end), ..CheckpointedState::default() };
     let report = check_partition(disk, &dir, &around, CheckOptions::default(), &mut |_| {})?;

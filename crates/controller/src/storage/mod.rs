@@ -135,8 +135,8 @@ impl StorageError {
         }
     }
 
-    /// Whether the directory can no longer be trusted: it is gone, or a failed sync may have dropped the entries of
-    /// other files.
+    /// Whether the metadata directory can no longer be trusted: it is missing, or a failed sync may have lost the
+    /// directory entries of other files.
     pub(crate) fn is_fatal(&self) -> bool {
         match self {
             Self::Disk(error) | Self::AppendLog(AppendError::Offline(error)) => {
@@ -378,7 +378,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Bytes of the log.
+    /// The size of the metadata log, in bytes.
     pub fn log_bytes(&self) -> u64 {
         self.log.size_bytes()
     }

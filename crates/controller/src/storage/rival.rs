@@ -8,7 +8,7 @@ use std::path::Path;
 
 const FILE: &str = "rival-term";
 
-/// The first line is the format's version. The second line is the term.
+/// The file's first line, which holds the format version. The term follows on the second line.
 const VERSION_LINE: &str = "1\n";
 
 const FILE_BYTES_MAX: u64 = 64;

@@ -1,4 +1,4 @@
-//! Snapshots of the image, as files.
+//! Reads and writes snapshot files of the metadata image.
 //!
 //! A file has a header, chunks and a footer, each with its length and checksum. The header names the last entry, a
 //! chunk is a `MetadataEntry` with some records, and the footer counts the records. The file is written under a
@@ -15,7 +15,7 @@ use headwater_types::{EndOffset, LeaderEpoch};
 use prost::Message as _;
 use std::path::{Path, PathBuf};
 
-/// First bytes of a file; the last one is the format's version.
+/// The magic bytes at the start of a snapshot file. The last byte is the format version.
 const MAGIC: [u8; 8] = *b"HWSNAP\0\x01";
 /// The suffix of a snapshot's file name.
 const SUFFIX: &str = ".checkpoint";
@@ -31,7 +31,7 @@ const END: u8 = 3;
 /// A snapshot file in the metadata directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SnapshotFile {
-    /// The last index it covers.
+    /// The index of the last Raft entry that the snapshot includes.
     pub(super) index: u64,
     /// The term of the entry at `index`.
     pub(super) term: u64,
@@ -106,7 +106,7 @@ pub(super) fn write(
     Ok(SnapshotFile { index: mark.index, term: mark.term, path })
 }
 
-/// Reads a snapshot and checks all of it.
+/// Reads and validates a whole snapshot file.
 pub(super) fn read(
     disk: &dyn Disk,
     file: &SnapshotFile,

@@ -25,7 +25,8 @@ fn a_vote_survives_damage_to_either_slot() {
     }
     for slots in [[0, 4096], [4096, 0]] {
         let disk = disk.kill();
-        // Each start repairs the damaged slot.
+        // Damage one slot and then the other. The state survives, because opening the file in between repairs the first
+        // slot.
         for slot in slots {
             assert!(disk.flip_bit(&hard_state::path(dir), (slot + 20) * 8));
             assert_eq!(HardStateFile::open(&disk, dir).unwrap().1, Some(state(2)));
@@ -47,7 +48,7 @@ fn a_torn_slot_falls_back_to_the_previous_one() {
     }
     let path = hard_state::path(dir.path());
     let whole = std::fs::read(&path).unwrap();
-    // The previous slot survives damage to any byte of the newest one.
+    // If any byte of the newest slot is corrupt, opening the file must fall back to the previous slot.
     let newest = 4096;
     for index in newest..newest + 44 {
         let mut torn = whole.clone();
@@ -66,7 +67,7 @@ fn a_torn_slot_falls_back_to_the_previous_one() {
     assert!(error.to_string().contains("raft-state is damaged"), "{error}");
 }
 
-/// An image with some topics, at an index.
+/// Builds a metadata image with `topics` topics, positioned at Raft log index `index`.
 fn image(topics: u8, index: u64) -> Image {
     let mut builder = ImageBuilder::new(&Image::default());
     for topic in 0..topics {
@@ -288,7 +289,8 @@ fn a_torn_entry_after_the_commit_index_is_not_data_loss() {
 fn damage_covered_by_a_snapshot_loses_no_acknowledged_entry() {
     let (disk, root) = (MemoryDisk::new(), Path::new("/metadata"));
     let open = || Storage::open(Arc::new(disk.clone()), root, 0).unwrap();
-    // The stored commit index lags, and the damage is in entry 3.
+    // Store a stale commit index of 2. The bit flip below then damages entry 3, which is beyond that index but covered
+    // by the snapshot.
     let hard_state = Some(HardState { commit: 2, ..state(1) });
     let write = |entries| Write { install: None, hard_state, entries };
     let mut storage = open().storage;

@@ -197,7 +197,7 @@ impl IncomingSnapshot {
 /// A snapshot that was received from another member and stored durably.
 #[derive(Debug)]
 pub(crate) struct ReceivedSnapshot {
-    /// The file.
+    /// The stored snapshot file.
     pub(crate) written: WrittenSnapshot,
     /// The metadata in the snapshot.
     pub(crate) image: Arc<Image>,

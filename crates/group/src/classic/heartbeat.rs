@@ -9,7 +9,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 
 impl GroupCoordinator {
-    /// Heartbeat for a classic group.
+    /// Handles a Heartbeat request for a classic group.
     pub(crate) fn heartbeat_classic_group(
         &mut self,
         turn: &mut Turn<'_>,

@@ -48,7 +48,7 @@ pub(crate) fn check_join(request: &JoinGroupRequest, settings: &Settings) -> Res
 }
 
 impl GroupCoordinator {
-    /// JoinGroup for an existing or new classic group.
+    /// Handles JoinGroup for an existing or new classic group.
     pub(crate) fn join_classic_group(
         &mut self,
         turn: &mut Turn<'_>,
@@ -192,7 +192,7 @@ impl ClassicGroup {
             self.start_or_advance_rebalance(step, Cause::Rejoined);
             return Ok(());
         }
-        // The response to an earlier JoinGroup was lost, so send it again.
+        // No rebalance is needed. The member has probably missed its last JoinGroup response, so send that again.
         step.reply_join(ticket, self.join_response(member_id));
         Ok(())
     }
@@ -449,7 +449,7 @@ fn new_member_id(instance: Option<&Str>, caller: &Caller) -> Str {
     id.into()
 }
 
-/// An address as Java prints it, which is what tools show: `/127.0.0.1`, `/0:0:0:0:0:0:0:1`.
+/// Formats an IP address as Java does, because Kafka's tools show that form: `/127.0.0.1`, `/0:0:0:0:0:0:0:1`.
 pub(crate) fn java_address(host: IpAddr) -> Str {
     match host {
         IpAddr::V4(host) => format!("/{host}"),

@@ -1,4 +1,4 @@
-//! LeaveGroup: members leave, or an administrator removes them.
+//! Handles LeaveGroup requests, sent by a leaving member or by an administrator who removes members.
 
 use super::{ClassicGroup, Phase, Step};
 use crate::api::Response;
@@ -9,7 +9,8 @@ use headwater_protocol::messages::leave_group::{
 use headwater_types::{ErrorCode, Ticket};
 
 impl GroupCoordinator {
-    /// LeaveGroup for a classic group. The leaving members are in `members`, as in version 3 and later.
+    /// Handles LeaveGroup for a classic group. The request must list the leaving members in `members`, as version 3 and
+    /// later do.
     pub(crate) fn leave_classic_group(
         &mut self,
         turn: &mut Turn<'_>,
@@ -56,7 +57,7 @@ impl ClassicGroup {
         leaving: &MemberIdentity,
     ) -> Result<(), ErrorCode> {
         let instance = leaving.group_instance_id.as_deref();
-        // Administrators identify static members by instance id only.
+        // An admin client may remove a static member by its instance id alone, leaving the member id empty.
         let member_id = if leaving.member_id.is_empty() {
             let known = instance.and_then(|instance| self.static_members.get(instance));
             known.cloned().ok_or(ErrorCode::UnknownMemberId)?

@@ -1,4 +1,4 @@
-//! Classic groups: members elect a leader, and the leader assigns.
+//! Groups that use the classic protocol, in which one member, the leader, computes the assignment.
 //!
 //! A generation begins in [`rebalance`](self::rebalance): members join, wait for one another, and get a common protocol
 //! and a leader. The group is written to the log when the leader's SyncGroup brings the assignment. Everything else,
@@ -59,7 +59,7 @@ pub(crate) struct ClassicGroup {
     pending_members: BTreeMap<Str, u64>,
     /// How many members support each protocol.
     supported_protocols: BTreeMap<Str, usize>,
-    /// How many members wait in JoinGroup.
+    /// The number of members that are waiting for a JoinGroup response.
     awaiting_join_count: usize,
     /// The subscribed topics, or `None` if they are unknown.
     topics: Option<BTreeSet<Str>>,
@@ -192,7 +192,7 @@ impl GroupCoordinator {
 }
 
 impl ClassicGroup {
-    /// Whether the group has no members and waits for none.
+    /// Whether the group is in the `Empty` state: it has no members, and no rebalance is in progress.
     pub fn is_empty(&self) -> bool {
         matches!(self.phase, Phase::Empty)
     }
@@ -275,8 +275,8 @@ impl ClassicGroup {
         if let Some(instance) = instance {
             match self.static_members.get(instance) {
                 None => return Err(ErrorCode::UnknownMemberId),
-                // A failed write rolled this member id back. Do not fence the member, because no other process has
-                // replaced it, and clients treat fencing as fatal.
+                // The coordinator issued this member id, but rolled it back after a failed write. Do not fence the
+                // member, because no other process has replaced it, and clients treat fencing as fatal.
                 Some(_) if self.rolled_back_ids.get(instance).is_some_and(|id| id == member_id) => {
                     return Err(ErrorCode::UnknownMemberId);
                 }

@@ -13,7 +13,7 @@ use headwater_types::{ErrorCode, Ticket};
 use std::collections::BTreeMap;
 
 impl GroupCoordinator {
-    /// SyncGroup for a classic group.
+    /// Handles a SyncGroup request for a classic group.
     pub(crate) fn sync_classic_group(
         &mut self,
         turn: &mut Turn<'_>,

@@ -49,7 +49,7 @@ pub enum Api {
     Heartbeat(HeartbeatRequest),
     /// Remove members from a group.
     LeaveGroup(LeaveGroupRequest),
-    /// Commit offsets. Topics have both name and id, where those exist.
+    /// Commit offsets. Each topic in the request carries both its name and its id, if known.
     OffsetCommit(OffsetCommitRequest),
     /// Fetch committed offsets. Uses the layout of version 8 and later, and topics have both name and id.
     OffsetFetch(OffsetFetchRequest),
@@ -111,7 +111,8 @@ impl Response {
     }
 }
 
-/// Declares the conversions between variants of the same name.
+/// Implements the conversions between this module's request and response enums and the internal ones, matching variants
+/// by name.
 macro_rules! conversions {
     ($($variant:ident,)*) => {
         impl From<Api> for AnyApi {
@@ -131,7 +132,8 @@ macro_rules! conversions {
                 }
             }
 
-            /// Converts the machine's response, or returns it if this enum has no variant for it.
+            /// Converts the coordinator's internal response. Returns it unchanged as `Err` if this enum has no matching
+            /// variant.
             #[doc(hidden)]
             pub fn try_from_internal(response: AnyResponse) -> Result<Self, Box<AnyResponse>> {
                 match response {

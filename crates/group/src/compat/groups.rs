@@ -11,7 +11,7 @@ use headwater_coordinator::{LogRecord, Machine, Replies, Turn};
 use headwater_protocol::wire::{DecodeError, EncodeError, Str};
 use headwater_types::{ErrorCode, Now, Ticket, TopicId};
 
-/// The groups of one partition.
+/// The groups stored in one partition of `__consumer_offsets`.
 #[derive(Debug, Default)]
 pub struct Groups {
     inner: GroupCoordinator,

@@ -43,7 +43,7 @@ macro_rules! records {
         }
 
         impl Record {
-            /// `None` if this enum has no variant for the record.
+            /// Converts from the internal record type. Returns `None` if this enum has no matching variant.
             pub(super) fn try_from_internal(record: AnyRecord) -> Option<Self> {
                 match record {
                     $(AnyRecord::$variant(key, value) => Some(Self::$variant(key, value)),)*

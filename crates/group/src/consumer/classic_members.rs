@@ -307,7 +307,7 @@ impl ConsumerGroup {
             && request.protocols.iter().any(|protocol| known_to_all(&protocol.name))
     }
 
-    /// The member of the classic protocol that a request names.
+    /// Looks up the member that a request identifies, and checks that it uses the classic protocol.
     fn classic_member(
         &self,
         member_id: &str,
@@ -378,8 +378,9 @@ fn metadata_after(
     }
 }
 
-/// The protocol that a classic member sees as the group's: its own first choice. Any protocol works, because Kafka's
-/// clients send the same subscription in all of them, and the coordinator assigns.
+/// Returns a classic member's preferred protocol, which is reported to it as the group's protocol. The choice does not
+/// matter, because Kafka's clients send the same subscription in every protocol, and the coordinator computes the
+/// assignment.
 pub(super) fn first_protocol(member: &Member) -> Option<&ClassicProtocol> {
     member.classic()?.supported_protocols.first()
 }
@@ -416,7 +417,7 @@ fn assignment_of(
     write_assignment(member.current().assigned.keys(), version, cluster)
 }
 
-/// Encodes partitions as the leader of a classic group would.
+/// Encodes partitions as a `ConsumerProtocolAssignment`, as the leader of a classic group would.
 pub(super) fn write_assignment<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
     version: i16,

@@ -15,7 +15,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket, TopicPartition};
 
 impl GroupCoordinator {
-    /// ConsumerGroupDescribe.
+    /// Handles ConsumerGroupDescribe.
     pub(crate) fn consumer_group_describe(
         &mut self,
         turn: &mut Turn<'_>,
@@ -91,7 +91,8 @@ fn describe(
     }
 }
 
-/// Partitions with the names of their topics; those of topics that are gone are left out.
+/// Converts partitions to the response's assignment format, adding topic names. Partitions of deleted topics are
+/// omitted.
 fn assignment<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
     cluster: &(impl ClusterView + ?Sized),

@@ -90,7 +90,7 @@ impl Refusal {
 }
 
 impl GroupCoordinator {
-    /// ConsumerGroupHeartbeat.
+    /// Handles a ConsumerGroupHeartbeat request.
     pub(crate) fn consumer_group_heartbeat(
         &mut self,
         turn: &mut Turn<'_>,
@@ -187,7 +187,8 @@ impl GroupCoordinator {
         i32::try_from(due_ms).unwrap_or(i32::MAX).min(interval_ms)
     }
 
-    /// Checks that a regular expression that is new to the group is valid, and within the group's limit.
+    /// Checks that a subscription regex that is new to the group is valid, and would not exceed the group's maximum
+    /// number of regexes.
     fn check_pattern(&self, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refusal> {
         let expression = request.subscribed_topic_regex.as_deref().unwrap_or_default();
         let group = self.consumer(&request.group_id);

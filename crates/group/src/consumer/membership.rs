@@ -1,4 +1,4 @@
-//! Members that leave, are replaced, or time out.
+//! Handles consumer group members that leave, are replaced, or time out.
 
 use super::heartbeat::STATIC_LEAVE_EPOCH;
 use super::reconcile::{CurrentAssignment, MemberState, PartitionEpochs};

@@ -53,7 +53,7 @@ impl ConsumerGroup {
     /// Checks whether the sender may fetch offsets. A request without member id and epoch is always allowed.
     ///
     /// # Errors
-    /// The member is unknown, or has another epoch.
+    /// The member is unknown, or `epoch` is not its current member epoch.
     pub(crate) fn check_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         let member = match member_id {
             None if epoch < 0 => return Ok(()),

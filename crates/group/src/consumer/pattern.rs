@@ -9,8 +9,8 @@ use thiserror::Error;
 /// The maximum length of an expression, in bytes.
 const EXPRESSION_BYTES_MAX: usize = 64 << 10;
 
-/// The memory limit of a compiled expression, because a short one such as `(a{1000}){1000}` can be huge. It also bounds
-/// the time to match a name.
+/// The memory limit for a compiled regular expression. Even a short one such as `(a{1000}){1000}` can be huge once
+/// compiled. The limit also bounds the time to match a topic name.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 
 /// A regular expression that is not valid in a subscription.

@@ -32,7 +32,7 @@ impl MemberState {
         }
     }
 
-    /// The state with that code.
+    /// Converts a stored state code to a member state. An unrecognized code gives `Unknown`.
     pub(crate) fn from_code(code: i8) -> Self {
         match code {
             0 => MemberState::Stable,
@@ -194,7 +194,7 @@ mod tests {
         CurrentAssignment { epoch, previous_epoch: epoch - 1, assigned, ..Default::default() }
     }
 
-    /// Runs one step in which the `taken` partitions already have an owner.
+    /// Runs one reconciliation step, in which the `taken` partitions already have an owner.
     fn step(
         current: &CurrentAssignment,
         (epoch, partitions): (i32, &[i32]),

@@ -36,7 +36,7 @@ pub(crate) struct ConsumerGroup {
     /// The topics that match each regular expression that members subscribe by.
     resolved: BTreeMap<Str, ConsumerGroupRegularExpressionValue>,
 
-    /// The member behind each `group.instance.id`.
+    /// Maps each static member's `group.instance.id` to its member id.
     instances: BTreeMap<Str, Str>,
     /// The member that owns, or may still own, each partition. It remains the owner until its heartbeat confirms the
     /// revocation, or its session or rebalance timeout expires.
@@ -93,11 +93,11 @@ impl TransientState {
 /// One member's state, from its metadata, target assignment and current assignment records.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
-    /// Its identity and subscription. An entry without this record is not a member.
+    /// The member's identity and subscription. An entry without this record does not count as a group member.
     metadata: Option<ConsumerGroupMemberMetadataValue>,
     /// Its target assignment.
     target: Option<BTreeSet<TopicPartition>>,
-    /// Its current assignment.
+    /// The member's current assignment.
     current: Option<CurrentAssignment>,
     /// Its session and rebalance deadlines.
     pub(crate) deadlines: Deadlines,
@@ -182,7 +182,7 @@ impl ConsumerGroup {
                 self.owners.remove(&partition);
             }
         }
-        // Share the stored copy of the member id among all entries.
+        // Clone the member id from `members`, so that all of the member's entries in `owners` share that allocation.
         if let Some((id, _)) = self.members.get_key_value(id) {
             self.owners.extend(now.into_iter().map(|partition| (partition, id.clone())));
         }
@@ -278,17 +278,17 @@ impl ConsumerGroup {
         !self.owners.contains_key(partition)
     }
 
-    /// The names of the topics that match an expression, if it has been resolved.
+    /// The names of the topics that match a regular expression, or `None` if it has not been resolved yet.
     pub(crate) fn resolved(&self, expression: &str) -> Option<&[Str]> {
         self.resolved.get(expression).map(|value| &value.topics[..])
     }
 
-    /// The expressions that have been resolved.
+    /// The subscription regexes that have been resolved to topic names.
     pub(crate) fn resolved_expressions(&self) -> impl Iterator<Item = &Str> {
         self.resolved.keys()
     }
 
-    /// The resolved expressions that no member uses any more.
+    /// The resolved regular expressions that no member subscribes with any more.
     pub(crate) fn unused_expressions(&self) -> impl Iterator<Item = &Str> {
         let used = self.expressions();
         self.resolved_expressions().filter(move |expression| !used.contains(expression))
@@ -315,7 +315,7 @@ impl ConsumerGroup {
         self.members().flat_map(|(_, _, metadata)| self.topics_of(metadata)).collect()
     }
 
-    /// Whether it has no members.
+    /// Whether the group has no members.
     pub(crate) fn is_empty(&self) -> bool {
         self.members().next().is_none()
     }
@@ -402,7 +402,8 @@ fn replace_with_copy(text: &mut Str) {
     *text = copy_str(text);
 }
 
-/// Groups partitions by topic, as messages and records do.
+/// Groups partitions by topic, which is the layout of Kafka's messages and records. A topic's partitions must be
+/// adjacent in the input.
 pub(crate) fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> Vec<(TopicId, Vec<i32>)> {
@@ -464,7 +465,8 @@ pub(super) fn current_value(
 }
 
 fn current_of(value: &ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssignment {
-    // Kafka before 4.3 stored no assignment epochs. Use the member epoch then, which is the latest possible one.
+    // Kafka before 4.3 stored no assignment epochs. A missing one defaults to the member epoch, the latest epoch in
+    // which the partition can have been assigned.
     let owned = |topics: &[CurrentTopicPartitions]| -> PartitionEpochs {
         let mut owned = PartitionEpochs::new();
         for topic in topics {

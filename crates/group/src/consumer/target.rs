@@ -129,8 +129,8 @@ impl GroupCoordinator {
         turn.emit(self, Record::ConsumerGroupTargetAssignmentMetadata(key, Some(value)));
     }
 
-    /// Moves a member one step toward its target assignment. `owned` has the partitions that it reports. Returns
-    /// whether its assigned partitions changed.
+    /// Moves a member one step toward its target assignment. `owned` has the partitions that the member reports as
+    /// owned. Returns whether its assigned partitions changed.
     pub(super) fn reconcile(
         &mut self,
         turn: &mut Turn<'_>,
@@ -170,8 +170,8 @@ impl GroupCoordinator {
 }
 
 impl ConsumerGroup {
-    /// Whether the expressions should be matched against all topics again: soon after a topic change, and otherwise
-    /// periodically.
+    /// Whether the subscribed regular expressions are due to be matched against all topics again. This happens soon
+    /// after a topic change, and otherwise periodically.
     fn resolve_is_due(&self, now: Now, settings: &Settings) -> bool {
         let refresh_ms = settings.group_consumer_regex_refresh_interval_ms;
         let refresh_ms = u64::try_from(refresh_ms).unwrap_or(0).max(RESOLVE_INTERVAL_MS);

@@ -1,4 +1,4 @@
-//! Expires unused offsets, and deletes an empty group with its last offset (KIP-211).
+//! Expires unused offsets, and deletes an empty group once its last offset is gone (KIP-211).
 
 use super::{CommittedOffset, PendingOffsets};
 use crate::groups::Group;

@@ -15,7 +15,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket, Uuid};
 
 impl GroupCoordinator {
-    /// OffsetFetch, for any number of groups.
+    /// Handles an OffsetFetch request, which may name several groups.
     pub(crate) fn offset_fetch(
         &self,
         turn: &mut Turn<'_>,

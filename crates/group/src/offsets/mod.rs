@@ -26,13 +26,13 @@ pub(crate) struct Offsets {
 /// A committed offset with its metadata. It is kept small, because there may be millions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
-    /// The next record to read.
+    /// The offset of the next record that the group will consume.
     pub offset: i64,
     /// The leader epoch of the last consumed record, or -1 if unknown.
     pub leader_epoch: i32,
     /// The client's metadata string, or `None` if it is empty.
     pub metadata: Option<Box<str>>,
-    /// When it was committed, in ms of the wall clock.
+    /// The wall-clock time of the commit, in ms.
     pub committed_ms: i64,
     /// The expiry time in wall-clock ms if the client set its own retention, otherwise -1.
     pub expires_ms: i64,

@@ -35,7 +35,7 @@ impl GroupCoordinator {
         })
     }
 
-    /// ShareGroupDescribe.
+    /// Handles ShareGroupDescribe.
     pub(crate) fn share_group_describe(&self, turn: &mut Turn<'_>, ticket: Ticket, ids: &[Str]) {
         let groups = ids.iter().map(|id| self.describe_share_group(turn.world, id)).collect();
         turn.reply(ticket, Response::ShareGroupDescribe(groups));
@@ -131,7 +131,7 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// DeleteShareGroupOffsets.
+    /// Handles a DeleteShareGroupOffsets request.
     pub(crate) fn delete_share_group_offsets(
         &mut self,
         turn: &mut Turn<'_>,

@@ -16,7 +16,7 @@ pub(super) struct MemberSpec {
     pub previous: Partitions,
 }
 
-/// One member's partitions within a pool: a set of topics with the same subscribers.
+/// One member's assigned partitions within a pool. A pool is a set of topics that have the same subscribers.
 struct MemberAssignment {
     member: usize,
     /// The member's previous partitions that the assignor has not yet tried to keep.
@@ -27,7 +27,7 @@ struct MemberAssignment {
 /// The number of members that each partition still needs.
 type MembersNeeded = BTreeMap<TopicPartition, usize>;
 
-/// The partitions of each member, in the order of `members`.
+/// Computes each member's target partitions, and returns them in the order of `members`.
 pub(super) fn assign(members: &[MemberSpec], partitions: &Partitions) -> Vec<Partitions> {
     let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
     for (index, member) in members.iter().enumerate() {
@@ -83,8 +83,8 @@ fn divide(shares: &mut [MemberAssignment], pool: &[TopicPartition]) {
         let missing = least.saturating_sub(share.assigned.len());
         share.assigned.extend(open.by_ref().take(missing));
     }
-    // Give each remaining partition to a member that has only `least` partitions and lacks this one. There always is
-    // one, because the members with room outnumber those that share any one partition.
+    // Give each remaining partition to a member that has only `least` partitions and does not have this partition yet.
+    // Such a member always exists, because the members with room outnumber those that share any one partition.
     let mut with_room: VecDeque<&mut MemberAssignment> =
         shares.iter_mut().filter(|it| it.assigned.len() == least).collect();
     for partition in open {

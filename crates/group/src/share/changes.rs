@@ -45,7 +45,7 @@ pub enum Step {
         /// The start offset. With -1, existing state is left unchanged.
         start: i64,
     },
-    /// DeleteShareGroupState.
+    /// Deletes the partition's share state with DeleteShareGroupState.
     Delete,
 }
 
@@ -220,8 +220,8 @@ impl ShareGroups {
         change.is_some_and(|change| change.request.is_some())
     }
 
-    /// Cancels the share state changes that the last input began. That input's records were rolled back, so the broker
-    /// never carries them out.
+    /// Cancels the share state changes that the coordinator's last input started. That input's records were rolled
+    /// back, so the broker will never carry out those changes.
     pub(super) fn cancel_changes_of_turn(&mut self, now: Now) -> Replies<Response> {
         let numbers = self.first_change_of_turn..self.next_change;
         numbers.filter_map(|number| self.cancel_change(now, number)).collect()

@@ -26,16 +26,17 @@ use headwater_protocol::wire::Str;
 use headwater_types::Ticket;
 use std::collections::BTreeSet;
 
-/// `MemberEpoch` of a member that joins.
+/// The `MemberEpoch` that a member sends to join the group.
 const JOIN_EPOCH: i32 = 0;
 
-/// `MemberEpoch` of a member that leaves.
+/// The `MemberEpoch` that a member sends to leave the group.
 const LEAVE_EPOCH: i32 = -1;
 
 /// The maximum length of a member id in characters, as in Kafka.
 const MEMBER_ID_MAX: usize = 36;
 
-/// The size limit of a member's topic names, because its record must fit into a batch.
+/// The maximum total size of a member's subscribed topic names. It ensures that the member's metadata record fits into
+/// one batch.
 const SUBSCRIPTION_BYTES_MAX: usize = 512 << 10;
 
 /// The heartbeat interval while members wait for partitions.
@@ -45,7 +46,7 @@ const WAITING_INTERVAL_MS: i32 = 250;
 const REMOVED_BYTES_MAX: usize = 256 << 10;
 
 impl GroupCoordinator {
-    /// ShareGroupHeartbeat.
+    /// Handles a ShareGroupHeartbeat request.
     pub(crate) fn share_group_heartbeat(
         &mut self,
         turn: &mut Turn<'_>,

@@ -1,7 +1,8 @@
 //! Share groups (KIP-932): their members, and the partitions whose state the share coordinator keeps.
 //!
 //! Start reading at `heartbeat`. Several members may read one partition, so nothing is revoked. A partition is assigned
-//! only after its state was initialised. `changes` asks the share coordinator for that, and for resets and deletions.
+//! only after its share state is initialised. The `changes` module asks the share coordinator to initialise, reset or
+//! delete that state.
 
 mod admin;
 mod assignor;
@@ -142,7 +143,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// The id, Kafka's name of the state, and the number of members of each share group.
+    /// Returns each share group's id, state (as Kafka names it) and member count.
     pub fn share_stats(&self) -> impl Iterator<Item = (&Str, &'static str, usize)> {
         let groups = self.shares.groups.iter().filter(|(id, _)| self.is_share_group(id));
         groups.map(|(id, group)| (id, group.state(), group.members.len()))

@@ -118,7 +118,7 @@ impl ShareGroup {
         self.target.as_ref().map_or(FIRST_EPOCH, |it| it.assignment_epoch)
     }
 
-    /// Kafka's name of its state.
+    /// The group's state, as Kafka names it.
     pub fn state(&self) -> &'static str {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }

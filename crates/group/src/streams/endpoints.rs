@@ -1,4 +1,4 @@
-//! The partitions behind each instance's endpoint, for interactive queries.
+//! Lists the partitions that each Kafka Streams instance serves at its endpoint, for interactive queries.
 
 use super::state::StreamsGroup;
 use super::tasks::{Role, Task, by_subtopology};

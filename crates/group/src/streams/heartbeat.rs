@@ -27,7 +27,7 @@ use std::sync::Arc;
 /// The response to a member of a streams group, and the topics that the broker must create on the member's behalf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsHeartbeatAnswer {
-    /// The response for the member. Its last status names the missing topics, if there are any.
+    /// The response for the member. If topics are missing, the last entry of its status list names them.
     pub response: StreamsGroupHeartbeatResponse,
     /// The repartition and changelog topics that the broker must create. A replication factor of 0 means the default.
     pub missing_topics: Vec<TopicInfo>,

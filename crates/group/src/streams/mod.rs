@@ -1,7 +1,8 @@
 //! Streams groups (KIP-1071): the members of a Kafka Streams application share its tasks, and the coordinator assigns them.
 //!
-//! A task is one partition number of one subtopology. Start reading at `heartbeat`. `topology` finds the tasks and the
-//! internal topics, `assignor` makes the target, and `reconcile` takes a member's next step towards it.
+//! A task is a pair of a subtopology and a partition index. Start reading at `heartbeat`. `topology` derives the tasks
+//! and internal topics, `assignor` computes the target assignment, and `reconcile` moves a member one step towards that
+//! assignment.
 //!
 //! As in Apache Kafka 4.3.1 there are no static members, warm-up tasks, topic patterns or updates of a topology.
 

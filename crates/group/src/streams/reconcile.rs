@@ -70,8 +70,8 @@ impl CurrentAssignment {
 }
 
 impl StreamsGroup {
-    /// The member's assignment after its next step, or `None` if no step is possible now. `owned` has the tasks that it
-    /// reports, if any.
+    /// Returns the member's assignment after one more reconciliation step, or `None` if no step is possible now.
+    /// `owned` has the tasks that the member reports as owned, if it reported them.
     pub(super) fn next_step(
         &self,
         member_id: &str,

@@ -11,7 +11,7 @@ use thiserror::Error;
 /// `MemberEpoch` of a member that joins.
 pub(super) const JOIN_EPOCH: i32 = 0;
 
-/// `MemberEpoch` of a member that leaves.
+/// The `MemberEpoch` that a member sends to leave the group.
 pub(super) const LEAVE_EPOCH: i32 = -1;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

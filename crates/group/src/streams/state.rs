@@ -177,7 +177,7 @@ impl StreamsGroup {
         }
     }
 
-    /// The records that remove the group from the log, in Kafka's order.
+    /// The tombstones that delete the group, in the order in which Kafka writes them.
     pub(crate) fn tombstones(&self, group_id: &Str) -> Vec<Record> {
         let mut records: Vec<_> =
             self.members.keys().flat_map(|id| member_tombstones(group_id, id)).collect();
@@ -210,7 +210,7 @@ pub(super) fn target_value(tasks: &Tasks) -> StreamsGroupTargetAssignmentMemberV
     }
 }
 
-/// The records that remove a member from the log, in Kafka's order.
+/// The tombstones that delete a member, in the order in which Kafka writes them.
 pub(super) fn member_tombstones(group_id: &Str, member_id: &Str) -> [Record; 3] {
     let key = || member_key(group_id, member_id);
     [

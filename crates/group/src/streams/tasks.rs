@@ -14,7 +14,7 @@ pub(super) enum Role {
     Standby,
 }
 
-/// One task in one role.
+/// A Kafka Streams task together with its role: active or standby.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Task {
     pub role: Role,
@@ -60,7 +60,8 @@ pub(super) fn by_subtopology<'a>(
     all.into_iter()
 }
 
-/// The tasks in a record. A task without a stored epoch gets `epoch`, the latest possible one.
+/// Reads the tasks and their assignment epochs from a coordinator record. A task without a stored epoch gets `epoch`,
+/// the latest in which it could have been assigned.
 pub(super) fn from_record(active: &[TaskIds], standby: &[TaskIds], epoch: i32) -> TaskEpochs {
     let mut held = TaskEpochs::new();
     for (role, all) in [(Role::Active, active), (Role::Standby, standby)] {

@@ -38,7 +38,7 @@ pub(super) mod status {
     pub const SHUTDOWN_APPLICATION: i8 = 4;
     pub const ASSIGNMENT_DELAYED: i8 = 5;
 
-    /// A status with its text.
+    /// Builds a status from its code and a detail message.
     pub fn new(status_code: i8, detail: impl Into<super::Str>) -> super::wire::Status {
         super::wire::Status { status_code, status_detail: detail.into(), ..Default::default() }
     }
@@ -56,7 +56,7 @@ pub(super) struct ConfiguredTopology {
     pub missing: Vec<TopicInfo>,
 }
 
-/// Why a topology has no tasks.
+/// The reason why a topology's tasks cannot be computed.
 enum TopologyError {
     /// The cluster's topics do not fit the topology yet. Creating or changing topics can fix that.
     NotReady(wire::Status),
@@ -264,8 +264,8 @@ impl<'a> PartitionCounts<'a> {
             .or_else(|| self.decided.get(name).copied())
     }
 
-    /// A repartition topic without a fixed partition count gets the largest count among the sources of the subtopology
-    /// that writes it.
+    /// Decides the partition count of each repartition topic. Unless the topology specifies it, it is the largest
+    /// partition count among the source topics of the subtopology that writes to the topic.
     fn decide_repartition_topics(&mut self) -> Result<(), TopologyError> {
         let read = || self.subtopologies.iter().flat_map(|one| &one.repartition_source_topics);
         self.decided.extend(

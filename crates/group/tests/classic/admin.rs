@@ -1,4 +1,4 @@
-//! ListGroups, DescribeGroups, DeleteGroups.
+//! Tests the ListGroups, DescribeGroups and DeleteGroups APIs with classic groups.
 
 use super::offsets::{committing, fetching, offset_of};
 use crate::harness::Coordinator;
@@ -8,7 +8,7 @@ use headwater_protocol::messages::describe_groups::{DescribeGroupsRequest, Descr
 use headwater_protocol::messages::list_groups::ListGroupsRequest;
 use headwater_types::ErrorCode;
 
-/// Groups that pass the filters, with type, state and protocol type.
+/// Sends ListGroups with these filters. Returns one string per group, with its id, type, state and protocol type.
 pub fn list(coordinator: &mut Coordinator, states: &[&str], types: &[&str]) -> Vec<String> {
     let request = ListGroupsRequest {
         states_filter: states.iter().map(|it| (*it).into()).collect(),

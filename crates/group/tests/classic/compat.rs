@@ -12,7 +12,7 @@ use headwater_types::{EndOffset, ErrorCode, Now, ProducerId, Ticket, Uuid, Worke
 
 const TICKET: Ticket = Ticket { worker: WorkerId(0), place: 0, generation: 0 };
 
-/// A shard whose appends commit at once.
+/// Finishes loading a coordinator shard. Its high watermark is `i64::MAX`, so every append is committed immediately.
 fn start(loader: Loader) -> Shard {
     loader.finish(Now::default(), &Cluster::default(), EndOffset(i64::MAX))
 }

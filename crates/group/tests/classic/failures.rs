@@ -1,4 +1,4 @@
-//! Groups under failed appends and coordinator failovers.
+//! Tests how classic groups handle failed appends and coordinator failovers.
 
 use super::members::joining;
 use super::offsets::{committing, fetching, offset_of};

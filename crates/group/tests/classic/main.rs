@@ -32,7 +32,7 @@ fn single_broker() -> Coordinator {
     coordinator
 }
 
-/// Random numbers, the same for a seed.
+/// A seeded, deterministic random number generator.
 struct Random(SplitMix64);
 
 impl Random {

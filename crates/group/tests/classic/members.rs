@@ -1,4 +1,4 @@
-//! Scripted tests of the classic protocol.
+//! Tests the classic group protocol with fixed request sequences.
 
 use super::admin::list;
 use crate::harness::Coordinator;
@@ -17,7 +17,7 @@ use headwater_protocol::messages::sync_group::{
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 
-/// A request to join as an ordinary consumer.
+/// Builds a typical consumer's JoinGroup request for group `g`.
 pub fn joining(member_id: &str) -> JoinGroupRequest {
     JoinGroupRequest {
         group_id: "g".into(),
@@ -44,7 +44,8 @@ impl Coordinator {
         self.send(Api::JoinGroup(request))
     }
 
-    /// Gets a member id and begins to join with it.
+    /// Sends a JoinGroup to get a member id, and then another with that id. Returns the id and the second request's
+    /// ticket.
     pub fn join_as_new_member(&mut self) -> (Str, Ticket) {
         let asked = self.join(joining(""));
         let answer = self.joined(asked).expect("an id");
@@ -118,7 +119,7 @@ impl Coordinator {
         }
     }
 
-    /// A stable group of one member, which leads it.
+    /// Creates a coordinator with a stable group of one member. Also returns that member's JoinGroup response.
     pub fn with_one_member() -> (Self, JoinGroupResponse) {
         let mut coordinator = single_broker();
         let (_, ticket) = coordinator.join_as_new_member();
@@ -370,7 +371,7 @@ fn a_failed_write_does_not_fence_a_static_member_that_has_restarted() {
     let second = join(&mut coordinator, "");
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
     coordinator.sync(&second, &[]);
-    // The write that removes the member after its session timeout fails too.
+    // Let the member's session expire. The log append that records its removal fails too.
     coordinator.advance_time(10_000);
     assert_eq!(coordinator.refused, 2);
     coordinator.append_error = None;
@@ -405,7 +406,7 @@ fn a_returning_static_leader_skips_the_assignment() {
         assert_eq!(back.skip_assignment, skips);
         assert_eq!(back.leader == back.member_id, leads, "version {api_version}");
         assert_eq!(back.members.len(), usize::from(leads));
-        // The new id is in the log, so the next coordinator knows it.
+        // The static member's new member id was written to the log, so it is still valid after a coordinator failover.
         coordinator.fail_over(0);
         assert_eq!(coordinator.beat(&back.member_id, 1), ErrorCode::None);
     }

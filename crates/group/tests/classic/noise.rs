@@ -1,4 +1,5 @@
-//! Random requests with real group and member ids. Nothing may panic, and every request gets exactly one response.
+//! Tests the coordinator with random requests that use existing group and member ids. It must not panic, and must
+//! respond to each request exactly once.
 
 use crate::Random;
 use crate::harness::{Cluster, Coordinator};
@@ -17,14 +18,14 @@ use headwater_protocol::messages::sync_group::SyncGroupRequest;
 use headwater_protocol::wire::{Reader, Str};
 use headwater_types::ErrorCode;
 
-/// Generates random requests with the real member ids that a hostile client may have learned.
+/// Generates random requests. Some carry the id of a real member, which a hostile client could have learned.
 struct RequestGenerator {
     random: Random,
     members: Vec<Str>,
 }
 
 impl RequestGenerator {
-    /// A message of random bytes, at any of its versions.
+    /// Generates a message by leniently decoding random bytes with a random version.
     fn random_message<T: Message>(&mut self) -> T {
         let bytes: Vec<u8> =
             (0..self.random.below(300)).map(|_| self.random.below(256) as u8).collect();
@@ -153,7 +154,8 @@ fn random_requests_get_one_response_and_cause_no_panic() {
             }
         }
         coordinator.append_error = None;
-        // Advance past the longest timeout that a member may have requested.
+        // Advance past the longest timeout that a member may have requested. By then every request must have a
+        // response.
         coordinator.advance_time(1 << 32);
         assert_eq!(coordinator.waiting(), 0, "seed {seed}: somebody was never answered");
     }

@@ -1,4 +1,4 @@
-//! Committed offsets: validation, fetching and expiry.
+//! Tests the validation, fetching and expiry of committed offsets.
 
 use super::admin::list;
 use crate::harness::Coordinator;
@@ -17,7 +17,7 @@ use headwater_types::{ErrorCode, TopicId, Uuid};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// A commit for partition 0 of `orders`.
+/// Builds an OffsetCommit request for partition 0 of `orders`.
 pub fn committing(group: &str, member_id: &str, generation: i32, offset: i64) -> Api {
     Api::OffsetCommit(commit_of(group, member_id, generation, offset, Uuid::ZERO, None))
 }
@@ -242,7 +242,7 @@ fn offsets_of_a_group_without_members_expire() {
 fn offset_retention_starts_when_the_group_becomes_empty() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     coordinator.request(committing("g", &member.member_id, 1, 5));
-    // The member dies. Retention counts from then, not from the commit.
+    // The member's session expires and the group becomes empty. Offset retention starts then, not at the commit.
     coordinator.advance_time(7 * DAY_MS);
     assert_eq!(offset_of(Some(coordinator.request(fetching("g")))), 5);
     coordinator.fail_over(0);
@@ -250,7 +250,8 @@ fn offset_retention_starts_when_the_group_becomes_empty() {
     assert_eq!(offset_of(Some(coordinator.request(fetching("g")))), -1);
 }
 
-/// Commits partitions of `orders` one by one, because they would not fit into one batch.
+/// Commits offsets for the first `partitions` partitions of `orders`. Uses one request for each, because the records
+/// would not all fit into one batch.
 fn commit_many(coordinator: &mut Coordinator, group: &str, partitions: i32) {
     for partition_index in 0..partitions {
         let mut request = commit_of(group, "", -1, 5, Uuid::ZERO, None);

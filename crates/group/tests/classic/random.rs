@@ -1,5 +1,5 @@
-//! Random histories: members join, leave, die, lag and resend requests, while appends fail and coordinator failovers
-//! lose uncommitted records. A seed replays exactly.
+//! Tests classic groups with random histories: members join, leave, die, lag and resend requests, while appends fail
+//! and coordinator failovers lose uncommitted records. The same seed always produces the same history.
 
 use super::offsets::{committing, fetching, offset_of};
 use crate::harness::Coordinator;
@@ -18,11 +18,11 @@ const CLIENTS: usize = 5;
 
 const STEPS: usize = 600;
 
-/// How long a group may take to settle after the faults stop. It covers a dead member's session timeout, one rebalance,
-/// and a margin for lost responses.
+/// How many seconds a group may take to become stable after the faults stop. This allows for a dead member's session
+/// timeout, one rebalance, and lost responses.
 const SETTLES_IN_S: u64 = 150;
 
-/// A consumer's state, with the request that it waits for.
+/// A consumer's membership state, with the ticket of its in-flight request.
 enum Phase {
     Out,
     Joining(Ticket),
@@ -51,8 +51,9 @@ struct History {
     owners: BTreeMap<(i32, u8), usize>,
     /// The newest generation in which a client received an assignment.
     newest: i32,
-    /// The offset commits in flight: the ticket, the offset, and the newer generation if the sender's was stale,
-    /// else 0. Offsets increase with each commit, and `confirmed` is the highest acknowledged one.
+    /// The offset commits in flight, as (ticket, offset, generation). The generation is the newest one if the sender's
+    /// was stale, and 0 otherwise. Offsets increase with each commit, and `confirmed` is the highest acknowledged
+    /// offset.
     commits: Vec<(Ticket, i64, i32)>,
     offset: i64,
     confirmed: i64,
@@ -89,7 +90,7 @@ impl History {
         self.coordinator.send(api)
     }
 
-    /// One client does the next thing that a consumer would do.
+    /// Advances client `number` by one step of the classic group protocol.
     fn act(&mut self, number: usize) {
         let client = &self.clients[number];
         let next = match client.phase {
@@ -184,7 +185,7 @@ impl History {
         Phase::Out
     }
 
-    /// Invariant: in a generation a partition has one owner.
+    /// Records a client's assignment, and asserts that no partition has two owners in one generation.
     fn record_assignment(&mut self, number: usize, assignment: &[u8]) {
         let client = &mut self.clients[number];
         client.owned = assignment.to_vec();
@@ -226,7 +227,7 @@ impl History {
         });
     }
 
-    /// Injects a random fault.
+    /// Injects one randomly chosen fault, such as a client crash or restart.
     fn inject_fault(&mut self) {
         let number = self.random.below(CLIENTS);
         match self.random.below(13) {
@@ -298,8 +299,8 @@ impl History {
         history.settle();
     }
 
-    /// Invariants: without faults the group stabilizes with every partition owned, acknowledged offsets survive, and no
-    /// request waits forever.
+    /// Stops the faults, and checks that the group stabilizes with every partition owned, that acknowledged offsets
+    /// survive, and that no request waits forever.
     fn settle(&mut self) {
         self.coordinator.commits_at_once = true;
         self.coordinator.append_error = None;

@@ -1,4 +1,4 @@
-//! Compares our records with those of Apache Kafka 4.3.1.
+//! Tests that Headwater's `__consumer_offsets` records match those of Apache Kafka 4.3.1.
 
 use super::admin::list;
 use super::offsets::{committing, fetching, offset_of};

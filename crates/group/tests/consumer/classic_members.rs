@@ -1,4 +1,4 @@
-//! Members of a consumer group that speak the classic protocol.
+//! Tests members that use the classic protocol in a KIP-848 consumer group.
 
 use super::*;
 use headwater_protocol::Message;
@@ -88,7 +88,8 @@ impl Coordinator {
     }
 }
 
-/// A group of one member of each protocol, the classic one called `old`, each with one partition.
+/// Returns a coordinator with a stable group of two members: `old` uses the classic protocol, and `new` the consumer
+/// protocol. Each owns one partition.
 fn mixed() -> Coordinator {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining("new", &["a"]));
@@ -133,7 +134,7 @@ fn a_classic_member_revokes_before_its_epoch_advances() {
     assert!(coordinator.sync(sync("old", joined.generation_id)).is_ok());
     assert_eq!(joined.generation_id, 3);
 
-    // The classic member switches topics too, and reports the partitions that it still owns of the old one.
+    // The classic member changes its subscription to `b`, but reports that it still owns partitions of `a`.
     let joined = coordinator.join(join("old", &["b"], &has));
     assert_eq!(joined.generation_id, 3, "it has not given it up");
     assert_eq!(coordinator.sync(sync("old", 3)), Ok(Partitions::new()));

@@ -1,6 +1,6 @@
-//! Members of both protocols join, leave and die, responses get lost, and coordinator failovers lose uncommitted
-//! records. A partition never has two owners, and once the faults stop, every partition gets an owner within a bounded
-//! time.
+//! Tests that a group converges while classic and consumer protocol members join, leave and crash, responses get lost,
+//! and coordinator failovers lose uncommitted records. A partition must never have two owners, and must get one within
+//! a bounded time once the faults stop.
 //!
 //! Each seed gives one run. If the test fails, the last printed seed is the failing one.
 
@@ -20,8 +20,8 @@ use std::collections::BTreeSet;
 /// How long a run injects faults.
 const TROUBLE_MS: u64 = 300_000;
 
-/// How soon a group must settle after the faults stop: dead members' sessions expire within 45 s, a rebalance timeout
-/// is 60 s, and then each step takes a heartbeat.
+/// The time limit for a group to stabilise after the faults stop. It allows 45 s for dead members' sessions to expire,
+/// 60 s for a rebalance timeout, and a heartbeat for each reconciliation step.
 const SETTLED_MS: u64 = 180_000;
 
 /// A member retries if it gets no response for this long.
@@ -55,21 +55,21 @@ enum Next {
 struct Member {
     is_classic: bool,
     id: String,
-    /// The epoch or generation.
+    /// The member epoch, or the generation id for a classic member.
     epoch: i32,
     topics: Vec<&'static str>,
     has: OwnedPartitions,
     next: Next,
     next_ms: u64,
-    /// Its request in flight, and the time when it was sent.
+    /// The ticket and send time of the member's in-flight request.
     asked: Option<(Ticket, u64)>,
-    /// Whether it may have missed a response, and must send a full request.
+    /// Whether the member may have missed a response, and so must send a full request.
     unsure: bool,
-    /// The owned partitions that it last reported.
+    /// The partitions that the member last reported to the coordinator as owned.
     told: Option<OwnedPartitions>,
     /// When the member sent its last request that got a response. Its session timeout runs from then.
     heard_ms: u64,
-    /// The assignments that it computed as the leader of a classic group.
+    /// The assignments that this member computed as the leader of a classic group.
     assignments: Vec<SyncGroupRequestAssignment>,
 }
 
@@ -176,7 +176,8 @@ impl Run {
     fn send_request(&mut self, member: &mut Member) {
         let api = match (member.is_classic, member.next) {
             (true, Next::Join) => {
-                // The member revokes all its partitions before it joins, as consumers with the range assignor do.
+                // The member revokes all its partitions before it rejoins, as in the eager rebalance protocol of the
+                // range assignor.
                 member.has.clear();
                 let mut request = join(&member.id, &member.topics, &Partitions::new());
                 request.protocols.remove(0);
@@ -194,8 +195,8 @@ impl Run {
             }),
             (false, _) => Api::ConsumerGroupHeartbeat(self.heartbeat_request(member)),
         };
-        // Sometimes send a request twice, and lose the first response. Only full requests are duplicated, because a
-        // retry is always a full request.
+        // Sometimes simulate a lost response and a retry, by sending the request twice. Do so only if the request has
+        // all fields set, because a real retry always does.
         let says_all = member.is_classic || member.unsure || member.epoch == 0;
         if says_all && !self.is_quiet && self.random.one_in(10) {
             self.coordinator.send(api.clone());
@@ -235,7 +236,7 @@ impl Run {
         let Some((ticket, since_ms)) = member.asked else { return };
         let now_ms = self.coordinator.now_ms();
         let Some(answer) = self.coordinator.take_response(ticket) else {
-            // A JoinGroup may have to wait for the other members.
+            // Use a longer timeout for JoinGroup, because its response may wait until the other members have joined.
             let patience_ms = if member.next == Next::Join { 70_000 } else { PATIENCE_MS };
             if now_ms - since_ms > patience_ms {
                 member.asked = None;
@@ -336,7 +337,7 @@ impl Run {
         member.assignments = self.lead(&answer);
     }
 
-    /// Computes the assignment, as the leader of a classic group.
+    /// Acts as the leader of a classic group: assigns each topic's partitions round-robin to its subscribers.
     fn lead(&self, answer: &JoinGroupResponse) -> Vec<SyncGroupRequestAssignment> {
         let reads = |metadata: &bytes::Bytes| -> Vec<String> {
             let mut reader = Reader::new(metadata.clone());

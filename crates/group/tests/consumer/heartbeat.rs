@@ -1,4 +1,4 @@
-//! Members that join, send heartbeats and leave, one request at a time.
+//! Tests joining, heartbeating and leaving with ConsumerGroupHeartbeat, without concurrent requests.
 
 use super::*;
 

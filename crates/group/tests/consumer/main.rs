@@ -1,4 +1,4 @@
-//! Consumer groups as their members see them.
+//! Tests consumer groups (KIP-848) from their members' point of view.
 
 #![allow(
     clippy::expect_used,
@@ -88,7 +88,7 @@ impl Coordinator {
         topics.iter().map(|it| (name(it), it.partitions.clone())).collect()
     }
 
-    /// Builds the owned partitions of a heartbeat.
+    /// Builds a heartbeat's `topic_partitions` field, which lists the partitions that the member owns.
     fn owned(&self, partitions: &[(&str, &[i32])]) -> Option<Vec<TopicPartitions>> {
         let topic = |(topic, partitions): &(&str, &[i32])| TopicPartitions {
             topic_id: self.cluster.id_of(topic),

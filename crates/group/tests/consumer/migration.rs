@@ -1,4 +1,4 @@
-//! Groups that change their protocol while they are in use.
+//! Tests online migration between the classic and consumer group protocols.
 
 use super::classic_members::{join, sync};
 use super::*;
@@ -11,7 +11,7 @@ use headwater_protocol::messages::join_group::JoinGroupRequest;
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use headwater_protocol::wire::Writer;
 
-/// A classic group of one member, `old`, which has both partitions in generation 1.
+/// Returns a coordinator with a classic group in generation 1, whose only member owns both partitions of topic `a`.
 fn classic(policy: MigrationPolicy) -> Coordinator {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.cluster.settings.group_consumer_migration_policy = policy;
@@ -27,7 +27,8 @@ fn classic(policy: MigrationPolicy) -> Coordinator {
     coordinator
 }
 
-/// The leader of a classic group gives itself partitions of `a`.
+/// Sends SyncGroup as the leader of a classic group, assigning these partitions of topic `a` to itself. Returns the
+/// assignment in the response.
 fn lead(
     coordinator: &mut Coordinator,
     member: &str,
@@ -125,7 +126,7 @@ fn a_group_is_downgraded_when_its_last_consumer_protocol_member_leaves() {
         if !is_classic {
             continue;
         }
-        // The classic member rejoins, becomes the leader, and assigns.
+        // The classic member rejoins, becomes the group leader, and assigns both partitions to itself.
         let again = coordinator.send(Api::JoinGroup(join(&old, &["a"], &Partitions::new())));
         coordinator.commit_all();
         let Some(Response::JoinGroup(joined)) = coordinator.take_response(again) else { panic!() };
@@ -145,7 +146,8 @@ fn the_rebalance_after_a_downgrade_survives_a_new_coordinator_and_a_failed_write
     coordinator.beat(alive("new", -1));
     coordinator.fail_over(0);
     assert_eq!(coordinator.classic_heartbeat(&old, generation), ErrorCode::RebalanceInProgress);
-    // The member does not rejoin, and its removal cannot be written.
+    // The member times out without rejoining, but the log append that would remove it fails. The group must still be
+    // rebalancing afterwards.
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
     coordinator.advance_time(600_000);
     assert!(coordinator.refused > 0);

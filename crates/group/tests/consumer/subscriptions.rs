@@ -1,4 +1,4 @@
-//! Subscriptions, and topics that are created, expanded and deleted.
+//! Tests subscriptions, and how assignments change when topics are created, expanded or deleted.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! A coordinator whose log, cluster and clock the test controls.
+//! A test harness that runs a group coordinator. The test controls its log, cluster metadata and clock.
 
 #![allow(dead_code, reason = "each test uses a part of it")]
 
@@ -115,7 +115,7 @@ pub struct Coordinator {
     pub append_error: Option<ErrorCode>,
     /// How many appends have failed.
     pub refused: usize,
-    /// Where requests come from.
+    /// The client address that the coordinator sees on the test's requests.
     pub host: IpAddr,
     answers: BTreeMap<Ticket, Response>,
     /// The requests that have no response yet.
@@ -146,7 +146,7 @@ impl Coordinator {
         }
     }
 
-    /// A coordinator loaded from an existing log, which may have unreadable records.
+    /// Loads a coordinator from an existing log. The log may contain unreadable records.
     pub fn with_log(cluster: Cluster, log: Vec<Vec<LogRecord>>) -> Self {
         let mut coordinator = Self::new(cluster);
         coordinator.log = log;
@@ -168,7 +168,8 @@ impl Coordinator {
         Now { wall_ms: BEGIN_WALL_MS + passed_ms, monotonic_ms: self.now_ms }
     }
 
-    /// Submits a request at the newest version. The response arrives once its records are committed.
+    /// Submits a request at the harness's default version for its API. The response arrives once the records that the
+    /// request writes are committed.
     pub fn send(&mut self, api: Api) -> Ticket {
         let api_version = match &api {
             Api::JoinGroup(_) | Api::OffsetCommit(_) => 9,
@@ -203,7 +204,7 @@ impl Coordinator {
         self.take_response(ticket).expect("it is answered at once")
     }
 
-    /// Like [`Coordinator::request`], at an older version.
+    /// Like [`Coordinator::request`], but with the given API version.
     pub fn request_at(&mut self, api_version: i16, api: Api) -> Response {
         let ticket = self.send_at(api_version, api);
         self.commit_all();
@@ -220,7 +221,7 @@ impl Coordinator {
         self.waiting.len()
     }
 
-    /// Whether the groups' in-memory state contains `text`.
+    /// Whether `text` appears in the `Debug` output of the coordinator's state.
     pub fn state_contains(&self, text: &str) -> bool {
         format!("{:?}", self.shard.machine()).contains(text)
     }
@@ -272,7 +273,7 @@ impl Coordinator {
         }
     }
 
-    /// The log end offset after the first `batches` batches.
+    /// Returns the offset that follows the log's first N batches, where N is `batches`.
     fn end_of(&self, batches: usize) -> EndOffset {
         let records = self.log[..batches].iter().map(Vec::len).sum::<usize>();
         EndOffset(i64::try_from(records).unwrap())

@@ -1,4 +1,4 @@
-//! Share groups beside the other kinds of groups.
+//! Tests how share groups interact with other group types and their APIs.
 
 use super::{Coordinator, alive, code, deleted, deleting, joining};
 use headwater_group::internal::{Api, Response};

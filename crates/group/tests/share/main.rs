@@ -1,4 +1,4 @@
-//! Share groups as their members, their administrators and the share coordinator see them.
+//! Tests share groups from the point of view of members, admin clients and the share coordinator.
 
 #![allow(
     clippy::expect_used,
@@ -31,7 +31,7 @@ use headwater_types::{EndOffset, ErrorCode, Now, ProducerId, Ticket, Uuid, Worke
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-/// A coordinator whose log commits at once. The test plays the share coordinator.
+/// A group coordinator whose appends are committed immediately. The test itself acts as the share coordinator.
 struct Coordinator {
     cluster: Cluster,
     shard: Shard<GroupCoordinator>,
@@ -47,7 +47,7 @@ struct Coordinator {
 }
 
 impl Coordinator {
-    /// The topic `t` has two partitions, and `u` has one.
+    /// Creates a coordinator for a cluster with two topics: `t` with two partitions, and `u` with one.
     fn new() -> Self {
         let mut cluster = Cluster::with(&[("t", 2), ("u", 1)]);
         cluster.share.assignment_interval_ms = 0;
@@ -185,7 +185,7 @@ impl Coordinator {
         self.changes.clear();
     }
 
-    /// The record type ids in the log from index `position` on. The id is negated for a tombstone.
+    /// Returns the type id of each log record from index `position` on, negated for a tombstone.
     fn kinds_from(&self, position: usize) -> Vec<i16> {
         let kind = |it: &LogRecord| i16::from(it.key[1]) * if it.value.is_some() { 1 } else { -1 };
         self.log[position..].iter().map(kind).collect()

@@ -8,7 +8,7 @@ use headwater_types::ErrorCode;
 #[test]
 fn partitions_are_assigned_after_they_are_initialized() {
     let mut it = Coordinator::new();
-    // The assignment interval does not delay the group's first partitions.
+    // Set an assignment interval, to check that it does not delay the group's first non-empty assignment.
     it.cluster.share.assignment_interval_ms = 1_000;
     let first = it.beat(joining("a", &["t", "no such topic"]));
     assert_eq!((first.member_epoch, first.heartbeat_interval_ms), (2, 250));

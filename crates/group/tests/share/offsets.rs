@@ -63,7 +63,7 @@ fn outcome(it: &Coordinator, ticket: Ticket) -> Result<Vec<ErrorCode>, ErrorCode
     if error == 0 { Ok(items) } else { Err(code(error)) }
 }
 
-/// An empty group in epoch 4 that has read `t`.
+/// Creates a coordinator with an empty group in epoch 4. Its only member subscribed to `t` and then left.
 fn emptied() -> Coordinator {
     let mut it = Coordinator::new();
     it.join("a", &["t"]);

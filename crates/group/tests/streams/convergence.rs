@@ -1,5 +1,5 @@
-//! Random members, lost responses, failed writes and coordinator failovers: no task is active twice, and the group
-//! settles.
+//! Tests streams groups under random membership changes, lost responses, failed writes and coordinator failovers. No
+//! task may be active on two members at once, and the group must converge.
 
 use crate::harness::Coordinator;
 use crate::{alive, coordinator, having, joining, numbers};
@@ -50,7 +50,8 @@ fn beat(group: &mut Coordinator, name: &str, member: &mut Member, is_lost: bool)
     }
 }
 
-/// The active tasks of all members. Also checks that no process has a task twice.
+/// Returns the active tasks of all members, sorted. Also asserts that the first two members, which share a process,
+/// have no active or standby task in common.
 fn active(members: &[Member]) -> Vec<i32> {
     let mut shared: Vec<_> =
         members[..2].iter().flat_map(|one| one.active.iter().chain(&one.standby)).collect();

@@ -1,4 +1,4 @@
-//! Streams groups as their members see them.
+//! Tests streams groups through the requests and responses of their members.
 
 #![allow(
     clippy::expect_used,
@@ -44,12 +44,12 @@ fn counting() -> Subtopology {
     }
 }
 
-/// A heartbeat with no optional fields.
+/// Builds a heartbeat that has only the group id, member id and member epoch.
 fn alive(member: &str, member_epoch: i32) -> Beat {
     Beat { group_id: "app".into(), member_id: member.into(), member_epoch, ..Default::default() }
 }
 
-/// A heartbeat with the member's tasks of subtopology 0.
+/// Builds a heartbeat that reports the member's active and standby tasks, given as partitions of subtopology 0.
 fn having(member: &str, epoch: i32, active: &[i32], standby: &[i32]) -> Beat {
     let tasks = |partitions: &[i32]| {
         let ids = TaskIds {
@@ -97,7 +97,8 @@ impl Coordinator {
         }
     }
 
-    /// Sends a heartbeat that must succeed. Returns the epoch, and the active tasks if the response has them.
+    /// Sends a heartbeat and asserts that it succeeds. Returns the member epoch, and the active tasks if the response
+    /// has them.
     fn beat(&mut self, request: Beat) -> (i32, Option<Vec<i32>>) {
         let answer = self.heartbeat(request).response;
         assert_eq!((answer.error_code, answer.error_message), (0, None));

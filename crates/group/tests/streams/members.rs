@@ -1,4 +1,4 @@
-//! Members come and go, and commit offsets.
+//! Tests how members of a streams group join, leave and commit offsets.
 
 use crate::harness::Coordinator;
 use crate::{Beat, alive, coordinator, having, joining};

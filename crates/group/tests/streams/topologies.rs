@@ -1,10 +1,10 @@
-//! Resolving topologies against the cluster's topics.
+//! Tests how streams topologies are resolved against the cluster's topics.
 
 use crate::{Beat, alive, coordinator, counting, internal, joining, topology};
 use headwater_protocol::messages::streams_group_heartbeat::{CopartitionGroup, Subtopology};
 use headwater_types::ErrorCode;
 
-/// Repartitions `left`, and joins it with `in`.
+/// Builds a topology that repartitions the topic `left` and joins the result with the topic `in`.
 fn join() -> Vec<Subtopology> {
     let first = Subtopology {
         subtopology_id: "1".into(),

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 /// A partition directory that may be adopted, that is, imported into a broker's log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourcePartition {
-    /// Its directory.
+    /// The path of the partition directory.
     pub folder: PathBuf,
     /// The topic's name.
     pub topic: String,
@@ -29,7 +29,7 @@ pub struct SourcePartition {
 /// The partitions found at a path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Source {
-    /// Partitions, in the order of names.
+    /// The partitions, sorted by name.
     pub partitions: Vec<SourcePartition>,
 }
 
@@ -114,7 +114,7 @@ pub fn remove_topic_id(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
 /// receives the bytes copied since its last call.
 ///
 /// # Errors
-/// When a file cannot be read or written, or the target is there already.
+/// A file cannot be read or written, or the target directory is not empty.
 pub fn copy_partition(
     disk: &dyn Disk,
     from: &Path,

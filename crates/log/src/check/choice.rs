@@ -82,7 +82,7 @@ impl ChosenBatches {
         Self { locations }
     }
 
-    /// Whether a batch was chosen.
+    /// Whether this scanned batch is part of the chosen sequence.
     pub fn contains(&self, found: &ScannedBatch) -> bool {
         self.first_from(found.position)
             .is_some_and(|location| *location == BatchLocation::of(found))
@@ -100,13 +100,13 @@ impl ChosenBatches {
     }
 }
 
-/// A sequence of batches with ascending offsets. The better sequence has more batches, then more offsets, then an
-/// earlier end.
+/// A sequence of batches with ascending offsets. The sequence with more batches ranks higher. Ties go to the one that
+/// covers more offsets, and then to the one that ends earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Run {
     batches: usize,
     offsets: i64,
-    /// The index of its last batch.
+    /// The index of the sequence's last batch, reversed so that an earlier end ranks higher.
     ends_with: Reverse<usize>,
 }
 
@@ -119,7 +119,8 @@ impl Run {
     }
 }
 
-/// A Fenwick tree of the best runs of batches, indexed by the rank of their last offset.
+/// A Fenwick tree that finds the best sequence of batches ending before a given offset. It is indexed by the rank of
+/// each sequence's last offset.
 struct BestRuns(Vec<Option<Run>>);
 
 impl BestRuns {
@@ -205,7 +206,7 @@ mod tests {
 
     #[test]
     fn of_two_overlapping_batches_the_copy_is_left_out() {
-        // A copy of the fourth batch has overwritten the second, and ends inside the third.
+        // Simulate a misplaced write: a copy of batch 4 has overwritten batch 2, and overlaps the start of batch 3.
         let all = vec![
             location_at(0, 1),
             location_at(110, 4),

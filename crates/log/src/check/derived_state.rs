@@ -23,12 +23,12 @@ pub(super) struct DerivedState {
 pub(super) struct Indexes {
     pub offsets: Vec<u8>,
     pub times: Vec<u8>,
-    /// Empty if the segment needs no `.txnindex`.
+    /// The contents of the `.txnindex` file. Empty if the segment needs none.
     pub aborted: Vec<u8>,
 }
 
 impl DerivedState {
-    /// Begins with the producers of a snapshot.
+    /// Creates the derived state, taking the initial producer state from the snapshot entries in `lines`.
     pub fn new(lines: &[SnapshotLine], index_interval_bytes: u32) -> Self {
         let budget = Arc::default();
         Self {

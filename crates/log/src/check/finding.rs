@@ -15,7 +15,7 @@ pub enum Severity {
     Damage,
 }
 
-/// The meaning of a finding for the operator.
+/// The category of a finding, as reported to the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Meaning {
     /// Damaged bytes that a repair saved in a side file.
@@ -26,7 +26,7 @@ pub enum Meaning {
     Leftover,
     /// An incomplete write at the end of the log.
     TornTail,
-    /// A file that can be rebuilt from the log.
+    /// The problem is in a file that can be rebuilt from the log, such as an index.
     Rebuildable,
     /// A batch's records are intact, but a header field that its checksum does not cover is wrong.
     WrongHeader,
@@ -39,7 +39,7 @@ pub enum Meaning {
 }
 
 impl Meaning {
-    /// Its severity.
+    /// The severity of this kind of finding.
     pub fn severity(self) -> Severity {
         match self {
             Self::KeptAside | Self::Stray => Severity::Note,
@@ -124,7 +124,7 @@ impl fmt::Display for OffsetRange {
     }
 }
 
-/// One thing that a check found.
+/// One finding of a log check, with its location and description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The file or directory.

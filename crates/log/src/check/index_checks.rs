@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 /// Whether an index must be complete, or may be missing or end early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Completeness {
-    /// The segment is closed, or the log was stopped cleanly.
+    /// The index must be complete, because the segment is closed or the log was shut down cleanly.
     Complete,
-    /// The log may be in use right now, or was not shut down cleanly.
+    /// The index may be missing or end early, because the log may be in use or was not shut down cleanly.
     Partial,
 }
 
@@ -52,7 +52,7 @@ impl<E: Copy> IndexCheck<E> {
         let there = bytes.is_some();
         let bytes = bytes.unwrap_or_default();
         let (chunks, rest) = bytes.as_chunks::<N>();
-        // Preallocated space is filled with zeros.
+        // Stop at the first unused entry, because an index file may end in preallocated zeros.
         let entries: Vec<E> = chunks.iter().map(parse).take_while(is_used).collect();
         let mut problem = None;
         if !rest.is_empty() {

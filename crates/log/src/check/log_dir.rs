@@ -42,7 +42,7 @@ pub struct CheckpointedState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "FolderIdentity")]
 pub struct LogDirIdentity {
-    /// The node.
+    /// The id of the node that the log directory belongs to.
     pub node: BrokerId,
     /// The id of the cluster that the log directory belongs to.
     pub cluster_id: Option<String>,
@@ -54,7 +54,8 @@ pub struct LogDirIdentity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "FolderReport")]
 pub struct LogDirReport {
-    /// Its identity. `None` if it has no `meta.properties`, because it is not a log directory or no broker has used it.
+    /// The directory's identity from `meta.properties`. `None` if that file is missing, because this is not a log
+    /// directory or no broker has used it.
     pub identity: Option<LogDirIdentity>,
     /// Whether the clean shutdown marker exists.
     pub clean_stop: bool,
@@ -231,7 +232,7 @@ fn check_entries(log_dir: &Path, names: &BTreeSet<String>, report: &mut LogDirRe
                 report.findings.push(Finding::of(log_dir.join(name), Meaning::Missing, problem));
                 continue;
             }
-            // An entry at offset 0 covers no records, so its directory need not exist.
+            // A checkpoint entry with offset 0 covers no records, so its partition directory need not exist.
             if *offset > 0 && report.clean_stop && topic != METADATA_TOPIC {
                 let problem = format!("it speaks of {topic}-{partition}, which is not there");
                 let finding = Finding::of(log_dir.join(name), Meaning::Leftover, problem);
@@ -249,7 +250,8 @@ fn read_offsets(
 ) -> Result<Option<Offsets>, DiskError> {
     let path = log_dir.join(name);
     let bytes = read_whole(disk, &path, FILE_BYTES_MAX)?;
-    // Apache Kafka creates checkpoint files empty, and fills them later.
+    // Treat an empty file as missing rather than corrupt, because Apache Kafka creates checkpoint files empty and fills
+    // them later.
     let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(None) };
     match parse_offsets(&String::from_utf8_lossy(&bytes)) {
         Ok(offsets) => Ok(Some(offsets)),

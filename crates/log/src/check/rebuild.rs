@@ -9,7 +9,7 @@ use crate::log::{FileKind, Marker, Scanner, Step, WINDOW_WHOLE, parse_snapshot};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Log bytes between two entries of an index: Apache Kafka's default.
+/// The number of log bytes between two index entries. This is Kafka's default `index.interval.bytes`.
 const INDEX_INTERVAL_BYTES: u32 = 4096;
 
 /// The files to rebuild.

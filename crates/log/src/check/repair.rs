@@ -17,12 +17,12 @@ use headwater_types::{EndOffset, Offset};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Bytes copied at a time.
+/// The number of bytes that a repair copies at a time.
 const COPY_BYTES: u64 = 1 << 20;
 
 const INDEXES: [FileKind; 3] = [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex];
 
-/// One thing that a repair does.
+/// One step of a log repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairStep {
     /// Moves bytes from a segment into a side file. If `bytes` is 0, the step accepts the loss of a missing segment's
@@ -55,7 +55,7 @@ pub enum RepairStep {
         /// The file.
         file: PathBuf,
     },
-    /// A file that is of no use is removed.
+    /// An unneeded file is removed.
     Remove {
         /// The file.
         file: PathBuf,
@@ -192,7 +192,7 @@ impl RepairPlan {
         self.steps.iter().filter_map(lost).chain(lost_end).collect()
     }
 
-    /// Where the log continues, if `finding` reports a missing tail.
+    /// The log's end offset after the repair, if `finding` reports that the log's tail is missing.
     fn new_end_after(&self, finding: &Finding) -> Option<NewEnd> {
         let lost = finding.offsets.filter(|_| finding.meaning == Meaning::Missing)?;
         let is_replacement = self.outcome.segments.is_empty();
@@ -405,8 +405,8 @@ fn accept_gaps(
     let (Some(mut coverage), Some(&first)) = (coverage, segments.keys().next()) else {
         return Ok(report);
     };
-    // Without checkpoints, the plan cannot detect a lost first segment. Keep the expected first offset in that case, so
-    // that the broker still reports the loss.
+    // Without checkpoints, the repair plan cannot detect that the first segment was lost. In that case, keep the old
+    // first offset in the coverage file, so that the broker still reports the loss.
     if first <= start.0 || missing.iter().any(|(gap, _)| gap.end == first) {
         coverage.move_to(disk, &report.folder, first)?;
     }
@@ -419,7 +419,7 @@ fn accept_gaps(
     Ok(report)
 }
 
-/// Rewrites a segment with its edits.
+/// Rewrites a segment file with `edits` applied, after saving the bytes that they remove.
 fn rewrite(
     disk: &dyn Disk,
     dir: &Path,

@@ -73,7 +73,8 @@ pub(super) struct Walker<'a> {
 const RESYNC_BYTES: usize = 1 << 20;
 
 impl<'a> Walker<'a> {
-    /// `expected` and `epoch` are the end offset and leader epoch of the preceding segments.
+    /// Creates a walker for one segment file. `expected` and `epoch` are the end offset and last leader epoch of the
+    /// preceding segments.
     pub fn new(
         file: &'a dyn DiskFile,
         length: u64,
@@ -97,7 +98,7 @@ impl<'a> Walker<'a> {
         self.expected
     }
 
-    /// Epoch of the last batch.
+    /// The leader epoch of the last scanned batch.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
@@ -339,7 +340,7 @@ impl<'a> Walker<'a> {
             && until.is_none_or(|until| head.last < until)
     }
 
-    /// Whether bytes found by a search are plausible as a batch header.
+    /// Whether a candidate header, found while searching for the next intact batch, has plausible field values.
     fn is_plausible(&self, head: &ParsedHeader) -> bool {
         let records = head.last.saturating_sub(head.base).saturating_add(1);
         head.base >= self.expected
@@ -365,7 +366,7 @@ impl<'a> Walker<'a> {
         Ok(self.chosen(from)?.first_from(from).map_or(length, |location| location.position))
     }
 
-    /// The offset at which the log continues after the position `end`.
+    /// The offset at which the log continues after the byte position `end` in the segment file.
     fn resume_offset(&mut self, end: u64) -> Result<Option<i64>, DiskError> {
         Ok(match self.chosen(end)?.first_from(end).map(|location| location.base) {
             Some(next) => self.offset_after(end, Some(next)),

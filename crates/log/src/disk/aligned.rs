@@ -1,4 +1,4 @@
-//! A buffer for direct writes, whose memory must begin at a multiple of the block size.
+//! A buffer for direct I/O writes, which require a memory address that is a multiple of the block size.
 
 use super::DiskError;
 use super::bulk::{BLOCK_BYTES, PIECE_BYTES};
@@ -13,7 +13,7 @@ pub(super) struct AlignedBuffer {
 }
 
 impl AlignedBuffer {
-    /// Replaces the content with `bytes` zeros, and returns them.
+    /// Resets the buffer to `bytes` zero bytes, and returns it for writing.
     pub fn reset(&mut self, bytes: usize) -> &mut [u8] {
         self.memory.clear();
         self.memory.reserve_exact(PIECE_BYTES + BLOCK_BYTES);

@@ -7,7 +7,7 @@ use super::aligned::AlignedBuffer;
 use super::bulk::BLOCK_BYTES;
 use super::{DiskError, DiskFile};
 
-/// Keeps the last, incomplete block of a file, and writes it again with the next bytes.
+/// Appends to a file in whole blocks. It caches the last, incomplete block and rewrites it with the next append.
 #[derive(Debug, Default)]
 pub(crate) struct BlockAppender {
     buffer: AlignedBuffer,
@@ -16,8 +16,8 @@ pub(crate) struct BlockAppender {
 }
 
 impl BlockAppender {
-    /// Drops the cached block. Call it when the file was changed in another way, or the next append goes to another
-    /// file.
+    /// Drops the cached block. Call this after changing the file without this appender, or before appending to a
+    /// different file.
     pub fn invalidate(&mut self) {
         self.end = None;
     }

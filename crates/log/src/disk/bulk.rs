@@ -141,7 +141,7 @@ pub(crate) struct BulkWriter {
 }
 
 impl BulkWriter {
-    /// The file must be empty, and the caller must have exclusive use of it.
+    /// Creates a writer. The file must be empty, and the caller must have exclusive use of it.
     pub fn new(file: Arc<dyn DiskFile>, throttle: IoThrottle) -> Self {
         let mut buffer = AlignedBuffer::default();
         buffer.reset(0);
@@ -161,7 +161,7 @@ impl BulkWriter {
         })
     }
 
-    /// Writes the rest, and makes the file durable.
+    /// Writes the bytes that are still buffered, and fsyncs the file.
     pub fn finish(&mut self) -> Result<(), DiskError> {
         let rest = self.buffer.bytes();
         if !rest.is_empty() {
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
     use crate::disk::{Disk, DiskOptions, MemoryDisk, OpenMode, RealDisk};
 
-    /// File contents with lengths around the block and piece sizes.
+    /// Returns test data with lengths at and around the block and buffer boundaries.
     fn sample_contents() -> impl Iterator<Item = Vec<u8>> {
         let lengths =
             [0, 1, 4095, 4096, 4097, PIECE_BYTES, PIECE_BYTES + 1, 3 * PIECE_BYTES + 5000];

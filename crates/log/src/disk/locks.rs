@@ -39,7 +39,8 @@ mod tests {
     const FLOCK: u8 = 1;
     const RECORD: u8 = 2;
 
-    /// The locks that a broker acquires while another program holds the locks in `foreign`.
+    /// Runs `acquire` against fake file locks, of which another program holds those in the bit mask `foreign`. Returns
+    /// the bit mask of the acquired locks.
     fn held(is_network: bool, foreign: u8) -> Result<u8> {
         let own = Cell::new(0);
         let call = |kind: u8, operation| {

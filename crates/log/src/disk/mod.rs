@@ -81,7 +81,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Queues a task for the I/O threads; its [`Completion`] carries the token.
     ///
     /// # Errors
-    /// When the queue is full: run the task at once, or keep it for later.
+    /// The queue is full. The caller should run the task itself, or submit it again later.
     fn submit(&self, token: u64, task: DiskTask) -> Result<(), QueueFull>;
 
     /// Whether so many files are open that callers should close those they can do without.
@@ -95,7 +95,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
         usize::MAX
     }
 
-    /// The oldest file sync in flight: its unique number and the file's path. This never waits for the device.
+    /// Returns the unique number and file path of the oldest fsync in flight. This call never blocks on the device.
     fn oldest_sync(&self) -> Option<(u64, PathBuf)> {
         None
     }
@@ -106,8 +106,8 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// The file system cannot report its space.
     fn space(&self, path: &Path) -> Result<Space, DiskError>;
 
-    /// Takes the advisory lock of a file, which is created when missing; it is held until the
-    /// returned guard is dropped.
+    /// Takes an advisory lock on a file, creating the file if it is missing. The lock is held until the returned guard
+    /// is dropped.
     ///
     /// # Errors
     /// [`LockError::Held`] if another process, or another `LogDir` in this process, holds the lock.
@@ -170,10 +170,10 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// The file system call failed.
     fn set_length(&self, length: u64) -> Result<(), DiskError>;
 
-    /// Reserves space up to a length without changing the file's length.
+    /// Preallocates disk space for the file's first `length` bytes, without changing the file's length.
     ///
     /// # Errors
-    /// The file system call failed. A lack of support for reservations is not an error.
+    /// The file system call failed. It is not an error if the file system does not support preallocation.
     fn reserve(&self, length: u64) -> Result<(), DiskError>;
 
     /// Writes zeros from `from` or the file's end, whichever is later, up to `length`. Overwriting synced zeros changes
@@ -183,7 +183,7 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
         let _ = (from, length);
     }
 
-    /// The descriptor to give to sendfile, where there is one.
+    /// The file descriptor for `sendfile`, if this file has one.
     fn fd(&self) -> Option<BorrowedFd<'_>>;
 
     /// The path with which the file was opened, for error messages.
@@ -213,7 +213,7 @@ pub struct DirEntry {
     pub is_folder: bool,
     /// The length in bytes, if the entry is a file.
     pub length: u64,
-    /// When it was last changed, in ms since 1970, where the file system knows it.
+    /// The modification time in ms since 1970, if the file system reports one.
     pub modified_ms: Option<i64>,
 }
 
@@ -243,7 +243,7 @@ pub enum DiskTask {
     Unlink(PathBuf),
     /// Removes a directory tree. Succeeds if it is already gone.
     RemoveFolder(PathBuf),
-    /// Reserves space.
+    /// Preallocates disk space for a file.
     Reserve {
         /// The file.
         file: Arc<dyn DiskFile>,
@@ -270,7 +270,7 @@ pub const NO_TOKEN: u64 = u64::MAX;
 /// The completion of a submitted task.
 #[derive(Debug)]
 pub struct Completion {
-    /// The token it was submitted with.
+    /// The token that was submitted with the task.
     pub token: u64,
     /// The task's result.
     pub result: Result<(), DiskError>,
@@ -287,7 +287,7 @@ pub struct QueueFull(pub DiskTask);
 /// The size and free space of a file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Space {
-    /// The total size.
+    /// The file system's capacity.
     pub total_bytes: u64,
     /// The space available to an unprivileged process.
     pub usable_bytes: u64,
@@ -378,7 +378,7 @@ impl DiskError {
     }
 }
 
-/// Reads a whole file of at most `limit_bytes`; `None` when there is none.
+/// Reads a whole file of at most `limit_bytes`. Returns `None` if the file does not exist.
 ///
 /// # Errors
 /// When it cannot be read, or is longer than the limit.

@@ -41,13 +41,13 @@ fn allowed_files() -> usize {
 /// The options for creating a [`RealDisk`].
 #[derive(Clone)]
 pub struct DiskOptions {
-    /// I/O threads; `>= 1`.
+    /// The number of I/O threads, at least 1.
     pub threads: usize,
     /// The maximum number of tasks that wait for a free thread.
     pub queued_max: usize,
     /// The maximum number of shared file handles that are kept open for reads.
     pub shared_handles_max: usize,
-    /// Above this number of open files, those that can be reopened are closed.
+    /// The limit on open files. When it is exceeded, the disk closes files that it can reopen later.
     pub handles_max: usize,
     /// Receives the completions of submitted tasks.
     pub sink: CompletionSink,
@@ -168,7 +168,7 @@ fn run_freeing_handles(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result
     }
 }
 
-/// Renames, and drops the cached handles under both paths, so that later opens get the right file.
+/// Renames a file or directory, and drops the cached handles under both paths, so that later opens get the right file.
 fn rename(from: &Path, to: &Path, shared: &Mutex<SharedHandles>) -> Result<(), DiskError> {
     fs::rename(from, to).map_err(|error| DiskError::new("rename", from, error))?;
     let mut shared = shared.lock();
@@ -342,7 +342,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// Holds the lock until it is dropped.
+/// A guard that releases a file lock when dropped.
 #[derive(Debug)]
 struct FileLock {
     file: File,
@@ -394,7 +394,8 @@ impl SharedHandles {
         self.clock += 1;
         self.by_path.insert(path.to_owned(), (self.clock, file));
         if self.by_path.len() > self.max {
-            // Evict a tenth at once, so that not every open has to search for the oldest.
+            // Evict the least recently used tenth of the handles together, so that this scan does not run on every
+            // open.
             let mut uses: Vec<u64> = self.by_path.values().map(|(used, _)| *used).collect();
             uses.sort_unstable();
             let keep_after = uses.get(self.max / 10).copied().unwrap_or(0);
@@ -455,7 +456,7 @@ impl RealFile {
         }
     }
 
-    /// Runs a call that waits for the device, so that [`Disk::oldest_sync`] shows it if it hangs.
+    /// Runs a blocking disk call and tracks it meanwhile, so that [`Disk::oldest_sync`] can report a hung call.
     fn with_watchdog<T>(&self, call: impl FnOnce() -> T) -> T {
         let number = self.common.syncs_begun.fetch_add(1, Ordering::Relaxed);
         self.common.syncing.lock().insert(number, self.path.clone());
@@ -642,7 +643,7 @@ mod tests {
     use super::*;
     use std::sync::mpsc::channel;
 
-    /// Only a failing test waits for this long.
+    /// A generous timeout, which only a failing test reaches.
     const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
 
     fn disk() -> (tempfile::TempDir, RealDisk) {

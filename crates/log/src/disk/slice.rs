@@ -5,7 +5,7 @@ use bytes::Bytes;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
-/// Bytes that [`FileSlice::load`] reads at once.
+/// The size of each read in [`FileSlice::load`], in bytes.
 const LOADED_BYTES: usize = 64 * 1024;
 
 /// A range of an open file. The file stays open (and, when it is removed meanwhile, stays readable)
@@ -21,13 +21,13 @@ pub struct FileSlice {
 }
 
 impl FileSlice {
-    /// The descriptor to give to sendfile, where there is one.
+    /// The file descriptor for sendfile, if the file has one.
     pub fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.file.fd()
     }
 
-    /// Whether the page cache lacks the last byte, so that sending the range would wait for the disk. This never waits.
-    /// It is false if the system cannot tell.
+    /// Whether the range's last byte is missing from the page cache, so that sending the range would block on the disk.
+    /// The check itself never blocks. Returns false if the OS cannot tell.
     #[doc(hidden)]
     pub fn is_uncached(&self) -> bool {
         #[cfg(target_os = "linux")]
@@ -58,7 +58,7 @@ impl FileSlice {
         self.position += u64::from(bytes);
     }
 
-    /// Reads at most `bytes_max` bytes from the front; fewer where the file ends.
+    /// Reads up to `bytes_max` bytes from the start of the slice. Returns fewer if the slice or the file ends first.
     ///
     /// # Errors
     /// When the file cannot be read.

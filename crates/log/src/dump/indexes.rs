@@ -167,8 +167,8 @@ pub fn check_offset_index(disk: &dyn Disk, path: &Path) -> Result<Vec<IndexProbl
     Ok(problems)
 }
 
-/// Compares a `.timeindex` file with the `.log` file beside it: every entry must name a batch that
-/// has its timestamp, and timestamps must ascend.
+/// Checks a `.timeindex` file against its `.log` file. Each entry must point to a batch whose max timestamp equals the
+/// entry's timestamp, and the timestamps must ascend.
 ///
 /// # Errors
 /// When a file cannot be read.
@@ -201,7 +201,7 @@ pub fn check_time_index(disk: &dyn Disk, path: &Path) -> Result<Vec<IndexProblem
     Ok(problems)
 }
 
-/// The batches of the log file beside an index, without their bytes.
+/// Lists the batches of the segment that the index at `path` belongs to. Their `bytes` are left empty.
 fn segment_batches(disk: &dyn Disk, path: &Path) -> Result<Vec<BatchRow>, DumpError> {
     let mut batches = Vec::new();
     for row in LogDump::open(disk, &path.with_extension("log"))? {

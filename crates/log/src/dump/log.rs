@@ -1,4 +1,4 @@
-//! `.log` files, batch by batch.
+//! Dumps the contents of a `.log` file, one batch at a time.
 
 use super::rows::{BatchRow, BrokenRow, ControlRow, HeaderRow, LogRow, RecordRow};
 use super::{DumpError, base_of};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct LogDump {
     file: Arc<dyn DiskFile>,
-    /// Offset in the file's name.
+    /// The segment's base offset, taken from its file name.
     base: i64,
     position: u64,
     length: u64,
@@ -24,10 +24,10 @@ pub struct LogDump {
 }
 
 impl LogDump {
-    /// Opens a file.
+    /// Opens a segment's `.log` file for dumping.
     ///
     /// # Errors
-    /// When it cannot be opened or its name is not that of a log file.
+    /// The file cannot be opened, or its name is not a valid segment file name.
     pub fn open(disk: &dyn Disk, path: &Path) -> Result<Self, DumpError> {
         let base = base_of(path)?;
         let file = disk.open(path, OpenMode::Read)?;
@@ -40,7 +40,7 @@ impl LogDump {
         self.base
     }
 
-    /// Reads some batches ahead, so that small ones share a read.
+    /// Reads several batches ahead, so that small batches do not each need a disk read.
     fn fill(&mut self) -> Result<(), DumpError> {
         let file = Arc::clone(&self.file);
         let mut scanner = Scanner::new(&*file, self.position, self.length, WINDOW_WHOLE);
@@ -118,7 +118,7 @@ impl BatchRow {
     /// The batch's records, decompressed.
     ///
     /// # Errors
-    /// Says what is wrong with the batch.
+    /// The batch is invalid. The message describes the problem.
     pub fn records(&self) -> Result<Vec<RecordRow>, String> {
         let received = ReceivedBatches::parse(self.bytes.clone(), BatchLimits::NONE)
             .map_err(|error| error.to_string())?;

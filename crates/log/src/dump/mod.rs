@@ -48,7 +48,7 @@ pub enum FileKind {
     TimeIndex,
     /// `.txnindex`.
     TxnIndex,
-    /// `.snapshot`.
+    /// A producer state snapshot (`.snapshot`).
     Snapshot,
     /// `leader-epoch-checkpoint`.
     Epochs,
@@ -60,7 +60,7 @@ pub enum DumpError {
     /// The file cannot be read.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Its name or content is invalid for this kind of file.
+    /// The file's name or content is invalid for its kind.
     #[error("{}: {problem}", file.display())]
     Damaged {
         /// The file.

@@ -35,23 +35,23 @@ pub struct BatchRow {
     pub producer_epoch: i16,
     /// Epoch of the leader that appended it, or -1.
     pub partition_leader_epoch: i32,
-    /// Whether it belongs to a transaction.
+    /// Whether the batch belongs to a transaction.
     pub is_transactional: bool,
     /// Whether it holds a control record.
     pub is_control: bool,
-    /// When compaction may drop its tombstones.
+    /// The batch's delete horizon: the time after which compaction may drop its tombstones.
     pub delete_horizon_ms: Option<i64>,
     /// Whether the batch's timestamp type is `LogAppendTime`.
     pub is_log_append_time: bool,
-    /// Largest timestamp.
+    /// The largest record timestamp in the batch.
     pub max_timestamp: i64,
     /// The record format version.
     pub magic: u8,
-    /// Codec.
+    /// The name of the compression codec.
     pub codec: &'static str,
     /// Checksum as stored.
     pub crc: u32,
-    /// Whether the checksum is right.
+    /// Whether the stored checksum matches the batch's contents.
     pub is_valid: bool,
     /// The whole batch.
     pub bytes: Bytes,
@@ -71,28 +71,28 @@ pub struct BrokenRow {
 /// A record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordRow {
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
-    /// Its timestamp in ms.
+    /// The record's timestamp in ms.
     pub timestamp: i64,
     /// Whether the timestamp is the broker's log-append time.
     pub is_log_append_time: bool,
     /// The record's producer sequence number, or -1.
     pub sequence: i32,
-    /// Key.
+    /// The record's key, or `None` if it is null.
     pub key: Option<Bytes>,
-    /// Value.
+    /// The record's value.
     pub value: Option<Bytes>,
-    /// Headers.
+    /// The record's headers.
     pub headers: Vec<HeaderRow>,
-    /// Its content, if it is a control record.
+    /// The decoded content of a control record. `None` for a data record.
     pub control: Option<ControlRow>,
 }
 
 /// A record's header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeaderRow {
-    /// Name.
+    /// The header's key.
     pub key: Bytes,
     /// Value.
     pub value: Option<Bytes>,
@@ -101,7 +101,7 @@ pub struct HeaderRow {
 /// The content of a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlRow {
-    /// The end of a transaction.
+    /// A transaction's commit or abort marker.
     EndTransaction {
         /// True for a commit marker, false for an abort marker.
         committed: bool,
@@ -137,7 +137,7 @@ pub struct TxnIndexRow {
     pub producer_id: i64,
     /// The offset of the transaction's first record.
     pub first_offset: i64,
-    /// The offset of its abort marker.
+    /// The offset of the transaction's abort marker.
     pub last_offset: i64,
     /// The last stable offset at the time of the abort.
     pub last_stable_offset: i64,
@@ -150,7 +150,7 @@ pub struct ProducerRow {
     pub producer_id: i64,
     /// Its latest epoch.
     pub producer_epoch: i16,
-    /// Epoch of the coordinator that wrote its last marker, or -1.
+    /// The coordinator epoch of the producer's last transaction marker, or -1.
     pub coordinator_epoch: i32,
     /// The first offset of the producer's open transaction, if it has one.
     pub current_txn_first_offset: Option<i64>,
@@ -162,14 +162,14 @@ pub struct ProducerRow {
     pub last_offset: i64,
     /// The difference between the batch's last and first offsets.
     pub offset_delta: i32,
-    /// Timestamp of its last batch or marker.
+    /// The timestamp of the producer's last batch or transaction marker.
     pub timestamp: i64,
 }
 
 /// A line of `leader-epoch-checkpoint`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochRow {
-    /// The epoch.
+    /// The leader epoch.
     pub epoch: i32,
     /// The epoch's start offset.
     pub start_offset: i64,

@@ -19,14 +19,14 @@ use std::sync::atomic::Ordering;
 /// A segment is synced in the background each time that journaled appends grow it by this many bytes.
 const WRITE_BACK_BYTES: u64 = 2 << 20;
 
-/// Where a commit makes data durable.
+/// Selects the files in which a group commit makes appends durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SyncStrategy {
     /// In the journal or the logs' own files, whichever takes fewer syncs.
     Cheapest,
-    /// In the logs' own files, bypassing the journal.
+    /// Syncs the logs' own files, bypassing the journal.
     OwnFiles,
-    /// In the logs' own files. If there are many files, the whole file system is synced at once.
+    /// Syncs the logs' own files. If there are many, it syncs the whole file system at once.
     FileSystem,
 }
 

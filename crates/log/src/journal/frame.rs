@@ -23,13 +23,13 @@ use headwater_types::{EndOffset, PartitionIndex, Uuid};
 use memchr::memmem::Finder;
 
 const MAGIC: &[u8; 8] = b"HWJRNL01";
-/// Bytes of a file's header.
+/// The size of a journal file's header, in bytes.
 pub(super) const HEADER_BYTES: usize = 28;
-/// Bytes in front of a frame's checksummed part.
+/// The size in bytes of a frame's prefix, which precedes the checksummed part.
 const PREFIX_BYTES: usize = 8;
 /// The size of a frame's fixed fields: kind, partition, topic id, topic name length and three `i64` values.
 const FIXED_BYTES: usize = 1 + 4 + 16 + 2 + 3 * 8;
-/// Longest topic name.
+/// The maximum length of a topic name.
 const NAME_BYTES_MAX: usize = 249;
 /// The largest valid frame: the largest journaled append plus the frame's fields.
 const FRAME_BYTES_MAX: usize = super::JOURNALED_BYTES_MAX + FIXED_BYTES + NAME_BYTES_MAX;
@@ -54,7 +54,7 @@ pub(crate) enum LogEvent {
     Truncated { base: i64, position: u64, end: EndOffset },
     /// All segments with a base offset below `base` were deleted.
     StartMoved { base: i64 },
-    /// The partition is gone.
+    /// The partition's log was removed from this log directory.
     Removed,
     /// The segments with base offsets in `base..end` are durable in their own files. Earlier frames for them must not
     /// be replayed.
@@ -264,12 +264,13 @@ impl<'a> FrameReader<'a> {
         Ok(Some(frame))
     }
 
-    /// `wanted` bytes at `at`; `None` if the file is too short.
+    /// Reads `wanted` bytes from file position `at`. Returns `None` if the file is too short.
     fn bytes(&mut self, at: u64, wanted: usize) -> Result<Option<&[u8]>, DiskError> {
         Ok(self.window_from(at, wanted)?.get(..wanted))
     }
 
-    /// At least `wanted` bytes at `at`, unless the file is too short.
+    /// Returns the buffered bytes from file position `at` on, refilling the buffer if needed. The result has at least
+    /// `wanted` bytes, unless the file ends first.
     fn window_from(&mut self, at: u64, wanted: usize) -> Result<&[u8], DiskError> {
         let skip = |window_at| usize::try_from(at - window_at).unwrap_or(usize::MAX);
         let end = self.window_at.saturating_add(self.window.len() as u64);
@@ -343,7 +344,7 @@ mod tests {
         ]
     }
 
-    /// A file with one frame of each kind, the first with data.
+    /// Builds a journal file with one frame for each kind of event. Only the `Appended` frame has a payload.
     fn file_bytes(seed: u64) -> Vec<u8> {
         let mut bytes = header(3, seed);
         for event in sample_events() {

@@ -48,14 +48,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The limit on a log's unsynced bytes for using the journal. Above it, writing them twice costs more than syncing the
-/// log's own file.
+/// A log uses the journal only if it has at most this many unsynced bytes. Beyond that, writing the bytes twice costs
+/// more than syncing the log's own file.
 pub(crate) const JOURNALED_BYTES_MAX: usize = 256 * 1024;
 /// The largest append that is journaled when the alternative is just one sync of its segment. Up to this size the
 /// journal is still cheaper, because syncing a growing segment also writes file system metadata.
 const JOURNALED_ALONE_BYTES_MAX: usize = 128 * 1024;
-/// Lowers `JOURNALED_ALONE_BYTES_MAX` for small journal files: at least this many appends must fit into one file,
-/// because each switch between the two files costs syncs.
+/// The minimum number of appends that must fit into one journal file, because each switch between the two files costs
+/// syncs. For small files, this gives a lower size limit than `JOURNALED_ALONE_BYTES_MAX`.
 const JOURNALED_ALONE_SETS_MIN: usize = 128;
 /// The default size of a journal file, see [`LogDirOptions`](crate::LogDirOptions).
 pub(crate) const FILE_BYTES_DEFAULT: u64 = 32 << 20;
@@ -74,13 +74,13 @@ pub(crate) fn key_of(identity: &LogIdentity) -> Key {
     (identity.topic_id, identity.partition)
 }
 
-/// The offsets that the journal knows for a log, in addition to its checkpoint.
+/// A log's durable offsets as recorded in the journal. They may be newer than the log's checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DurableOffsets {
     pub identity: Arc<LogIdentity>,
     /// All records before this offset are on stable storage. It is at least `recovery_point`.
     pub end: EndOffset,
-    /// Everything before it is durable in the log's own files.
+    /// All records before this offset are durable in the log's own files, without the journal.
     pub recovery_point: EndOffset,
     /// The log was truncated, so its checkpointed recovery point may be too high.
     pub truncated: bool,
@@ -105,7 +105,7 @@ pub(crate) struct Journal {
     reclaiming: Mutex<()>,
     /// Whether a background task is currently syncing the files of a heavily written log.
     is_writing_back: AtomicBool,
-    /// Bytes that wait for a sync in all logs.
+    /// The total unsynced bytes that all logs keep in memory for the journal.
     retained_bytes: Arc<AtomicUsize>,
     /// The error after which the journal rejects all writes.
     failure: OnceLock<DiskError>,
@@ -212,7 +212,7 @@ impl Journal {
         }
     }
 
-    /// The offsets that the journal knows for a log, in addition to its checkpoint.
+    /// A log's durable offsets as recorded in the journal. They may be ahead of the log's checkpoint.
     pub fn durable_offsets(&self, key: Key) -> Option<DurableOffsets> {
         self.state.lock().durable_offsets.get(&key).cloned()
     }
@@ -516,7 +516,7 @@ impl Journal {
         Ok(true)
     }
 
-    /// Switches to the other file.
+    /// Switches writing to the other of the journal's two files.
     fn switch_file(&self, writer: &mut Writer) -> Result<(), DiskError> {
         let next = if writer.generation == 0 { writer.current } else { writer.current.other() };
         let is_synced = self.state.lock().covered.get(next).is_synced();

@@ -16,8 +16,8 @@ const WRITES_PER_SYNC: u32 = 4;
 /// Tracks the write position in the current journal file, and the syncs that the inactive file needs before reuse.
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
-    /// The number of syncs that the inactive journal file needed when the current file was started. 0 if they all run
-    /// at once instead of being spread over time.
+    /// The number of fsyncs that were needed before the inactive journal file could be reused, counted when the current
+    /// file was started. It is 0 if they are few enough to run at once, without pacing.
     syncs: u64,
     /// The size limit of the current journal file while the inactive one still has pending syncs.
     bytes_max: u64,
@@ -28,7 +28,8 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    /// Starts pacing for a new file with the usual size `file_bytes`, while the other file needs `syncs` syncs.
+    /// Starts pacing for a new journal file whose normal size is `file_bytes`. `syncs` is the number of syncs needed
+    /// before the inactive journal file can be reused.
     pub fn begin_file(&mut self, file_bytes: u64, syncs: usize) {
         let syncs = if syncs as u64 > SYNCS_PER_GROWTH { syncs as u64 } else { 0 };
         let parts = syncs.clamp(SYNCS_PER_GROWTH, SYNCS_PER_GROWTH * GROWTH_MAX);
@@ -50,8 +51,8 @@ impl Pacing {
         self.writes = self.writes.saturating_add(1);
     }
 
-    /// Whether the caller must start a background sync task now. The task calls [`end_task`](Self::end_task) when it
-    /// finishes.
+    /// Returns whether the caller must start a background sync task now, with `left` syncs still to do. The task calls
+    /// [`end_task`](Self::end_task) when it finishes.
     pub fn begin_task(&mut self, left: usize) -> bool {
         let is_due = self.writes >= WRITES_PER_SYNC || self.overdue(left) > 0;
         let begins = self.is_spread() && left > 0 && is_due && !self.has_task;
@@ -81,8 +82,8 @@ mod tests {
 
     const FILE_BYTES: u64 = 32 << 20;
 
-    /// Simulates journal writes until no sync is left. Returns the journal file's size, and the most syncs that
-    /// followed one write.
+    /// Simulates journal writes until all `syncs` pending fsyncs have run. Returns the journal file's final size, and
+    /// the largest number of fsyncs after any single write.
     fn run(syncs: usize, write_bytes: u64) -> (u64, usize) {
         let (mut pacing, mut left, mut position, mut most) = (Pacing::default(), syncs, 0, 0);
         pacing.begin_file(FILE_BYTES, syncs);

@@ -30,7 +30,8 @@ impl Journal {
         self.sync_covered(other)
     }
 
-    /// Runs the overdue syncs for the inactive journal file, and at least one sync.
+    /// Runs the overdue syncs that the inactive journal file needs before reuse. If none is overdue, runs the next one
+    /// early.
     pub(super) fn reclaim_step(&self) -> Result<(), DiskError> {
         let _one_at_a_time = self.reclaiming.lock();
         let mut least = 1;

@@ -79,7 +79,7 @@ impl Segments {
     }
 }
 
-/// The state that results from all frames.
+/// The state that is built by replaying the journal's frames in order.
 #[derive(Debug, Default)]
 struct ReplayState {
     durable_offsets: BTreeMap<Key, DurableOffsets>,
@@ -159,7 +159,7 @@ impl Replay {
         Ok(Self { files, state, writer })
     }
 
-    /// The names of the files that have lost synced frames.
+    /// The names of the journal files that have lost frames that were already fsynced.
     pub fn damaged_files(&self) -> impl Iterator<Item = &'static str> {
         self.state.damaged.iter().map(|half| half.file_name())
     }
@@ -406,8 +406,8 @@ fn restore(
     Ok(())
 }
 
-/// Finishes an interrupted removal of segments. Replay does not restore their journaled data, so they would be
-/// incomplete if they stayed.
+/// Finishes an interrupted removal of segments. Replay skips the journaled data of removed segments, so any that stayed
+/// on disk would be incomplete.
 fn finish_removal(
     disk: &dyn Disk,
     dir: &Path,
@@ -436,8 +436,8 @@ fn finish_removal(
     Ok(())
 }
 
-/// Ensures that a log's directory exists with a readable topic id. Returns false if it was removed or belongs to
-/// another topic.
+/// Ensures that a log's directory exists with a readable topic id. Returns false if the directory was removed or
+/// belongs to another topic.
 fn claim_dir(
     disk: &dyn Disk,
     root: &Path,

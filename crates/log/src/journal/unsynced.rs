@@ -1,4 +1,5 @@
-//! The appends to one log since its last sync began, as long as they are small enough to journal.
+//! Buffers a log's appends since its last sync began, so that they can be written to the journal. Buffering stops once
+//! they are too large for that.
 
 use super::{JOURNALED_BYTES_MAX, Journal, MemoryReservation};
 use crate::log::LogIdentity;
@@ -27,7 +28,7 @@ pub(crate) struct UnsyncedAppends {
     extents: Vec<Extent>,
     reservations: Vec<MemoryReservation>,
     bytes: usize,
-    /// Some data was not kept, so the log's own files must be synced.
+    /// Whether some appended bytes were not buffered for the journal. If so, the log's own files must be fsynced.
     incomplete: bool,
 }
 

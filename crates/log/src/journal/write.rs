@@ -45,7 +45,7 @@ impl Journal {
         let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
         let end = writer.position.saturating_add(bytes as u64);
         if end > writer.reserved {
-            // Ignore errors, because preallocation is only an optimisation.
+            // Preallocate more of the file. Ignore errors, because that is only an optimisation.
             writer.reserved = end.next_multiple_of(RESERVED_BYTES).min(writer.bytes_max).max(end);
             let _ = file.reserve(writer.reserved);
         }

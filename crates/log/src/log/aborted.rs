@@ -44,7 +44,7 @@ impl Log {
     /// needs them.
     ///
     /// # Errors
-    /// When an index cannot be read, or both it and records before it are damaged.
+    /// A transaction index cannot be read, or it is damaged and so are the records needed to rebuild it.
     pub fn aborted_transactions(
         &self,
         range: Range<Offset>,

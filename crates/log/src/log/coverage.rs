@@ -62,7 +62,7 @@ impl Coverage {
         Ok(gaps.map(|gaps| Self { first, gaps }))
     }
 
-    /// Writes the file. The caller syncs the directory.
+    /// Writes the coverage file. The caller must fsync the directory.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
         let path = path(dir, self.first);
         if self.gaps.is_empty() {

@@ -41,8 +41,8 @@ const REMOVED: &str = "removed: ";
 /// for gaps from compaction or retention.
 const LOST_FRAMES: &str = "the journal has lost frames, so a gap counts as damage\n";
 
-/// Records in a log's directory that the journal could not restore all of the log. The caller syncs the file and the
-/// directory.
+/// Notes in the log's damage file that the journal could not restore the whole log. Returns that file. The caller must
+/// sync both the file and its directory.
 pub(crate) fn record_lost_frames(
     disk: &dyn Disk,
     dir: &Path,
@@ -100,7 +100,7 @@ pub(crate) struct Quarantine {
     pub has_lost_frames: bool,
 }
 
-/// A part of a segment that is out of service.
+/// A damaged range of a segment, from which no reads are served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct DamagedPart {
     damage: Arc<Damage>,
@@ -158,7 +158,7 @@ impl Quarantine {
         self.from.load(Ordering::Acquire) == i64::MAX
     }
 
-    /// Changes whenever damage is found.
+    /// The number of damaged parts found so far. A change in it means that new damage was found.
     pub fn found_count(&self) -> u64 {
         self.found_count.load(Ordering::Acquire)
     }
@@ -192,7 +192,7 @@ impl Log {
         std::mem::take(&mut *self.quarantine.unreported.lock())
     }
 
-    /// Fails if the log has any damage. Guards operations that rewrite records.
+    /// Fails if the log has any known damage. Called before operations that rewrite records.
     pub(super) fn check_intact(&self) -> Result<(), Arc<Damage>> {
         self.damage().map_or(Ok(()), Err)
     }
@@ -254,7 +254,7 @@ impl Log {
         parts.iter().filter(ahead).fold(size, |size, part| size.min(part.damage.position))
     }
 
-    /// Takes a part of a segment out of service. Also returns whether the damage is new.
+    /// Marks a corrupt range of a segment as unreadable. Returns the damage, and whether it is newly found.
     pub(super) fn quarantine(
         &self,
         segment: i64,
@@ -329,7 +329,7 @@ impl Log {
         let has_lost_frames = self.quarantine.has_lost_frames;
         let mut text = String::from(if has_lost_frames { LOST_FRAMES } else { "" });
         let mut segments = BTreeSet::new();
-        // Damage that does not fit into the file will be detected again in the usual ways.
+        // Limit the file's size. Omitting some damage is safe, because it will be detected again.
         for part in parts {
             if text.len() < DAMAGE_FILE_BYTES_MAX as usize / 2 && segments.insert(part.segment) {
                 let _ = writeln!(text, "{}\n{}", self.file_name(part.segment), part.damage);
@@ -404,7 +404,7 @@ impl Log {
 pub(super) enum RecordedDamage {
     Segments {
         segments: BTreeSet<i64>,
-        /// The file also lists damage in removed segments.
+        /// Whether the log's damage file also lists damage in segments that have since been removed.
         has_history: bool,
     },
     UnknownLocation,

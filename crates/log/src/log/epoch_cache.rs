@@ -3,14 +3,14 @@
 use crate::error::EpochEnd;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
 
-/// One epoch's first offset.
+/// A leader epoch and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub epoch: i32,
     pub start: i64,
 }
 
-/// The epochs of a log, ascending in both epoch and start.
+/// A log's leader epochs and their start offsets, both in ascending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EpochCache {
     entries: Vec<Entry>,

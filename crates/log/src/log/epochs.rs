@@ -149,7 +149,7 @@ impl Log {
             let Some(first) = self.head_at(entry.start)?.filter(|head| head.magic == 2) else {
                 continue;
             };
-            // Compaction may have removed all batches of this epoch.
+            // Skip an epoch that has no batches left, which can happen after compaction.
             if first.base >= end {
                 continue;
             }

@@ -11,7 +11,7 @@ use crate::error::{AppendError, FollowError, OpenError};
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
 
 impl Log {
-    /// Appends batches that were fetched from the leader of an epoch, keeping their offsets and epochs.
+    /// Appends batches fetched from the leader of `epoch`, keeping their offsets and leader epochs.
     ///
     /// The first batch of a newer epoch and all later batches are skipped, because the follower must first learn of
     /// that epoch and truncate accordingly (KAFKA-18723). An empty log starts at the first batch, even if that begins

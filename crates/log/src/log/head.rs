@@ -33,13 +33,13 @@ pub(crate) struct ParsedHeader {
     pub last: i64,
     /// The total size in bytes; `>= PREFIX_BYTES`.
     pub size: usize,
-    /// Epoch of the leader that appended it, or -1.
+    /// The leader epoch in which the batch was appended, or -1.
     pub epoch: i32,
     /// Format: 0, 1 or 2.
     pub magic: u8,
     /// Checksum.
     pub crc: u32,
-    /// Flags.
+    /// The batch's attribute bits, such as its compression codec and timestamp type.
     pub attributes: i16,
     /// Timestamp of the first record, or -1.
     pub base_timestamp: i64,

@@ -10,7 +10,7 @@ use super::read::Walk;
 use crate::error::ReadError;
 use std::collections::VecDeque;
 
-/// The most log bytes to search for a producer's earlier batches.
+/// The maximum number of log bytes to scan for a producer's earlier batches.
 const SEARCHED_BYTES_MAX: u64 = 64 << 20;
 
 impl Log {

@@ -102,7 +102,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes an index from a position on.
+    /// Writes `bytes` to a segment's index file, starting at byte position `at`.
     fn write_index(
         &mut self,
         base: i64,

@@ -10,9 +10,10 @@ use headwater_types::{EndOffset, Offset};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// The maximum size of one copy of truncated records. The partition is blocked while the copy is written.
+/// The maximum size of the backup that is made of records before they are truncated. It is limited because the
+/// partition is blocked while the backup is written.
 const KEPT_BYTES_MAX: u64 = 256 << 20;
-/// A copy of records that are about to be truncated must leave 1/`FREE_SPACE_DIVISOR` of the disk free.
+/// Saving a copy of records before a truncation must leave at least 1/`FREE_SPACE_DIVISOR` of the disk free.
 const FREE_SPACE_DIVISOR: u64 = 50;
 /// The number of bytes copied per read.
 const PIECE_BYTES: u64 = 1 << 20;

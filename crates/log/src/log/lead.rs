@@ -29,7 +29,7 @@ impl Log {
         Ok(())
     }
 
-    /// Notes that an epoch begins at the end of the log.
+    /// Records that a leader epoch begins at the log end offset.
     #[deprecated(note = "use `begin_leadership`, which tells of an epoch that is too old")]
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) {
         // Ignore errors, because the next sync retries the write.

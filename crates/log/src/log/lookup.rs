@@ -67,8 +67,8 @@ impl Log {
     /// The next offset at which a timestamp search would read [cold data](Self::cold_chunk). Returns `None` if there is
     /// none or a file cannot be read. The search itself reports read errors.
     ///
-    /// A log's first timestamp search reads from every closed segment before the matching one. `i64::MAX` stands for
-    /// [the largest timestamp](Self::max_timestamp).
+    /// A log's first timestamp search reads from every closed segment before the matching one. Pass `i64::MAX` for a
+    /// search for [the largest timestamp](Self::max_timestamp).
     pub fn cold_offset_for_timestamp(&self, timestamp_ms: i64) -> Option<Offset> {
         let is_cold = |offset: &Offset| self.cold_chunk(*offset, 1).is_some();
         let offset_of = |base: i64, entry: Option<Entry>| {
@@ -159,7 +159,7 @@ impl Log {
         self.walk(base, from, |batch, scanner| {
             let head = &batch.head;
             let may_have = wanted(head.max_timestamp) || head.unindexed_timestamp().is_some();
-            // A compacted log may have batches without records.
+            // Check the record count, because compaction can leave empty batches.
             if head.count > 0 && head.last >= self.log_start.0 && may_have {
                 found = self.find_in_batch(batch, scanner, &wanted)?;
             }

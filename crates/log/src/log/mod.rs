@@ -140,8 +140,8 @@ pub struct Log {
     removals: Arc<AtomicU64>,
     /// Shows whether a compaction of this log is running: the compaction holds the strong reference.
     cleaning: Weak<()>,
-    /// Has a strong reference while the first segment is being removed. The journal may already record that segment as
-    /// gone, so its file name must not be reused for other records meanwhile.
+    /// Shows whether the first segment is being removed: a strong reference exists until the removal ends. The journal
+    /// may already record that segment as gone, so its file name must not be reused for other records meanwhile.
     removing: Weak<()>,
     /// A compacted segment that is being swapped in.
     swap: Option<Arc<clean::Swap>>,
@@ -237,7 +237,7 @@ impl Log {
     }
 
     /// The last stable offset: the first offset of the earliest unstable transaction, capped at the high watermark. A
-    /// transaction is unstable until its marker is below the high watermark.
+    /// transaction is unstable until its commit or abort marker is below the high watermark.
     pub fn last_stable(&self, high_watermark: EndOffset) -> EndOffset {
         // Clamp to the log start offset, because an open transaction may have begun before it.
         self.producers.last_stable(high_watermark).max(self.log_start.as_end()).min(high_watermark)
@@ -311,13 +311,13 @@ impl Log {
         }
     }
 
-    /// Base and size of every segment, in order.
+    /// The base offset and size in bytes of every segment, in offset order.
     fn segments(&self) -> impl DoubleEndedIterator<Item = (i64, u64)> {
         let sealed = self.sealed.iter().map(|(base, segment)| (*base, segment.size));
         sealed.chain(self.active.as_ref().map(|active| (active.base, active.size)))
     }
 
-    /// Where a segment's offsets end.
+    /// The exclusive end offset of the segment at `base`: the next segment's base offset, or else the log end offset.
     fn segment_end(&self, base: i64) -> EndOffset {
         self.next_segment(base).map_or(self.log_end, EndOffset)
     }
@@ -350,7 +350,8 @@ impl Log {
         error
     }
 
-    /// A failed sync takes the whole log directory offline, because other files' directory entries may be lost too.
+    /// Takes the whole log directory offline after a failed fsync, because other files' directory entries may be lost
+    /// too.
     fn report_failed_sync(&self, error: &DiskError) {
         self.journal.iter().chain(&self.future_journal).for_each(|journal| journal.fail(error));
     }

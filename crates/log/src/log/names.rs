@@ -15,7 +15,7 @@ pub(crate) enum FileKind {
 }
 
 impl FileKind {
-    /// The files that go away with a segment.
+    /// The kinds of files that belong to a segment, and are deleted with it.
     pub const OF_SEGMENT: [FileKind; 5] =
         [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex, Self::TxnChecksum];
 
@@ -35,11 +35,11 @@ impl FileKind {
 const DELETED: &str = "deleted";
 /// The suffix of a compacted segment's file while it is being written.
 const CLEANED: &str = "cleaned";
-/// The suffix of a complete compacted segment's file that is replacing others.
+/// The suffix of a compacted segment's file once it is fully written and is replacing the original segments.
 const SWAP: &str = "swap";
 /// `leader-epoch-checkpoint`.
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
-/// `partition.metadata`.
+/// The name of the file that holds the partition's topic id.
 pub(crate) const METADATA: &str = "partition.metadata";
 
 /// A file's path, e.g. `00000000000000000042.index`.
@@ -72,9 +72,9 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 /// A parsed file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Name {
-    /// A file of a segment, or a snapshot.
+    /// A segment's log or index file, or a producer snapshot.
     Live { base: i64, kind: FileKind },
-    /// Left over from a removal, or from an interrupted compaction or write.
+    /// A `.deleted`, `.cleaned` or `.tmp` file, left by a deletion or by an interrupted compaction or write.
     Leftover,
     /// A cleaned segment about to take the place of others (`.swap`).
     Swap { base: i64, kind: FileKind },

@@ -1,4 +1,4 @@
-//! `.index`: from offsets to positions, one entry every few kilobytes.
+//! The `.index` file, which maps offsets to file positions. It has one entry for every few kilobytes of the log.
 //!
 //! An entry is 8 bytes: the last offset of an append, relative to the segment's base, and the position where the append
 //! starts. Both ascend. An index is only a hint, so the reader checks the batch that an entry points to.
@@ -36,7 +36,8 @@ pub(crate) struct OffsetIndex {
 }
 
 impl OffsetIndex {
-    /// Reads a file's bytes; `None` when they cannot be an index of a log of `log_size` bytes.
+    /// Parses an offset index file. Returns `None` if an entry is incomplete, out of order, or points beyond the
+    /// segment's `log_size` bytes.
     pub fn parse(bytes: &[u8], log_size: u64) -> Option<Self> {
         let (entries, rest) = bytes.as_chunks::<ENTRY_BYTES>();
         let entries: Vec<Entry> = entries.iter().map(Entry::parse).collect();
@@ -164,7 +165,7 @@ pub(crate) fn last_chunk_before<const N: usize>(
     before: impl Fn(&[u8; N]) -> bool,
 ) -> Result<Option<[u8; N]>, DiskError> {
     let size = N as u64;
-    // `before` holds for the entries before `low`, and not for those from `high` on.
+    // Invariant: the predicate `before` is true for entries below `low`, and false for entries at or above `high`.
     let (mut low, mut high) = (0, file.length()? / size);
     while high - low > CHUNKS_AT_ONCE {
         let middle = low + (high - low) / 2;

@@ -36,7 +36,7 @@ use std::sync::{Arc, OnceLock, Weak};
 pub(super) struct Inventory {
     /// The size and modification time of each segment's log file, by base offset.
     pub logs: BTreeMap<i64, (u64, i64)>,
-    /// Sizes of the other files.
+    /// The sizes of the other files, such as indexes and snapshots, by the offset in their name and their kind.
     pub others: BTreeMap<(i64, FileKind), u64>,
 }
 
@@ -462,7 +462,7 @@ impl From<ReadError> for OpenError {
             ReadError::Damaged(damage) => {
                 Self::Damaged { file: damage.file.clone(), problem: damage.to_string() }
             }
-            // Not expected, because opening a log requests no particular offset.
+            // This error should not occur, because opening a log does not read from a caller-supplied offset.
             ReadError::OutOfRange { offset, .. } => Self::Damaged {
                 file: Default::default(),
                 problem: format!("offset {offset} is missing"),

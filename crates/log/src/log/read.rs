@@ -22,7 +22,8 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The most in-memory slices in one read. A read with more returns a file range instead.
+/// The maximum number of in-memory slices that one read returns. A read that would need more returns a file range
+/// instead.
 const MEMORY_SLICES_MAX: usize = 64;
 
 /// The largest possible size of a transaction marker's batch. Any larger batch must hold data records.
@@ -135,20 +136,21 @@ impl Log {
         Ok(false)
     }
 
-    /// The base offset and the size of the segment that is appended to.
+    /// The active segment's base offset and size in bytes.
     #[doc(hidden)]
     pub fn last_segment(&self) -> Option<(i64, u64)> {
         self.active.as_ref().map(|active| (active.base, active.size))
     }
 
-    /// The first `bytes` of a segment, unchecked. `None` if it is gone, shorter, or cannot be opened.
+    /// Returns the first `bytes` bytes of a segment without verifying them. `None` if the segment is missing, is too
+    /// short, or cannot be opened.
     #[doc(hidden)]
     pub fn segment_prefix(&self, base: i64, bytes: u64) -> Option<FileSlice> {
         let length = u32::try_from(bytes).ok().filter(|_| bytes <= self.segment_size(base))?;
         Some(FileSlice { file: self.log_file(base).ok()?, position: 0, length })
     }
 
-    /// Whether the tail cache shows that the range ends in a data batch, which avoids reading a file.
+    /// Whether the range is known to end in a data batch. Checks only the in-memory tail cache, to avoid a file read.
     fn ends_in_record(&self, range: &Range<Offset>) -> bool {
         let Some(active) = &self.active else { return false };
         let last =
@@ -426,7 +428,7 @@ impl Log {
         Ok(end)
     }
 
-    /// A position where a batch starts, at or before the one that holds an offset.
+    /// The byte position of a batch at or before the batch that contains `offset`, according to the offset index.
     fn position_before(&self, segment: i64, offset: Offset) -> Result<u64, ReadError> {
         let Some(relative) = relative(segment, offset.0) else { return Ok(0) };
         self.checked_entry(segment, || self.entry_by_offset(segment, relative))
@@ -444,7 +446,7 @@ impl Log {
         entry: impl Fn() -> Result<Option<Entry>, ReadError>,
     ) -> Result<u64, ReadError> {
         let mut found = entry()?;
-        // Try twice, because verification rebuilds the index if the entry turns out to be wrong.
+        // If verification finds the entry wrong, it rebuilds the index. The second pass then checks the new entry.
         for _ in 0..2 {
             let Some(Entry { position, .. }) = found else { return Ok(0) };
             let position = u64::from(position);
@@ -498,7 +500,7 @@ enum StartAt {
     FirstRecord,
 }
 
-/// Whether a walk goes on.
+/// Whether an iteration over a segment's batches continues or stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Walk {
     Continue,

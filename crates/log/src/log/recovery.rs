@@ -38,7 +38,7 @@ use std::sync::Arc;
 /// The maximum size of a producer snapshot that recovery reads. It is enough for twenty million producers.
 pub(super) const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
-/// Offsets that matter to a recovery.
+/// The offset bounds that control the recovery of a segment.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     /// All records before this offset are durable in the log's own files, without the journal.
@@ -89,8 +89,8 @@ impl Log {
                 self.load_sealed(base, inventory)?;
                 continue;
             }
-            // Remove a segment that lies entirely before the log start offset without reading it, because a partly
-            // deleted segment may hold anything.
+            // Remove a segment that lies entirely before the log start offset. Do not read it first, because an
+            // interrupted deletion may have left it corrupt.
             if bases.peek().is_some_and(|next| *next <= log_start.0) {
                 for before in self.sealed.keys().copied().collect::<Vec<_>>() {
                     self.drop_segment(before);
@@ -371,7 +371,7 @@ impl Log {
         Ok(if cut { SegmentOutcome::Truncated } else { SegmentOutcome::Intact })
     }
 
-    /// The problem with the next scanned batch, if it has one.
+    /// Validates the next scanned batch. Returns why it is invalid, or `None` if it is valid.
     fn batch_problem(
         &self,
         batch: &ScannedBatch,
@@ -502,8 +502,9 @@ impl Log {
         Ok(())
     }
 
-    /// Loads the producer state at `end` from the newest snapshot up to `usable` and the batches after it. Returns the
-    /// offset of the loaded state: `end`, or the snapshot's offset if that is later.
+    /// Rebuilds the producer state at offset `end`. Loads the newest intact snapshot at or before offset `usable`, and
+    /// replays the batches after it. Returns the offset of the loaded state: `end`, or the snapshot's offset if that is
+    /// later.
     pub(super) fn load_producers(
         &mut self,
         end: i64,
@@ -568,7 +569,7 @@ impl Log {
         let size = self.segment_size(base);
         let file = self.disk.open_shared(&path)?;
         let mut scanner = Scanner::new(&*file, 0, size, WINDOW_WHOLE);
-        // Stop at damage, which a later read reports.
+        // Index only the batches before any damage. The damage is reported later, when a read reaches it.
         while let Step::Batch(batch) = scanner.step()? {
             if active.relative(batch.head.last).is_none() {
                 break;
@@ -596,7 +597,7 @@ impl Log {
 enum SegmentOutcome {
     Intact,
     Truncated,
-    /// Damage below the known durable end.
+    /// The segment is corrupt in a range that is known to have been synced.
     Damaged(&'static str),
 }
 
@@ -621,8 +622,8 @@ pub(crate) fn rewrite_range(file: &dyn DiskFile, from: u64, to: u64) -> Result<(
     Ok(())
 }
 
-/// Rewrites a small file with its own content, so that its next sync makes it durable. Replacing it instead could leave
-/// a torn file after a power loss.
+/// Overwrites a small file with its own content, so that the next fsync writes all of it to disk. Replacing the file
+/// instead could leave it torn after a power loss.
 pub(crate) fn rewrite_in_place(
     disk: &dyn Disk,
     path: &Path,

@@ -8,7 +8,8 @@
 use super::head::ParsedHeader;
 use std::collections::BTreeMap;
 
-/// The maximum number of tracked producers. For any further producer, a later batch can overtake a rejected one.
+/// The maximum number of tracked producers. A producer beyond this limit is unprotected: its later batch may be
+/// appended ahead of a rejected one.
 const PRODUCERS_MAX: usize = 10_000;
 
 /// For each producer id, the epoch and first sequence number of its earliest rejected batch.

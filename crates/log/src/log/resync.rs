@@ -31,8 +31,8 @@ pub(super) struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Where the segment continues after the damaged batch at `position`. If no batch follows, the offset is the end of
-    /// [`Search::offsets`].
+    /// Finds the next valid batch after the damaged one at `position`. If there is none, the returned offset is the end
+    /// of [`Search::offsets`].
     pub fn resync_after(&self, position: u64) -> Result<ResyncPoint, DiskError> {
         let mut own = Scanner::new(self.file, position, self.size, WINDOW_LOOKUP);
         if let Step::Batch(damaged) = own.step()?
@@ -89,7 +89,8 @@ impl Search<'_> {
             let is_last = at.saturating_add(read as u64) >= self.size;
             let places = if is_last { read } else { read.saturating_sub(HEAD_BYTES) };
             for skip in 0..places {
-                // The magic byte quickly rules out nearly all positions.
+                // Check the magic byte first, because that cheaply rules out nearly all positions as the start of a
+                // batch.
                 if bytes.get(skip + 16).is_none_or(|format| *format > 2) {
                     continue;
                 }
@@ -113,7 +114,7 @@ mod tests {
     use crate::disk::{Disk, MemoryDisk, OpenMode};
     use std::path::Path;
 
-    /// A one-record batch in which only the header is realistic.
+    /// Builds a fake one-record batch: a plausible header, followed by the raw `value` instead of an encoded record.
     fn batch(base: i64, value: &[u8]) -> Vec<u8> {
         let mut bytes = vec![0; HEAD_BYTES];
         let length = (HEAD_BYTES + value.len() + 1 - 12) as i32;

@@ -30,14 +30,15 @@ pub struct Removal {
     base: i64,
     /// The segment's end offset (exclusive).
     end: EndOffset,
-    /// The log's count of segment removals when this removal began. It shows whether another one happened meanwhile.
+    /// The log's count of segment removals when this removal began. If the count has changed, another removal happened
+    /// meanwhile.
     removals: u64,
     /// Blocks compaction and truncation of the log until this removal is dropped.
     _in_flight: Arc<()>,
 }
 
 impl Removal {
-    /// Does the syncs that must come before the files are renamed. Needs no lock of the log.
+    /// Runs the fsyncs required before the segment files are renamed. The caller need not hold the log's lock.
     ///
     /// # Errors
     /// Pass any error to [`Log::end_removal`].

@@ -17,7 +17,7 @@ pub(crate) fn metadata_text(topic_id: TopicId) -> String {
 }
 
 impl Log {
-    /// Closes the active segment and begins a new one, unless it is empty.
+    /// Closes the active segment and begins a new one. Does nothing if the active segment is empty.
     ///
     /// # Errors
     /// When a file cannot be written. The log is then as before, unless a sync has failed.

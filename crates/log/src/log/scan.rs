@@ -7,7 +7,7 @@ use crate::disk::{DiskError, DiskFile};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ScannedBatch {
     pub head: ParsedHeader,
-    /// Where it starts, in bytes.
+    /// The batch's byte position in the file.
     pub position: u64,
 }
 
@@ -29,7 +29,7 @@ pub(crate) enum Step {
     Corrupt { position: u64, problem: &'static str },
 }
 
-/// Reads a file's headers one after the other, through a buffer.
+/// Reads a segment file's batch headers sequentially, through a buffer.
 #[derive(Debug)]
 pub(crate) struct Scanner<'a> {
     file: &'a dyn DiskFile,
@@ -51,7 +51,7 @@ pub(crate) const WINDOW_LOOKUP: usize = 8 * 1024;
 pub(crate) const WINDOW_WHOLE: usize = 256 * 1024;
 
 impl<'a> Scanner<'a> {
-    /// Walks the bytes `from..end`; a batch must start at `from`.
+    /// Creates a scanner over the file's byte range `from..end`. A batch must start at `from`.
     pub fn new(file: &'a dyn DiskFile, from: u64, end: u64, window: usize) -> Self {
         Self {
             file,
@@ -72,7 +72,8 @@ impl<'a> Scanner<'a> {
             return Ok(Step::End);
         }
         let broken = |problem| Ok(Step::Corrupt { position, problem });
-        // Bodies of large batches need not be read to find the next header.
+        // After a large batch, use a small read window. The next batch is probably large too, and only its header is
+        // needed.
         let window = if self.last_size >= WINDOW_LOOKUP { WINDOW_HEADER } else { self.window };
         let header = self.bytes_at(position, HEAD_BYTES, window)?;
         // Try to parse even a short read, because the old formats have shorter headers.

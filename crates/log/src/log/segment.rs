@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 /// A segment that is not written any more. Its indexes stay on disk.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    /// Bytes of its log file.
+    /// The size of the segment's log file, in bytes.
     pub size: u64,
     /// The file's modification time, used as a fallback if the records have no timestamps.
     pub modified_ms: i64,
@@ -25,9 +25,9 @@ pub(crate) struct Segment {
     pub largest_timestamp: Mutex<Option<i64>>,
     /// See [`ActiveSegment::unindexed_found`].
     pub unindexed_found: OnceLock<i64>,
-    /// The largest timestamp of its first batch, cached on first use; -1 if it has none.
+    /// The max timestamp of the segment's first batch, cached on first use; -1 if there is no timestamp.
     pub first_timestamp: OnceLock<i64>,
-    /// Its aborted transactions, loaded on demand.
+    /// The segment's aborted transactions, loaded on demand.
     pub aborted: AbortedTxnCache,
     pub verified: VerifiedRanges,
 }
@@ -115,7 +115,7 @@ impl ActiveSegment {
         relative(self.base, offset)
     }
 
-    /// Whether a new segment must be begun before something is appended.
+    /// Whether the log must roll a new segment before appending the batches that `incoming` describes.
     pub fn must_roll(&self, incoming: &RollParams, config: &LogConfig, now_ms: i64) -> bool {
         let limit = u64::from(config.segment_bytes).saturating_sub(incoming.bytes as u64);
         self.size > limit
@@ -147,7 +147,8 @@ impl ActiveSegment {
         if limit <= 0 {
             return 0;
         }
-        // Fibonacci hashing of values that differ between logs and between segments.
+        // Derive a pseudo-random jitter by Fibonacci hashing of the base offset and creation time, which vary across
+        // logs and segments.
         let seed = (self.base as u64).wrapping_add(self.created_ms as u64);
         let spread = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1;
         spread as i64 % limit
@@ -197,7 +198,7 @@ impl ActiveSegment {
         }
     }
 
-    /// The largest timestamp that the time index knows, or -1.
+    /// The largest timestamp in the time index, or -1 if there is none.
     pub fn largest_timestamp(&self) -> i64 {
         self.largest.map_or(-1, |(timestamp, _)| timestamp)
     }

@@ -54,7 +54,7 @@ pub(crate) struct SyncState {
     has_closed_files: bool,
     /// Counts truncations.
     pub truncations: Arc<AtomicU64>,
-    /// The appends kept for the journal.
+    /// The appends that are kept in memory until they are written to the journal.
     pub unsynced: UnsyncedAppends,
     /// See [`Log::set_has_other_replicas`].
     pub has_other_replicas: bool,
@@ -155,8 +155,8 @@ impl Log {
         // point.
         let epochs_written = self.write_epochs().is_ok();
         let is_adopted = self.adopt_unsynced_changes().is_ok();
-        // Bypass the journal and fsync the log's own files if journaling is off. Do the same if a segment removal is
-        // not durable yet, or the next removal would have to wait for a directory fsync.
+        // Bypass the journal and fsync the log's own files if journaling is off. Also do so if a segment removal is not
+        // durable yet. Otherwise the next removal would have to wait for a directory fsync.
         if self.removal_unsynced || !self.config.journaled {
             self.sync.unsynced.discard();
         }
@@ -253,8 +253,8 @@ impl Log {
                 || buggify::fires("log: a checkpoint is due"))
     }
 
-    /// Writes the files that let recovery start at the log end. The following sync makes them durable. On failure,
-    /// recovery just starts earlier, because all of them can be rebuilt.
+    /// Writes the indexes, producer snapshot and leader epochs that let recovery start at the log end. The next disk
+    /// sync makes them durable. A failure is ignored, because recovery can start earlier and rebuild these files.
     fn write_checkpoint(&mut self) {
         self.sync.bytes_since_checkpoint = 0;
         self.sync.unsynced.discard();
@@ -277,10 +277,10 @@ impl Log {
         }
     }
 
-    /// Ends a sync. Returns the durable end.
+    /// Applies the result of a finished sync, and returns the log's durable end offset.
     ///
     /// # Errors
-    /// The sync failed. That is final, and the log rejects all further appends.
+    /// The sync failed. The failure is permanent: the log rejects all further appends.
     pub fn complete_sync(
         &mut self,
         plan: SyncPlan,
@@ -313,7 +313,7 @@ impl Log {
 
     /// Syncs everything on this thread.
     pub(super) fn sync_now(&mut self) -> Result<(), DiskError> {
-        // A log that has failed begins no sync.
+        // Do not start a sync on a failed log.
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub(crate) const COPIED_BYTES_MAX: usize = 16 * 1024;
 /// The maximum number of batches whose positions are cached.
 const BATCHES_MAX: usize = 128;
-/// The most batch bytes that one log caches.
+/// The maximum total size of the batches that one log caches.
 const HELD_BYTES_MAX: usize = 64 * 1024;
 /// The size of a log's first cache block. Later blocks double up to [`BLOCK_BYTES_MAX`]. It is small, because a broker
 /// may have thousands of rarely written logs.
@@ -70,7 +70,7 @@ impl TailCache {
         }
     }
 
-    /// Concatenates `pieces` into the block.
+    /// Copies `pieces` into the cache's memory, and returns them as one buffer. `bytes` is their total length.
     pub fn copy<'a>(&mut self, pieces: impl Iterator<Item = &'a [u8]>, bytes: usize) -> Bytes {
         if self.block.capacity() - self.block.len() < bytes {
             let next = (self.block_bytes * 2).clamp(BLOCK_BYTES_MIN, BLOCK_BYTES_MAX).max(bytes);
@@ -133,8 +133,8 @@ impl TailCache {
         self.budget.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// The batches from the one that holds `offset`, or the next one, to the end; `None` if the offset is older than
-    /// the cache.
+    /// Iterates over the cached batches that end at or after `offset`. Returns `None` if the cache is empty or starts
+    /// after `offset`.
     pub fn batches_from(&self, offset: i64) -> Option<impl Iterator<Item = &TailBatch>> {
         self.batches.front().filter(|first| first.base <= offset)?;
         // Check the newest batch first, because most readers want it or are at the log end. A binary search would cause
@@ -153,7 +153,7 @@ impl TailCache {
         self.unreserve(self.held_bytes);
     }
 
-    /// Gives all memory back.
+    /// Empties the cache and frees its buffers.
     pub fn release(&mut self) {
         self.clear();
         self.batches = VecDeque::new();

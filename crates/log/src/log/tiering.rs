@@ -1,5 +1,5 @@
-//! A log's part in tiered storage: it provides closed segments for upload, and can start after records that it never
-//! held.
+//! The log's support for tiered storage: it provides closed segments for upload, and can start at an offset whose
+//! earlier records exist only remotely.
 
 use super::Log;
 use super::names::FileKind;
@@ -13,10 +13,10 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Bytes of a closed segment that are read at once.
+/// The size of each read from a closed segment, in bytes.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// A segment that takes no more records.
+/// A closed segment, to which no more records are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClosedSegment {
     /// The segment's base offset, which may be below the log start offset.
@@ -112,7 +112,8 @@ impl Log {
         self.epoch_before_start
     }
 
-    /// Opens the closed segment that ends at `end`, from the batch that has `from`, or the next one.
+    /// Opens a reader for the closed segment that ends at `end`. It starts at the batch that contains `from`, or else
+    /// at the next batch.
     ///
     /// # Errors
     /// There is no such segment, its file cannot be read, or the log is damaged at or after `from`. Damage in a later

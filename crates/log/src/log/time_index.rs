@@ -1,9 +1,9 @@
-//! `.timeindex`: from timestamps to offsets.
+//! The `.timeindex` file, which maps timestamps to offsets.
 //!
 //! An entry is 12 bytes: the largest timestamp so far, and the offset (relative to the segment's
 //! base) of the last record of the first batch that had it. Timestamps ascend strictly.
 
-/// Bytes of an entry.
+/// The size of an entry, in bytes.
 pub(crate) const ENTRY_BYTES: usize = 12;
 
 /// A time index entry.
@@ -71,7 +71,7 @@ impl TimeIndex {
         self.entries.iter().skip(skipped).flat_map(|entry| entry.to_bytes()).collect()
     }
 
-    /// Adds an entry unless its timestamp is no larger than the last one's.
+    /// Appends an entry only if its timestamp is later than the last entry's.
     pub fn push_if_later(&mut self, entry: Entry) {
         let last = self.entries.last().map_or(-1, |last| last.timestamp);
         if entry.timestamp > last {

@@ -1,6 +1,7 @@
 //! Truncates a log that has diverged from the leader's.
 //!
-//! A truncation is durable when it returns. [`truncations`](super::truncations) has the order of its steps and syncs.
+//! A truncation is durable when the call returns. See [`truncations`](super::truncations) for the order of its steps
+//! and disk syncs.
 
 use super::Log;
 use super::names::FileKind;
@@ -163,7 +164,7 @@ impl Log {
         self.dir.clone()
     }
 
-    /// Truncates the segment's file, and returns it for the sync.
+    /// Truncates the segment's file, and returns the file so that the caller can fsync it.
     pub(super) fn truncate_file(
         &self,
         point: TruncationPoint,
@@ -409,8 +410,8 @@ impl Log {
     fn invalidate_positions(&mut self) {
         self.cursors.clear();
         self.sync.indexed_end = None;
-        // Count the truncation before journaling it. A group commit in flight checks this count under the journal's
-        // writer lock, and then skips this log's stale data.
+        // Increment the truncation counter before journaling the truncation. A group commit in flight checks the
+        // counter under the journal's writer lock, and skips this log's stale data if it has changed.
         self.sync.truncations.fetch_add(1, Ordering::SeqCst);
         // Requeue the files of the sync in flight, because that sync may now skip this log. They still need syncing if
         // a full disk makes the truncation fail.

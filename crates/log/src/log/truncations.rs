@@ -1,10 +1,11 @@
-//! The order of a truncation's steps. Any number of logs in a log directory share these syncs:
+//! Truncates logs in a crash-safe order. Logs in one log directory can be truncated together, and then share each
+//! step's fsyncs:
 //!
 //! 1. The journal records the truncations, so that a replay does not restore the records.
 //! 2. The segments after each truncation point are removed. This comes first, so that a crash leaves no log with a gap.
 //! 3. The segment that holds the truncation point is shortened.
 //! 4. The leader epochs and producer snapshots are updated.
-//! 5. If the logs have other replicas, the journal notes how far they are durable.
+//! 5. If the logs have other replicas, the journal records the offset up to which each log is durable.
 
 use super::Log;
 use super::truncate::TruncationPoint;

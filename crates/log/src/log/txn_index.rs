@@ -12,7 +12,7 @@ use super::types::AbortedTransaction;
 use crc_fast::{CrcAlgorithm, checksum_combine};
 use headwater_types::{EndOffset, Offset, ProducerId};
 
-/// Bytes of an entry.
+/// The size of a transaction index entry, in bytes.
 pub(crate) const ENTRY_BYTES: usize = 34;
 
 /// Parses the contents of a `.txnindex` file. Returns `None` if an entry is incomplete, malformed or out of order.
@@ -42,7 +42,7 @@ fn parse_entry(bytes: &[u8]) -> Option<AbortedTransaction> {
         last: Offset(i64_at(bytes, 18)?),
         last_stable: EndOffset(i64_at(bytes, 26)?),
     };
-    // A power cut may leave zeros in place of an entry.
+    // Reject an all-zero entry, because a power cut may leave zeros where an entry was being written.
     let is_written = bytes.iter().any(|byte| *byte != 0);
     (is_written && version == 0 && entry.first <= entry.last && entry.first.0 >= 0).then_some(entry)
 }
@@ -59,7 +59,7 @@ pub(crate) fn to_bytes(entries: &[AbortedTransaction]) -> Vec<u8> {
     bytes
 }
 
-/// The bytes of `.txncrc` for an index.
+/// Returns the contents of the `.txncrc` checksum file for a transaction index.
 pub(crate) fn checksum(index: &[u8]) -> Vec<u8> {
     checksum_bytes(index.len(), crc32c(index))
 }

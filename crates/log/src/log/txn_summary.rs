@@ -27,7 +27,7 @@ struct Block {
     last_marker: Offset,
     /// The lowest first offset among this block's transactions.
     first: Offset,
-    /// The lowest first offset in this block and all later ones.
+    /// The lowest offset at which a transaction in this block or a later one begins.
     first_onward: Offset,
 }
 
@@ -53,7 +53,7 @@ impl TxnSummary {
         }
     }
 
-    /// The numbers of the blocks that may have transactions with records in a range.
+    /// The indexes of the blocks that may list aborted transactions with records in `range`.
     pub fn blocks_for(&self, range: &Range<Offset>) -> impl Iterator<Item = usize> {
         let from = self.blocks.partition_point(|block| block.last_marker < range.start);
         (self.blocks.iter().enumerate().skip(from))

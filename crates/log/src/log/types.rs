@@ -77,7 +77,7 @@ impl OpenKind {
 /// A summary of a log's recovery after an unclean shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
-    /// Bytes that were checked batch by batch.
+    /// The number of bytes that recovery validated batch by batch.
     pub walked_bytes: u64,
     /// Bytes that were truncated as a torn tail.
     pub cut_bytes: u64,
@@ -86,10 +86,11 @@ pub struct Recovered {
 /// The source of an append, which decides how it is validated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Origin {
-    /// A client's Produce request: exactly one batch, everything is checked.
+    /// A client's Produce request. It must have exactly one batch, which is fully validated.
     #[default]
     Client,
-    /// One of the broker's own coordinators: control batches are allowed, sequences not checked.
+    /// An append by one of the broker's own coordinators. Control batches are allowed, and sequence numbers are not
+    /// checked.
     Coordinator,
 }
 
@@ -129,7 +130,7 @@ pub struct Appended {
 /// How much to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimit {
-    /// Stop before this many bytes are exceeded.
+    /// The maximum total size of the returned batches.
     pub max_bytes: usize,
     /// Return the first batch even if it exceeds `max_bytes`.
     pub at_least_one: bool,
@@ -137,12 +138,12 @@ pub struct ReadLimit {
     pub upper: EndOffset,
 }
 
-/// A run of whole batches.
+/// A contiguous range of whole batches.
 #[derive(Clone, Debug)]
 pub enum ReadSlice {
     /// The bytes are held in memory.
     Memory(Bytes),
-    /// In a file, to be given to sendfile.
+    /// The records are in a file range, which can be sent with `sendfile`.
     File(FileSlice),
 }
 
@@ -188,7 +189,7 @@ impl SyncPlan {
         Some(self.journal_plan.as_ref()?.extents.as_ref()?.iter().map(|extent| extent.bytes).sum())
     }
 
-    /// The number of syncs needed if the log's own files are synced.
+    /// How many fsync calls it takes to sync the log's files and directories directly, without the journal.
     pub(crate) fn syncs_count(&self) -> usize {
         self.files.len() + self.dirs.len()
     }
@@ -218,7 +219,7 @@ pub struct RetentionOutcome {
     pub segments_removed: usize,
     /// The total size of the removed segments.
     pub bytes_removed: u64,
-    /// The log's first offset moved.
+    /// Whether the log start offset has advanced.
     pub log_start_moved: bool,
 }
 
@@ -229,7 +230,7 @@ pub struct TimestampedOffset {
     pub offset: Offset,
     /// Its timestamp in ms.
     pub timestamp: i64,
-    /// Epoch of the leader that appended it.
+    /// The leader epoch in which the record was appended.
     pub leader_epoch: headwater_types::LeaderEpoch,
 }
 
@@ -240,9 +241,9 @@ pub struct ActiveProducer {
     pub producer: ProducerId,
     /// The producer's latest epoch.
     pub epoch: ProducerEpoch,
-    /// Sequence of its last record, or -1.
+    /// The sequence number of the producer's last record, or -1.
     pub last_sequence: i32,
-    /// Timestamp of its last batch, or -1.
+    /// The timestamp of the producer's last batch, or -1.
     pub last_timestamp: i64,
     /// The coordinator epoch of the producer's last transaction marker, or -1.
     pub coordinator_epoch: i32,

@@ -1,6 +1,6 @@
 //! Decodes the varints and length-prefixed byte strings in a record.
 
-/// Takes a zigzag varint off the front.
+/// Consumes a zigzag varint from the start of `rest`. Returns `None` for malformed input.
 pub(crate) fn take_varint(rest: &mut &[u8]) -> Option<i64> {
     let mut value = 0u64;
     for shift in (0..70).step_by(7) {

@@ -18,14 +18,14 @@ pub struct Verification {
     log_end: EndOffset,
 }
 
-/// A coordinator's order to end a producer's transaction.
+/// A transaction coordinator's request to commit or abort a producer's transaction in this log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransactionEnd {
-    /// The producer.
+    /// The id of the producer whose transaction ends.
     pub producer: ProducerId,
     /// The producer epoch of the transaction marker.
     pub epoch: ProducerEpoch,
-    /// The outcome, and the coordinator's epoch.
+    /// The transaction marker's content: commit or abort, and the coordinator epoch.
     pub marker: EndTransactionMarker,
     /// Whether the marker bumps the producer epoch (`transaction.version` 2).
     pub raises_epoch: bool,
@@ -49,7 +49,7 @@ impl Log {
     /// confirmed.
     ///
     /// # Errors
-    /// The batch would open a transaction that the coordinator may not know.
+    /// The batch would open a transaction that the coordinator has not verified, or whose verification is stale.
     pub fn check_verified(
         &self,
         batch: &BatchHeader,

@@ -175,7 +175,7 @@ impl VerifyCursor {
     }
 }
 
-/// The scope of a check, which limits what it can conclude.
+/// How much of a segment is verified, and which inconsistencies count as corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum VerifyScope {
     /// Only part of a segment is checked. An offset gap is legitimate only in a compacted log; in any other log, it
@@ -184,7 +184,7 @@ enum VerifyScope {
         /// The range of positions in which the batches' checksums have already been verified.
         checksummed: (u64, u64),
     },
-    /// A whole segment.
+    /// The whole segment is checked, including its batches' epochs against the leader epoch cache.
     Whole,
     /// A whole segment. A batch that contradicts the leader epoch cache is counted, but not treated as corrupt.
     WholeWithoutCache,
@@ -363,8 +363,8 @@ impl Log {
             if !is_summed && !scanner.has_valid_checksum(&batch)? {
                 return flaw("its checksum is wrong");
             }
-            // If the batch's offset or leader epoch jumps ahead and the next batch goes back again, this batch's header
-            // is corrupt.
+            // Treat this batch's header as corrupt if its offset or leader epoch jumps ahead but the next batch returns
+            // to a lower one.
             let gap = head.base > at.end;
             if gap && !self.may_have_gap_at(at.end) {
                 if matches!(extent, VerifyScope::Part { .. }) {
@@ -503,7 +503,7 @@ impl Log {
         }
     }
 
-    /// The last entry of a segment's offset index at or before an offset.
+    /// The last entry of a segment's offset index at or before `relative`, an offset relative to the segment's base.
     pub(super) fn entry_by_offset(
         &self,
         segment: i64,

@@ -136,8 +136,8 @@ impl LogDir {
         Ok(())
     }
 
-    /// Durably drops the checkpoint entry of a partition without a directory, unless the entry shows durable records of
-    /// this topic id.
+    /// Durably removes the checkpoint entry of a partition that has no directory. The entry is kept if it shows that
+    /// the partition had durable records under this topic id.
     pub(super) fn remove_stale_checkpoint(&self, identity: &LogIdentity) -> Result<(), DiskError> {
         let LogIdentity { topic, partition, .. } = identity;
         let mut state = self.state.lock();

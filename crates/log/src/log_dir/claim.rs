@@ -10,7 +10,8 @@ use super::{
 use crate::disk::{Disk, DiskTask, create_dir_durably, read_whole, write_whole_durably};
 use std::path::Path;
 
-/// Checks the owner in `meta.properties`, or claims the directory for this node if it has none.
+/// Checks that `meta.properties` names this node as the directory's owner. If the file is missing and the directory is
+/// new, creates the file.
 pub(super) fn claim(
     disk: &dyn Disk,
     path: &Path,
@@ -45,8 +46,8 @@ pub(super) fn claim(
     }
     let cluster_id = meta.cluster_id.clone().or(options.cluster_id);
     let directory_id = meta.directory_id.or(Some(options.new_directory_id));
-    // Mark a directory that no broker has used as the replacement of a lost log directory, because an operator may have
-    // copied its `meta.properties` from the lost one.
+    // If the directory has a `meta.properties` but was never used, mark it as replacing a lost log directory. An
+    // operator may have copied that file from the lost one.
     let is_unused = |name: &str| name == META || may_be_in_new_log_dir(name);
     let is_replacement =
         meta.is_replacement || disk.list(path)?.iter().all(|entry| is_unused(&entry.name));
@@ -114,7 +115,8 @@ pub(super) fn take_clean_shutdown(
     Ok(Some(CleanShutdown { broker_epoch: parse_broker_epoch(&String::from_utf8_lossy(&bytes)) }))
 }
 
-/// The epoch in `{"version":0,"brokerEpoch":11}`; -1 where there is none (older files are empty).
+/// Parses the broker epoch from a clean shutdown file, e.g. `{"version":0,"brokerEpoch":11}`. Returns -1 if there is
+/// none, as in older files, which are empty.
 fn parse_broker_epoch(text: &str) -> i64 {
     let value = text.split_once("\"brokerEpoch\"").and_then(|(_, rest)| rest.split_once(':'));
     let digits = value.map(|(_, value)| value.trim_start());

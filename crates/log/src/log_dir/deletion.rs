@@ -30,7 +30,7 @@ impl LogDir {
     /// topic. `unique` is 128 random bits.
     ///
     /// # Errors
-    /// When it cannot be renamed.
+    /// The partition directory cannot be renamed.
     pub fn delete_log(&self, identity: &LogIdentity, unique: Uuid) -> Result<(), LogDirError> {
         self.retire_as(identity, &deleted_name(&identity.topic, identity.partition, unique))
     }
@@ -39,7 +39,7 @@ impl LogDir {
     /// [`will_delete`](Self::will_delete) before it.
     ///
     /// # Errors
-    /// When it cannot be synced or renamed.
+    /// The partition's directory cannot be fsynced or renamed.
     #[doc(hidden)]
     pub fn keep_as_stray(&self, identity: &LogIdentity) -> Result<(), LogDirError> {
         let name = identity.dir_name();
@@ -117,8 +117,8 @@ impl LogDir {
     }
 
     fn discard_as(&self, identity: &LogIdentity, name: &str) -> Result<(), LogDirError> {
-        // Sync the log's own files first. `retire_as` drops the log from the journal and then renames it, and a crash
-        // between those steps must not lose records.
+        // Sync the log's own files first. `retire_as` drops the log from the journal and then renames the log's
+        // directory, and a crash between those steps must not lose records.
         self.journal.sync_partition(&self.path.join(identity.dir_name()))?;
         self.retire_as(identity, name)
     }
@@ -161,7 +161,8 @@ impl LogDir {
     /// Makes the journal forget a partition, and then durably renames its directory. The caller holds the lock on the
     /// name.
     fn detach_and_rename(&self, identity: &LogIdentity, to: &str) -> Result<(), DiskError> {
-        // Free the target name, which an earlier discarded log of the same partition may still have.
+        // Remove any directory that already has the target name. An earlier deleted log of this partition may have left
+        // one.
         if DirName::parse(to) == DirName::Deleted && self.has_dir(&identity.dir_name())? {
             self.remove_if_exists(to)?;
         }
@@ -267,8 +268,8 @@ impl LogDir {
         self.detach_and_rename(&LogIdentity { topic_id: found, ..identity.clone() }, &aside)
     }
 
-    /// The id of the topic that the partition directory belongs to. It may be another topic with the same name as
-    /// `identity`.
+    /// The id of the topic that owns the partition directory. It differs from the id in `identity` if the directory
+    /// belongs to another topic of the same name.
     fn owner_of(&self, identity: &LogIdentity) -> Result<Option<TopicId>, DiskError> {
         let promised = self
             .state
@@ -278,8 +279,8 @@ impl LogDir {
         read_topic_id_or(&*self.disk, &self.path.join(identity.dir_name()), promised)
     }
 
-    /// Returns an unused name for a stray directory with this topic id. The first candidate may be taken if the topic
-    /// id was corrupted in the same way before.
+    /// Returns an unused name for a stray directory with this topic id. The first candidate may already exist if the
+    /// topic id was corrupted in the same way before.
     fn free_stray_name(&self, identity: &LogIdentity, mut id: Uuid) -> Result<String, DiskError> {
         loop {
             let name = stray_name(&identity.topic, identity.partition, id);

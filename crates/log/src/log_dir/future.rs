@@ -24,7 +24,7 @@ pub struct FutureLog {
 }
 
 impl FutureLog {
-    /// The log, to append to.
+    /// The future replica's log, to which the caller appends the copied batches.
     pub fn log(&mut self) -> &mut Log {
         &mut self.log
     }
@@ -35,7 +35,7 @@ impl LogDir {
     /// `unique` must not have been used before for this partition.
     ///
     /// # Errors
-    /// A directory that already has the partition's name cannot be moved aside.
+    /// Fails if a directory with the partition's name already exists and cannot be moved aside.
     pub fn create_future(
         &self,
         identity: &LogIdentity,
@@ -67,8 +67,8 @@ impl LogDir {
         Ok(FutureLog { log, unique })
     }
 
-    /// Durably promotes a future replica, which must hold all records of the original log `from`. Nothing may be
-    /// appended to `from` afterwards, unless this fails.
+    /// Durably promotes a future replica, which must hold all records of the original log `from`. After a successful
+    /// promotion, nothing may be appended to `from`.
     ///
     /// # Errors
     /// On an error the copy is discarded, as far as the disk allows, and `from` is unchanged.

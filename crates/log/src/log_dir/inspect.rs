@@ -34,13 +34,13 @@ pub enum MetadataLog {
 pub struct LogDirSummary {
     /// The log directory.
     pub folder: PathBuf,
-    /// Whether it has a `meta.properties`, because a broker has used it or it was formatted.
+    /// Whether the directory has a `meta.properties`, which shows that it was formatted or used by a broker.
     pub has_identity: bool,
     /// Its cluster id, if it records one.
     pub cluster_id: Option<String>,
     /// The number of partitions, excluding the metadata log.
     pub partitions: usize,
-    /// Whether it has files that only Headwater writes.
+    /// Whether the log directory has files that only Headwater writes.
     pub has_own_files: bool,
     /// The state of the metadata log in this directory.
     pub metadata: MetadataLog,

@@ -283,7 +283,7 @@ impl LogDir {
         &self.path
     }
 
-    /// Its id (KIP-858).
+    /// The log directory's id (KIP-858).
     pub fn directory_id(&self) -> DirectoryId {
         self.state.lock().meta.directory_id.unwrap_or_default()
     }
@@ -363,7 +363,7 @@ impl LogDir {
     /// A log counts as damaged if it had durable records but its directory is missing.
     ///
     /// # Errors
-    /// As [`Log::open`], and when a stale checkpoint cannot be removed.
+    /// Returns the same errors as [`Log::open`], and also fails if a stale checkpoint cannot be removed.
     pub fn open_log(
         &self,
         identity: LogIdentity,
@@ -506,7 +506,7 @@ impl LogDir {
         self.disk.space(&self.path)
     }
 
-    /// The disk it is on.
+    /// The disk that holds this log directory.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }

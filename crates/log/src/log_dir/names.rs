@@ -4,7 +4,7 @@ use crate::log::LogIdentity;
 use headwater_types::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid};
 use std::collections::BTreeSet;
 
-/// Longest name that file systems take.
+/// The maximum length of a file name on common file systems.
 const NAME_BYTES_MAX: usize = 255;
 /// The suffix of a directory that awaits deletion.
 const DELETE: &str = "-delete";
@@ -14,7 +14,7 @@ const FUTURE: &str = "-future";
 const STRAY: &str = "-stray";
 /// The suffix of a damaged replica that is kept until a new copy is complete.
 const DAMAGED: &str = "-damaged";
-/// The suffix of a directory with committed records that a replica has truncated.
+/// The suffix of a directory that preserves committed records which a replica truncated from its log.
 const TRUNCATED: &str = "-cut";
 
 /// A parsed directory name.
@@ -22,7 +22,7 @@ const TRUNCATED: &str = "-cut";
 pub(crate) enum DirName {
     /// A partition.
     Partition { topic: String, partition: PartitionIndex },
-    /// A partition that awaits deletion.
+    /// A partition directory that is marked for deletion.
     Deleted,
     /// An unknown directory, a stray, or a replica that is being moved.
     Other,

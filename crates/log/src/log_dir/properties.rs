@@ -16,7 +16,7 @@ pub(crate) struct MetaProperties {
 /// Headwater's own property for [`MetaProperties::is_replacement`].
 const REPLACEMENT_PROPERTY: &str = "headwater.begins.anew";
 
-/// The newest version of the file that is understood.
+/// The newest `meta.properties` version that this code can read.
 const VERSION: i32 = 1;
 
 impl MetaProperties {

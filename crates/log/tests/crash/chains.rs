@@ -1,4 +1,4 @@
-//! Many crashes in a row, so that each startup sees the leftovers of all earlier kills and power cuts.
+//! Tests many crashes in a row, so that each startup sees the leftovers of all earlier kills and power cuts.
 //!
 //! [`enumerate`](crate::enumerate) tries only one crash at a time. Some bugs need several: one recovery works around a
 //! torn file, and a later recovery trusts that file.
@@ -15,7 +15,7 @@ use std::path::Path;
 
 /// The most crashes in one chain.
 const CRASHES_MAX: usize = 10;
-/// The most steps between a start and a crash.
+/// The maximum number of workload steps between a startup and the next crash.
 const STEPS_MAX: usize = 12;
 
 /// Runs the sequence of crashes for a seed. If `is_shown`, prints each disk change.
@@ -68,7 +68,7 @@ fn start(world: &mut World) {
     }
 }
 
-/// Shuts down as a broker does, by syncing the indexes first.
+/// Shuts down cleanly in two steps, as a broker does: first syncs the indexes, then closes the logs.
 fn stop_in_two_steps(world: &mut World) {
     for log in world.logs.values_mut() {
         let Some(plan) = log.prepare_close().unwrap() else { continue };
@@ -120,7 +120,7 @@ fn fate(effect: &PendingEffect, random: &mut Random) -> Fate {
     if random.once_in(2) { Fate::Kept } else { fates[random.below(fates.len())] }
 }
 
-/// After a clean stop, all files must pass `log verify --deep`.
+/// Shuts down cleanly, and asserts that all files pass the checks of `log verify --deep`.
 fn stop_and_verify(world: &mut World) {
     let place = |log: &Log| {
         let checkpointed_state = CheckpointedState {
@@ -146,7 +146,8 @@ fn stop_and_verify(world: &mut World) {
     }
 }
 
-/// Whether a finding is harmless at startup, which removes leftover files and ignores a snapshot with a wrong checksum.
+/// Whether a finding of the log check is harmless because startup handles it: leftover files are removed, and a
+/// snapshot with a wrong checksum is ignored.
 fn is_ignored_by_starts(finding: &Finding) -> bool {
     let is_snapshot = finding.file.extension().is_some_and(|is| is == "snapshot");
     finding.meaning == Meaning::Leftover || is_snapshot && !finding.problem.contains("offset")

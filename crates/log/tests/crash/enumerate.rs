@@ -20,7 +20,8 @@ use std::sync::Arc;
 /// Limits on the number of crash states to try.
 #[derive(Clone, Copy, Debug)]
 pub struct SearchLimits {
-    /// If a trace step has at most this many combinations of lost and kept effects, all are tried.
+    /// A crash may lose or keep each unsynced disk change. If that gives at most this many combinations at a step, all
+    /// are tried.
     pub whole_max: usize,
     /// How many random combinations to try if a step has more than `whole_max` combinations.
     pub sampled: usize,
@@ -28,13 +29,13 @@ pub struct SearchLimits {
     pub in_flight_max: u32,
     /// One in this many new states gets the deep check, which also crashes during recovery and appends after it.
     pub deep_once_in: usize,
-    /// The deep check simulates a crash at one in this many steps of the recovery.
+    /// The deep check samples the recovery's steps, and simulates a second crash at one in this many.
     pub inside_once_in: usize,
     /// Crashes are simulated at only one in this many trace steps.
     pub moment_once_in: usize,
 }
 
-/// The results of an enumeration.
+/// The statistics and failures from enumerating crash states.
 #[derive(Clone, Debug, Default)]
 pub struct EnumerationStats {
     pub traces: u64,
@@ -153,7 +154,8 @@ impl<'a> Enumeration<'a> {
             }
         }
         for _ in 0..self.effort.sampled {
-            // Bias each sample: its effects are mostly kept, mostly lost, or uniformly random.
+            // Pick a bias for each sampled crash: its unsynced changes are mostly kept, mostly lost, or decided
+            // uniformly at random.
             let bias = self.random.below(3);
             let mut fates = Vec::with_capacity(choices.len());
             for of_one in &choices {
@@ -303,8 +305,9 @@ pub fn describe(effect: &PendingEffect) -> String {
     }
 }
 
-/// Recovers a disk, and checks the invariants that hold for any content. With a seed, it also checks crashes during the
-/// recovery, and appends after it. Returns the number of crashes during the recovery.
+/// Recovers a disk, and checks the invariants that do not depend on what was written. If `deep` is set, it also tests
+/// crashing during the recovery and appending afterwards. Returns the recovered state and the number of such crashes
+/// tested.
 fn recover_checked(
     disk: &MemoryDisk,
     live: &[LogIdentity],
@@ -386,7 +389,8 @@ fn same(first: &FoundLogDir, second: &FoundLogDir, when: &str) -> Result<(), Str
     same_but_identity(first, second, when)
 }
 
-/// Like `same`, but ignores the directory id, which may not have been assigned yet.
+/// Like `same`, but compares only the logs. It ignores the directory id and cluster id, which may not have been
+/// assigned yet.
 fn same_but_identity(first: &FoundLogDir, second: &FoundLogDir, when: &str) -> Result<(), String> {
     for (identity, first) in &first.logs {
         let second = second.logs.get(identity);

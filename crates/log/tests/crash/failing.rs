@@ -1,5 +1,5 @@
-//! Fails each sync of a long run in turn. No acknowledged data may be lost, and the log whose sync failed must
-//! acknowledge nothing more.
+//! Tests fsync failures by repeating a long workload, failing a different fsync each time. No acknowledged data may be
+//! lost, and the log whose fsync failed must acknowledge nothing more.
 
 use crate::model::compare;
 use crate::protocols::{self, empty};
@@ -22,8 +22,8 @@ pub struct Outcome {
 /// The number of workload steps to run after the failed sync.
 const STEPS_AFTER: usize = 12;
 
-/// Runs a workload of `operations` file operations repeatedly, and fails a different sync each time. It tests one sync
-/// in `every`, so 1 tests all.
+/// Reruns a workload of `operations` file operations, failing a different fsync each time. `every` is the stride
+/// between the tested fsyncs, so 1 tests them all.
 pub fn every_sync(seed: u64, operations: u64, every: u64) -> Outcome {
     let mut whole = world(seed, None);
     protocols::long_workload(&mut whole, |world| world.disk.operations() < operations);
@@ -60,7 +60,8 @@ fn world(seed: u64, sync_lost: Option<u64>) -> World {
     world
 }
 
-/// Fails one sync, and prints what happened before.
+/// Runs the workload with sync number `failing` made to fail, and prints the trace of disk operations. Returns whether
+/// the checks passed.
 pub fn show(seed: u64, failing: u64) -> bool {
     let outcome = fail_one_sync(seed, failing, |world| {
         for step in world.disk.take_trace().steps() {
@@ -97,8 +98,8 @@ fn fail_one_sync(seed: u64, failing: u64, at_end: impl FnOnce(&World)) -> Result
         let disk = crash(&world.disk);
         let opened = match recover::open(&disk, &live, &world.config, 0xaa) {
             Ok(opened) => opened,
-            // Tolerate a failed open if all unsynced writes survived. An unsynced journal frame about unacknowledged
-            // data can then make recovery report damage.
+            // Tolerate a failed open if all unsynced writes survived the crash. In that case the journal may hold an
+            // unsynced frame for unacknowledged data, which can make recovery report damage.
             Err(_) if how == "all" => continue,
             Err(problem) => {
                 return Err(format!("{how} pending kept: {problem} {:?}", ends(&world)));

@@ -1,5 +1,5 @@
-//! Flips single bits on disk. Each flip must be detected or harmless: the log never serves anything but the appended
-//! data.
+//! Tests single-bit flips on disk. Each flip must be detected or harmless: the log may serve only the data that was
+//! appended.
 //!
 //! Kafka's text files and indexes have no checksum, so flips there are counted separately from flips in records. A
 //! batch's checksum does not cover its base offset and leader epoch either. It covers the rest, and consumers verify it
@@ -37,22 +37,22 @@ pub enum Effect {
     OtherProducers,
     /// A lookup by timestamp finds a different record.
     OtherLookup,
-    /// Records are served under another offset or epoch.
+    /// The log serves records with the wrong offset or leader epoch.
     ServedElsewhere,
     /// Reading stops before the log end without an error.
     Stuck,
     /// The log served data that was never appended, or skipped data.
     Served,
-    /// A panic.
+    /// The bit flip caused a panic.
     Panic,
 }
 
-/// Flips and their effects.
+/// The results of a series of bit flips.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// The number of flips, by location (file kind and field) and effect.
     pub table: BTreeMap<(String, Effect), u64>,
-    /// One example for each entry of `table`.
+    /// A description of one example bit flip for each entry of `table`.
     pub examples: BTreeMap<(String, Effect), String>,
 }
 
@@ -305,7 +305,8 @@ fn view(
         (identity.clone(), view)
     };
     let views = live.iter().map(open).collect();
-    // Count a stray directory as a detected flip, because strays are reported and their data is kept.
+    // If a partition directory was renamed to `-stray`, count the bit flip as detected, because the broker reports such
+    // directories and keeps their data.
     let stray = |entry: &headwater_log::DirEntry| entry.name.ends_with("-stray");
     let aside = disk.list(Path::new(LOG_DIR)).is_ok_and(|entries| entries.iter().any(stray));
     if aside { Err(()) } else { Ok(views) }
@@ -364,6 +365,6 @@ fn take_batches(bytes: &[u8], view: &mut View, log: &Log) {
         view.batches.insert(base, hash(batch));
         view.epochs.push(log.epoch_of(Offset(base.max(view.start))).map(|epoch| epoch.0));
     }
-    // Leftover bytes are a partial batch or garbage.
+    // Leftover bytes are a partial batch or garbage, so a consumer would notice the corruption.
     view.reader_notices |= !rest.is_empty();
 }

@@ -60,7 +60,8 @@ struct Options {
 const STATES_ORDINARY: u64 = 50;
 
 fn main() -> ExitCode {
-    // `cargo test -- --ignored` runs every test program. This one has no ignored tests.
+    // Exit at once under `cargo test -- --ignored`. Cargo passes that flag to every test binary, and this one has no
+    // ignored tests.
     if std::env::args().any(|word| word == "--ignored") {
         return ExitCode::SUCCESS;
     }
@@ -105,7 +106,8 @@ fn code(passed: bool) -> ExitCode {
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Fails the syncs of a workload one at a time, and prints any problems.
+/// Reruns a workload with a different failing fsync each time, covering one in `every` fsyncs. Prints the failed
+/// checks, and returns whether all passed.
 fn failing_syncs(seed: u64, operations: u64, every: u64) -> bool {
     let began = Instant::now();
     let outcome = failing::every_sync(seed, operations, every);
@@ -122,7 +124,8 @@ fn failing_syncs(seed: u64, operations: u64, every: u64) -> bool {
     outcome.failures.is_empty()
 }
 
-/// Runs chains of consecutive crashes. A single chain is shown in detail.
+/// Runs `count` chains of consecutive crashes, with seeds starting at `first`, and returns whether all passed. Prints
+/// details if `count` is 1.
 fn chains(first: u64, count: u64) -> bool {
     let began = Instant::now();
     let mut failures = 0;
@@ -136,7 +139,7 @@ fn chains(first: u64, count: u64) -> bool {
     failures == 0
 }
 
-/// Flips single bits and prints the effects.
+/// Corrupts the log's files with single bit flips, and prints a table of the effects. Returns whether the test passed.
 fn flips(seed: u64, count: u64) -> bool {
     let began = Instant::now();
     let outcome = flips::run_flips(seed, count);
@@ -224,7 +227,7 @@ fn crashes(options: &Options) -> bool {
     report(&chosen, &tallies, began.elapsed())
 }
 
-/// How much to test a workload: for a duration, or for a number of runs.
+/// When to stop testing a workload: after a duration, a number of runs, or a number of crash states.
 #[derive(Clone, Copy)]
 enum Amount {
     /// Starts new runs until this time has passed.
@@ -259,7 +262,7 @@ fn test_protocol(protocol: &Protocol, options: &Options, amount: Amount) -> Enum
     tally
 }
 
-/// The most thorough level, for runs with a time limit.
+/// The limits for the most thorough crash search, used in time-limited runs.
 const LONG: SearchLimits = SearchLimits {
     whole_max: 4096,
     sampled: 256,
@@ -269,7 +272,7 @@ const LONG: SearchLimits = SearchLimits {
     moment_once_in: 1,
 };
 
-/// Samples some crash states at every step of a run.
+/// Search limits that check a sample of the possible crash states at every step of a run.
 const STEADY: SearchLimits = SearchLimits {
     whole_max: 64,
     sampled: 16,
@@ -279,7 +282,7 @@ const STEADY: SearchLimits = SearchLimits {
     moment_once_in: 1,
 };
 
-/// Few crash states per run, in order to cover many runs.
+/// Limits that try only a few crash states per run, so that there is time for many runs.
 const HUNT: SearchLimits = SearchLimits {
     whole_max: 16,
     sampled: 8,
@@ -289,7 +292,7 @@ const HUNT: SearchLimits = SearchLimits {
     moment_once_in: 2,
 };
 
-/// The default limits, which take a few seconds in a debug build.
+/// The default limits of the crash state search. With them, the search takes a few seconds in a debug build.
 const ORDINARY: SearchLimits = SearchLimits {
     whole_max: 16,
     sampled: 4,
@@ -299,7 +302,7 @@ const ORDINARY: SearchLimits = SearchLimits {
     moment_once_in: 12,
 };
 
-/// Tests the crash states of one run.
+/// Runs `protocol` with one seed, and tests recovery from the disk states that a crash during that run could leave.
 fn test_run(
     protocol: &Protocol,
     seed: u64,
@@ -344,7 +347,7 @@ fn print_failure(protocol: &Protocol, seed: u64, failure: &enumerate::Failure) {
     );
 }
 
-/// Replays one crash in detail.
+/// Replays the crash given by a `--replay` argument (`protocol:seed:step:fates`), and prints each step.
 fn show(text: &str) -> bool {
     let parts: Vec<&str> = text.splitn(4, ':').collect();
     let [name, seed, step, fates] = parts[..] else { return false };

@@ -16,24 +16,24 @@ pub struct StoredBatch {
     pub hash: u64,
 }
 
-/// The allowed contents of one log.
+/// The model of one log, which defines the contents that recovery may produce after a crash.
 #[derive(Clone, Debug, Default)]
 pub struct LogModel {
     /// All written batches in order, except truncated ones.
     pub batches: Vec<StoredBatch>,
     /// All records before this offset are durable, so the log end offset must be at least this.
     pub durable: i64,
-    /// The bounds of the log start offset.
+    /// After a crash, the log start offset must be in `start_min..=start_max`.
     pub start_min: i64,
     pub start_max: i64,
-    /// The log may hold these batches instead, because compacted segments are about to be swapped in.
+    /// An allowed alternative to `batches`: the log's contents once a pending swap of compacted segments takes effect.
     pub or_batches: Option<Vec<StoredBatch>>,
     /// Another allowed outcome: the log is empty, and its start offset is in one of these ranges.
     pub or_empty_at: Vec<(i64, i64)>,
 }
 
 impl LogModel {
-    /// Narrows the allowed contents to what startup actually found in the log.
+    /// Narrows the model's possible crash outcomes to the one that recovery actually found in the log.
     pub fn narrow_to(&mut self, found: &FoundLog) {
         if let Some(others) = self.or_batches.take()
             && compare_batches(self, &self.batches, found).is_err()
@@ -55,7 +55,7 @@ impl LogModel {
     }
 }
 
-/// The guarantees for a whole log directory.
+/// The expected state of a whole log directory after a crash.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     pub directory_id: Option<DirectoryId>,
@@ -94,7 +94,7 @@ pub struct FoundLogDir {
     pub logs: BTreeMap<LogIdentity, FoundLog>,
     /// The partitions that have a directory under their regular name, before any log is opened.
     pub partitions: BTreeSet<(TopicId, PartitionIndex)>,
-    /// The topics that have a directory under any name after the logs are opened.
+    /// The topics that still have a partition directory, even a renamed one, after the logs are opened.
     pub dirs: BTreeSet<TopicId>,
 }
 

@@ -31,7 +31,7 @@ fn number<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     bytes[at..at + N].try_into().expect("a header is long enough")
 }
 
-/// Offset of a batch's first record, and its size in bytes.
+/// Returns the base offset and byte size of the first batch in `bytes`, or `None` if there is no complete batch.
 pub fn base_and_size(bytes: &[u8]) -> Option<(i64, usize)> {
     if bytes.len() < 61 {
         return None;
@@ -51,7 +51,7 @@ pub fn leader_epoch(bytes: &[u8]) -> i32 {
 }
 
 impl Producers {
-    /// Applies one batch.
+    /// Updates the expected producer state with one encoded batch.
     pub fn add(&mut self, bytes: &[u8]) {
         let id = i64::from_be_bytes(number(bytes, 43));
         if id < 0 {
@@ -91,7 +91,7 @@ impl Producers {
         }
     }
 
-    /// Where the first open transaction begins.
+    /// The first offset of the earliest open transaction, if any.
     pub fn first_open(&self) -> Option<i64> {
         self.by_id.values().filter_map(|producer| producer.transaction_start).min()
     }

@@ -69,7 +69,8 @@ fn ready(mut random: Random, logs: usize) -> World {
     if world.random.once_in(2) {
         world.sync_all();
     }
-    // Exclude the setup from the recording, because the `format` workload already tests crashes during it.
+    // Restart the recording of disk operations, so that no crash is simulated during the setup. The `format` workload
+    // already tests those crashes.
     settle(world)
 }
 
@@ -95,7 +96,7 @@ fn one_or_two(random: &mut Random) -> usize {
 fn some_append(world: &mut World) {
     let name = world.any_log();
     let (records, bytes) = (world.random.within(1, 3), *pick(&mut world.random, &[40, 200, 700]));
-    // A record set must fit in a segment.
+    // Cap the record size, because the log rejects a batch that is larger than a segment.
     let bytes = bytes.min((world.config.segment_bytes as usize - 150) / records);
     world.append(&name, records, bytes);
 }
@@ -230,7 +231,7 @@ fn reuse(random: Random) -> Run {
 fn many_logs(random: Random) -> Run {
     let mut world = ready(random, 0);
     world.use_segments_of(1 << 20);
-    // 48 logs need more than 128 syncs, because each new log needs at least three: its segment, its topic id and its
+    // Create 48 logs to exceed 128 syncs. Each new log needs at least three: for its segment, its topic id file and its
     // directory.
     let names: Vec<_> = (0..48).map(|partition| identity("t", 1, partition)).collect();
     for name in &names {
@@ -295,7 +296,7 @@ fn retention(mut random: Random) -> Run {
 
 fn some_compaction(world: &mut World) {
     let name = world.any_log();
-    // Usually run the compaction to completion.
+    // In one case out of four, stop the compaction after a few steps. Otherwise run it to completion.
     let steps = if world.random.once_in(4) { world.random.within(1, 12) } else { usize::MAX };
     world.compact(&name, steps);
 }
@@ -396,7 +397,8 @@ fn topic_delete(random: Random) -> Run {
             _ => world.run_submitted(1),
         });
         if world.random.once_in(2) {
-            // After a clean restart, the checkpoint also covers the old topic's records.
+            // Restart cleanly, so that the topic has a checkpoint entry for its records before it is deleted and
+            // recreated.
             world.stop();
             world.start();
         }
@@ -478,7 +480,8 @@ fn some_of_producers(world: &mut World, drawn: usize) {
     }
 }
 
-/// Truncates the log below a producer snapshot, appends other batches past the snapshot, and truncates again there.
+/// Truncates the log to before a producer snapshot, then appends different batches past the snapshot's offset. Finally
+/// truncates the last record, which must not reload the stale snapshot.
 fn truncate_below_snapshot(world: &mut World) {
     let name = world.any_log();
     world.roll(&name);
@@ -568,7 +571,7 @@ fn format(random: Random) -> Run {
     world.finish()
 }
 
-/// Removes the journal files, which Apache Kafka or an earlier version would not have written.
+/// Removes the journal files, so that the disk looks as if Apache Kafka or an earlier Headwater version had written it.
 fn without_journal(disk: &MemoryDisk) -> MemoryDisk {
     let dir = Path::new("/data");
     for entry in disk.list(dir).expect("it is there") {
@@ -658,7 +661,7 @@ fn all(random: Random) -> Run {
     world.finish()
 }
 
-/// The workload steps that may run between the crashes of a [chain](crate::chains) of consecutive crashes.
+/// The workload steps that a [chain](crate::chains) test chooses from between one crash and the next.
 pub const CHAIN_STEPS: [fn(&mut World); 13] = [
     some_append,
     some_transaction,
@@ -698,7 +701,8 @@ fn some_transaction(world: &mut World) {
     }
 }
 
-/// A log directory with every kind of data in it.
+/// Builds a log directory by running a random workload, so that it holds a mix of batches, segments, leader epochs and
+/// checkpoints.
 pub fn filled(random: Random) -> World {
     let mut world = ready(random, 2);
     steps(&mut world, 25, 40, |world, drawn| match drawn {

@@ -27,7 +27,7 @@ pub fn options(id: u8) -> LogDirOptions {
         node: BrokerId(1),
         cluster_id: None,
         new_directory_id: Uuid([id; 16]),
-        // The minimum size, so that the journal wraps around.
+        // Ask for the smallest possible journal, so that its files fill up and are reused during the test.
         journal_bytes: 1,
     }
 }
@@ -108,7 +108,7 @@ pub fn read_log(log: &Log) -> Result<FoundLog, String> {
         rest = behind;
     }
     if let Some(middle) = batches.get(batches.len() / 2) {
-        // A read from the middle uses the index.
+        // Also read from the middle of the log, to exercise the offset index.
         let read = read_from(log, Offset(middle.last.max(start.0)))?;
         if !bytes.ends_with(&read) || base_and_size(&read).map(|at| at.0) != Some(middle.base) {
             return Err(format!("a read from {} gives something else", middle.last));
@@ -169,8 +169,8 @@ fn check_producers(log: &Log, expected: &Producers) -> Result<(), String> {
         let start = found.transaction_start.map(|start| start.0);
         let same = found.epoch.0 == producer.epoch
             && found.last_sequence == producer.last_sequence
-            // The log's timestamp may be later than any in the batches, because compaction may have removed that
-            // record.
+            // The producer's last timestamp may be later than any in the remaining batches, because compaction may have
+            // removed its last record.
             && found.last_timestamp >= producer.last_timestamp
             && (!whole || found.coordinator_epoch == producer.coordinator_epoch)
             && (!whole || start == producer.transaction_start);
@@ -200,7 +200,8 @@ fn check_producers(log: &Log, expected: &Producers) -> Result<(), String> {
     Ok(())
 }
 
-/// FNV with a final mixing step, which is enough because the batches are few and small.
+/// Hashes bytes with FNV-1a and a final mixing step. A weak hash is enough, because the test's batches are few and
+/// small.
 pub fn hash(bytes: &[u8]) -> u64 {
     let fold = |mixed: u64, byte: &u8| (mixed ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     let mixed = bytes.iter().fold(0xcbf2_9ce4_8422_2325, fold);

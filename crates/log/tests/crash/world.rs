@@ -42,9 +42,10 @@ pub struct World {
     pub now_ms: i64,
     /// Per log and producer: the epoch, the next sequence number, and whether a transaction is open.
     producers: BTreeMap<(LogIdentity, i64), (i16, i32, bool)>,
-    /// Whether operations may fail. The run then continues as if a failed operation had no effect.
+    /// Whether this run injects disk failures. If so, a failed operation does not panic, and is treated as having had
+    /// no effect.
     pub failing: bool,
-    /// An operation has returned an error.
+    /// Whether any operation has returned an error.
     ended: bool,
     /// The zero-based index of the disk sync that is made to fail.
     pub fails_at: Option<u64>,
@@ -66,7 +67,7 @@ impl World {
         Self::on(MemoryDisk::new(), config, random)
     }
 
-    /// Uses an existing disk, and starts recording.
+    /// Starts with an existing disk, and records its operations.
     pub fn on(disk: MemoryDisk, config: LogConfig, random: Random) -> Self {
         disk.record();
         let first = Mark { model: Model::default(), stricter: false };
@@ -99,14 +100,14 @@ impl World {
         self.disk.record();
     }
 
-    /// Stops recording the guarantees of each step.
+    /// Stops recording disk operations and the expected state at each step, and discards what was recorded.
     pub fn forget_marks(&mut self) {
         self.marks.clear();
         let _ = self.disk.take_trace();
     }
 
-    /// Returns whether `outcome` is a success, and records a failure. A failure is fatal for the log directory, so the
-    /// caller must stop.
+    /// Returns whether `outcome` succeeded. An error panics unless the test injects failures. An injected failure is
+    /// fatal for the log directory, so it is recorded and the caller must stop.
     fn check<T, E: std::fmt::Debug>(&mut self, outcome: Result<T, E>) -> bool {
         match outcome {
             Ok(_) => true,
@@ -149,7 +150,7 @@ impl World {
         self.failing && self.fails_at.is_some_and(|number| self.disk.syncs() > number)
     }
 
-    /// Records the current model as the expectation from here on.
+    /// Records the current model as the expected state for a crash at any later disk operation.
     fn record_expectation(&mut self, stricter: bool) {
         if self.marks.is_empty() {
             return;
@@ -170,7 +171,7 @@ impl World {
         self.log_dir.as_ref().expect("the folder is open")
     }
 
-    /// Opens the log directory with all existing topics, regardless of how it was stopped.
+    /// Opens the log directory with all existing topics, after either a clean shutdown or a crash.
     pub fn start(&mut self) {
         let live: Vec<LogIdentity> = self.model.logs.keys().cloned().collect();
         self.uniques += 1;
@@ -201,7 +202,7 @@ impl World {
         self.record_guaranteed();
     }
 
-    /// Resets the producers to the state that the log has for them.
+    /// Resets each test producer's epoch, next sequence and transaction status to match the log's producer state.
     fn relearn_producers(&mut self) {
         for ((identity, id), (epoch, next, open)) in &mut self.producers {
             let Some(log) = self.logs.get(identity) else { continue };
@@ -263,7 +264,7 @@ impl World {
         self.append_spec(identity, spec)
     }
 
-    /// Changes the size of segments.
+    /// Sets `segment.bytes` for all current and future logs.
     pub fn use_segments_of(&mut self, bytes: u32) {
         self.config = Arc::new(LogConfig { segment_bytes: bytes, ..(*self.config).clone() });
         for log in self.logs.values_mut() {
@@ -278,7 +279,7 @@ impl World {
         self.append_spec(identity, spec)
     }
 
-    /// Gives the records mostly increasing timestamps, and one of a few keys.
+    /// Gives the records mostly increasing timestamps, and sets the batch's first key to one of five values.
     fn stamp(&mut self, spec: &mut Spec) {
         spec.first_key = Some((self.stamps % 5) as u8);
         for (timestamp, _) in &mut spec.records {
@@ -364,7 +365,8 @@ impl World {
         }
     }
 
-    /// Runs a group commit of some logs. It does not cover appends made while it is in flight.
+    /// Syncs the named logs in one group commit, and runs `meanwhile` while that sync is in flight. The sync does not
+    /// cover appends made by `meanwhile`.
     pub fn sync(&mut self, names: &[LogIdentity], meanwhile: impl FnOnce(&mut Self)) -> bool {
         let mut plans: Vec<(LogIdentity, SyncPlan)> = Vec::new();
         for identity in names {
@@ -499,7 +501,8 @@ impl World {
         let now_ms = self.now_ms;
         let log = self.logs.get_mut(identity).expect("it was there");
         let mut taken = log.take_cleaned(cleaning, now_ms);
-        // The swap takes two more `take_cleaned` calls, each after a step that syncs.
+        // Swapping in the compacted segment needs two more rounds. In each, `step` runs the fsyncs and `take_cleaned`
+        // continues the swap.
         for _ in 0..2 {
             if matches!(taken, Ok(Taken::More)) {
                 cleaning.step(map, 1, now_ms).expect("the log is told of failures");
@@ -520,8 +523,8 @@ impl World {
         goes_on
     }
 
-    /// Handles a sync failure during the swap of compacted segments, which fails the log. Recovery may find either the
-    /// old batches, or those that result if all writes reached the disk.
+    /// Updates the model after an fsync failed while compacted segments were swapped in, which takes the log offline.
+    /// Recovery may find either the old batches, or those that result if all writes reached the disk.
     fn handle_swap_failure(&mut self, identity: &LogIdentity) {
         let all_kept = self.disk.crash(|_| Fate::Kept);
         let opened = recover::open(&all_kept, std::slice::from_ref(identity), &self.config, 0xac);
@@ -546,7 +549,7 @@ impl World {
         log.delete_records(Offset(before), end).expect("it is within the log");
     }
 
-    /// Truncates as a follower does, and lowers the recovery point immediately.
+    /// Truncates the log to offset `to` as a follower would, and lowers the recovery point immediately.
     pub fn truncate(&mut self, identity: &LogIdentity, to: i64) {
         let Some(log) = self.logs.get(identity) else { return };
         if log.failure().is_some() || to >= log.log_end().0 {
@@ -554,7 +557,7 @@ impl World {
         }
         let start = log.log_start().0;
         let model = self.model.log_mut(identity);
-        // The whole batch that contains the offset is removed.
+        // Truncation removes whole batches, so the model also drops the batch that contains offset `to`.
         let cut = model.batches.partition_point(|batch| batch.last < to);
         let end = model.batches.get(cut).map_or(to, |batch| batch.base.min(to));
         let mut kept = model.batches.clone();
@@ -689,7 +692,8 @@ impl World {
         self.record_guaranteed();
     }
 
-    /// A new topic takes over the name. The old topic is now unknown, and its directory must be kept.
+    /// Creates the log `by` under the same name as `identity`, without deleting the old log. The old directory must
+    /// survive as a stray directory.
     pub fn replace(&mut self, identity: &LogIdentity, by: &LogIdentity) {
         self.sync_all();
         self.logs.remove(identity);

@@ -1,4 +1,4 @@
-//! Appending and reading back.
+//! Tests appending batches to a log and reading them back.
 
 use crate::common::*;
 use headwater_log::*;

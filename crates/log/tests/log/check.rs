@@ -1,4 +1,4 @@
-//! The check locates each kind of injected damage, and a repair fixes it.
+//! Tests that the log check locates each kind of injected damage, and that a repair fixes the damage.
 
 use crate::common::*;
 use headwater_log::check::*;
@@ -90,7 +90,7 @@ fn batches(disk: &MemoryDisk, path: &Path) -> Vec<(usize, usize, i64, i64)> {
     .collect()
 }
 
-/// Everything that can be read, batch by batch.
+/// The bytes of each batch in the partition's `.log` files.
 fn contents(disk: &MemoryDisk) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     for file in files(disk, ".log") {
@@ -146,7 +146,7 @@ fn an_intact_log_has_no_findings() {
     assert_eq!(report.topic_id, Some(Uuid([7; 16])));
     let plan = plan_repair(&disk, &partition_dir(), &checkpointed_state, &mut |_| {}).unwrap();
     assert_eq!(plan.steps(), []);
-    // There are no findings either if the kind of shutdown is unknown.
+    // The check also finds nothing when it is not told whether the shutdown was clean.
     assert_eq!(check(&disk, &CheckpointedState::default()).findings, []);
 }
 
@@ -257,7 +257,7 @@ fn a_torn_tail_is_harmless_beyond_the_recovery_point_and_damage_below() {
         assert_eq!(range(&report.findings[0]), (base, Some(last + 1)));
         repair(&disk, &unclean);
     }
-    // After a truncation between two batches, no batch is corrupt, but one is missing.
+    // Truncate the file at a batch boundary. The check must then report the removed batch as missing.
     change(&disk, &file, |bytes| bytes.truncate(position));
     let report = check(&disk, &checkpointed_state);
     assert!(meanings(&report).contains(&Meaning::Missing), "{:?}", report.findings);
@@ -323,7 +323,8 @@ fn a_log_whose_first_records_were_deleted_has_no_findings() {
         ..Default::default()
     };
     let mut log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
-    // Delete up to the middle of a batch. The segment keeps the whole batch, but the epochs begin at the new log start.
+    // Delete up to the middle of a batch. The segment keeps the whole batch, but the leader epoch cache begins at the
+    // new log start offset. The check must accept that mismatch.
     log.delete_records(Offset(5), log.log_end()).unwrap();
     assert_eq!(log.log_start(), Offset(5));
     let known = log.close_clean().unwrap();
@@ -336,7 +337,7 @@ fn leftover_files_are_reported_and_removed() {
     let (disk, checkpointed_state) = filled();
     let log = files(&disk, ".log")[1].clone();
     let name = |suffix: &str| PathBuf::from(format!("{}{suffix}", log.display()));
-    // A broker keeps `.deleted` files for a while, so they are not reported.
+    // The check must not report the `.deleted` file, because a running broker normally keeps such files for a while.
     write(&disk, &name(".deleted"), b"x");
     write(&disk, &name(".cleaned"), b"x");
     write(&disk, &partition_dir().join("partition.metadata.tmp"), b"x");
@@ -486,7 +487,8 @@ fn the_journal_does_not_expect_records_that_a_repair_removed() {
         let point = PartitionCheckpoint { recovery_point: mended.end, ..Default::default() };
         opened.write_checkpoints(&[(identity(), point)]).unwrap();
     }
-    // Add a torn write at the position of the lost batch.
+    // Simulate a torn write where the lost batch was. After the repair, recovery must truncate it instead of reporting
+    // damage.
     change(&disk, &file, |bytes| bytes.extend([7; 50]));
     let disk = disk.crash(|_| Fate::Kept);
     let opened = open_log_dir(&disk);
@@ -538,8 +540,8 @@ fn apply(bytes: &mut Vec<u8>, damage: &Damage) {
     }
 }
 
-/// Checks that after any damage a repair finishes, a second one has nothing to do, the log opens, and every untouched
-/// batch is still there.
+/// Applies `damages` to a log and repairs it. Checks that the repair finishes, a second repair has nothing to do, the
+/// log opens, and no undamaged batch is lost.
 fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCaseError> {
     let (disk, checkpointed_state) = filled();
     let checkpointed_state = if clean { checkpointed_state } else { CheckpointedState::default() };
@@ -576,7 +578,7 @@ fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCa
     let again = plan_repair(&disk, &partition_dir(), &checkpointed_state, &mut |_| {}).unwrap();
     prop_assert_eq!(again.steps(), &[][..]);
     let left = contents(&disk);
-    // If an intact copy of a batch overlaps this batch, the repair may keep either one.
+    // If a misplaced but intact copy of a batch overlaps the batch at `position`, the repair may keep either of them.
     let overlaps = |number: usize, position: usize, size: usize| {
         let bytes: &[u8] = &damaged[number];
         left.iter().any(|other| {
@@ -585,8 +587,8 @@ fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCa
             places.into_iter().any(|place| bytes.get(place..place + other.len()) == Some(other))
         })
     };
-    // The damage may have copied a batch to a position where it conflicts with untouched batches. The repair may then
-    // keep the copy instead, if it keeps at least as many batches as were untouched.
+    // The injected damage may have copied a batch to a position where it conflicts with undamaged batches. The repair
+    // may then drop those and keep the copy, if that does not reduce the total below the count of undamaged batches.
     let is_copied = |batch: &Vec<u8>| {
         let stands = |bytes: &[u8]| bytes.windows(batch.len()).any(|place| place == batch);
         left.contains(batch) && damaged.iter().any(|bytes| stands(bytes))
@@ -673,7 +675,7 @@ fn a_batch_with_a_corrupt_offset_does_not_displace_more_records() {
 
 #[test]
 fn a_snapshot_past_the_log_end_is_not_rebuilt() {
-    // The last segment is empty, and the previous one has lost its last batch.
+    // Truncate the last segment to nothing, and cut the last batch off the segment before it.
     let (disk, _) = filled();
     let name = "00000000000000000051.log";
     let (last, ..) = *batches(&disk, &partition_dir().join(name)).last().unwrap();
@@ -694,11 +696,11 @@ fn bytes_copied_over_other_batches_cost_no_intact_batch() {
         ("00000000000000000051.log", 1662, 1131, 95),
         ("00000000000000000051.log", 1604, 7, 263),
         ("00000000000000000000.log", 1773, 550, 150),
-        // Here the copied bytes include only the header of a longer batch, and an intact batch lies within the length
-        // that it claims.
+        // In these cases, the copied bytes include only the header of a longer batch. The length in that header spans
+        // an intact batch.
         ("00000000000000000051.log", 465, 566, 248),
         ("00000000000000000000.log", 948, 1108, 222),
-        // An otherwise intact batch has lost the first bytes of its offset.
+        // Here the copy overwrites only the first bytes of a batch's base offset. The rest of that batch is intact.
         ("00000000000000000074.log", 462, 1495, 193),
     ] {
         for clean in [false, true] {

@@ -1,5 +1,5 @@
-//! The log does not trust a batch header that contradicts its records. This applies to new batches and to those stored
-//! by earlier versions.
+//! Tests that the log does not trust a batch header that contradicts its records, whether the batch is new or was
+//! stored by an earlier version.
 
 use crate::common::*;
 use headwater_log::*;
@@ -102,7 +102,8 @@ fn records_that_contradict_the_header_are_rejected() {
             if codec != Codec::None {
                 let unreadable = ErrorCode::UnknownServerError;
                 assert_eq!(code(&garbage), unreadable, "{choice:?} {codec}");
-                // Cut more from an LZ4 frame, because its last bytes hold no records and recompression replaces them.
+                // Cut more bytes from an LZ4 frame, to reach the records. Its last bytes are only a trailer, which
+                // recompression would replace.
                 let cut_bytes = if codec == Codec::Lz4 { 5 } else { 3 };
                 let packed = compress(codec.into(), &payload_of(&spec)).unwrap();
                 let cut = &packed[..packed.len() - cut_bytes];
@@ -135,7 +136,8 @@ fn lz4_blocks_that_depend_on_each_other_are_rejected() {
     }
 }
 
-/// A log written by an earlier version: an old batch, then recent ones without a max timestamp.
+/// Builds a log as an earlier release could have written it: one batch that is 50 hours old, then recent batches whose
+/// headers have no max timestamp.
 fn log_of_an_earlier_version(config: LogConfig) -> (MemoryDisk, Log) {
     let (disk, mut log) = new_log(config);
     let old = Spec { records: vec![(T0 - 50 * HOUR_MS, 10)], ..Spec::default() };
@@ -149,7 +151,8 @@ fn log_of_an_earlier_version(config: LogConfig) -> (MemoryDisk, Log) {
     (disk, log)
 }
 
-/// Checks the log without a restart, after a clean shutdown and after a crash, each with its segment active or rolled.
+/// Runs `check` on the log in six states: not restarted, reopened after a clean shutdown, and reopened after a crash,
+/// each with and without a segment roll beforehand.
 fn in_every_state(config: &LogConfig, check: impl Fn(Log)) {
     for is_closed in [false, true] {
         for start in ["none", "clean", "crash"] {
@@ -181,8 +184,8 @@ fn retention_keeps_recent_batches_without_a_max_timestamp() {
     });
 }
 
-/// A recent batch without a max timestamp lies between two old ones, so neither the time index nor the last batch
-/// reveals it.
+/// Retention must keep a segment with a recent record, even if neither the time index nor the last batch shows that
+/// record. Here its batch has no max timestamp and lies between two old batches.
 #[test]
 fn retention_reads_every_header_before_deleting_a_segment() {
     let config = LogConfig { retention_ms: Some(24 * 3_600_000), ..small() };

@@ -24,9 +24,9 @@ pub struct Spec {
     pub first_key: Option<u8>,
     /// The base timestamp, if it differs from the first record's.
     pub base_timestamp: Option<i64>,
-    /// The max timestamp in the header, if it differs from the records' maximum.
+    /// Overrides the max timestamp in the batch header. `None` uses the records' actual maximum.
     pub claimed_timestamp: Option<i64>,
-    /// Builds a transaction marker instead of records: abort (0) or commit (1), and the coordinator epoch.
+    /// If set, the batch is a transaction marker. Holds its type (0 = abort, 1 = commit) and the coordinator epoch.
     pub marker: Option<(i16, i32)>,
 }
 
@@ -133,7 +133,7 @@ impl Spec {
         valid(self.bytes())
     }
 
-    /// The bytes as stored in a log.
+    /// Encodes the batch as a log would store it, with this base offset and leader epoch.
     pub fn placed(&self, base: i64, epoch: i32) -> Bytes {
         Spec { base, epoch, ..self.clone() }.bytes()
     }
@@ -148,7 +148,8 @@ pub fn identity() -> LogIdentity {
     LogIdentity { topic: "orders".into(), topic_id: Uuid([7; 16]), partition: PartitionIndex(3) }
 }
 
-/// Small segments, frequent index entries.
+/// A log config with small segments and frequent index entries, so that a few batches exercise segment rolls and
+/// indexes.
 pub fn small() -> LogConfig {
     LogConfig {
         segment_bytes: 2000,

@@ -1,4 +1,4 @@
-//! Tests which records compaction keeps and removes, and concurrent changes to the log.
+//! Tests which records compaction keeps and removes, and how it handles concurrent changes to the log.
 
 use crate::common::*;
 use headwater_log::*;
@@ -20,10 +20,10 @@ pub fn compacted() -> LogConfig {
     }
 }
 
-/// A record: a key, and a value unless it is a tombstone.
+/// A record's key and value. A `None` value is a tombstone.
 pub type Pair<'a> = (&'a str, Option<&'a str>);
 
-/// A batch as a client sends it.
+/// Builds a batch of these records, as a producer would send it.
 pub fn batch(records: &[Pair<'_>], options: BatchOptions) -> ValidBatch {
     let mut builder = BatchBuilder::new(options);
     for (n, (key, value)) in records.iter().enumerate() {
@@ -91,7 +91,7 @@ pub fn batches(log: &Log) -> Vec<ValidBatch> {
     batches.into_iter().map(|batch| batch.validate().unwrap()).collect()
 }
 
-/// Offset, key and value of the records that an application sees.
+/// Returns the offset, key and value of every record in the log, except control records.
 pub fn contents(log: &Log) -> Vec<(i64, String, Option<String>)> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let mut found = Vec::new();
@@ -114,7 +114,7 @@ pub fn expect(records: &[(i64, &str)]) -> Vec<(i64, String)> {
     records.iter().map(|(offset, key)| (*offset, key.to_string())).collect()
 }
 
-/// Asserts that a batch covers every offset, so that consumers, followers and recovery see no gap.
+/// Asserts that every offset belongs to some batch, so that consumers, followers and recovery see no gap.
 pub fn assert_gapless(log: &Log) {
     let mut next = None;
     for batch in batches(log) {
@@ -234,7 +234,8 @@ fn aborted_records_are_removed_at_once_and_markers_after_their_delete_horizon() 
     put(&mut log, &[("b", Some("committed"))], sent(8, 0));
     append(&mut log, &marker(7, 0, 0, 3)).unwrap();
     append(&mut log, &marker(8, 0, 1, 3)).unwrap();
-    // Append later batches, so that the producers' state does not depend on the markers.
+    // Append another data batch for each producer, because compaction keeps a transaction marker if the producer's
+    // state depends on it.
     put(&mut log, &[("c", Some("1"))], stamped(7, 0, 1));
     put(&mut log, &[("b", Some("2"))], stamped(8, 0, 1));
     close(&mut log, &disk);
@@ -249,8 +250,8 @@ fn aborted_records_are_removed_at_once_and_markers_after_their_delete_horizon() 
     };
     assert_eq!(markers(&log), [None, None], "their batches were there until now");
 
-    // With `keep_markers`, expired transaction markers stay, as a lagging follower needs. Without it they are removed,
-    // and the offset of the last one is reported.
+    // With `keep_markers`, compaction keeps expired transaction markers, because a lagging follower may still need
+    // them. Otherwise it removes them, and reports the offset of the last one removed.
     let late = NOW + RETENTION_MS as i64;
     for (now_ms, keeps, expected) in [(NOW, false, 2), (late, true, 2), (late, false, 0)] {
         put(&mut log, &[("d", Some("1"))], BatchOptions::default());
@@ -305,7 +306,7 @@ fn a_log_with_nothing_cleanable_is_not_dirty() {
         put(&mut log, &[("a", Some("1"))], BatchOptions::default());
     }
     sync(&mut log, &disk);
-    // The log starts in the middle of the active segment.
+    // Move the log start offset into the middle of the active segment.
     log.delete_records(Offset(1), log.log_end()).unwrap();
     assert!(log.begin_cleaning(log.log_end(), NOW).unwrap().is_none());
     let cleanable = log.cleanable(log.log_end(), NOW).unwrap();
@@ -518,7 +519,8 @@ fn a_read_of_a_replaced_segment_still_completes() {
 #[test]
 fn a_consumer_read_skips_empty_batches_to_return_a_record() {
     let (disk, mut log) = new_log(compacted());
-    // After compaction, the first segment has only empty batches that preserve its leader epochs.
+    // Write the same key in 12 leader epochs. Compaction will remove all of these records, leaving only empty batches
+    // that preserve the epochs.
     for epoch in 0..12 {
         let sent = vec![batch(&[("a", Some("old"))], BatchOptions::default())];
         log.append_as_leader(sent, LeaderEpoch(epoch), NOW, AppendOptions::default()).unwrap();
@@ -550,7 +552,8 @@ fn a_consumer_read_continues_past_the_compacted_tail_of_a_batch() {
     close(&mut log, &disk);
     clean(&mut log, &mut map(), NOW).unwrap();
     assert_eq!(found(&log), expect(&[(0, "first"), (2, "a")]));
-    // The first batch still covers offset 1, but has no record there.
+    // Compaction removed the record at offset 1, but the first batch's offset range still includes it. So
+    // `read_records` must continue into the next batch.
     for max_bytes in [1, 1 << 20] {
         let limit = ReadLimit { max_bytes, at_least_one: true, upper: log.log_end() };
         assert_eq!(log.read(Offset(1), limit).unwrap().next, Offset(2));
@@ -617,7 +620,7 @@ fn timestamps_stay_correct_when_the_newest_record_is_compacted_away() {
     }
 }
 
-/// A message as clients sent it before Kafka 0.11.
+/// Encodes a message in the legacy format (magic 0 or 1) that clients used before Kafka 0.11.
 fn old_message(offset: i64, magic: u8, key: &str, value: Option<&str>) -> Vec<u8> {
     let mut covered = vec![magic, 0];
     if magic == 1 {

@@ -1,5 +1,5 @@
-//! Checks compaction against a plain list of all written records, across rolls, crashes, policy changes and continuing
-//! producers.
+//! Tests compaction against a model, the list of all written records. The steps include segment rolls, crashes, policy
+//! changes and further writes by existing producers.
 
 use crate::common::*;
 use crate::compaction::{
@@ -22,7 +22,8 @@ enum Step {
     },
     Roll,
     Sync,
-    /// Compacts with a map of `slots` keys, for `steps` steps or to completion.
+    /// Compacts the log with a key map of `slots` entries. Stops after `steps` steps, or runs to completion if that is
+    /// `None`.
     Compact {
         slots: usize,
         steps: Option<u8>,
@@ -62,7 +63,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 #[derive(Clone, Copy, Default)]
 struct Producer {
-    /// The number of restarts with a new producer id.
+    /// How many times this producer has restarted. Each restart gives it a new producer id.
     lives: i64,
     epoch: i16,
     /// The producer's next sequence number.
@@ -192,7 +193,7 @@ impl World {
 
     fn compact(&mut self, slots: usize, steps: Option<u8>) {
         let mut map = KeyMap::new(slots * 16, 0.9, [3, 4]);
-        // A tombstone's retention starts at its first compaction.
+        // A tombstone's `delete.retention.ms` period starts when compaction first sees it.
         for (_, _, gone_ms) in self.written.values_mut().filter(|(_, value, _)| value.is_none()) {
             gone_ms.get_or_insert(self.now_ms + RETENTION_MS as i64);
         }

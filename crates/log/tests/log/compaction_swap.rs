@@ -1,5 +1,5 @@
-//! Tests the swap of a compacted segment for the old ones under power loss, a full disk and concurrent changes to the
-//! log.
+//! Tests replacing old segments with their compacted segment under power loss, a full disk and concurrent changes to
+//! the log.
 
 use crate::common::*;
 use crate::compaction::*;
@@ -7,7 +7,7 @@ use headwater_log::*;
 use headwater_protocol::records::*;
 use headwater_types::*;
 
-/// Swaps a finished segment into the log, including the required syncs.
+/// Swaps a compacted segment into the log, and runs the disk syncs that the swap needs.
 fn take(log: &mut Log, cleaning: &mut Cleaning, map: &mut KeyMap) -> Result<Taken, ChangeError> {
     log.take_cleaned(cleaning, NOW)?;
     for _ in 0..2 {
@@ -17,8 +17,8 @@ fn take(log: &mut Log, cleaning: &mut Cleaning, map: &mut KeyMap) -> Result<Take
     Ok(Taken::More)
 }
 
-/// Merges three segments, and stops after `moment` disk operations of the swap. Also returns whether the swap
-/// completed.
+/// Compacts three segments into one, and interrupts the segment swap after `moment` disk operations. Returns the disk,
+/// the log's checkpoint, and whether the swap completed.
 fn swap_until(moment: u64) -> (MemoryDisk, Checkpointed, bool) {
     let (disk, mut log) = new_log(compacted());
     for _ in 0..3 {
@@ -28,7 +28,7 @@ fn swap_until(moment: u64) -> (MemoryDisk, Checkpointed, bool) {
     }
     put(&mut log, &[("c", Some("1"))], BatchOptions::default());
     sync(&mut log, &disk);
-    // With this checkpoint, opening the log does not scan the records again.
+    // Put the recovery point at the log end, so that reopening the log does not rescan the records.
     let (end, cleaned_to) = (log.log_end(), log.cleaned_to());
     let known =
         Checkpointed { recovery_point: end, known_end: end, log_start: Offset(0), cleaned_to };
@@ -67,7 +67,8 @@ fn a_power_cut_leaves_the_old_segments_or_the_new_one() {
     for moment in 0.. {
         let (disk, known, is_taken) = swap_until(moment);
         let pending = disk.pending().len();
-        // Try every outcome if few operations are pending, and a sample if many are.
+        // The power cut keeps or loses each pending disk operation. Try every combination for up to 6 operations, and a
+        // sample of 64 for more.
         for fates in 0..1u64 << pending.min(6) {
             let mut bits = match pending {
                 0..=6 => fates,
@@ -93,8 +94,8 @@ fn a_power_cut_leaves_the_old_segments_or_the_new_one() {
     }
 }
 
-/// A closed segment as Kafka before 2.0 could leave it: its last offsets overflow the index's relative offsets. The
-/// active segment follows it.
+/// Builds a log whose closed segment has offsets too large for the index's relative offsets, as Kafka before 2.0 could
+/// write. An active segment follows it.
 fn with_far_offsets(keys: &[(i64, &str)]) -> (MemoryDisk, Log) {
     let (disk, mut log) = new_log(compacted());
     put(&mut log, &[("a", Some("1"))], BatchOptions::default());
@@ -223,8 +224,8 @@ fn the_log_may_change_at_any_step_of_a_swap() {
         for moment in 0..moments {
             match moment % 2 {
                 0 => {
-                    // Make every sync fail, to prove that `take_cleaned` does not sync. It must not, because it blocks
-                    // producers.
+                    // Make every fsync fail, to prove that `take_cleaned` performs none. Producers are blocked during
+                    // that call, so an fsync would stall them.
                     let syncs = [OperationKind::Sync, OperationKind::SyncFolder];
                     let broken = syncs.map(|kind| (kind, std::io::ErrorKind::Other));
                     disk.plan_failures(|plan| plan.by_kind.extend(broken));

@@ -1,4 +1,4 @@
-//! No file contents cause a panic, and the log serves only data that was written to it.
+//! Tests that corrupt files never cause a panic or make the log serve data that was not written to it.
 
 use crate::common::*;
 use headwater_log::*;
@@ -114,7 +114,8 @@ proptest! {
     }
 }
 
-/// If recovery checks every batch, a flipped bit loses at most the log's tail, and the rest is unchanged.
+/// When recovery verifies every batch, a flipped bit may make it truncate the log, but the remaining records must be
+/// unchanged.
 #[test]
 fn a_full_recovery_finds_a_flipped_bit() {
     let (disk, _, all) = filled();
@@ -132,7 +133,8 @@ fn a_full_recovery_finds_a_flipped_bit() {
                 continue; // A larger base offset looks like a gap that compaction left.
             }
             let left = read_all(&log, log.log_start());
-            // Allow one differing byte, because Kafka's checksum does not cover the base offset and the leader epoch.
+            // Allow one differing byte. A flipped bit in the base offset or the leader epoch may go undetected, because
+            // Kafka's checksum does not cover them.
             let same = left.iter().zip(&all).filter(|(left, all)| left != all).count();
             assert!(same <= 1 && left.len() <= all.len(), "{} bit {bit}: {same}", entry.name);
         }

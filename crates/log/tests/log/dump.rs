@@ -1,4 +1,4 @@
-//! Dumping the files of a log.
+//! Tests the output of the log file dump.
 
 use crate::common::*;
 use headwater_log::dump::*;

@@ -1,4 +1,4 @@
-//! The leader epoch checkpoint has no checksum. If it is corrupt, the log restores it from the batches.
+//! Tests that the log rebuilds a corrupt leader epoch checkpoint from its batches. The checkpoint has no checksum.
 
 use crate::common::*;
 use headwater_log::*;
@@ -63,7 +63,7 @@ fn a_flipped_bit_damages_no_batch_and_is_repaired() {
                 }
             }
             if file(&disk) != written {
-                // The file differs only in characters that do not change its meaning.
+                // If the file was not restored exactly, it may differ only in characters that the parser ignores.
                 let spaces = file(&disk).replace(['\r', '\t', '+'], "");
                 assert_eq!(spaces, written, "{bit}");
             }
@@ -110,7 +110,7 @@ fn a_flipped_bit_does_not_mislead_a_recovery_that_begins_within_a_segment() {
 fn a_batch_with_an_out_of_order_epoch_is_damaged() {
     let (disk, mut log) = new_log(config());
     for epoch in [0, 1, 2] {
-        // Give each batch its own segment, so that its neighbours are in other segments.
+        // Put each batch in its own segment, to test the epoch check across segment boundaries.
         log.roll(T0).unwrap();
         let batches = vec![records(1, 60).valid()];
         log.append_as_leader(batches, LeaderEpoch(epoch), T0, AppendOptions::default()).unwrap();
@@ -161,8 +161,8 @@ fn recovery_durably_adds_the_epochs_that_the_file_lacks() {
     assert_eq!(file(&disk.crash(|_| Fate::Lost)), written);
 }
 
-/// If a leader lost the epochs of its intact batches, its followers would truncate valid records and refetch them
-/// forever.
+/// Recovery must keep the leader epochs of intact batches. If a leader lost them, its followers would truncate valid
+/// records and refetch them forever.
 #[test]
 fn a_damaged_tail_keeps_the_epochs_of_the_batches_before_it() {
     let (disk, known, ..) = filled();

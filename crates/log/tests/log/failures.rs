@@ -1,4 +1,4 @@
-//! Disks that fail, fill up, or lose writes.
+//! Tests the log on disks that fail, fill up, or lose writes.
 
 use crate::common::*;
 use headwater_log::*;
@@ -29,7 +29,8 @@ fn a_failed_sync_is_final() {
     assert_eq!(read_all(&log, Offset(0)).len(), 2 * records(1, 1).bytes().len(), "reads go on");
 }
 
-/// The OS reports success for the second sync, although it dropped the data when the first one failed.
+/// After a failed fsync, the OS may drop the data and report success for the next fsync. The log must not trust that
+/// success.
 #[test]
 fn an_in_flight_sync_fails_when_another_sync_fails() {
     let (disk, mut log) = new_log(small());
@@ -87,7 +88,8 @@ fn script(disk: &MemoryDisk) -> (i64, Vec<u8>) {
             Err(_) => continue,
         }
         if n == 7 {
-            // From here on, records past the truncation point no longer count as acknowledged.
+            // Stop expecting the records past the truncation point now, because even a failed truncation may remove
+            // them.
             let kept = 5 * spec.bytes().len();
             acknowledged = (acknowledged.0.min(10), acknowledged.1);
             acknowledged.1.truncate(kept);
@@ -153,7 +155,7 @@ fn power_lost_at_any_operation_loses_nothing_acknowledged() {
     let whole = memory_disk();
     script(&whole);
     for ordinal in 0..whole.operations() {
-        // From this operation on nothing reaches the disk: the machine is gone.
+        // Simulate a power loss by failing every disk operation from number `ordinal` on.
         let disk = memory_disk();
         disk.plan_failures(|plan| plan.all_from = Some(ordinal));
         let (end, bytes) = script(&disk);
@@ -218,7 +220,8 @@ fn a_segment_is_started_even_if_preallocation_fails() {
     let refused = append(&mut log, &records(10, 150)).unwrap_err();
     assert!(matches!(refused, AppendError::Full(_)), "{refused}");
     disk.plan_failures(|plan| plan.capacity_bytes = None);
-    // These small batches would still fit into the old segment.
+    // Append batches that are small enough for the old segment. The failed append must have left nothing that conflicts
+    // with them when the log is reopened.
     for _ in 0..20 {
         append(&mut log, &records(1, 10)).unwrap();
     }

@@ -1,4 +1,4 @@
-//! Log directories: identity, checkpoints and shutdown.
+//! Tests a log directory's identity, checkpoints and shutdown.
 
 use crate::common::*;
 use headwater_log::check::{
@@ -109,7 +109,8 @@ fn a_clean_shutdown_marker_is_valid_for_one_start() {
     assert_eq!(log_dir.clean_shutdown(), None);
 }
 
-/// The handles of closed segments are cached by path, so a new log at the same path could get a stale handle.
+/// This guards against stale file handles: those of closed segments are cached by path, and the new log has the same
+/// path.
 #[test]
 fn a_new_log_does_not_read_the_files_of_a_deleted_log_with_the_same_name() {
     let place = tempfile::tempdir().unwrap();
@@ -146,7 +147,8 @@ fn a_new_log_inherits_nothing_from_a_deleted_log_with_the_same_name() {
     append(&mut log, &records(1, 1)).unwrap();
     assert_eq!(log_dir.checkpoint("orders", PartitionIndex(3)), PartitionCheckpoint::default());
     drop(log_dir);
-    // The old recovery point is gone, regardless of which writes reached the disk.
+    // The recreated topic must not inherit the deleted topic's recovery point, whether or not unsynced writes survive
+    // the crash.
     for fate in [Fate::Lost, Fate::Kept] {
         let log_dir = open(&disk.crash(|_| fate), options()).unwrap();
         assert_eq!(log_dir.checkpoint("orders", PartitionIndex(3)), PartitionCheckpoint::default());
@@ -180,7 +182,7 @@ fn the_cleaner_offset_is_checkpointed_as_in_kafka() {
     let mut log = log_dir.open_log(identity(), config, T0).unwrap();
     assert_eq!(log.cleaned_to(), Offset(3));
     log.truncate_to(EndOffset(1), T0).unwrap();
-    // The whole batch that contained the offset is removed.
+    // Truncation removes whole batches, and offset 1 is inside the first batch, so the log is now empty.
     assert_eq!((log.log_end(), log.cleaned_to()), (EndOffset(0), Offset(0)));
 }
 
@@ -191,7 +193,8 @@ fn checkpoints_of_partitions_that_are_gone_are_dropped() {
     let empty = PartitionCheckpoint { log_start: Offset(7), ..known };
     let deleted = format!("/data/ghost-3.{:032x}-delete", u128::from_be_bytes([7; 16]));
     for (checkpoint, gone, left) in [
-        // The entry has no topic id, as in versions without `.headwater-topics`.
+        // Removing `.headwater-topics` leaves the checkpoint entry without a topic id, as in older releases. The entry
+        // is dropped.
         (known, Some("/data/.headwater-topics"), "0\n0\n"),
         (empty, None, "0\n0\n"),
         (known, Some(deleted.as_str()), "0\n0\n"),
@@ -229,7 +232,7 @@ enum EndRecordedIn {
     CleanStop,
 }
 
-/// A disk with a log of six records and a second log.
+/// Returns a disk with two logs of six records each. `known_to` selects where their end offsets are recorded.
 fn disk_with_two_logs(known_to: EndRecordedIn) -> MemoryDisk {
     let disk = memory_disk();
     let log_dir = open(&disk, options()).unwrap();
@@ -297,12 +300,13 @@ fn a_log_whose_directory_is_missing_is_not_treated_as_new() {
     }
 }
 
-/// By running the repair, the operator accepts the loss of the records.
+/// The repair may restart the log without its records, because running a repair means that the operator accepts their
+/// loss.
 #[test]
 fn a_repair_restarts_a_log_whose_directory_is_missing() {
     for known_to in [EndRecordedIn::Journal, EndRecordedIn::Checkpoint, EndRecordedIn::CleanStop] {
         let disk = lose_dir(&disk_with_two_logs(known_to));
-        // It makes no difference whether an earlier start has detected the loss.
+        // The repair must behave the same whether or not an earlier startup has detected the missing directory.
         for was_started in [false, true] {
             let disk = disk.crash(|_| Fate::Kept);
             let log_dir = open(&disk, options()).unwrap();
@@ -351,7 +355,8 @@ fn a_partition_that_was_never_written_is_not_reported_missing() {
     assert_eq!(check_whole_log_dir(&disk, Path::new("/data")).unwrap(), []);
 }
 
-/// The broker crashes after removing the partition, and before the next periodic checkpoint.
+/// Simulates a crash after a partition was removed but before the next periodic checkpoint, which could otherwise make
+/// the partition look lost.
 #[test]
 fn a_deleted_or_moved_partition_is_not_reported_missing() {
     for moved in [false, true] {
@@ -362,7 +367,8 @@ fn a_deleted_or_moved_partition_is_not_reported_missing() {
         sync(&mut log, &disk);
         let said = [checkpoint(&log)];
         log_dir.write_checkpoints(&said).unwrap();
-        // A checkpoint writer has already read the log's offsets, and writes them after the log is gone.
+        // Simulate a race: a checkpoint writer has already read the log's offsets, but writes them only after the log
+        // was moved or deleted.
         let turn = log_dir.lock_checkpoints();
         match moved {
             true => log_dir.hand_over(&identity(), Uuid([3; 16])).unwrap(),
@@ -418,8 +424,8 @@ fn a_new_log_directory_may_contain_file_system_and_git_entries() {
         (".snapshot", true),
         ("lost+found", true),
         ("photos", false),
-        // Only a broker creates the following files. A directory with one of them is rejected, because it is not new
-        // but has lost its `meta.properties`.
+        // Only a broker creates the following entries. A log directory that has one is rejected: it was used before, so
+        // its `meta.properties` must have been lost.
         (".kafka_cleanshutdown", false),
         (".headwater-journal-0", false),
         ("orders-0", false),
@@ -437,8 +443,8 @@ fn only_a_log_directory_without_partitions_is_formatted() {
     let path = Path::new("/data");
     let id = |byte| LogDirOptions { new_directory_id: Uuid([byte; 16]), ..options() };
     LogDir::format(&disk, path, id(3)).unwrap();
-    // Open the directory, as a broker does when it starts on an empty mount point. It can still be formatted
-    // afterwards, to replace the lost log directory.
+    // A broker that starts on an empty mount point opens the directory. That must not prevent formatting it later as
+    // the replacement for a lost log directory.
     drop(open(&disk, id(9)).unwrap());
     LogDir::format(&disk, path, id(4)).unwrap();
     assert_eq!(open(&disk, id(9)).unwrap().directory_id(), Uuid([4; 16]));
@@ -492,13 +498,13 @@ fn a_log_without_a_directory_is_new_if_no_records_are_expected() {
             assert!(!expected && log.damage().is_none(), "{known_to:?}");
             append(&mut log, &records(1, 10)).unwrap();
         };
-        // The log never held a record.
+        // A log that never held a record opens as a new log, without reporting damage.
         let never = other("never", 6);
         open_new(&disk_with_two_logs(known_to), never);
         // The topic was recreated with the same name and a new id.
         let renewed = LogIdentity { topic_id: Uuid([8; 16]), ..identity() };
         open_new(&lose_dir(&disk_with_two_logs(known_to)), renewed);
-        // The log was deleted or moved to another log directory, and now returns.
+        // The log was deleted or moved to another log directory, and is now created in this one again.
         for fate in [Fate::Lost, Fate::Kept] {
             let disk = disk_with_two_logs(known_to);
             let log_dir = open(&disk, options()).unwrap();
@@ -520,7 +526,7 @@ fn a_new_log_directory_and_its_new_parents_are_durable() {
     assert_eq!(log_dir.directory_id(), Uuid([9; 16]));
 }
 
-/// The disk after a clean stop, with a log that holds the offsets 1 to 4.
+/// Returns a disk after a clean shutdown. Its one log holds offsets 1 to 4, inclusive.
 fn stopped_with_records() -> MemoryDisk {
     let disk = memory_disk();
     let log_dir = open(&disk, options()).unwrap();
@@ -574,8 +580,8 @@ fn strays_with_the_same_topic_id_are_all_kept() {
     }
     let entries = disk.list(Path::new("/data")).unwrap();
     assert_eq!(entries.iter().filter(|entry| entry.name.ends_with("-stray")).count(), 8);
-    // Only one stray directory's name may resemble the topic id on disk. If that id is corrupt, a name with a similar
-    // id could accidentally match the real topic id.
+    // Only one stray directory is named after the topic id on disk; the others must get unrelated ids. If the id on
+    // disk is corrupt, a small variation of it could accidentally be the real topic id.
     let near = entries.iter().filter(|entry| entry.name.contains(&"01".repeat(12)));
     assert_eq!(near.count(), 1);
 }

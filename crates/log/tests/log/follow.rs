@@ -1,4 +1,4 @@
-//! A replica follows another log, leads, and follows again.
+//! Tests a log as its replica switches between the follower and leader roles.
 
 use crate::common::*;
 use headwater_log::*;
@@ -73,7 +73,7 @@ fn truncation_forgets_an_epoch_that_had_no_records() {
         log.begin_leadership(LeaderEpoch(5)).unwrap();
         log.truncate_to(EndOffset(to), T0).unwrap();
         assert_eq!((log.log_end(), log.latest_epoch()), (EndOffset(3), Some(LeaderEpoch(1))));
-        // The next leader has records of epoch 4, which is below the dropped epoch 5.
+        // The truncation dropped epoch 5, so the log must accept the next leader's records from the lower epoch 4.
         log.append_fetched(vec![placed(3, 4)], LeaderEpoch(6), T0).unwrap();
         sync(&mut log, &disk);
         let log = open_on(&disk.crash(|_| Fate::Lost), small(), OpenKind::UNKNOWN).unwrap();
@@ -116,7 +116,8 @@ fn a_follower_resumes_inside_a_placeholder_for_compacted_batches() {
     let expected = [placed(0, 1), placed(1, 1), rest, placed(8, 1)];
     let expected: Vec<u8> = expected.iter().flat_map(|batch| batch.bytes().to_vec()).collect();
     assert_eq!(read_all(&log, Offset(0)), expected);
-    // A placeholder entirely below the log end is an error, and so is an overlapping batch with records.
+    // Only a placeholder that extends past the log end may overlap the log. One entirely below the log end is rejected,
+    // and so is an overlapping batch with records.
     for sent in [stand_in(1, 8), valid(records(3, 10).placed(8, 1))] {
         log.append_fetched(vec![sent], LeaderEpoch(1), T0).unwrap_err();
     }
@@ -171,7 +172,7 @@ fn a_record_set_larger_than_a_segment_is_split_across_segments() {
     assert_eq!(read_all(&log, Offset(0)), all);
 }
 
-/// Programs written for the first release use these calls.
+/// These deprecated methods must keep working, because programs written for the first release call them.
 #[test]
 #[expect(deprecated)]
 fn the_old_calls_still_work() {

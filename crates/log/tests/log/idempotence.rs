@@ -1,4 +1,4 @@
-//! The producer state of a log.
+//! Tests a log's producer state: deduplication, sequence checks and epoch fencing.
 
 use crate::common::*;
 use headwater_log::*;
@@ -126,7 +126,7 @@ fn a_batch_does_not_overtake_one_that_failed_on_a_full_disk() {
 
 #[test]
 fn duplicates_are_detected_after_a_restart_despite_a_damaged_earlier_header() {
-    // Damage the base offset, then the length.
+    // Two cases: corrupt the second batch's base offset (byte 5), or its length (byte 8).
     for byte in [5, 8] {
         let (disk, mut log) = new_log(small());
         for sequence in 0..8 {

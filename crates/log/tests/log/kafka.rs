@@ -1,4 +1,4 @@
-//! Log directories that Apache Kafka 4.3.1 wrote.
+//! Tests compatibility with log directories written by Apache Kafka 4.3.1.
 
 use crate::common::*;
 use headwater_log::*;
@@ -51,7 +51,8 @@ fn config(topic: &str) -> Arc<LogConfig> {
     })
 }
 
-/// All files of the kinds that Apache Kafka writes.
+/// Returns the names and contents of the files in `dir`, excluding Headwater-specific files that Apache Kafka does not
+/// write.
 fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut files: Vec<_> = std::fs::read_dir(dir)
         .unwrap()
@@ -92,7 +93,7 @@ fn a_cleanly_stopped_log_directory_opens_and_reads() {
     assert_eq!(aborted.len(), 5);
 }
 
-/// For the same batches, our files equal Kafka's byte for byte.
+/// Appending the batches from the Kafka fixture must produce files that are byte-identical to Kafka's.
 #[test]
 fn the_same_appends_give_the_same_files() {
     for name in ["plain-0", "txn-0"] {
@@ -128,7 +129,7 @@ fn the_same_appends_give_the_same_files() {
     }
 }
 
-/// If only the `.log` files remain, recovery rebuilds the other files identically.
+/// From the `.log` files alone, recovery rebuilds the same indexes and producer snapshots that Kafka wrote.
 #[test]
 fn recovery_makes_the_same_indexes_and_snapshots() {
     let (target, disk) = copy();

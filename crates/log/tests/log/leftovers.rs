@@ -1,4 +1,5 @@
-//! Rare file states that crashes leave behind. `cargo xtask crash` searches for more with sequences of crashes.
+//! Tests recovery from rare file states that crashes leave behind. `cargo xtask crash` searches for more such states by
+//! running consecutive crashes.
 
 use crate::common::*;
 use headwater_log::*;

@@ -1,4 +1,4 @@
-//! After any sequence of operations, lookups by epoch and timestamp match the log's batches.
+//! Tests that lookups by leader epoch and timestamp match the log's batches after any sequence of operations.
 
 use crate::common::*;
 use headwater_log::*;

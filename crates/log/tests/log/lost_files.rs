@@ -31,7 +31,7 @@ fn filled(is_compacted: bool) -> (MemoryDisk, Log, Checkpointed) {
             log.take_cleaned(&mut cleaning, T0).unwrap() == Taken::More
         } {}
     }
-    // The log start offset checkpoint lags behind retention.
+    // Checkpoint a log start offset of 0, as if the checkpoint had not caught up with retention yet.
     let known = Checkpointed { log_start: Offset(0), ..log.close_clean().unwrap() };
     assert!(bases(&disk).len() >= 5);
     (disk, log, known)

@@ -1,4 +1,4 @@
-//! Behaviour of logs and log directories, on in-memory disks and on real files.
+//! Tests logs and log directories, on in-memory disks and on real files.
 
 #[cfg(test)]
 mod append;

@@ -1,10 +1,11 @@
-//! The cost of finding aborted transactions does not grow with their number.
+//! Tests that looking up aborted transactions does not get more expensive as a log accumulates aborts.
 
 use crate::common::*;
 use headwater_log::*;
 use headwater_types::*;
 
-/// A reopened log with `count` aborts in its closed segment. Its index was written in several steps.
+/// Returns a reopened log with `count` aborted transactions in its closed segment. The transaction index was written in
+/// several steps.
 fn with_aborts(count: i32) -> (MemoryDisk, Log) {
     let config = LogConfig { segment_bytes: 1 << 30, ..small() };
     let (disk, mut log) = new_log(config.clone());
@@ -32,8 +33,8 @@ fn a_fetch_reads_one_block_of_the_index_and_notices_damage_in_it() {
         for from in (0..790).step_by(2) {
             assert_eq!(firsts(&log, from), [from, from + 2]);
         }
-        // Corrupt the start of the index. A lookup that read the whole index would notice, and would then scan the
-        // segment.
+        // Corrupt the index's first block. A lookup at offset 300 must not notice, which shows that it reads only its
+        // own block. A lookup at offset 0 must still return the right result.
         let index = partition_dir().join("00000000000000000000.txnindex");
         assert!(disk.flip_bit(&index, 17 * 8));
         let before = disk.operations();

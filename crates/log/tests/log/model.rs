@@ -1,4 +1,4 @@
-//! A log behaves like a plain list of batches under any sequence of operations.
+//! Tests that a log behaves like a plain list of batches under any sequence of operations.
 
 use crate::common::*;
 use headwater_log::*;

@@ -27,7 +27,8 @@ fn log_file(base: i64) -> std::path::PathBuf {
     partition_dir().join(format!("{base:020}.log"))
 }
 
-/// Flips a bit of a byte of a batch.
+/// Flips one bit in byte `byte` of the batch at `offset`. Assumes that every batch has one record and is `batch_bytes`
+/// long.
 fn damage(disk: &MemoryDisk, offset: i64, byte: u64, batch_bytes: u64) {
     let segment = bases(disk).into_iter().rfind(|base| *base <= offset).unwrap();
     let at = (offset - segment) as u64 * batch_bytes + byte;
@@ -54,7 +55,7 @@ fn unreadable(log: &Log) -> Vec<i64> {
     unreadable
 }
 
-/// Byte positions in a batch: length, magic, checksum and a record.
+/// The byte positions to corrupt in a batch: one each in the length field, the magic byte, the checksum and a record.
 const PLACES: [u64; 4] = [10, 16, 18, 90];
 
 #[test]
@@ -91,7 +92,7 @@ fn recovery_continues_past_damage() {
         damage(&disk, last - 1, byte, batch_bytes);
         damage(&disk, last, byte, batch_bytes);
         damage(&disk, last + 2, byte, batch_bytes);
-        // The recovery point determines how much of the log is scanned.
+        // The result must not depend on the recovery point, which determines how much of the log is scanned.
         for recovery_point in [BATCHES, last + 2, last, last - 1, 0] {
             let disk = disk.crash(|_| Fate::Kept);
             let known = Checkpointed { recovery_point: EndOffset(recovery_point), ..known };

@@ -1,4 +1,4 @@
-//! After any sequence of operations, a log's producer state matches its batches.
+//! Tests that a log's producer state matches its batches after any sequence of operations.
 
 use crate::common::*;
 use headwater_log::*;
@@ -181,7 +181,8 @@ impl World {
         }
     }
 
-    /// Resends an earlier batch.
+    /// Resends the batch that is `back` batches before the producer's latest. The last five must be recognized as
+    /// duplicates, and older ones rejected as out of order.
     fn repeat(&mut self, producer: usize, back: usize) {
         let known = self.known(producer);
         let Some(place) = known.batches.len().checked_sub(back + 1) else { return };

@@ -87,7 +87,8 @@ fn a_flipped_bit_truncates_past_the_recovery_point_and_is_damage_below_it() {
         damaged[bit / 8] ^= 1 << (bit % 8);
         overwrite(&disk, &file(active, "log"), &damaged);
         let recovered = open_on(&disk, small(), synced_to(active));
-        // A larger base offset looks like a compaction gap. Only the next batch reveals the damage.
+        // Use a weaker check for flips in the base offset (the first 8 bytes). A larger base offset looks like a
+        // compaction gap, and only the next batch reveals the damage.
         if bit < 8 * 8 {
             let Ok(log) = recovered else { continue };
             assert!(log.log_end().0 != 90 || read_all(&log, Offset(0)).len() == all.len());

@@ -1,10 +1,10 @@
-//! Retention of old segments, and record deletion.
+//! Tests the deletion of old segments by retention, and of records by DeleteRecords.
 
 use crate::common::*;
 use headwater_log::*;
 use headwater_types::*;
 
-/// Ten segments of one batch of two records each, a second apart.
+/// Creates a log with ten segments whose timestamps are one second apart. Each holds one batch of two records.
 fn ten_segments(config: LogConfig) -> (MemoryDisk, Log) {
     let (disk, mut log) = new_log(config);
     for n in 0..10 {

@@ -1,4 +1,4 @@
-//! The scrubber finds corruption in data that is not being read.
+//! Tests that the scrubber (the background checksum scan) finds corruption in data that no client reads.
 
 use crate::common::*;
 use crate::compaction::{NOW, clean, close, compacted, map, put};
@@ -11,7 +11,7 @@ fn log_file(base: i64) -> PathBuf {
     partition_dir().join(format!("{base:020}.log"))
 }
 
-/// Several segments of batches with one record each.
+/// Builds a synced log with several segments, in which each batch has one record.
 fn filled() -> (MemoryDisk, Log) {
     let (disk, mut log) = new_log(small());
     for _ in 0..60 {
@@ -22,7 +22,7 @@ fn filled() -> (MemoryDisk, Log) {
     (disk, log)
 }
 
-/// Scrubs to the end. Returns the number of bytes checked, the number of steps, and any damage.
+/// Scrubs the log until its end or the first damage. Returns the bytes checked, the steps taken, and that damage.
 fn scrub(log: &Log, budget_bytes: u64) -> (u64, usize, Option<std::sync::Arc<Damage>>) {
     let (mut bytes, mut steps) = (0, 0);
     let mut at = Some(ScrubCursor::START);
@@ -90,7 +90,7 @@ fn rot_in_a_closed_segment_is_found_though_it_was_verified_before() {
     assert_eq!(read.next, Offset(2));
     assert!(matches!(log.read(Offset(2), limit), Err(ReadError::Damaged(_))));
     assert_eq!(read_all(&log, Offset(3)), all[3 * size as usize..]);
-    // The rest is scrubbed too, and known damage is not reported again.
+    // Scrubbing continues past the damaged batch, and does not report it again.
     assert_eq!(scrub(&log, 300).2, None);
     flip(&disk, &log_file(0), 5 * size + 80, 3);
     assert_eq!(scrub(&log, 300).2.unwrap().offset, Offset(5));

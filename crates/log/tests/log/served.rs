@@ -1,5 +1,5 @@
-//! The log serves only data that was written, regardless of the files' contents. It still serves the batches before and
-//! after damage.
+//! Tests reads from corrupt files. The log must never serve altered data, and must still serve the batches before and
+//! after the damage.
 
 use crate::common::*;
 use headwater_log::*;
@@ -17,7 +17,7 @@ struct Written {
     bytes: Vec<u8>,
 }
 
-/// A log on a disk that was stopped cleanly, and all that was written to it.
+/// A disk with a cleanly closed log, and the batches that were written to that log.
 struct Fixture {
     disk: MemoryDisk,
     known: Checkpointed,
@@ -109,7 +109,7 @@ impl Fixture {
         refused
     }
 
-    /// A copy of the disk, to be damaged.
+    /// Returns a copy of the disk that a test can corrupt without affecting the original.
     fn copy(&self) -> MemoryDisk {
         self.disk.crash(|_| Fate::Kept)
     }
@@ -140,12 +140,13 @@ enum DamageKind {
     },
     Empty,
     Remove,
-    /// Swaps the file with the next segment's.
+    /// Swaps the file with the corresponding file of the next segment.
     Swap,
-    /// Replaces the contents with the next segment's.
+    /// Overwrites the file with a copy of the next segment's corresponding file.
     CopyOfNext,
-    /// Sectors are written to the wrong position. Only whole sectors move, because an arbitrary range could copy a
-    /// batch's CRC and all that it covers onto a batch of the same size, which is undetectable.
+    /// A misdirected write: whole sectors are copied to the wrong position. Arbitrary byte ranges are not used, because
+    /// they could overwrite a batch's CRC and contents with those of another batch of the same size, which cannot be
+    /// detected.
     Misdirected {
         from: usize,
         to: usize,
@@ -247,7 +248,7 @@ proptest! {
         }
         // A missing first segment looks like one that was deleted on purpose.
         let is_gone = matches!(way, DamageKind::Remove) && index == 0 && before_open;
-        // Find the segment's first changed batch.
+        // Find the segment's first batch that the damage affects.
         let whole = |batch: &&Written| {
             batch.segment != segment || batch.position + batch.bytes.len() > position
         };
@@ -261,7 +262,7 @@ proptest! {
             _ => sound..next,
         };
         let refused = fixture.check(&log, damaged.clone(), max_bytes);
-        // Bytes appended to a closed segment hide no records.
+        // Garbage appended to a closed segment leaves all records readable, so no read may fail in that case.
         let is_added = matches!(way, DamageKind::Append { .. });
         prop_assert_eq!(refused > 0, sound < next && !is_added || is_gone);
         let found = log.damage();
@@ -299,7 +300,7 @@ fn a_flipped_bit_anywhere_is_detected() {
     let bits: usize = fixture.batches.iter().map(|batch| batch.bytes.len() * 8).sum();
     let mut done = 0;
     while done < wanted {
-        // A step that is coprime with the number of bits visits all of them.
+        // Spread the flips over the whole log with a large stride. No bit repeats if the stride is coprime with `bits`.
         let bit = done * (bits / wanted * 2 + 7919) % bits;
         done += 1;
         let (mut left, mut index) = (bit / 8, 0);
@@ -351,13 +352,12 @@ fn a_flipped_bit_anywhere_is_detected() {
     }
 }
 
-/// A segment has several chunks of 1 MiB. Each is verified separately, so intact data is served even if another chunk
-/// is damaged.
+/// A segment is verified in separate chunks of 1 MiB, so intact data must be served even if another chunk is damaged.
 #[test]
 fn chunks_are_checked_one_by_one() {
     let config = LogConfig { segment_bytes: 5 << 20, index_interval_bytes: 4096, ..small() };
     let (disk, mut log) = new_log(config.clone());
-    // One batch spans a whole chunk.
+    // The largest batch is over 2 MiB, so it covers at least one whole chunk.
     let sizes = [300_000, 1_000_000, 5_000, 2_500_000, 700_000];
     let config = LogConfig { max_message_bytes: 4 << 20, ..config };
     log.set_config(std::sync::Arc::new(config.clone()));
@@ -396,13 +396,15 @@ fn chunks_are_checked_one_by_one() {
     }
 }
 
-/// An index is rebuilt if an entry points into the middle of a batch, even if the bytes there look like a batch.
+/// Tests that an index is rebuilt if an entry points into the middle of a batch, even if the record value there looks
+/// like a valid batch.
 #[test]
 fn an_index_that_points_inside_a_batch_is_rebuilt() {
     let config = LogConfig { segment_bytes: 1 << 20, ..config() };
     let (disk, mut log) = new_log(config.clone());
     append(&mut log, &records(1, 30)).unwrap();
-    // A record whose value is a batch with a valid CRC and plausible offsets.
+    // Embed a batch with a valid CRC and plausible offsets in the record values, so that bytes inside the outer batch
+    // look like a real batch.
     let inner = records(1, 50).placed(1, 0);
     let mut builder = headwater_protocol::records::BatchBuilder::new(Default::default());
     for _ in 0..2 {
@@ -447,7 +449,8 @@ fn an_index_that_points_inside_a_batch_is_rebuilt() {
     }
 }
 
-/// If every batch has an index entry, the index points exactly at the first batch that exceeds the limit.
+/// Covers an edge case: if every batch has an index entry, the index lookup lands exactly on the first batch that does
+/// not fit into `max_bytes`.
 #[test]
 fn a_read_returns_all_batches_that_fit_even_with_a_dense_index() {
     let config = LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 1, ..small() };

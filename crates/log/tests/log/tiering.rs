@@ -1,4 +1,4 @@
-//! Reading closed segments for an upload, and starting a log from a producer snapshot.
+//! Tests reading closed segments for an upload, and starting a log from a producer snapshot.
 
 use crate::common::*;
 use headwater_log::*;

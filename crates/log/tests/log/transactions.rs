@@ -1,4 +1,4 @@
-//! Open, committed and aborted transactions.
+//! Tests how the log tracks open, committed and aborted transactions.
 
 use crate::common::*;
 use headwater_log::*;
@@ -158,7 +158,8 @@ fn the_last_stable_offset_stays_correct_over_many_transactions() {
     assert_eq!(log.last_stable(log.log_end()), log.log_end());
 }
 
-/// A log whose recovery point is its end, with one abort in its index file and one only in memory.
+/// Returns a log with two aborted transactions: one in the transaction index file, and one indexed only in memory. The
+/// recovery point is at the log end.
 fn with_an_abort_in_memory() -> (MemoryDisk, Log, Checkpointed) {
     let (disk, mut log) = new_log(small());
     for sequence in 0..2 {
@@ -241,7 +242,7 @@ fn the_snapshot_of_a_torn_checkpoint_hides_no_abort_from_the_second_recovery() {
         append(&mut log, &batch).unwrap();
     }
     let known = log.close_clean().unwrap();
-    // The power fails before the index of aborts and the recovery point are durable.
+    // Simulate a power loss before the transaction index and the recovery point became durable.
     for ending in ["txnindex", "txncrc"] {
         disk.run(&DiskTask::Unlink(partition_dir().join(format!("{:020}.{ending}", 0)))).unwrap();
     }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-/// Longer than a test takes, so a wait of this length means a deadlock.
+/// The timeout for detecting a deadlock. It is longer than any of these tests should take.
 const IN_VAIN: Duration = Duration::from_secs(10);
 
 /// A disk whose next directory sync signals its start, and then blocks until the test releases it.

@@ -6,7 +6,7 @@ use headwater_types::{BrokerId, DirectoryId, TopicId, Uuid};
 /// Registers a broker's incarnation. If the same incarnation registers again, it keeps its epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisterBroker {
-    /// Its node id.
+    /// The broker's node id.
     pub broker: BrokerId,
     /// The cluster id stored in the broker's log directories, if any.
     pub cluster_id: Option<String>,
@@ -18,7 +18,7 @@ pub struct RegisterBroker {
     pub features: Vec<(String, FeatureRange)>,
     /// Its rack, if one is configured.
     pub rack: Option<String>,
-    /// The ids of its log directories.
+    /// The ids of the broker's log directories.
     pub log_dirs: Vec<DirectoryId>,
     /// Whether the broker starts fenced. In a multi-node cluster it does, and stays fenced until it has caught up. A
     /// single node may start unfenced.
@@ -31,7 +31,7 @@ pub struct RegisterBroker {
 pub struct ChangeBrokerState {
     /// The broker.
     pub broker: BrokerId,
-    /// Its epoch.
+    /// The broker epoch.
     pub broker_epoch: i64,
     /// The state change.
     pub change: BrokerStateChange,
@@ -43,7 +43,7 @@ pub struct ChangeBrokerState {
 pub enum BrokerStateChange {
     /// Removes the broker from its leaderships and ISRs.
     Fence = 0,
-    /// Lets the broker lead again.
+    /// Unfences the broker, so that it may lead partitions again.
     Unfence = 1,
     /// Hands the broker's leaderships over before it stops.
     ControlledShutdown = 2,
@@ -64,7 +64,7 @@ pub struct LoseDirectories {
     /// Topics whose committed records may not have been synced at the crash, regardless of their current `durability`
     /// setting.
     pub unsynced: Vec<TopicId>,
-    /// Whether the broker was started with `durability=fsync`.
+    /// Whether the broker's static config makes `durability=fsync` the default.
     pub syncs_by_default: bool,
 }
 
@@ -82,7 +82,7 @@ pub struct AllocateProducerIds {
 pub struct UpdateFeatures {
     /// The requested updates.
     pub updates: Vec<FeatureUpdate>,
-    /// Checks everything and changes nothing.
+    /// Whether to only validate the updates, without applying them.
     pub validate_only: bool,
 }
 
@@ -112,7 +112,7 @@ pub enum UpgradeType {
 }
 
 impl UpgradeType {
-    /// The type for Kafka's code.
+    /// Converts the upgrade type code of an UpdateFeatures request. An unrecognized code gives `Unknown`.
     pub const fn from_code(code: i8) -> Self {
         match code {
             1 => Self::Upgrade,

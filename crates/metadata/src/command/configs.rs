@@ -18,7 +18,7 @@ pub struct IncrementalAlterConfigs {
     pub validate_only: bool,
 }
 
-/// Changes to one resource: all of them or none.
+/// The config changes for one resource, which are applied atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceChanges {
     /// The resource to change.
@@ -34,7 +34,7 @@ pub struct ConfigChange {
     pub name: String,
     /// The operation.
     pub op: ConfigOp,
-    /// The operand. Only [`ConfigOp::Delete`] allows null.
+    /// The value to set, append or subtract. Only [`ConfigOp::Delete`] allows `None`.
     pub value: Option<String>,
 }
 
@@ -44,7 +44,7 @@ pub struct ConfigChange {
 pub enum ConfigOp {
     /// Sets the config to the given value.
     Set = 0,
-    /// Goes back to the default.
+    /// Removes the override, so that the config reverts to its default.
     Delete = 1,
     /// Appends values to a list config, skipping those that it already contains.
     Append = 2,
@@ -53,7 +53,7 @@ pub enum ConfigOp {
 }
 
 impl ConfigOp {
-    /// The operation for Kafka's code.
+    /// Converts an IncrementalAlterConfigs operation code. Returns `None` for an unknown code.
     pub const fn from_code(code: i8) -> Option<Self> {
         match code {
             0 => Some(Self::Set),

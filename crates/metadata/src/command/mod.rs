@@ -155,7 +155,7 @@ pub type ItemResult<T> = Result<T, CommandError>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {}", code.name(), message.as_deref().unwrap_or(code.meaning()))]
 pub struct CommandError {
-    /// Kafka's code.
+    /// The Kafka error code.
     pub code: ErrorCode,
     /// Kafka's error message, if it has one. Tools show it.
     pub message: Option<String>,

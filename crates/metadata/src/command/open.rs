@@ -11,7 +11,7 @@ pub enum OpenCommand {
     /// A `Command` that does not carry an encoded `Extension`. Convert a caller's `Command` with `From`, which unpacks
     /// such an extension.
     Plain(Command),
-    /// A command of `headwater.version` 3 or later.
+    /// A command that requires the feature `headwater.version` at level 3 or higher.
     Extension(Extension),
     /// An extension that this version cannot decode. A node forwards it unchanged, and the active controller rejects
     /// it.
@@ -46,7 +46,7 @@ impl From<Extension> for OpenCommand {
 }
 
 impl OpenReply {
-    /// Returns the reply to an [`OpenCommand::Plain`].
+    /// Returns the inner reply if this is the reply to an [`OpenCommand::Plain`], or `None` otherwise.
     pub fn into_plain(self) -> Option<CommandReply> {
         let Self::Plain(reply) = self else { return None };
         Some(reply)

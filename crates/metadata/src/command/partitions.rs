@@ -5,7 +5,7 @@ use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicP
 /// A leader's request to change the ISRs of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartition {
-    /// The leader.
+    /// The broker id of the leader that sends the request.
     pub broker: BrokerId,
     /// The leader's broker epoch.
     pub broker_epoch: i64,
@@ -18,7 +18,7 @@ pub struct AlterPartition {
 pub struct PartitionAlteration {
     /// The partition.
     pub partition: TopicPartition,
-    /// The epoch in which the sender leads.
+    /// The sender's leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch that the sender last saw.
     pub partition_epoch: i32,
@@ -79,7 +79,7 @@ pub struct Reassignment {
     pub topic: String,
     /// The partition.
     pub partition: PartitionIndex,
-    /// The brokers, the preferred leader first. `None` cancels the running reassignment.
+    /// The target replicas, with the preferred leader first. `None` cancels the reassignment in progress.
     pub replicas: Option<Vec<BrokerId>>,
 }
 
@@ -88,7 +88,7 @@ pub struct Reassignment {
 pub struct ElectLeaders {
     /// The type of election.
     pub election: ElectionType,
-    /// Which partitions; `None` for all.
+    /// The partitions to elect leaders for, or `None` for all.
     pub partitions: Option<Vec<TopicPartition>>,
 }
 

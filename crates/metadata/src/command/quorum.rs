@@ -7,7 +7,7 @@ use headwater_types::{BrokerId, DirectoryId, EndOffset, LeaderEpoch};
 pub struct VoterKey {
     /// The node.
     pub node: BrokerId,
-    /// The directory's `directory.id`. It is zero until the node has reported it.
+    /// The `directory.id` of the node's metadata log directory. It is zero until the node has reported it.
     pub directory: DirectoryId,
 }
 
@@ -20,7 +20,7 @@ pub struct QuorumProgress {
     pub epoch: LeaderEpoch,
     /// The offset just after the last committed entry.
     pub high_watermark: EndOffset,
-    /// The voters by node id.
+    /// The voters, ordered by node id.
     pub voters: Vec<MemberProgress>,
     /// The non-voting members, ordered by node id.
     pub observers: Vec<MemberProgress>,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// Creates topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreateTopics {
-    /// The topics in request order, which the reply keeps.
+    /// The topics, in request order. The reply uses the same order.
     pub topics: Vec<NewTopic>,
     /// Checks everything and changes nothing.
     pub validate_only: bool,
@@ -20,7 +20,7 @@ pub struct NewTopic {
     pub name: String,
     /// The partition count. It is -1 to use the default, or if `assignments` is given.
     pub partitions: i32,
-    /// The replication factor; -1 for the default, or with `assignments`.
+    /// The replication factor. It is -1 to use the default, or if `assignments` is given.
     pub replication_factor: i16,
     /// The replicas of each partition, if the caller assigns them manually.
     pub assignments: Vec<(PartitionIndex, Vec<BrokerId>)>,
@@ -43,9 +43,9 @@ impl Default for NewTopic {
 /// A topic that was created, or that passed validation with `validate_only`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id.
+    /// The topic id.
     pub id: TopicId,
-    /// Its name.
+    /// The topic's name.
     pub name: Arc<str>,
     /// How many partitions it has.
     pub partitions: i32,
@@ -85,7 +85,7 @@ pub struct DeletedTopic {
 pub struct CreatePartitions {
     /// The topics in request order, which the reply keeps.
     pub topics: Vec<MorePartitions>,
-    /// Checks everything and changes nothing.
+    /// Whether to validate the request without creating any partitions.
     pub validate_only: bool,
 }
 
@@ -103,11 +103,11 @@ pub struct MorePartitions {
 /// Creates a topic from partitions that already exist in a broker's log directories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdoptTopic {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
     /// The topic id stored in its partition directories.
     pub id: TopicId,
-    /// The broker that has the partitions. It becomes the only replica.
+    /// The broker whose log directories hold the partitions. It becomes their only replica.
     pub broker: BrokerId,
     /// The partitions by index, without gaps.
     pub partitions: Vec<AdoptedPartition>,
@@ -116,7 +116,7 @@ pub struct AdoptTopic {
     pub last_producer: Option<ProducerId>,
     /// The topic configs.
     pub configs: Vec<(String, Option<String>)>,
-    /// Checks everything and changes nothing.
+    /// If true, the command is only validated, not applied.
     pub validate_only: bool,
 }
 
@@ -125,6 +125,6 @@ pub struct AdoptTopic {
 pub struct AdoptedPartition {
     /// The log directory that holds it.
     pub directory: DirectoryId,
-    /// The latest leader epoch in its log, if any. The new leader gets a higher one.
+    /// The latest leader epoch in the partition's log, if any. The new leader gets a higher epoch.
     pub last_epoch: Option<LeaderEpoch>,
 }

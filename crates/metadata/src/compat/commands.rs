@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn the_released_codec_keeps_unknown_fields_of_a_known_extension() {
-        // Field 1 is an empty list of ACLs or of results. Field 1000 is unknown.
+        // The same bytes decode as a command and as an outcome: field 1 is an empty list of ACLs or of results,
+        // respectively. Field 1000 is unknown to both.
         let bytes = b"\xc2\x02\x05\x0a\x00\xc2\x3e\x00";
         assert_eq!(Command::decode(bytes).unwrap().encode(), bytes);
         assert_eq!(encode_outcome(&decode_outcome(bytes).unwrap()), bytes);

@@ -36,7 +36,7 @@ typed_config! {
         socket_request_max_bytes: usize = "socket.request.max.bytes";
         /// `None` uses the OS default.
         socket_send_buffer_bytes: Option<usize> = "socket.send.buffer.bytes", socket_buffer;
-        /// `None` uses the OS default.
+        /// The socket receive buffer size, or `None` for the OS default.
         socket_receive_buffer_bytes: Option<usize> = "socket.receive.buffer.bytes", socket_buffer;
         /// The TCP listen backlog; 1024 if it is not set.
         socket_listen_backlog_size: i32 = "socket.listen.backlog.size",
@@ -46,9 +46,9 @@ typed_config! {
         /// Maps a host name or address to its connection limit.
         max_connections_per_ip_overrides: BTreeMap<String, usize> = "max.connections.per.ip.overrides",
             |from, name| parse_counts(from.text(name).unwrap_or_default());
-        /// In connections per second.
+        /// The broker-wide limit on new connections per second.
         max_connection_creation_rate: usize = "max.connection.creation.rate";
-        /// The per-listener overrides, by listener name.
+        /// The per-listener overrides of `max.connections`, by listener name.
         max_connections_by_listener: BTreeMap<String, usize> = "max.connections", by_listener;
         /// The per-listener overrides, by listener name.
         max_connection_creation_rate_by_listener: BTreeMap<String, usize> = "max.connection.creation.rate", by_listener;
@@ -65,7 +65,7 @@ typed_config! {
         log_retention_check_interval_ms: u64 = "log.retention.check.interval.ms";
         /// The rate at which the scrubber checks closed segments for corruption; 0 disables it.
         log_scrub_bytes_per_second: u64 = "log.scrub.bytes.per.second";
-        /// `None` for no limit.
+        /// How much page cache the replicas that no consumer reads may use in total, or `None` for no limit.
         log_unread_cache_bytes: Option<u64> = "log.unread.cache.bytes",
             |from, name| from.get::<i64>(name).try_into().ok();
         /// The smallest `segment.bytes` that a topic may have.
@@ -130,7 +130,7 @@ typed_config! {
         controlled_shutdown_enable: bool = "controlled.shutdown.enable";
         /// The leader's replication throttle in bytes per second, or `None` for no limit.
         leader_replication_throttled_rate: Option<u64> = "leader.replication.throttled.rate", if_set;
-        /// In bytes a second; `None` for no limit.
+        /// The follower's replication throttle in bytes per second, or `None` for no limit.
         follower_replication_throttled_rate: Option<u64> = "follower.replication.throttled.rate", if_set;
         /// Whether the leader directs consumers to a replica in their own rack.
         selects_replica_by_rack: bool = "replica.selector.class",
@@ -147,7 +147,7 @@ typed_config! {
         replica_socket_timeout_set_ms: Option<u64> = "replica.socket.timeout.ms", if_set;
         /// The connection setup timeout, or `None` if it is not set explicitly.
         socket_connection_setup_timeout_set_ms: Option<u64> = "socket.connection.setup.timeout.ms", if_set;
-        /// `None` uses the OS default.
+        /// The socket receive buffer size for replica fetches. `None` uses the OS default.
         replica_socket_receive_buffer_bytes: Option<usize> = "replica.socket.receive.buffer.bytes", socket_buffer;
         metadata_snapshot_bytes: u64 = "metadata.log.max.record.bytes.between.snapshots";
         /// 0 disables time-based snapshots.

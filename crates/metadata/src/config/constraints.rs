@@ -1,7 +1,7 @@
 //! Apache Kafka's constraints on broker settings that go beyond a single value.
 //!
 //! At startup, a broker rejects the same settings as Kafka 4.3.1, with Kafka's messages. If none of the settings
-//! involved has an effect in Headwater, it only warns, because the file may have been in use for a long time.
+//! involved has an effect in Headwater, the broker only warns, so that an existing config file keeps working.
 
 use super::lints::LintWarning;
 use super::merged::MergedSettings;
@@ -11,7 +11,7 @@ use super::sources::SourceLocation;
 use super::spec::{Status, split_list};
 use super::table::ConfigTable;
 
-/// Codecs have the numbers 0 to 4.
+/// The highest compression codec id (zstd).
 const CODEC_MAX: i64 = 4;
 
 /// How one setting must compare with another one.
@@ -168,7 +168,8 @@ impl ConstraintChecker<'_> {
             ),
         ] {
             match self.int_pair(wait, other) {
-                // Only warn, because a single node does not replicate and has always accepted these values.
+                // On a single node, only warn, because it does not replicate and earlier releases accepted these values
+                // there.
                 Some((wait_ms, other_ms)) if wait_ms > other_ms && self.merged.is_single_node() => {
                     self.warn(&[wait, other], text);
                 }

@@ -45,7 +45,7 @@ const BITNAMI_VARIABLES: [&str; 11] = [
 
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
-/// A name and a password.
+/// A SASL user's name and password.
 type User = (String, String);
 
 /// The container images' variables that are not Kafka settings.

@@ -58,7 +58,7 @@ pub struct Synonym {
 /// One config as DescribeConfigs shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
-    /// Its name.
+    /// The config's name.
     pub name: String,
     /// The effective value; `None` if there is none, or if it is sensitive.
     pub value: Option<String>,
@@ -68,7 +68,7 @@ pub struct DescribedConfig {
     pub read_only: bool,
     /// Whether the value is hidden.
     pub sensitive: bool,
-    /// Its type; `None` for a name that the table does not have.
+    /// The config's type; `None` if the config table does not have this name.
     pub config_type: Option<ConfigType>,
     /// The settings that can supply the value, in order of precedence.
     pub synonyms: Vec<Synonym>,
@@ -111,7 +111,7 @@ fn describe_topic_config(
     }
 }
 
-/// Every config of a broker.
+/// Describes a broker's configs.
 pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
     let mut names: BTreeMap<&str, Option<&'static ConfigSpec>> = BTreeMap::new();
     for spec in ConfigTable::get().brokers().filter(|spec| !spec.internal) {
@@ -126,7 +126,7 @@ pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
         .collect()
 }
 
-/// The cluster's dynamic defaults: the configs of the broker resource without a name.
+/// Describes the cluster-wide dynamic broker defaults, which belong to the broker resource with an empty name.
 pub fn describe_cluster_default(layers: Layers<'_>) -> Vec<DescribedConfig> {
     layers
         .cluster_default
@@ -180,7 +180,7 @@ fn spec_of(name: &str) -> Option<&'static ConfigSpec> {
 /// The config that `listener.name.<listener>.<config>` overrides.
 fn overridden(name: &str) -> Option<&str> {
     let config = listener_config(name)?;
-    // Some names also have a SASL mechanism as a prefix.
+    // Also strip a SASL mechanism prefix, as in `plain.sasl.jaas.config`.
     let of_mechanism = PER_MECHANISM.iter().find(|of_mechanism| config.ends_with(**of_mechanism));
     Some(of_mechanism.copied().unwrap_or(config))
 }
@@ -256,7 +256,7 @@ fn synonym(name: &str, value: Option<String>, source: ConfigSource) -> Synonym {
     Synonym { name: name.to_owned(), value, source }
 }
 
-/// Every config of a group with these overrides.
+/// Describes all configs of a group, with its `overrides` applied.
 pub fn describe_group(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
     let specs = ConfigTable::get().groups();
     specs.map(|spec| describe_group_config(spec, layers, overrides)).collect()

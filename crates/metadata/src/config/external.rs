@@ -40,7 +40,7 @@ impl ExternalSources {
         self.files.is_some_and(|read| !read(path).is_err_and(is_missing))
     }
 
-    /// The text of a file, without a byte order mark and final line ends.
+    /// Reads a text file, and strips its byte order mark and trailing newlines.
     pub fn text(&self, path: &str) -> Result<String, String> {
         let no_reader =
             || io::Error::other("the program has not called ServerConfigBuilder::files");

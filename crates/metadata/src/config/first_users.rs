@@ -1,6 +1,7 @@
 //! The SCRAM users that a new cluster begins with: `--add-scram` in the syntax of `kafka-storage` (KIP-900).
 //!
-//! They enter the metadata log together with the cluster's id. No error quotes its input, which holds a password.
+//! These users are written to the metadata log together with the cluster id. Error messages never quote the input,
+//! because it contains a password.
 
 use super::ServerConfig;
 use crate::command::open::OpenCommand;
@@ -20,7 +21,7 @@ const FILE_HEADER: &[u8] = b"headwater first users 1\n";
 const EXPECTED: &str =
     "expected SCRAM-SHA-256=[name=NAME,password=PASSWORD], or the same with SCRAM-SHA-512";
 
-/// One argument of `--add-scram`.
+/// An initial SCRAM user, parsed from one `--add-scram` argument.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FirstUser {
@@ -119,13 +120,13 @@ impl FirstUser {
 
 #[doc(hidden)]
 impl ServerConfig {
-    /// Takes one argument of `--add-scram`.
+    /// Parses one `--add-scram` argument, and adds the user that it defines.
     pub fn add_scram(&mut self, text: &str) -> Result<(), String> {
         self.added_users.push(text.parse().map_err(|error| format!("--add-scram: {error}"))?);
         Ok(())
     }
 
-    /// The users from the environment and the command line, lowest precedence first.
+    /// The initial SCRAM users from the environment and the command line, lowest precedence first.
     pub fn first_users(&self) -> Vec<FirstUser> {
         let of_image = self.first_users.iter().map(|((hash, name), password)| FirstUser {
             name: name.clone(),

@@ -1,4 +1,4 @@
-//! Validates group configs. Their bounds are broker configs.
+//! Validates group configs against the minimum and maximum values set in the broker configs.
 
 use super::layers::{Layers, Overrides, as_int, default_value};
 use super::problem::ConfigProblem;

@@ -5,7 +5,7 @@ use super::server::ServerConfig;
 use headwater_security::jaas;
 use std::collections::BTreeMap;
 
-/// The variables whose options reach Kafka's Java process, lowest precedence first.
+/// The environment variables that pass JVM options to Kafka, lowest precedence first.
 const VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "EXTRA_ARGS", "KAFKA_OPTS"];
 
 impl ServerConfig {

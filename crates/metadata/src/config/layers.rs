@@ -38,7 +38,7 @@ impl<'a> fmt::Debug for Layers<'a> {
 }
 
 impl<'a> Layers<'a> {
-    /// Only the static config, without dynamic overrides.
+    /// Creates layers that hold only the static config, without dynamic overrides.
     pub fn at_start(server: &'a ServerConfig) -> Layers<'a> {
         Layers { server, cluster_default: &NONE, broker: &NONE }
     }
@@ -57,7 +57,7 @@ impl<'a> Layers<'a> {
             .map(AsRef::as_ref)
     }
 
-    /// The value in force of one broker config.
+    /// The effective value of one broker config.
     pub fn value(&self, name: &str) -> Option<Value> {
         let spec = ConfigTable::get().broker(name)?;
         [self.broker, self.cluster_default, self.server.given()]

@@ -138,7 +138,7 @@ fn is_windows_path(dir: &str) -> bool {
     (drive && characters.next() == Some(':')) || dir.chars().any(char::is_control)
 }
 
-/// Matches paths with shell syntax, such as `"/data"`, `~/data` and `${DATA}`.
+/// Whether a path contains unexpanded shell syntax, as in `"/data"`, `~/data` or `${DATA}`.
 fn has_shell_syntax(dir: &str) -> bool {
     dir.starts_with(['"', '\'', '~']) || dir.contains('$')
 }

@@ -121,7 +121,7 @@ impl ServerConfig {
     }
 }
 
-/// Whether a running broker applies a change of a listener's setting.
+/// Whether a listener setting can be changed without restarting the broker.
 fn is_dynamic(name: &str) -> bool {
     find_spec(name).is_some_and(|row| {
         PER_LISTENER_ONLY.contains(&row.name) || row.name.starts_with("max.connection")

@@ -21,7 +21,7 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    /// Kafka's name.
+    /// The protocol's name in Kafka's configs.
     pub const fn name(self) -> &'static str {
         match self {
             SecurityProtocol::Plaintext => "PLAINTEXT",
@@ -69,7 +69,7 @@ pub struct Listener {
     /// A host name or IP address, without brackets around IPv6. An empty host means all interfaces in `listeners`, and
     /// this machine's host name in `advertised.listeners`.
     pub host: String,
-    /// The port; 0 takes a free one.
+    /// The port. With 0, the operating system picks a free one.
     pub port: u16,
 }
 
@@ -111,7 +111,7 @@ pub enum ListenerError {
         /// The invalid list entry.
         text: String,
     },
-    /// Nothing before `://`.
+    /// The listener name before `://` is empty.
     #[error("{config}: The provided listener name is null or empty string in {text}")]
     NoName {
         /// `listeners` or `advertised.listeners`.
@@ -143,7 +143,7 @@ pub enum ListenerError {
     SameName {
         /// `listeners` or `advertised.listeners`.
         config: &'static str,
-        /// The whole list.
+        /// The config's full list of listeners.
         listeners: String,
     },
     /// Two listeners have the same port.
@@ -154,7 +154,7 @@ pub enum ListenerError {
     SamePort {
         /// `listeners` or `advertised.listeners`.
         config: &'static str,
-        /// The whole list.
+        /// All listeners in that config.
         listeners: String,
     },
     /// An entry of the map is not of the form `NAME:PROTOCOL`.
@@ -166,7 +166,7 @@ pub enum ListenerError {
         /// The invalid entry.
         text: String,
     },
-    /// A protocol that does not exist.
+    /// `listener.security.protocol.map` names an unknown security protocol.
     #[error(
         "Invalid security protocol `{protocol}` defined in listener.security.protocol.map (known: \
          PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL)"
@@ -175,7 +175,8 @@ pub enum ListenerError {
         /// The protocol's name as it was given.
         protocol: String,
     },
-    /// A protocol that is not implemented. All four are implemented now, so this error no longer occurs.
+    /// A listener uses an unimplemented security protocol. This error no longer occurs, because all four of Kafka's
+    /// protocols are implemented.
     #[error(
         "listener {name} uses {protocol}, which is not yet supported: only PLAINTEXT listeners \
          work so far"
@@ -192,7 +193,7 @@ pub enum ListenerError {
          address. (set advertised.listeners to what clients shall connect to)"
     )]
     NotRoutable,
-    /// Advertised, but not listened on.
+    /// A listener is in `advertised.listeners` but not in `listeners`.
     #[error(
         "advertised.listeners listener names must be equal to or a subset of the ones defined in \
          listeners. Found {found}. The valid options based on the current configuration are \
@@ -218,7 +219,7 @@ pub enum ListenerError {
 /// Listener name to protocol.
 pub(super) type ProtocolMap = BTreeMap<String, SecurityProtocol>;
 
-/// Reads `NAME:PROTOCOL,NAME:PROTOCOL`.
+/// Parses a listener security protocol map of the form `NAME:PROTOCOL,NAME:PROTOCOL`.
 pub(super) fn parse_protocol_map(text: &str) -> Result<ProtocolMap, ListenerError> {
     let mut map = ProtocolMap::new();
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {

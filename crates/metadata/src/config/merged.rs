@@ -123,7 +123,7 @@ impl MergedSettings {
 
     /// Validates all settings. With `strict`, an unknown name is an error.
     pub fn resolve(mut self, strict: bool) -> Result<ServerConfig, ServerConfigErrors> {
-        // In older versions of Kafka, -1 means "generate an id".
+        // Treat `broker.id=-1` as unset. In older versions of Kafka it means "generate an id".
         if self.text("broker.id") == Some("-1") && self.text("node.id").is_none() {
             self.settings.remove("broker.id");
         }

@@ -7,7 +7,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ConfigProblem {
-    /// The code for the response.
+    /// The Kafka error code to return to the client.
     pub code: ErrorCode,
     /// The text for the response.
     pub message: String,

@@ -174,8 +174,8 @@ pub(super) fn check_node(
 /// Checks one setting of a node that uses TLS, SASL or an authorizer.
 fn check_value(Setting { name, value, .. }: &Setting) -> Result<(), String> {
     let (Some(row), value) = (find_spec(name), value.trim()) else {
-        // Catch a misspelt `ssl.client.auth`, such as a prefix without a listener name. Confluent's settings are
-        // exempt, because they are for its HTTP ports.
+        // Catch a misspelt `ssl.client.auth`, such as one whose listener prefix lacks the listener's name.
+        // `confluent.*` settings are exempt, because they configure Confluent's HTTP ports.
         return match name.contains("client.auth")
             && name.contains("ssl.")
             && !name.starts_with("confluent.")

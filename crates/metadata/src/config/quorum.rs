@@ -79,7 +79,7 @@ impl ServerConfig {
         self.roles.contains(&Role::Controller)
     }
 
-    /// Whether this node connects to a quorum or listens for one. Otherwise no other node can join it.
+    /// Whether this node makes or accepts quorum connections. If it does neither, no other node can join its cluster.
     pub fn uses_quorum_network(&self) -> bool {
         let names_quorum = !self.voters.is_empty() || !self.bootstrap_controllers.is_empty();
         self.roles.len() == 1 || (names_quorum && !self.controller_listeners.is_empty())
@@ -102,7 +102,7 @@ impl ServerConfig {
         (is_single && is_wildcard(&self.controller_listeners.first()?.host)).then_some(&own.host)
     }
 
-    /// The number of brokers that the settings imply: the number of voters on a node with both roles, otherwise one.
+    /// The expected broker count: the number of quorum voters if this node is both broker and controller, otherwise 1.
     #[doc(alias = "promised_brokers")]
     pub fn expected_brokers(&self) -> usize {
         if self.roles.len() == 1 { 1 } else { self.voters.len().max(1) }

@@ -96,7 +96,7 @@ fn spec_for_alter(resource: &ConfigResource, name: &str) -> Option<&'static Conf
 }
 
 impl TableRules {
-    /// The rules of a cluster whose nodes were started with these settings.
+    /// Creates the config validation rules for a cluster whose nodes have the static config `server`.
     pub fn of(server: ServerConfig) -> Self {
         Self { server }
     }
@@ -135,7 +135,8 @@ impl TableRules {
     }
 }
 
-/// Checks all overrides of a topic, also against each other and against what it inherits.
+/// Validates each of a topic's config overrides, and checks that they are consistent with each other and with the
+/// inherited broker defaults.
 fn validate_topic_configs(layers: Layers<'_>, overrides: &Overrides) -> Result<(), ConfigProblem> {
     for name in overrides.keys() {
         topic_spec(name)?;
@@ -279,7 +280,7 @@ fn validate_broker_value(name: &str, text: &str) -> Result<(), ConfigProblem> {
         ("log.retention.ms", Value::Int(0)) => {
             demand("log.retention.ms must be unlimited (-1) or, greater than or equal to 1")
         }
-        // Kafka fails with "/ by zero" here.
+        // Kafka also rejects 0, but with the message "/ by zero".
         ("log.cleaner.threads", Value::Int(0)) => demand("log.cleaner.threads must be at least 1"),
         ("log.roll.ms", Value::Int(n)) if n < 1 => {
             demand("log.roll.ms must be greater than or equal to 1")

@@ -1,4 +1,4 @@
-//! Keeps the passwords among the settings out of `Debug`.
+//! Hides the values of password settings in `Debug` output.
 
 use super::layers::Overrides;
 use super::listener_settings::find_spec;

@@ -38,9 +38,9 @@ pub enum Role {
 /// Where metrics and health are served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsListener {
-    /// A host name or address, IPv6 without brackets.
+    /// A host name or IP address. An IPv6 address has no brackets.
     pub host: String,
-    /// The port; 0 takes a free one.
+    /// The port, or 0 to let the OS pick a free one.
     pub port: u16,
 }
 
@@ -103,7 +103,7 @@ pub struct ServerConfig {
     pub log_dirs_create: bool,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// `metrics.listener`; `None` where it is turned off.
+    /// The `metrics.listener` setting, or `None` if that listener is disabled.
     pub metrics_listener: Option<MetricsListener>,
     /// `metrics.remote.changes`: whether clients on other machines may make changes through the metrics listener.
     pub metrics_remote_changes: bool,
@@ -132,7 +132,7 @@ pub enum ServerConfigError {
     /// The listeners are invalid.
     #[error(transparent)]
     Listener(#[from] ListenerError),
-    /// The settings violate one of Kafka's constraints that go beyond a single value.
+    /// The settings violate a Kafka constraint other than the validation of individual values.
     #[error("{0}")]
     Demand(String),
     /// A setting needs a feature that is not supported yet.
@@ -154,7 +154,7 @@ pub struct ServerConfigErrors {
 }
 
 impl ServerConfigErrors {
-    /// Fails if the list is not empty.
+    /// Returns `errors` as one error, or `Ok` if there are none.
     pub(super) fn check(errors: Vec<ServerConfigError>) -> Result<(), ServerConfigErrors> {
         let mut errors = errors.into_iter();
         errors
@@ -206,7 +206,7 @@ impl ServerConfigBuilder {
         }
     }
 
-    /// Takes the text of a Java properties file.
+    /// Reads settings from the text of a Java properties file.
     ///
     /// # Errors
     /// The text has a malformed escape sequence.
@@ -264,7 +264,7 @@ impl ServerConfigBuilder {
         self
     }
 
-    /// Takes one `KEY=VALUE` of the command line.
+    /// Adds a setting from a `KEY=VALUE` command-line argument.
     ///
     /// # Errors
     /// `text` has no `=`, or its key is empty.
@@ -421,7 +421,7 @@ impl Default for ServerConfig {
 }
 
 impl ServerConfig {
-    /// Begins with nothing but the defaults.
+    /// Creates a builder with every setting at its default.
     pub fn builder() -> ServerConfigBuilder {
         ServerConfigBuilder::default()
     }

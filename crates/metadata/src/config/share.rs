@@ -11,7 +11,7 @@ pub enum ShareStart {
     Latest,
     /// At the first record.
     Earliest,
-    /// At the first record that is at most this many ms old.
+    /// At the first record that is no older than this duration, in ms.
     ByDuration(i64),
 }
 
@@ -35,7 +35,7 @@ pub struct ShareGroupConfig {
 }
 
 impl ShareGroupConfig {
-    /// The settings of a group on a broker.
+    /// Resolves a share group's effective configs from its overrides and the broker's defaults.
     pub fn resolve(broker: &BrokerConfig, image: &Image, group: &str) -> Self {
         let resource = ConfigResource { kind: ConfigResourceKind::Group, name: group.into() };
         match image.configs(&resource) {

@@ -20,10 +20,10 @@ pub enum SourceLocation {
     },
     /// An environment variable.
     Environment {
-        /// Its name.
+        /// The variable's name.
         variable: String,
     },
-    /// `--set`.
+    /// A `--set` option on the command line.
     CommandLine,
     /// The program that embeds the broker.
     Program,
@@ -64,16 +64,16 @@ impl fmt::Debug for Setting {
     }
 }
 
-/// Why a source cannot be read.
+/// Why a configuration source cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {
-    /// `\u` without four hexadecimal digits.
+    /// A `\u` escape is not followed by four hexadecimal digits.
     #[error("{place}: malformed \\uxxxx encoding (write \\\\ for a backslash)")]
     Escape {
         /// The location of the malformed escape sequence.
         place: SourceLocation,
     },
-    /// Not TOML.
+    /// The file is not valid TOML.
     #[error("{file}: {what}")]
     Toml {
         /// The file.
@@ -90,7 +90,7 @@ pub enum SourceError {
         file: String,
         /// The setting's name.
         name: String,
-        /// The kind of value that it holds.
+        /// The kind of TOML value that was found.
         what: &'static str,
     },
     /// `--set` without `=`.
@@ -101,7 +101,7 @@ pub enum SourceError {
     },
 }
 
-/// Reads a properties text.
+/// Parses the contents of a properties file. `file` is its name, for source locations.
 pub(super) fn from_properties(file: &str, text: &str) -> Result<Vec<Setting>, SourceError> {
     let place = |line| SourceLocation::File { file: file.to_owned(), line: Some(line) };
     let entries =
@@ -112,7 +112,7 @@ pub(super) fn from_properties(file: &str, text: &str) -> Result<Vec<Setting>, So
         .collect())
 }
 
-/// Reads a TOML text: keys may be dotted or nested in tables, lists become comma-separated texts.
+/// Parses settings from TOML. Keys may be dotted or nested in tables. Lists become comma-separated strings.
 pub(super) fn from_toml(file: &str, text: &str) -> Result<Vec<Setting>, SourceError> {
     let table: toml::Table = text.parse().map_err(|error: toml::de::Error| SourceError::Toml {
         file: file.to_owned(),
@@ -196,7 +196,7 @@ const KAFKA_RESERVED: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
-/// `HEADWATER_` variables that configure the surrounding programs and are not broker settings.
+/// `HEADWATER_` variables that are not broker settings, such as those of the command-line tools.
 const ENVIRONMENT_RESERVED: &[&str] = &[
     "HEADWATER_BOOTSTRAP_SERVER",
     "HEADWATER_CONFIG",

@@ -86,17 +86,17 @@ pub enum Check {
     GzipLevel,
     /// An inclusive range of floating-point numbers.
     Ratio(f64, f64),
-    /// One of these texts.
+    /// One of these strings, case-sensitive.
     OneOf(&'static [&'static str]),
     /// One of these strings, ignoring case.
     OneOfAnyCase(&'static [&'static str]),
     /// A possibly empty list whose elements must be among these values.
     SomeOf(&'static [&'static str]),
-    /// A list of one or more of these texts.
+    /// A non-empty list whose elements must be among these values.
     AtLeastOneOf(&'static [&'static str]),
     /// A list with at least one element.
     NonEmptyList,
-    /// A text with at least one character.
+    /// A non-empty string.
     NonEmpty,
     /// `partition:broker` pairs, or `*`.
     ThrottledReplicas,
@@ -126,7 +126,7 @@ pub enum UpdateMode {
     ClusterWide,
 }
 
-/// How far Headwater honours a config.
+/// Whether a config has an effect in Headwater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     /// The config is implemented and takes effect.
@@ -150,7 +150,7 @@ pub struct ConfigSpec {
     pub check: Check,
     /// The config's importance level, as in Kafka's documentation.
     pub importance: Importance,
-    /// Whether it can change while brokers run; topic and group configs always can.
+    /// Whether the config can be updated dynamically. Topic and group configs always can.
     pub update: UpdateMode,
     /// To what extent Headwater supports this config.
     pub status: Status,
@@ -173,7 +173,7 @@ pub enum Value {
     Double(f64),
     /// The parts of a list.
     List(Vec<String>),
-    /// Anything else.
+    /// A value of any other config type, kept as text.
     Text(String),
 }
 
@@ -194,7 +194,7 @@ impl ConfigSpec {
     /// Parses a config value, and checks its type and range.
     ///
     /// # Errors
-    /// The value is invalid. The error has Kafka's message for the sender.
+    /// The value is invalid. The error has the message that Kafka would return to the client.
     pub fn parse(&self, text: &str) -> Result<Value, ConfigProblem> {
         let value = self.parse_type(text)?;
         self.check_value(&value)?;
@@ -369,13 +369,13 @@ pub(super) fn split_list(text: &str) -> Vec<String> {
     trimmed.split(',').map(|part| part.trim().to_owned()).collect()
 }
 
-/// Removes duplicates and keeps the first of each, because Kafka tolerates them.
+/// Removes duplicates, keeping the first occurrence. As in Kafka, a duplicate in a list config is not an error.
 fn distinct(parts: Vec<String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     parts.into_iter().filter(|part| seen.insert(part.clone())).collect()
 }
 
-/// Parses a double as Java does: `NaN` and `Infinity` only in that spelling.
+/// Parses a double. As in Java, `NaN` and `Infinity` must be spelled exactly so; `nan` and `inf` are rejected.
 fn parse_double(text: &str) -> Option<f64> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let spelled = matches!(unsigned, "NaN" | "Infinity");

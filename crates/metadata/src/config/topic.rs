@@ -20,10 +20,10 @@ pub struct CleanupPolicy {
     pub delete: bool,
 }
 
-/// `compression.type`: how batches are stored.
+/// `compression.type`: the codec with which the broker stores batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CompressionType {
-    /// As the producer sent them.
+    /// Batches keep the producer's compression.
     #[default]
     Producer,
     /// Without compression.
@@ -38,7 +38,7 @@ pub enum CompressionType {
     Zstd,
 }
 
-/// `message.timestamp.type`: whose clock stamps records.
+/// `message.timestamp.type`: whether the producer or the broker sets a record's timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampType {
     /// The producer sets the timestamp.
@@ -51,7 +51,7 @@ pub enum TimestampType {
 /// The `durability` config, which decides when a write with `acks=all` is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
-    /// Once every in-sync replica has the records on stable storage.
+    /// The write is acknowledged once every in-sync replica has fsynced the records.
     #[default]
     Fsync,
     /// Once every in-sync replica has the records, in memory or on disk. This is Kafka's behaviour.
@@ -63,7 +63,7 @@ pub enum Durability {
 pub enum RecordValidation {
     /// Checks only the lengths, the CRC and the consistency of the batch header.
     Header,
-    /// The header checks plus every record, as in Apache Kafka.
+    /// Checks the batch header and also every record, as Apache Kafka does.
     #[default]
     Full,
 }
@@ -103,10 +103,10 @@ typed_config! {
     #[derive(Clone, Debug, PartialEq)]
     #[non_exhaustive]
     pub struct TopicConfig from Finder<'_> {
-        /// If it includes neither `delete` nor `compact`, data is kept forever.
+        /// If the policy includes neither `delete` nor `compact`, data is kept forever.
         cleanup_policy: CleanupPolicy = "cleanup.policy", cleanup_policy;
         compression_type: CompressionType = "compression.type", compression_type;
-        /// -1 is the codec's own default.
+        /// The gzip compression level, or -1 for the codec's default.
         compression_gzip_level: i32 = "compression.gzip.level";
         compression_lz4_level: i32 = "compression.lz4.level";
         compression_zstd_level: i32 = "compression.zstd.level";
@@ -123,9 +123,9 @@ typed_config! {
         follower_replication_throttled_replicas: Vec<String> = "follower.replication.throttled.replicas";
         index_interval_bytes: i32 = "index.interval.bytes";
         leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas";
-        /// -2 means the same value as `retention.bytes`.
+        /// The size limit for the log on local disk. -2 means the same value as `retention.bytes`.
         local_retention_bytes: i64 = "local.retention.bytes";
-        /// -2 means the same value as `retention.ms`.
+        /// How long a tiered topic keeps segments on the local disk. -2 means the same value as `retention.ms`.
         local_retention_ms: i64 = "local.retention.ms";
         max_compaction_lag_ms: i64 = "max.compaction.lag.ms";
         /// The largest batch, as stored, with its 12 bytes of log overhead.
@@ -135,7 +135,7 @@ typed_config! {
         /// How far a record's timestamp may be behind the broker's clock.
         message_timestamp_before_max_ms: i64 = "message.timestamp.before.max.ms";
         message_timestamp_type: TimestampType = "message.timestamp.type", message_timestamp_type;
-        /// 0 to 1.
+        /// The uncompacted fraction of a log, from 0 to 1, that makes it eligible for compaction.
         min_cleanable_dirty_ratio: f64 = "min.cleanable.dirty.ratio";
         min_compaction_lag_ms: i64 = "min.compaction.lag.ms";
         min_insync_replicas: i32 = "min.insync.replicas";
@@ -147,7 +147,7 @@ typed_config! {
         retention_bytes: i64 = "retention.bytes";
         /// The retention time, or -1 for no time limit.
         retention_ms: i64 = "retention.ms";
-        /// `internal.segment.bytes`, if set, overrides `segment.bytes`.
+        /// The maximum segment size: `internal.segment.bytes` if that is set, otherwise `segment.bytes`.
         segment_bytes: i32 = "segment.bytes", segment_bytes;
         segment_index_bytes: i32 = "segment.index.bytes";
         segment_jitter_ms: i64 = "segment.jitter.ms";

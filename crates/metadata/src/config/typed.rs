@@ -1,6 +1,6 @@
 //! Declares structs of typed config values, one row for each field.
 //!
-//! The type of a field says how its value is read, unless the row names a function for that.
+//! A value is converted according to its field's type, unless the row names a reader function.
 
 use super::layers::Layers;
 use super::spec::Value;
@@ -37,7 +37,7 @@ pub(super) use typed_config;
 
 /// A source of effective config values.
 pub(super) trait Source {
-    /// The value of a config, its default included.
+    /// The value of a config, or its default if it is not set.
     fn find(&self, name: &str) -> Option<Value>;
 
     /// The value converted to `T`. A wrong name or type is a bug, and fails a debug assertion in any test that resolves

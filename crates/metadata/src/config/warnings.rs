@@ -24,21 +24,21 @@ pub enum Warning {
     Inapplicable {
         /// The name.
         name: String,
-        /// Where it was given.
+        /// Where the setting was specified.
         place: SourceLocation,
     },
-    /// The setting will take effect in a later version.
+    /// The setting has no effect yet. A later version will support it.
     NotYet {
-        /// The name.
+        /// The setting's name.
         name: String,
-        /// Where it was given.
+        /// Where the setting was specified.
         place: SourceLocation,
     },
     /// Kafka 4 no longer has the setting.
     Removed {
-        /// The name.
+        /// The removed setting's name.
         name: String,
-        /// Where it was given.
+        /// Where the setting was specified.
         place: SourceLocation,
         /// The suggested fix.
         instead: &'static str,

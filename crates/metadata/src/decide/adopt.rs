@@ -130,7 +130,7 @@ mod tests {
         assert_eq!((first.leader, &*first.isr), (Some(BrokerId(1)), &[BrokerId(1)][..]));
         assert_eq!(first.directories, broker(1).log_dirs);
         assert_eq!(world.image.next_producer_id(), 4712, "nobody gets one that the logs know");
-        // A broker restart bumps the leader epoch, as for any other topic.
+        // The adopted topic behaves like any other: a broker restart bumps its leader epoch.
         let again = crate::command::RegisterBroker {
             incarnation_id: DirectoryId::from_random([3; 16]),
             ..broker(1)

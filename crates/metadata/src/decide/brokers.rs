@@ -144,7 +144,7 @@ pub(super) fn unregister(
         out,
         context,
         |_, partition| partition.isr.contains(&broker) || partition.elr.contains(&broker),
-        // Also remove it from the ELR, so that no partition waits for this broker.
+        // Remove the broker from the ELR as well as the ISR, so that no partition waits for it to return.
         |transition| transition.lose_tail(broker),
     )?;
     Ok(CommandReply::Done)
@@ -249,7 +249,7 @@ fn handle_activated(
     grow_internal_topics(out, broker, context)
 }
 
-/// Removes an inactive broker from its leaderships and ISRs.
+/// Removes an inactive broker from all ISRs, and takes away its partition leaderships.
 fn handle_deactivated(
     out: &mut Emitter,
     broker: BrokerId,
@@ -263,8 +263,8 @@ fn handle_deactivated(
     )
 }
 
-/// Handles a broker that restarts without having been fenced. It leads its partitions in a new leader epoch, because
-/// its logs may have lost records that readers have already seen.
+/// Handles a broker that restarts without having been fenced. Bumps the leader epoch of the partitions that it leads,
+/// because its logs may have lost records that readers have already seen.
 fn restart(
     out: &mut Emitter,
     broker: BrokerId,

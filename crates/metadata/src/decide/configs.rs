@@ -1,4 +1,4 @@
-//! Setting configs.
+//! Handles the controller commands that alter configs.
 //!
 //! The caller supplies the rules for individual configs ([`ConfigRules`](super::ConfigRules)). This module has the
 //! common rules: which resources may have configs, which operations exist, and that a resource changes atomically.
@@ -226,7 +226,7 @@ fn changed_value(
     Ok(Some(parts.join(",")))
 }
 
-/// Checks Headwater's own size limits.
+/// Checks Headwater's own limits on a resource's configs: their count, and the sizes of their names and values.
 pub(super) fn check_sizes(configs: &Configs) -> Result<(), CommandError> {
     let refuse = |text: String| Err(CommandError::new(ErrorCode::InvalidConfig, text));
     if configs.len() > limits::CONFIGS_PER_RESOURCE_MAX {

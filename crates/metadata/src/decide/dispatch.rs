@@ -15,7 +15,7 @@ use headwater_types::ErrorCode;
 pub struct OpenDecision {
     /// The records to commit as one entry of the metadata log. Empty if nothing changes.
     pub records: Vec<MetadataRecord>,
-    /// To be given to the caller once the records are committed.
+    /// The reply to send to the caller once the records are committed.
     pub reply: OpenReply,
     /// The metadata image with the records applied, but with its log position unchanged. The controller validates the
     /// next command against it, even before the records are committed.

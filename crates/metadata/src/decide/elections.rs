@@ -1,4 +1,4 @@
-//! Elections that an administrator asks for.
+//! Handles ElectLeaders: the partition leader elections that an administrator requests.
 
 use super::configs::ElectionRules;
 use super::transition::Transition;
@@ -84,9 +84,9 @@ fn plan(
     })
 }
 
-/// If an active broker has lost the log directory that held a partition's only copy, recreates the replica empty in
-/// another directory. An automatic election under `unclean.leader.election.enable` never does this, because the disk
-/// may merely be unmounted.
+/// Recreates a replica, empty, in another log directory if an active broker has lost the directory with the partition's
+/// only copy. Automatic unclean elections (`unclean.leader.election.enable`) never do this, because the disk may merely
+/// be unmounted.
 fn recreate_missing_replica(transition: &mut Transition<'_>) {
     let (image, partition) = (transition.image, transition.old);
     let mut brokers = partition.replicas.iter().filter_map(|&id| image.broker(id));

@@ -94,7 +94,7 @@ pub(super) fn lose_directories(
     Ok(CommandReply::Done)
 }
 
-/// The log directory of a broker's replica, if the partition has other replicas too.
+/// The log directory of a broker's replica. `None` if the broker has no replica of the partition, or has the only one.
 fn log_dir_of(partition: &PartitionImage, broker: BrokerId) -> Option<DirectoryId> {
     partition.directory_of(broker).filter(|_| partition.replicas.len() > 1)
 }

@@ -45,7 +45,7 @@ use std::sync::Arc;
 pub struct DecideContext<'a> {
     /// The wall clock in milliseconds.
     pub now_ms: i64,
-    /// Returns 16 random bytes per call.
+    /// The source of new UUIDs. Each call returns 16 random bytes.
     pub ids: &'a mut dyn FnMut() -> [u8; 16],
     /// The cluster's static rules.
     pub policy: &'a Policy,
@@ -74,7 +74,7 @@ impl<'a> DecideContext<'a> {
 /// The static rules of a cluster, from the controller's own configuration.
 #[derive(Clone)]
 pub struct Policy {
-    /// `num.partitions`: for topics created with -1.
+    /// `num.partitions`: the partition count used when CreateTopics passes -1.
     pub num_partitions: i32,
     /// `default.replication.factor`, if it is set. Otherwise a topic gets as many replicas as there are registered
     /// brokers, at most 3. Fenced brokers count, because they are expected to return.
@@ -159,7 +159,7 @@ impl<R: ConfigRules + ?Sized> ConfigRules for &R {
     }
 }
 
-/// Rules that allow everything and treat every config as a list.
+/// Config rules that accept every change and treat every config as list-valued.
 #[derive(Clone, Copy, Debug)]
 pub struct AnythingGoes;
 
@@ -199,7 +199,7 @@ impl Emitter {
         self.image.image()
     }
 
-    /// Applies a record and keeps it for the log.
+    /// Applies a record to the working image, and collects it to be appended to the metadata log.
     ///
     /// # Errors
     ///

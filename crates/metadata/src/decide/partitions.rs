@@ -176,7 +176,7 @@ fn plan_directory(
     Ok(transition.finish())
 }
 
-/// A partition of the image.
+/// Looks up a partition's state in the metadata image.
 pub(super) fn find(image: &Image, partition: TopicPartition) -> Option<&PartitionState> {
     image.topic(partition.topic)?.partition_state(partition.partition)
 }

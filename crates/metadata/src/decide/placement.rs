@@ -15,7 +15,8 @@ use std::sync::Arc;
 pub(super) const CORDONED: &str = "cordoned.log.dirs";
 /// The wildcard for all log directories.
 const ALL: &str = "*";
-/// The multiplier of a Lehmer generator, whose high bits are random.
+/// The multiplier of the Lehmer random number generator used for shuffling. Only the high bits of its state are random
+/// enough to use.
 const SHUFFLE_MULTIPLIER: u128 = 0xda94_2042_e4dd_58b5;
 
 /// A broker that can take replicas.
@@ -28,9 +29,9 @@ struct Candidate {
     replicas: usize,
     /// The number of partitions for which the placer made this broker the preferred leader.
     leaders: usize,
-    /// The number of follower replicas placed on this broker, by the preferred leader of their partitions.
+    /// For each preferred leader, how many followers of its partitions were placed on this broker.
     followers_by_leader: BTreeMap<BrokerId, usize>,
-    /// The number of replicas on this broker that are second in the replica list, by preferred leader. The second
+    /// For each preferred leader, how many of its partitions have this broker second in their replica list. The second
     /// replica takes over if the leader stops.
     successors_by_leader: BTreeMap<BrokerId, usize>,
 }
@@ -67,7 +68,7 @@ impl Placer {
         Self { brokers: brokers.into_iter().map(candidate).collect() }
     }
 
-    /// Chooses among the brokers of an image, in an order that `seed` determines.
+    /// Prepares to place replicas on the image's uncordoned brokers. `seed` determines the order of the brokers.
     pub(super) fn new(image: &Image, seed: [u8; 16]) -> Self {
         let open = image.brokers().filter(|broker| !is_cordoned(image, broker));
         let Self { mut brokers } = Self::among(open.map(|one| (one.id, one.rack.as_deref())));
@@ -118,7 +119,8 @@ impl Placer {
         Ok(())
     }
 
-    /// The replicas of the next partition, leader first. Returns fewer if [`Placer::check`] would fail.
+    /// Chooses the replicas of the next partition, leader first. Returns fewer than `replication_factor` if
+    /// [`Placer::check`] would fail.
     pub(super) fn place(&mut self, replication_factor: usize) -> Vec<BrokerId> {
         let active = self.brokers.iter_mut().filter(|broker| broker.is_active);
         let Some(leader) = active.min_by_key(|one| (one.leaders, one.replicas)) else {

@@ -1,4 +1,5 @@
-//! For any sequence of commands, replaying the records on an empty image gives the same image.
+//! Property tests: after any sequence of commands, replaying the emitted records on an empty image must reproduce the
+//! final image.
 
 use super::tests::{TestCluster, broker, create};
 use super::*;
@@ -7,7 +8,8 @@ use crate::image::{Image, ImageBuilder, Position, delta};
 use headwater_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
 use proptest::prelude::*;
 
-/// A command template, generated before the image that it applies to is known.
+/// A randomly generated test step. It is turned into a command later, once the metadata image that it applies to is
+/// known.
 #[derive(Clone, Debug)]
 enum Step {
     Register(i32, u8, bool),

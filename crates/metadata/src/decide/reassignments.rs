@@ -1,7 +1,7 @@
 //! Moving the replicas of partitions between brokers (KIP-455).
 //!
-//! A reassignment adds the new replicas and marks the old ones. [`Transition`] removes the old ones once the new ones
-//! are in sync.
+//! A reassignment adds the new replicas and marks the old ones for removal. [`Transition`] removes them once the new
+//! ones are in the ISR.
 
 use super::configs::ElectionRules;
 use super::placement::Placer;
@@ -87,7 +87,7 @@ fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
     transition.new.removing_replicas = removing;
 }
 
-/// Goes back to the replicas from before the reassignment, unless that may lose committed records.
+/// Cancels a reassignment by restoring the original replicas, unless that may lose committed records.
 fn cancel(
     mut transition: Transition<'_>,
     request: &Reassignment,

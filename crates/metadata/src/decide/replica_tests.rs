@@ -15,7 +15,7 @@ fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
 
-/// Five brokers and the only partition of topic `t`.
+/// A test cluster with five brokers and a single-partition topic `t`.
 struct Cluster(TestCluster);
 
 impl Cluster {
@@ -59,7 +59,8 @@ impl Cluster {
         self.0.image.broker(BrokerId(id)).unwrap().epoch
     }
 
-    /// Compares the partition with a text like `1,2,3 leader 1 isr 1,2`. Empty lists are left out.
+    /// Asserts the partition's state, written like `1,2,3 leader 1 isr 1,2`. The replicas come first, and empty lists
+    /// are omitted.
     #[track_caller]
     fn assert_state(&self, expected: &str) {
         let state = self.state();

@@ -20,7 +20,7 @@ pub(crate) fn broker(id: i32) -> RegisterBroker {
     }
 }
 
-/// An image in which brokers are registered.
+/// Returns a metadata image in which the given brokers are registered.
 pub(crate) fn image_with_brokers<const N: usize>(brokers: [RegisterBroker; N]) -> Image {
     let mut cluster = TestCluster::default();
     for broker in brokers {
@@ -29,7 +29,7 @@ pub(crate) fn image_with_brokers<const N: usize>(brokers: [RegisterBroker; N]) -
     cluster.image
 }
 
-/// An image, and a supply of ids that are different each time.
+/// A cluster for tests: its metadata image, the records applied so far, and a counter for unique ids.
 #[derive(Default)]
 pub(crate) struct TestCluster {
     pub(crate) image: Image,
@@ -64,7 +64,7 @@ impl TestCluster {
     }
 }
 
-/// A topic with all defaults.
+/// Builds a `NewTopic` with this name and default settings.
 pub(crate) fn create(name: &str) -> NewTopic {
     NewTopic { name: name.to_owned(), ..NewTopic::default() }
 }
@@ -584,7 +584,7 @@ fn a_late_command_does_not_hit_the_next_incarnation_of_a_broker() {
     }
 }
 
-/// A topic with one partition on given brokers.
+/// Builds a `NewTopic` with one partition, assigned to the brokers in `replicas`.
 fn on(name: &str, replicas: &[i32]) -> NewTopic {
     let replicas = replicas.iter().map(|&id| BrokerId(id)).collect();
     NewTopic { assignments: vec![(PartitionIndex(0), replicas)], ..create(name) }
@@ -642,7 +642,8 @@ fn a_broker_that_returns_with_an_empty_log_directory_is_not_elected() {
         let topic = cluster.image.topic_named(name).unwrap();
         topic.partition(PartitionIndex(0)).unwrap().clone()
     };
-    // Broker 2 is fenced, so only broker 1 has all records. Then broker 1 returns with another log directory.
+    // Fence broker 2, so that only broker 1 has all records. Then register broker 1 with a new log directory, as after
+    // a disk replacement.
     cluster.run(Command::FenceBroker(BrokerId(2))).unwrap();
     assert_eq!(state(&cluster, "shared").isr, [BrokerId(1)]);
     let new_folder = Uuid([0x99; 16]);

@@ -18,7 +18,7 @@ use crate::record::{Kind, RemoveTopicRecord};
 use headwater_types::{ErrorCode, PartitionIndex, TopicId};
 use std::sync::Arc;
 
-/// The brokers' internal topics. A key's partition depends on their partition count.
+/// The internal topics. Changing their partition counts would map existing keys to different partitions.
 pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 
 /// The topic that keeps the delivery state of share groups.
@@ -71,7 +71,8 @@ pub(super) fn create_partitions(
     Ok(CommandReply::PartitionsCreated(results))
 }
 
-/// The new partitions of one topic.
+/// Validates a CreatePartitions request for one topic, and places the new replicas. Returns the topic and its new
+/// partitions.
 pub(super) fn plan_new_partitions(
     image: &Image,
     more: &MorePartitions,

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The topic in which Kafka keeps its own metadata; no client may create it.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// The most replicas that a topic gets by default.
+/// The upper limit on the replication factor used when `default.replication.factor` is not set.
 pub const DEFAULT_REPLICATION_FACTOR_MAX: usize = 3;
 
 pub(super) fn create(
@@ -122,7 +122,7 @@ pub(super) fn plan(
     Ok(Plan { configs, partitions, replication_factor })
 }
 
-/// Whether a topic may be created under a name now, in Kafka's order of checks.
+/// Checks that a new topic may use this name. The checks run in the same order as in Kafka.
 pub(super) fn check_new_name(before: &Image, name: &str) -> Result<(), CommandError> {
     if name == METADATA_TOPIC {
         return Err(CommandError::new(

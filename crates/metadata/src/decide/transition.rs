@@ -1,11 +1,11 @@
-//! How a partition's state changes: its replicas, its in-sync set, its eligible leaders, its leader.
+//! The rules for changing a partition's replicas, ISR, eligible leader replicas (ELR) and leader.
 //!
 //! Every change of a partition goes through [`Transition`], so that these rules are in one place:
 //!
-//! - While fewer than `min.insync.replicas` are in sync, a replica that leaves stays eligible as leader, because no
-//!   record is committed without it (KIP-966). The in-sync set may become empty.
-//! - An unclean election prefers the replica that was in sync last and still has its log. Apache Kafka takes the first
-//!   live replica, even an empty one.
+//! - While the ISR is smaller than `min.insync.replicas`, no new record is committed. So a replica that leaves the ISR
+//!   then has all committed records, and stays eligible as leader (KIP-966). The ISR may become empty.
+//! - An unclean election prefers the replica that was most recently in the ISR and still has its log. Apache Kafka
+//!   takes the first live replica, even an empty one.
 //! - A reassignment completes in the same change that brings its new replicas into the ISR (KIP-455).
 
 use super::configs::ElectionRules;
@@ -32,16 +32,16 @@ pub(super) struct Transition<'a> {
     pub(super) elect_preferred: bool,
     /// An operator has asked for this election.
     pub(super) is_requested: bool,
-    /// The leader epoch rises even if the leader stays.
+    /// Whether to bump the leader epoch even if the leader does not change.
     pub(super) restart_leader: bool,
     /// A replica that must not be in the ELR after this change, because it may lack committed records.
     ineligible: Option<BrokerId>,
-    /// A replica that has lost its whole log, so that not even an unclean election may choose it.
+    /// A replica that has lost its whole log. Not even an unclean election may choose it.
     lost: Option<BrokerId>,
 }
 
 impl<'a> Transition<'a> {
-    /// Starts from the unchanged state.
+    /// Starts a transition whose new state is initially a copy of `old`.
     pub(super) fn new(image: &'a Image, old: &'a PartitionState, rules: ElectionRules) -> Self {
         Self {
             image,
@@ -57,7 +57,8 @@ impl<'a> Transition<'a> {
         }
     }
 
-    /// Removes a replica from the ISR, for cases in which it has lost no records.
+    /// Removes a replica whose log is intact from the ISR. If it may have lost records, use `lose_tail` or `lose_log`
+    /// instead.
     pub(super) fn leave_isr(&mut self, broker: BrokerId) {
         self.new.isr.retain(|&id| id != broker);
     }
@@ -69,7 +70,8 @@ impl<'a> Transition<'a> {
         self.ineligible = Some(broker);
     }
 
-    /// A replica has lost all its records. It must not lead before it is in sync again (KAFKA-14139).
+    /// Handles a replica that has lost all its records. It must not become leader until it has rejoined the ISR
+    /// (KAFKA-14139).
     pub(super) fn lose_log(&mut self, broker: BrokerId) {
         self.lose_tail(broker);
         self.lost = Some(broker);
@@ -103,8 +105,8 @@ impl<'a> Transition<'a> {
         self.new.elr = self.eligible();
         self.elect();
         // Try again to complete the reassignment, because the election may have put the last new replica into the ISR.
-        // Skip that if unclean elections are automatic: the old replica's broker may only be restarting, and would
-        // delete records that have no other copy.
+        // Skip this if the election may have been an automatic unclean one. The old replica may then hold the only copy
+        // of some records while its broker restarts, and completing the reassignment would delete it.
         if self.is_requested || !self.rules.unclean {
             self.complete_reassignment();
         }
@@ -135,7 +137,8 @@ impl<'a> Transition<'a> {
         Some(PartitionState { image: new, former_isr })
     }
 
-    /// Removes the old replicas of a reassignment, once the partition is safe without them.
+    /// Completes a reassignment by removing the old replicas, once the ISR contains all added replicas and enough
+    /// target replicas.
     fn complete_reassignment(&mut self) {
         let new = &self.new;
         if !new.is_reassigning() || !new.adding_replicas.iter().all(|id| new.isr.contains(id)) {

@@ -133,7 +133,7 @@ impl MirrorTopic {
     }
 }
 
-/// A topic as the source has it.
+/// A topic as it exists in the source cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceTopic {
     /// The topic's definition, without replica assignments. Its configs and replication factor are used only if the

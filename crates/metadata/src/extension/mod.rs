@@ -42,7 +42,7 @@ pub enum Extension {
     DeleteAcls(Vec<AclFilter>),
     /// Sets or deletes SCRAM credentials. Returns [`Reply::Items`].
     AlterScram(Vec<ScramChange>),
-    /// Returns [`Reply::Items`].
+    /// Changes client quotas. Returns [`Reply::Items`].
     AlterQuotas { changes: Vec<QuotaChange>, validate_only: bool },
     /// Returns [`Reply::Token`]. The token expires after `period_ms`, and can be renewed within `lifetime_ms`.
     CreateToken {
@@ -52,15 +52,16 @@ pub enum Extension {
         lifetime_ms: i64,
         period_ms: i64,
     },
-    /// Returns [`Reply::Token`].
+    /// Renews a delegation token. Returns [`Reply::Token`].
     RenewToken { id: String, by: String, period_ms: i64 },
-    /// Returns [`Reply::Token`]. A negative period removes the token.
+    /// Changes a delegation token's expiry time, and returns [`Reply::Token`]. A negative `period_ms` removes the
+    /// token.
     ExpireToken { id: String, by: String, period_ms: i64 },
-    /// Returns an empty [`Reply::Items`].
+    /// Removes the expired delegation tokens. Returns an empty [`Reply::Items`].
     RemoveExpiredTokens,
     /// Changes the named mirror. Returns [`Reply::Items`].
     Mirror { name: String, change: MirrorChange },
-    /// Returns [`Reply::Items`] with one item.
+    /// Applies a tiered storage change. Returns [`Reply::Items`] with one item.
     Tier(TierChange),
 }
 
@@ -111,7 +112,7 @@ impl Reply {
     }
 }
 
-/// One change of the image.
+/// An extension record, which makes one change to the metadata image.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Record {
     Acl(Acl),

@@ -14,7 +14,7 @@ pub enum QuotaKey {
     Fetch,
     /// Request handling time, as a percentage of one thread.
     Request,
-    /// Partitions created or deleted a second.
+    /// The number of partitions created or deleted per second.
     Mutation,
     /// New connections per second.
     Connection,
@@ -24,7 +24,7 @@ impl QuotaKey {
     pub const ALL: [Self; 5] =
         [Self::Produce, Self::Fetch, Self::Request, Self::Mutation, Self::Connection];
 
-    /// Kafka's name.
+    /// The quota's config name in Kafka.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
@@ -45,7 +45,8 @@ impl QuotaKey {
 pub struct QuotaEntity {
     pub user: Option<Arc<str>>,
     pub client_id: Option<Arc<str>>,
-    /// The address as `IpAddr` prints it. It cannot be combined with a user or a client id.
+    /// The client's IP address, in the `Display` format of `IpAddr`. An entity with an IP address cannot also have a
+    /// user or a client id.
     pub ip: Option<Arc<str>>,
 }
 
@@ -53,7 +54,7 @@ pub struct QuotaEntity {
 #[derive(Clone, Debug, PartialEq)]
 pub struct QuotaChange {
     pub entity: QuotaEntity,
-    /// `None` removes the quota.
+    /// The new value of each quota to change. A value of `None` removes that quota.
     pub values: Vec<(QuotaKey, Option<f64>)>,
 }
 
@@ -80,7 +81,7 @@ impl Quotas {
         self.0.iter()
     }
 
-    /// The value that is set for exactly this entity.
+    /// The quota that is set on exactly this entity. Unlike `find`, it does not fall back to defaults.
     pub fn get(&self, entity: &QuotaEntity, key: QuotaKey) -> Option<f64> {
         self.0.get(entity)?.get(&key).copied()
     }

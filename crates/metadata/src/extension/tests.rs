@@ -1,4 +1,5 @@
-//! The released bytes of each extension. They were made without prost, and must never change.
+//! Tests each extension against its released encoding. The expected bytes were produced independently of prost, and
+//! must never change.
 
 use super::*;
 use crate::command::open::OpenCommand;
@@ -21,8 +22,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
-/// Decodes a command. Also checks that the released `Command` type has the same encoding, and converts in both
-/// directions.
+/// Decodes an `OpenCommand`. Also checks that the public `Command` type has the same encoding, and that the two types
+/// convert into each other.
 fn decode_command(bytes: &[u8]) -> OpenCommand {
     let command = OpenCommand::decode(bytes).unwrap();
     assert_eq!(OpenCommand::from(Command::decode(bytes).unwrap()), command);
@@ -30,7 +31,7 @@ fn decode_command(bytes: &[u8]) -> OpenCommand {
     command
 }
 
-/// Like `decode_command`, for a reply.
+/// Decodes a reply, and asserts that the released public API decodes and encodes it the same way.
 fn decode_reply(bytes: &[u8]) -> OpenReply {
     let reply = OpenReply::decode_outcome(bytes).unwrap().unwrap();
     assert_eq!(OpenReply::from(decode_outcome(bytes).unwrap().unwrap()), reply);
@@ -272,7 +273,7 @@ fn a_real_cluster_id_and_a_real_config_are_plain() {
 
 #[test]
 fn a_command_of_a_newer_version_is_passed_on_but_not_read() {
-    // The extension has only field 1000.
+    // These bytes encode an extension command whose only field, number 1000, is unknown to this version.
     let bytes = b"\xc2\x02\x03\xc2\x3e\x00";
     let command = decode_command(bytes);
     assert_eq!(command.encode(), bytes);

@@ -1,4 +1,4 @@
-//! Tiered storage: the topics that have data in the store, and the data that is to be deleted there.
+//! Tiered storage metadata: the tiered topics, and the remote data that awaits deletion.
 
 use headwater_types::{LeaderEpoch, TopicId, Uuid};
 use std::collections::BTreeSet;

@@ -53,10 +53,10 @@ pub enum ApplyError {
     /// Another topic already has this name.
     #[error("a record for a topic named {name:?}, which another topic is already")]
     NameTaken {
-        /// The name.
+        /// The duplicate topic name.
         name: String,
     },
-    /// Another cluster's record.
+    /// The record has a different cluster id than this cluster.
     #[error("a record for cluster {found:?} in the log of cluster {expected:?}")]
     OtherCluster {
         /// This cluster's id.
@@ -251,7 +251,7 @@ impl ImageBuilder {
         }
     }
 
-    /// Returns the topic for modification. It is cloned first, unless this builder already owns it.
+    /// Returns the topic for modification, cloning it first if another image shares it.
     fn topic_mut(&mut self, id: TopicId) -> Result<&mut TopicImage, ApplyError> {
         self.changes.topics.insert(id);
         match self.image.topics.get_mut(&id) {
@@ -368,7 +368,7 @@ mod tests {
         prop_oneof![Just("a.b".to_owned()), Just("a_b".to_owned()), Just(String::new()), ".{0,9}"]
     }
 
-    /// A record as a damaged or hostile log may hold it.
+    /// Generates arbitrary metadata records, including invalid ones that a corrupt or malicious log might contain.
     fn record() -> impl Strategy<Value = MetadataRecord> {
         let kind = prop_oneof![
             text().prop_map(|cluster_id| Kind::Cluster(ClusterRecord { cluster_id })),

@@ -26,7 +26,7 @@ impl SecurityProtocol {
         self as i16
     }
 
-    /// The protocol for Kafka's code.
+    /// Looks up a protocol by Kafka's numeric id.
     pub const fn from_code(code: i32) -> Option<Self> {
         match code {
             0 => Some(Self::Plaintext),
@@ -47,7 +47,7 @@ pub struct Endpoint {
     pub host: Arc<str>,
     /// The advertised port.
     pub port: u16,
-    /// How it is secured.
+    /// The listener's security protocol.
     pub security_protocol: SecurityProtocol,
 }
 
@@ -101,7 +101,7 @@ impl FeatureRange {
 /// A broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerImage {
-    /// Its node id.
+    /// The broker's node id.
     pub id: BrokerId,
     /// The broker epoch, from a cluster-wide counter of incarnations. It fences late requests from an earlier
     /// incarnation.
@@ -123,12 +123,12 @@ pub struct BrokerImage {
 }
 
 impl BrokerImage {
-    /// Whether it may lead and join in-sync sets.
+    /// Whether the broker may lead partitions and join ISRs.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
 
-    /// The endpoint of one of its listeners.
+    /// The broker's endpoint for the named listener.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| &*endpoint.name == listener)
     }

@@ -48,7 +48,7 @@ impl ConfigResourceKind {
         self as i8
     }
 
-    /// The kind for Kafka's code.
+    /// Converts Kafka's config resource type code. Returns `None` for an unsupported type.
     pub const fn from_code(code: i8) -> Option<Self> {
         match code {
             2 => Some(Self::Topic),
@@ -70,12 +70,12 @@ pub struct ConfigResource {
 }
 
 impl ConfigResource {
-    /// A topic.
+    /// The config resource for a topic.
     pub fn topic(name: impl Into<Arc<str>>) -> Self {
         Self { kind: ConfigResourceKind::Topic, name: name.into() }
     }
 
-    /// One broker.
+    /// The config resource of the broker with this id.
     pub fn broker(id: headwater_types::BrokerId) -> Self {
         Self { kind: ConfigResourceKind::Broker, name: id.to_string().into() }
     }

@@ -1,4 +1,4 @@
-//! The ids of the topics that were deleted last.
+//! The ids of the most recently deleted topics.
 
 use crate::limits::DELETED_TOPICS_KEPT;
 use headwater_types::TopicId;

@@ -20,7 +20,7 @@ pub struct Changes {
 pub struct Delta {
     /// The cluster id was set.
     pub cluster_id: bool,
-    /// Finalised features changed.
+    /// Whether any finalised feature changed.
     pub features: bool,
     /// Brokers that were registered, changed or removed.
     pub brokers: Vec<BrokerId>,

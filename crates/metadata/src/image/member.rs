@@ -1,4 +1,4 @@
-//! A member of the metadata quorum as the cluster knows it.
+//! A quorum member's entry in the cluster metadata.
 
 use super::{ApplyError, Endpoint};
 use crate::record::{MemberRecord, uuid};
@@ -7,23 +7,23 @@ use headwater_types::{BrokerId, DirectoryId};
 /// A node that keeps a copy of the metadata log, as a voter or as an observer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberImage {
-    /// Its node id.
+    /// The member's node id.
     pub node: BrokerId,
-    /// The Raft id of its metadata directory.
+    /// The member's Raft id, which is tied to its metadata directory.
     pub raft_id: u64,
     /// The `directory.id` of the member's metadata directory, which operators use to identify it.
     pub directory: DirectoryId,
-    /// Where other nodes reach its controller.
+    /// The endpoint at which other nodes reach this member's controller.
     pub endpoint: Option<Endpoint>,
     /// Whether `process.roles` has `broker`.
     pub is_broker: bool,
     /// Whether this member should be a voter.
     pub vote: Vote,
-    /// The highest level of `headwater.version` that it supports.
+    /// The highest level of `headwater.version` that the member supports.
     pub version_max: i16,
 }
 
-/// Whether a member is meant to vote.
+/// Whether a quorum member should be a voter or an observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i32)]
 pub enum Vote {

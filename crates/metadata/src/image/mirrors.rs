@@ -65,7 +65,7 @@ impl Image {
         self.extensions.mirrors.all.values()
     }
 
-    /// The entry of a topic that exists, and is or was mirrored.
+    /// Returns a topic's mirroring entry, or `None` if the topic was never mirrored or no longer exists.
     pub fn mirror_topic(&self, name: &str) -> Option<&MirrorTopic> {
         self.mirror_entry(name).filter(|entry| self.topic(entry.id).is_some())
     }

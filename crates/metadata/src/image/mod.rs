@@ -39,7 +39,7 @@ pub struct Position {
     pub epoch: LeaderEpoch,
 }
 
-/// A cluster's metadata at one position.
+/// A cluster's metadata as of one position in the metadata log.
 ///
 /// ```
 /// use headwater_metadata::image::Image;
@@ -58,8 +58,8 @@ pub struct Image {
     topics: RedBlackTreeMapSync<TopicId, Arc<TopicImage>>,
     topic_ids: RedBlackTreeMapSync<Arc<str>, TopicId>,
     deleted_topics: DeletedTopics,
-    /// The topic names that contain `.` or `_`, keyed by the name with both normalised. Topics with the same key have
-    /// colliding metrics, and can only be created in the same request.
+    /// The topic names that contain `.` or `_`, keyed by the name with each `.` replaced by `_`. Topics with the same
+    /// key have colliding metric names, so they can coexist only if one request created them together.
     normalized_names: RedBlackTreeMapSync<Arc<str>, Arc<BTreeSet<Arc<str>>>>,
     /// The configs of all resources except topics, whose configs are in [`TopicImage::configs`].
     configs: configs::ByResource,
@@ -96,7 +96,7 @@ impl Image {
         self.brokers.get(&id)
     }
 
-    /// All registered brokers by id, fenced ones too.
+    /// All registered brokers in id order, including fenced ones.
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<BrokerImage>> {
         self.brokers.values()
     }
@@ -111,7 +111,7 @@ impl Image {
         self.broker(id).is_some_and(|broker| broker.is_active())
     }
 
-    /// A member of the metadata quorum.
+    /// Looks up a member of the metadata quorum by node id.
     pub fn member(&self, node: BrokerId) -> Option<&MemberImage> {
         self.members.get(&node)
     }
@@ -126,7 +126,7 @@ impl Image {
         self.topics.get(&id)
     }
 
-    /// Whether a record has deleted the topic. For a topic that the metadata merely lacks, this is false. Only the last
+    /// Whether the topic is known to have been deleted. False for a topic that is merely unknown. Only the last
     /// [`DELETED_TOPICS_KEPT`](crate::limits::DELETED_TOPICS_KEPT) deletions are remembered.
     pub fn was_deleted(&self, id: TopicId) -> bool {
         self.deleted_topics.contains(id)
@@ -137,7 +137,7 @@ impl Image {
         self.topics.get(self.topic_ids.get(name)?)
     }
 
-    /// The id of the topic with a name.
+    /// Looks up a topic's id by its name.
     pub fn topic_id(&self, name: &str) -> Option<TopicId> {
         self.topic_ids.get(name).copied()
     }
@@ -167,7 +167,7 @@ impl Image {
         self.topics.size()
     }
 
-    /// How many partitions all topics have together.
+    /// The total partition count across all topics.
     pub fn partition_count(&self) -> usize {
         self.partition_count
     }

@@ -28,7 +28,7 @@ impl Image {
         self.extensions.tiers.topics.get(&topic)
     }
 
-    /// Sorted by topic id.
+    /// All tiered topics, sorted by topic id.
     pub fn tier_topics(&self) -> impl Iterator<Item = &Arc<TierTopic>> {
         self.extensions.tiers.topics.values()
     }

@@ -1,4 +1,4 @@
-//! A topic and its partitions as the cluster knows them.
+//! The cluster metadata of a topic and its partitions.
 
 use super::{BrokerImage, Configs, PartitionState};
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicId};
@@ -17,18 +17,18 @@ pub const fn default_min_in_sync(replicas: usize) -> usize {
 /// A topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicImage {
-    /// Its id.
+    /// The topic id.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: Arc<str>,
-    /// Its config overrides.
+    /// The topic's config overrides.
     pub configs: Arc<Configs>,
     /// The topic's partitions. The position in the vector is the partition index.
     pub(super) partitions: VectorSync<PartitionState>,
 }
 
 impl TopicImage {
-    /// One partition.
+    /// Returns the partition with this index, if the topic has it.
     pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionImage> {
         self.partition_state(index).map(|state| &state.image)
     }
@@ -116,7 +116,8 @@ impl PartitionImage {
         configured.min(replicas)
     }
 
-    /// Whether a broker has the only replica, apart from incomplete ones that a reassignment adds.
+    /// Whether `broker` has the partition's only replica. New replicas of a reassignment do not count until they are in
+    /// the ISR or ELR.
     pub fn has_only_copy_on(&self, broker: BrokerId) -> bool {
         self.original_replicas() == [broker]
             && self.isr.iter().chain(&self.elr).all(|&id| id == broker)
@@ -128,12 +129,12 @@ impl PartitionImage {
         self.last_known_elr.first().copied()
     }
 
-    /// Whether a reassignment runs.
+    /// Whether a reassignment is in progress.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
-    /// The replicas without those that a reassignment adds.
+    /// The replicas, excluding those that an ongoing reassignment is adding.
     pub fn original_replicas(&self) -> Vec<BrokerId> {
         self.replicas.iter().copied().filter(|id| !self.adding_replicas.contains(id)).collect()
     }

@@ -90,7 +90,7 @@ fn upsertion(requested: &ScramCredentialUpsertion) -> Result<ScramChange, Refusa
     if iterations > *SCRAM_ITERATIONS.end() {
         return Err(unacceptable("Too many iterations"));
     }
-    // Anyone could derive the keys from an empty salted password.
+    // Reject an empty salted password, because anyone could derive the SCRAM keys from it.
     if requested.salted_password.is_empty() {
         return Err(unacceptable("Salted password must not be empty"));
     }

@@ -11,7 +11,7 @@ use headwater_protocol::wire::{DecodeError, Reader};
 use headwater_protocol::{ApiKey, Request};
 use headwater_types::ErrorCode;
 
-/// The versions of this API itself.
+/// The lowest and highest supported versions of ApiVersions.
 pub(super) const VERSIONS: (i16, i16) =
     (*ApiVersionsRequest::VERSIONS.start(), *ApiVersionsRequest::VERSIONS.end());
 

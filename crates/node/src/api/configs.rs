@@ -30,7 +30,7 @@ pub(super) fn overrides_of<'a>(pairs: impl Iterator<Item = (&'a Str, &'a Option<
         .collect()
 }
 
-/// Whether the sender may do `operation` to the configs of a kind of resource.
+/// Checks that the requester is authorized for `operation` on a resource's configs.
 ///
 /// # Errors
 /// Kafka's authorization error and message for that resource type.
@@ -73,7 +73,8 @@ pub(super) struct PreprocessedConfigs {
     result_indexes: Vec<usize>,
 }
 
-/// Separates the resources that this broker can answer from those that need the controller.
+/// Splits the resources into those that this broker handles or rejects itself, and those whose changes go to the
+/// controller.
 pub(super) fn preprocess(
     call: &Call<'_>,
     resources: Vec<AlteredResource>,
@@ -164,7 +165,8 @@ pub(super) fn check_store(call: &Call<'_>, topic: &str, configs: &Configs) -> Re
     Err((ErrorCode::InvalidConfig, Some(Str::from(text))))
 }
 
-/// Per-broker configs must be altered on that broker, because only it knows its static configuration.
+/// Checks that `name` is this broker's id. A per-broker config change must be sent to the affected broker, because only
+/// that broker knows its static configuration.
 fn check_is_this_broker(call: &Call<'_>, name: &str) -> Result<(), Refusal> {
     let me = call.node.me().0;
     let text = match name.parse::<i32>() {

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: a member joins, stays in or leaves a consumer group of the KIP-848 protocol.
+//! Handles ConsumerGroupHeartbeat, with which a member joins, stays in or leaves a KIP-848 consumer group.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};

@@ -101,8 +101,8 @@ pub(super) fn may_create(call: &Call<'_>, name: &str) -> bool {
     call.has_cluster_permission(Operation::Create) || call.allows_on_topic(Operation::Create, name)
 }
 
-/// Fills an internal topic's unset fields from `defaults`. With the defaults of ordinary topics, retention would delete
-/// a coordinator's state.
+/// Fills an internal topic's unset fields from `defaults`. Otherwise the topic would get the broker's ordinary
+/// defaults, and retention would delete the coordinator's state.
 fn apply_defaults(topic: &mut CreatableTopic, defaults: NewTopic) {
     if topic.assignments.is_empty() {
         if topic.num_partitions == -1 {
@@ -140,9 +140,9 @@ fn new_topic(topic: CreatableTopic) -> NewTopic {
 
 /// A topic that was sent to the controller.
 struct SubmittedTopic {
-    /// Its index in the results.
+    /// The topic's index in `PendingCreation::results`.
     result_index: usize,
-    /// Its requested configs.
+    /// The topic configs given in the request.
     configs: Configs,
 }
 

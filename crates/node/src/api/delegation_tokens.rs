@@ -40,8 +40,8 @@ const PERIOD: &str = "delegation.token.expiry.time.ms";
 /// The first version that names the requester of a token.
 const REQUESTER_FROM: i16 = 3;
 
-/// The maximum number of renewers per token. Any user may create thousands of tokens, and each node keeps them in
-/// memory.
+/// The maximum number of renewers per token. This bounds memory use, because any user may create thousands of tokens
+/// and every node keeps them all.
 const RENEWERS_MAX: usize = 64;
 /// The limit on the total size of one token's renewer principals.
 const RENEWER_BYTES_MAX: usize = 4096;
@@ -311,7 +311,7 @@ fn capped_ms(call: &Call<'_>, setting: &str, asked_ms: i64) -> i64 {
     if asked_ms > 0 { asked_ms.min(limit_ms) } else { limit_ms }
 }
 
-/// The type and the name of a principal.
+/// Splits a principal such as `User:alice` into its type and name.
 fn split(principal: &str) -> (Str, Str) {
     let (kind, name) = principal.split_once(':').unwrap_or_default();
     (kind.into(), name.into())

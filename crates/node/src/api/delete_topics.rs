@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// First version that has the error `TOPIC_DELETION_DISABLED`.
 const DELETION_DISABLED_FROM: i16 = 3;
 
-/// A topic as the request gives it.
+/// A topic's name and id as given in the request. Either may be unset.
 type RequestedTopic = (Option<Str>, TopicId);
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
@@ -53,8 +53,8 @@ pub(super) fn handle(
     AwaitCommand::park(deadline_ms, move |call, wake| waiting.finish(call, wake))
 }
 
-/// Builds the results that need no controller, and a command for the remaining topics. Also returns the indexes of
-/// those remaining topics in the results.
+/// Validates the requested topics. Returns the results so far, the indexes of those that still need the controller, and
+/// the command that deletes their topics.
 fn preprocess(
     call: &mut Call<'_>,
     topics: Vec<RequestedTopic>,
@@ -98,7 +98,7 @@ fn preprocess(
                 known => may_delete_by_name(call, name, known.is_some())
                     .map(|()| TopicRef::Name(name.to_string())),
             },
-            // The request also lists this topic by name, and that entry gets the result.
+            // Skip this entry, because the request also lists the topic by name, and that entry reports the error.
             (None, id) if named.contains(id) && may_delete_id(call, *id) => continue,
             (None, id) => match image.topic(*id) {
                 None => Err((ErrorCode::UnknownTopicId, Some(ID_NOT_HOSTED))),

@@ -11,7 +11,7 @@ use headwater_protocol::messages::describe_cluster::{
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 
-/// The endpoint type of brokers; 2 is that of controllers.
+/// The `EndpointType` value that asks for the brokers.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 

@@ -210,7 +210,8 @@ fn interned_name(name: String) -> Str {
     spec_of(&name).map_or_else(|| Str::from(name), |spec| Str::from_static(spec.name))
 }
 
-/// Uses the table's static string if the value is the default, as most are.
+/// Uses the config table's static string if the value is the default. This saves memory, because most values are
+/// defaults.
 fn interned_value(name: &str, value: String) -> Str {
     match spec_of(name).and_then(ConfigSpec::default_text) {
         Some(default) if default == value => Str::from_static(default),

@@ -1,4 +1,4 @@
-//! DescribeLogDirs: this broker's log directories, their disk usage and their replicas (KIP-113).
+//! Handles DescribeLogDirs, which lists this broker's log directories with their disk usage and replicas (KIP-113).
 //!
 //! The work runs as a background job, because the sizes of unopened logs are read from disk.
 

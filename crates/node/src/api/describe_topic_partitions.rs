@@ -73,7 +73,7 @@ pub(super) fn handle(
 /// The response page that is being built.
 struct Page {
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
-    /// How many partitions still fit.
+    /// How many more partitions fit in this page.
     capacity: usize,
     /// Where the next page begins, once this one is full.
     next: Option<Cursor>,

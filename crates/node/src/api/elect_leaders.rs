@@ -111,8 +111,8 @@ fn error_response(
     }
 }
 
-/// The initial results for a topic. Unknown partitions get their error here, and those that go to the controller have
-/// none yet.
+/// Builds a topic's results before the controller is asked. Unknown partitions get UNKNOWN_TOPIC_OR_PARTITION, and the
+/// others have no error yet.
 fn initial_results(call: &Call<'_>, requested: &TopicPartitions) -> ReplicaElectionResult {
     let topic = call.view.image.topic_named(&requested.topic);
     let partitions = requested.partitions.iter().map(|&index| {

@@ -15,8 +15,8 @@ pub(super) fn handle(
     send_to_group(call, Operation::Read, &group, Api::Heartbeat(request), to_response)
 }
 
-/// As in Kafka, a heartbeat succeeds while the coordinator is still loading, because the member could only retry
-/// anyway.
+/// Converts the coordinator's response. As in Kafka, COORDINATOR_LOAD_IN_PROGRESS becomes a success, because the member
+/// would only send another heartbeat anyway.
 fn to_response(response: Response) -> Option<HeartbeatResponse> {
     let mut answer = response_of!(Heartbeat)(response)?;
     if answer.error_code == ErrorCode::CoordinatorLoadInProgress.code() {

@@ -20,8 +20,8 @@ use headwater_types::{ErrorCode, ProducerEpoch, ProducerId, Ticket};
 /// How long the controller may take to allocate a block of ids, in ms.
 const BLOCK_WAIT_MS: i64 = 15_000;
 
-/// How long a request waits for a block of ids that another request has asked for, in ms. The wait is short, because
-/// the other request may have been dropped.
+/// How long a request waits for a producer id block that another request has asked the controller for, in ms. The wait
+/// is short because that request may have been dropped, so the block may never arrive.
 const OTHERS_BLOCK_WAIT_MS: i64 = 1_000;
 
 /// First version that knows PRODUCER_FENCED.
@@ -70,8 +70,8 @@ fn respond(
     })
 }
 
-/// Sends the transaction coordinator a request that may need a new producer id. The coordinator cannot wait for one. If
-/// no ids are left, this function waits for the next block from the controller and retries.
+/// Sends the transaction coordinator a request that may need a new producer id. The coordinator fails the request if no
+/// ids are left, so this function then waits for the next id block from the controller and retries.
 pub(super) fn change_with_id_block<T: 'static>(
     call: &mut Call<'_>,
     id: Str,

@@ -1,12 +1,12 @@
-//! Leader hints (KIP-951): an error that means "not here" also names the leader and its address, so that the client
-//! can go there without asking for metadata.
+//! Leader hints (KIP-951). An error such as NOT_LEADER_OR_FOLLOWER also names the current leader and its address, so
+//! that the client can retry there without a Metadata request.
 
 use crate::call::Call;
 use headwater_metadata::image::{BrokerImage, Endpoint, TopicImage};
 use headwater_types::{BrokerId, PartitionIndex};
 use std::collections::BTreeSet;
 
-/// The leaders that a response names.
+/// The partition leaders to which a response redirects the client.
 #[derive(Default)]
 pub(super) struct LeaderHints(BTreeSet<BrokerId>);
 

@@ -1,4 +1,4 @@
-//! LeaveGroup: members leave a group, or are removed from it.
+//! Handles LeaveGroup, sent by a leaving member or by an administrator who removes members.
 
 use crate::authorizer::Operation;
 use crate::call::{Call, HandlerResult};

@@ -21,7 +21,7 @@ const CLIENT_METRICS: i8 = ConfigResourceKind::ClientMetrics.code();
 const BROKER: i8 = ConfigResourceKind::Broker.code();
 const TOPIC: i8 = ConfigResourceKind::Topic.code();
 
-/// All kinds, in the order in which Kafka lists them.
+/// All config resource types, in the order in which Kafka lists them.
 const KINDS: [i8; 5] = [GROUP, CLIENT_METRICS, BROKER_LOGGER, BROKER, TOPIC];
 
 pub(super) fn handle(

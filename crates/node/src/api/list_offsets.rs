@@ -31,12 +31,12 @@ const KNOWS_NOT_AVAILABLE_FROM: i16 = 5;
 /// The replica id of consumers.
 const CONSUMER: i32 = -1;
 
-/// The offset up to which the sender may see the log.
+/// Selects the offset up to which the log is visible to the requester.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Isolation {
-    /// A consumer that reads committed transactions only.
+    /// The last stable offset, for a consumer with `isolation.level=read_committed`.
     LastStable,
-    /// A consumer with `isolation.level=read_uncommitted`.
+    /// The high watermark, for a consumer with `isolation.level=read_uncommitted`.
     HighWatermark,
     /// The log end offset, for a replica or a tool that compares replicas.
     LogEnd,
@@ -108,8 +108,8 @@ pub(super) fn handle(
     when_open(call, unopened, move |call| respond_after_warming(call, request))
 }
 
-/// Waits for background tasks to check the cold data (not read since the log was opened) that a timestamp search needs,
-/// and then responds. The search does not do that itself, because it holds the partition's lock.
+/// Waits for background tasks to verify the cold data (not read since the log was opened) that a timestamp search
+/// needs, and then responds. Verifying it during the search would hold the partition's lock for too long.
 fn respond_after_warming(
     call: &mut Call<'_>,
     request: ListOffsetsRequest,

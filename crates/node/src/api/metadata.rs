@@ -1,4 +1,4 @@
-//! Metadata: brokers, topics, partitions and who leads them.
+//! Handles Metadata requests, which list brokers, topics, partitions and their leaders.
 
 use super::create_topics::may_create;
 use super::support::RESPONSE_ITEMS_MAX;
@@ -31,8 +31,8 @@ pub(super) fn handle(
     call: &mut Call<'_>,
     request: MetadataRequest,
 ) -> HandlerResult<MetadataResponse> {
-    // With stale metadata this broker may wrongly name itself as a leader. Only a closed connection makes a client ask
-    // another broker.
+    // Close the connection if this broker's metadata has stopped updating, because it may wrongly name itself as a
+    // leader. Only a disconnect makes a client ask another broker.
     if call.node.is_metadata_stuck() {
         return HandlerResult::Close;
     }
@@ -122,7 +122,7 @@ fn invalid_request_response(named: &[MetadataRequestTopic]) -> MetadataResponse 
     let error_code = ErrorCode::InvalidRequest.code();
     let topics = named.iter().take(RESPONSE_ITEMS_MAX).map(|topic| MetadataResponseTopic {
         error_code,
-        // The name is not nullable before version 12.
+        // Replace a missing name with an empty one, because the field is not nullable before version 12.
         name: Some(topic.name.clone().unwrap_or(Str::from_static(""))),
         topic_id: topic.topic_id,
         topic_authorized_operations: AUTHORIZED_OPERATIONS_OMITTED,

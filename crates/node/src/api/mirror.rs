@@ -1,7 +1,7 @@
 //! Mirror: Headwater's own API, which creates, describes and stops mirrors of other clusters.
 //!
-//! The request may hold secrets, so no error quotes a setting. The shell queries the source cluster: see
-//! `mirror_state.rs`.
+//! The request may hold secrets, so error messages never quote a setting. Queries to the source cluster are left to the
+//! broker's I/O layer (the shell): see `mirror_state.rs`.
 
 use super::support::{
     CLUSTER_NOT_ALLOWED, early_refusal, extension_outcome, refusal_of, refusal_of_size,

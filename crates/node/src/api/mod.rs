@@ -1,7 +1,8 @@
 //! The API table: every request this broker answers, in one place. Start reading here.
 //!
-//! An API is in the table if it is implemented, or if Kafka responds to it even with its feature turned off. Each has
-//! one handler file that reads from top to bottom: parse, authorise, route, act, respond.
+//! The table has every implemented API. It also has the APIs of unimplemented features if Kafka responds to them even
+//! when the feature is disabled. Each API has one handler file that reads from top to bottom: parse, authorise, route,
+//! act, respond.
 
 mod acls;
 mod add_partitions_to_txn;

@@ -1,4 +1,4 @@
-//! OffsetCommit: stores a group's offsets.
+//! Handles OffsetCommit, which stores a group's committed offsets.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};

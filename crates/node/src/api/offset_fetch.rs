@@ -17,7 +17,7 @@ use headwater_types::{ErrorCode, TopicId};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// First version that names several groups.
+/// The first OffsetFetch version that can request several groups.
 const GROUPS_FROM: i16 = 8;
 /// First version that names topics by id alone.
 const BY_ID_FROM: i16 = 10;
@@ -203,7 +203,7 @@ fn single_group(request: &mut OffsetFetchRequest) -> OffsetFetchRequestGroup {
     }
 }
 
-/// Converts one group's result to the layout of older versions.
+/// Converts one group's result to the single-group response of OffsetFetch versions before 8.
 fn single_group_response(api_version: i16, group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     let partition = |one: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
         partition_index: one.partition_index,

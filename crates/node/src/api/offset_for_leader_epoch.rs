@@ -100,8 +100,8 @@ fn find(
             (view.epoch, end)
         })
         .map_err(|error| code_of(&error))?;
-    // A possibly deposed leader must not report a newer epoch as unknown, because the consumer would reset its
-    // position.
+    // If this broker may have lost leadership, the requested epoch may be the new leader's. Do not report it as
+    // unknown, because the consumer would reset its position.
     if requested > own && partition.may_be_stale_leader(call.now) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }

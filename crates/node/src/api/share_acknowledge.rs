@@ -34,7 +34,7 @@ pub(super) fn handle(
     match begin(call, ticket, &request) {
         Ok(mut waiting) => match waiting.advance(call) {
             Some(response) => HandlerResult::Now(response),
-            // No deadline is needed, because each share state write has its own.
+            // The parked request needs no deadline, because each share state write that it waits for has a timeout.
             None => HandlerResult::Later { parked: Box::new(waiting), deadline_ms: None },
         },
         Err((error, error_message)) => HandlerResult::Now(ShareAcknowledgeResponse {
@@ -191,8 +191,8 @@ impl Acknowledgements {
     }
 }
 
-/// Applies one partition's acknowledgements. Returns the share partition and the number of the state write to wait for,
-/// or `None` if `acks` is empty.
+/// Applies one partition's acknowledgements. Returns the share partition and the sequence number of the state write to
+/// wait for, or `None` if `acks` is empty.
 fn acknowledge(
     call: &mut Call<'_>,
     step: &SessionStep,

@@ -124,7 +124,7 @@ fn begin(
     Ok(Fetch { group: Arc::clone(&step.group), params, slots, acknowledgements })
 }
 
-/// The partitions that a request names, and its acknowledgements.
+/// Returns the request's partitions, and its acknowledgements grouped by partition.
 fn partitions_of(request: &ShareFetchRequest) -> (Vec<TopicPartition>, AcksByPartition<'_>) {
     let (mut named, mut sent) = (Vec::new(), AcksByPartition::new());
     for topic in &request.topics {

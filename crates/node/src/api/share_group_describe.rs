@@ -1,4 +1,4 @@
-//! ShareGroupDescribe: share groups with their members and assignments.
+//! Handles ShareGroupDescribe, which returns the members and assignments of share groups.
 
 use super::consumer_group_describe::TOPICS_HIDDEN;
 use super::share_group_heartbeat::TURNED_OFF;

@@ -77,7 +77,7 @@ pub(super) fn describe(
     )
 }
 
-/// Merges entries that name the same group. `None` requests all of its partitions.
+/// Merges entries that name the same group. A value of `None` means that all of the group's partitions are requested.
 fn deduplicate(
     request: DescribeShareGroupOffsetsRequest,
 ) -> BTreeMap<Str, Option<PartitionsByTopic>> {
@@ -114,7 +114,7 @@ fn visible(call: &Call<'_>, partitions: &[TopicPartition]) -> PartitionsByTopic 
     topics.collect()
 }
 
-/// A group's response with -1 for each start offset. As in Kafka, an unknown partition is not an error.
+/// Builds a group's response with -1 for each start offset. As in Kafka, an unknown partition is not an error.
 fn without_offsets(
     call: &Call<'_>,
     group_id: Str,

@@ -26,8 +26,8 @@ const CREATION_WAIT_MS: i64 = 2_000;
 /// The maximum number of topics that one heartbeat creates.
 const CREATED_TOPICS_MAX: usize = 500;
 
-/// Caps the heartbeat interval in the response to a heartbeat that created topics, so that the member returns soon. In
-/// ms.
+/// The maximum heartbeat interval after a heartbeat that created topics, in ms. It is short so that the member's next
+/// heartbeat comes soon.
 const AFTER_CREATION_MS: i32 = 500;
 
 pub(super) fn handle(

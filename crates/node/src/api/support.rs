@@ -27,8 +27,9 @@ pub(super) const CLUSTER_NOT_ALLOWED: Str = Str::from_static("Cluster authorizat
 /// An error code and its message, as sent on the wire.
 pub(super) type Refusal = (ErrorCode, Option<Str>);
 
-/// The maximum number of items in a response. A request with more is rejected as a whole, and its response is cut off
-/// at this many. No legitimate client sends one, and the cap keeps an attacker from forcing a huge response.
+/// The maximum number of items in a response. A request with more items is rejected as a whole, and its response lists
+/// only this many. No legitimate client sends such a request, and the cap keeps an attacker from forcing a huge
+/// response.
 pub(super) const RESPONSE_ITEMS_MAX: usize = limits::ITEMS_PER_COMMAND_MAX;
 
 /// Rejects a request before it reaches the controller, if it has too many items for one command or its timeout is not
@@ -42,7 +43,7 @@ pub(super) fn early_refusal(items: usize, timeout_ms: i32) -> Option<Refusal> {
     (timeout_ms <= 0).then_some((ErrorCode::RequestTimedOut, None))
 }
 
-/// The error for a request with more items than one command may have.
+/// Returns POLICY_VIOLATION if a request has more than `RESPONSE_ITEMS_MAX` items, and `None` otherwise.
 pub(super) fn refusal_of_size(items: usize) -> Option<Refusal> {
     (items > RESPONSE_ITEMS_MAX).then(|| {
         let text = "Unable to perform excessively large batch operation.";
@@ -127,7 +128,7 @@ impl Call<'_> {
         self.allows(operation, Resource::Cluster)
     }
 
-    /// Whether the sender may do `operation` to a topic.
+    /// Whether the request's principal is authorized for `operation` on a topic.
     pub(super) fn allows_on_topic(&self, operation: Operation, topic: &str) -> bool {
         self.allows(operation, Resource::Topic(topic))
     }

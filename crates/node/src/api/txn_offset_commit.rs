@@ -1,6 +1,6 @@
-//! TxnOffsetCommit: a group's offsets that take effect when the producer's transaction commits.
+//! TxnOffsetCommit: commits a group's offsets as part of a transaction. They take effect when the transaction commits.
 //!
-//! The group coordinator receives the request as an OffsetCommit.
+//! The handler converts the request to an OffsetCommit for the group coordinator.
 
 use super::offset_commit::resolve_topic;
 use crate::authorizer::{Operation, Resource};
@@ -24,7 +24,7 @@ use headwater_types::ErrorCode;
 
 /// First version whose clients retry after COORDINATOR_LOAD_IN_PROGRESS.
 const LOADING_FROM: i16 = 2;
-/// First version that knows TRANSACTION_ABORTABLE.
+/// The first version that supports the TRANSACTION_ABORTABLE error.
 const ABORTABLE_FROM: i16 = 4;
 /// First version in which the broker implicitly adds the offsets topic's partition to the transaction (KIP-890).
 const TRANSACTION_V2_FROM: i16 = 5;

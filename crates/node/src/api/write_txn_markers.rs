@@ -1,5 +1,5 @@
-//! WriteTxnMarkers: a coordinator on another broker ends transactions in partitions that this one leads. An operator aborts a
-//! hanging transaction the same way (KIP-664).
+//! WriteTxnMarkers: a transaction coordinator on another broker writes commit or abort markers to partitions that this
+//! broker leads. Operators also use this API to abort a hanging transaction (KIP-664).
 
 use super::opening::when_open;
 use crate::authorizer::Operation;
@@ -25,8 +25,8 @@ use std::sync::Arc;
 /// again.
 const COMMIT_WAIT_MS: i64 = 5_000;
 
-/// The maximum number of markers in one request. Each costs an append, and the worker serves no other request
-/// meanwhile.
+/// The maximum number of transaction markers in one request. Each costs an append, and the worker serves no other
+/// request meanwhile.
 const MARKERS_MAX: usize = 100_000;
 
 /// An appended marker, or the error that prevented the append.

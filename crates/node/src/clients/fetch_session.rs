@@ -51,7 +51,7 @@ pub struct PartitionFetch {
     pub bytes_max: i32,
     /// The leader epoch that the client knows, or -1.
     pub current_leader_epoch: LeaderEpoch,
-    /// The epoch of the last record the reader has, or -1.
+    /// The leader epoch of the last record that the client has fetched, or -1.
     pub last_fetched_epoch: LeaderEpoch,
 }
 
@@ -79,7 +79,7 @@ struct Session {
     by_id: bool,
     created_ms: u64,
     used_ms: u64,
-    /// Each partition's key in `partitions`.
+    /// Maps each partition to its position in the read order, which is its key in `partitions`.
     positions: BTreeMap<FetchKey, u64>,
     /// The session's partitions, in the order in which they are read. A partition that returned records moves to the
     /// end.
@@ -126,7 +126,7 @@ impl Session {
 /// The session fields of a fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionRequest<'a> {
-    /// The sender.
+    /// The principal that sent the request.
     pub principal: &'a str,
     /// The fetch session id, or 0 if there is no session.
     pub id: i32,
@@ -137,7 +137,7 @@ pub struct SessionRequest<'a> {
     pub by_id: bool,
 }
 
-/// How a fetch is to be answered.
+/// Whether a fetch gets a full or an incremental response, and which session it uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionPlan {
     /// A full response, without a session.
@@ -347,7 +347,7 @@ impl State {
     }
 }
 
-/// The epoch that follows another one in a session.
+/// Returns the next fetch session epoch. After `i32::MAX` it wraps to 1, because 0 requests a new session.
 pub fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }

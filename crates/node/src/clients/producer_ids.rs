@@ -25,7 +25,7 @@ struct State {
 pub(crate) enum Allocation {
     /// An id that no other producer has or will have.
     Id(ProducerId),
-    /// The block is used up, and the caller is the one to ask the controller for another.
+    /// The block of ids is used up. The caller must request the next one from the controller.
     RequestBlock,
     /// The block of ids is used up, and the next one is already requested. The caller's request is woken when that
     /// block arrives.

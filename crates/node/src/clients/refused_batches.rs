@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The maximum number of later batches that get a rejected batch's error. An idempotent producer has at most five
-/// batches in flight, so after four a sequence gap is treated as real.
+/// After a batch is rejected, at most this many of the producer's following batches get the same error. An idempotent
+/// producer has at most five batches in flight, so any further sequence gap is treated as a real one.
 const LATER_BATCHES_MAX: u8 = 4;
 
 /// How long after rejecting a batch the broker attributes a sequence gap to that rejection, in ms. It exceeds the 15 s
@@ -41,9 +41,9 @@ struct Refusal {
     error: ErrorCode,
     at_ms: u64,
     later_batches_left: u8,
-    /// The lowest base sequence of a rejected batch that might have been the producer's first in this log. A batch
-    /// qualifies if its sequence is 0, or if it is transactional, because that can fail verification while the log
-    /// accepts other batches.
+    /// The lowest base sequence among the rejected batches that might have been the producer's first in this log. These
+    /// are batches with sequence 0, and all transactional batches, which can fail transaction verification while the
+    /// log accepts others.
     first_sequence: Option<i32>,
 }
 

@@ -27,7 +27,8 @@ impl Default for RequestCounts {
 }
 
 impl RequestCounts {
-    /// Counts a request. Any version of ApiVersions is answered, and unknown versions count as the highest known one.
+    /// Counts a request. A version above the highest known one is counted under that one. This happens with
+    /// ApiVersions, which is answered at any version.
     pub fn count_request(&self, row: usize, version: i16) {
         let Some(api) = self.0.get(row) else { return };
         let last = api.versions.len().saturating_sub(1);

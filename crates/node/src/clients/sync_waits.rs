@@ -65,8 +65,8 @@ impl SyncWaits {
     }
 }
 
-/// The producers that recently spent most of their time waiting for disk syncs, by client id and address. Each has its
-/// last such time window, and when that window ended.
+/// The producers that recently spent most of their time waiting for fsyncs, by client id and address. Each value holds
+/// the end time and statistics of the last window in which that happened.
 #[derive(Default)]
 pub(crate) struct WaitingProducers(Mutex<BTreeMap<(String, IpAddr), (u64, WaitWindow)>>);
 
@@ -104,8 +104,8 @@ mod tests {
         Now { wall_ms: 0, monotonic_ms }
     }
 
-    /// Simulates a producer that alternately waits for a disk sync and pauses. Returns the first time window in which
-    /// it is reported.
+    /// Simulates a producer that alternately waits for an fsync and pauses. Returns the first time window in which
+    /// `SyncWaits` reports that the producer mostly waits.
     fn first_window(wait_ms: u64, pause_ms: u64, is_alone: bool) -> Option<WaitWindow> {
         let mut waits = SyncWaits::default();
         (0..2 * WINDOW_MS).step_by((wait_ms + pause_ms) as usize).find_map(|now_ms| {

@@ -6,9 +6,9 @@ use crate::shell::Timer;
 use headwater_metadata::command::{AlterPartition, Command};
 use headwater_types::{BrokerId, Ticket};
 
-/// One thing to be done by the shell.
+/// An action that the node asks its shell (the program that does its I/O) to perform.
 pub enum Effect {
-    /// Resume a request, perhaps of another worker.
+    /// Resume a parked request, which may belong to another worker.
     Wake(Ticket, Wake),
     /// Send a command to the controller, and resume `reply_to`, if set, with the reply.
     Command {
@@ -33,7 +33,7 @@ pub enum Effect {
     },
     /// Call [`Node::poll_groups`](crate::Node::poll_groups): the groups in a partition have work that is due.
     Attend {
-        /// Which partition of the offsets topic.
+        /// The index of the `__consumer_offsets` partition.
         partition: i32,
         /// When to make the call, on the monotonic clock. `None` or a past time means at once. A call that is scheduled
         /// for an earlier time does not cancel this one.
@@ -55,7 +55,7 @@ pub enum Effect {
     Schedule {
         /// The timer to run.
         due: Timer,
-        /// The time on the monotonic clock. `None` or a past time means at once.
+        /// When to run the timer, on the monotonic clock. `None` or a past time means at once.
         at_ms: Option<u64>,
     },
 }

@@ -1,4 +1,4 @@
-//! The former names of released methods.
+//! Aliases that keep the method names of earlier releases available.
 
 use crate::{
     BrokerLogDir, CleanerMetrics, ConnectionId, FrameError, HousekeepingFailures, LogOffsets, Node,

@@ -25,7 +25,7 @@ pub enum PeerConnection {
     /// For verification requests to transaction coordinators. A response may be delayed until transaction markers are
     /// written.
     Verifications,
-    /// For the markers that end transactions.
+    /// For WriteTxnMarkers requests.
     Markers,
     /// For looking up the transactional id of a producer whose open transaction blocks a partition, so that the warning
     /// can name it.

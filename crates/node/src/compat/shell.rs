@@ -75,8 +75,8 @@ impl Node {
         self.handle_command_reply(requester, outcome.map(OpenReply::from), out);
     }
 
-    /// Handles the controller's response to an [`Effect::AlterPartitions`](super::Effect::AlterPartitions), or its
-    /// loss. This broker's metadata includes the decision by now, unless it lags.
+    /// Handles the controller's response to an [`Effect::AlterPartitions`](super::Effect::AlterPartitions), or an error
+    /// if the response was lost. Unless this broker's metadata lags, it already reflects the controller's decision.
     pub fn partitions_altered(
         &self,
         requested: &AlterPartition,

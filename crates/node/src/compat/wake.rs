@@ -14,9 +14,9 @@ use headwater_types::{Now, Ticket};
 pub enum Wake {
     /// A partition has reached the awaited offset, or may have.
     Reached,
-    /// Its deadline has passed.
+    /// The request's deadline has passed.
     Deadline,
-    /// The controller has answered its command.
+    /// The controller has responded to the parked request's command.
     Command(Result<CommandReply, CommandError>),
     /// A job that the request handed to the I/O threads is done.
     Job(JobOutcome),
@@ -65,8 +65,8 @@ impl Wake {
 }
 
 impl Worker {
-    /// Resumes a parked request. Returns its connection if that may now have a response to send, or accept another
-    /// request.
+    /// Resumes a parked request. Returns its connection if the connection may now be ready to send a response or accept
+    /// another request.
     pub fn resume(
         &mut self,
         node: &Node,

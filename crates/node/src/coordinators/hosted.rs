@@ -44,7 +44,7 @@ pub(crate) struct HostedMachine<K: CoordinatorKind> {
 
 struct Inner<K: CoordinatorKind> {
     state: State<K>,
-    /// Notifications that the machine has not received yet.
+    /// Notifications not yet delivered to the coordinator's state machine.
     notifications: Vec<K::News>,
     /// The deadline of the next scheduled call of [`HostedMachine::poll`], if there is one.
     next_poll_ms: Option<u64>,
@@ -55,7 +55,7 @@ struct Inner<K: CoordinatorKind> {
 enum State<K: CoordinatorKind> {
     /// Loading starts at `until_ms` or later.
     AwaitingLoad { until_ms: u64 },
-    /// A task reads the log.
+    /// A task is reading the log to rebuild the coordinator's state.
     Loading,
     /// All of the log was read.
     Loaded(Box<Loader<K>>),
@@ -70,7 +70,7 @@ enum State<K: CoordinatorKind> {
     Unreadable,
 }
 
-/// Why a machine's records were not appended.
+/// Why the records of a coordinator's state machine were not appended.
 enum WriteError {
     Batch(BatchError),
     Partition(PartitionError),
@@ -137,7 +137,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         self.partition.id().partition.0
     }
 
-    /// The leader epoch of its partition.
+    /// The leader epoch of the internal topic partition that this coordinator serves.
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
@@ -147,7 +147,8 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         &self.partition
     }
 
-    /// Passes a request to the machine. The response is returned now, or delivered later as [`CoordinatorKind::wake`].
+    /// Passes a request to the coordinator's state machine. The response is either returned now, or delivered later
+    /// through [`CoordinatorKind::wake`].
     pub fn handle_request(
         &self,
         call: &mut Call<'_>,
@@ -366,8 +367,8 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         }
     }
 
-    /// Unloads the machine, because this broker no longer leads the partition. Waiting requests get an error that
-    /// redirects their clients to the new coordinator.
+    /// Unloads the coordinator's state machine, because this broker no longer leads the partition. Waiting requests get
+    /// an error that redirects their clients to the new coordinator.
     pub fn unload(&self, out: &mut Outbox) {
         let before = std::mem::replace(&mut self.inner.lock().state, State::Unloaded);
         if let State::Active(shard) = before {
@@ -394,7 +395,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
                 Err(error) => shard.append_failed(step.now, &step.cluster, error.code()),
             });
         }
-        // Ignore an error here. If the partition has gone out of service, `poll` runs anyway and handles that.
+        // Ignore an error here. If the partition has gone out of service, the next `poll` detects and handles that.
         replies.extend(self.complete_committed(shard, step).unwrap_or_default());
         replies
     }
@@ -468,7 +469,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         }
     }
 
-    /// Reads the log. Runs as a task.
+    /// Rebuilds the coordinator's state from the partition's log. Runs as a background task.
     fn load(&self, now: Now, out: &mut Outbox) {
         // The guard ends the loading state even after a panic, so that clients do not wait forever.
         let mut load_guard = LoadGuard { hosted: self, state: Some(State::Unloaded), out };
@@ -539,7 +540,7 @@ impl<K: CoordinatorKind> Drop for LoadGuard<'_, K> {
 }
 
 impl<K: CoordinatorKind> Inner<K> {
-    /// Schedules `poll` for the next deadline, unless it is already scheduled by then.
+    /// Schedules `poll` for the next deadline, unless a poll is already scheduled at or before that time.
     fn schedule_poll(&mut self, partition: i32, out: &mut Outbox) {
         let due_ms = match &self.state {
             State::Active(shard) => shard.next_deadline_ms(),

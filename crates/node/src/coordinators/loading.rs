@@ -11,7 +11,7 @@ use headwater_types::{LeaderEpoch, Now, Offset};
 use std::sync::Arc;
 use thiserror::Error;
 
-/// The bytes to read each time the lock is taken. A larger batch is read whole.
+/// The number of bytes to read while holding the partition's lock. A larger batch is still read whole.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// Why a coordinator's state could not be loaded from its log.
@@ -38,7 +38,7 @@ enum ReadFailure {
     Batch(#[from] BatchError),
 }
 
-/// Reads all of the log. May take long.
+/// Replays the partition's whole log to rebuild a coordinator's state. May block for a long time.
 pub(super) fn load<K: CoordinatorKind>(
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,

@@ -46,7 +46,7 @@ pub(crate) trait CoordinatorKind:
     /// The error for a partition that is not loaded because its log cannot be read.
     const UNREADABLE_ERROR: ErrorCode = ErrorCode::NotCoordinator;
 
-    /// The timer that runs `poll` for a partition's machine.
+    /// The timer that runs `poll` on a partition's coordinator state machine.
     fn timer(partition: i32) -> Timer;
 
     /// Wraps a response for delivery to a parked request.
@@ -100,7 +100,7 @@ impl<K: CoordinatorKind> Coordinator<K> {
 
     /// Does the work that is due for one partition.
     pub fn poll(&self, node: &Node, partition: i32, now: Now, out: &mut Outbox) {
-        // The partition is absent if its leadership has moved to another broker.
+        // Do nothing if the partition is no longer hosted here, because its leadership has moved to another broker.
         if let Some(hosted) = self.hosted.load().get(&partition) {
             hosted.poll(node, now, out);
         }

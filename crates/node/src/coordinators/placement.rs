@@ -19,7 +19,8 @@ pub fn transaction_partition_of(image: &Image, transactional_id: &str) -> Partit
     PartitionIndex(partition_in(image, TRANSACTIONS_TOPIC, transactional_id))
 }
 
-/// The broker that coordinates a key of an internal topic, if one does.
+/// The coordinator for `key`, which is the leader of the partition of `topic` that the key hashes to. `None` if the
+/// topic or the leader is missing.
 pub(crate) fn leader_of(image: &Image, topic: &str, key: &str) -> Option<BrokerId> {
     let topic = image.topic_named(topic)?;
     topic.partition(PartitionIndex(partition_of(key, topic.partition_count())))?.leader
@@ -33,7 +34,7 @@ pub(crate) fn partition_in(image: &Image, topic: &str, key: &str) -> i32 {
 /// The partition for a key, given the partition count, as every Kafka broker computes it.
 pub(crate) fn partition_of(key: &str, partitions: usize) -> i32 {
     let partitions = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);
-    // `i32::MIN` has no absolute value, and counts as 0.
+    // Treat a hash of `i32::MIN` as 0, because its absolute value overflows.
     java::hash(key).checked_abs().unwrap_or(0) % partitions
 }
 
@@ -90,7 +91,7 @@ pub(crate) fn internal_topic(name: &str, server: &ServerConfig, image: &Image) -
         _ => return None,
     };
     let nodes = image.broker_count().max(server.expected_brokers());
-    // The share coordinator deletes its old records itself.
+    // The share state topic needs no compaction, because the share coordinator deletes obsolete records itself.
     let cleanup = if name == SHARE_STATE_TOPIC { "delete" } else { "compact" };
     let configs = [("cleanup.policy", cleanup.to_owned())].into_iter().chain(configs);
     Some(NewTopic {

@@ -1,4 +1,4 @@
-//! This broker as the coordinator of groups.
+//! The broker's side of the group coordinator.
 //!
 //! [`crate::coordinators`] hosts the groups of each `__consumer_offsets` partition that this broker leads. [`routing`]
 //! routes a request there, and parks it until the response is ready.

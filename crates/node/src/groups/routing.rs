@@ -131,7 +131,7 @@ pub(crate) fn send_to_shards_until<T: 'static>(
     })
 }
 
-/// Sends a request to one group. `then` may park the request again.
+/// Sends a request to a group's coordinator, and calls `then` with the response. `then` may park the request again.
 pub(crate) fn send_to_group_then<T: 'static>(
     call: &mut Call<'_>,
     group: &str,

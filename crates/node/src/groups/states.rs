@@ -33,7 +33,8 @@ pub(super) fn change(
     change: StateChange,
     out: &mut Outbox,
 ) {
-    // If the group coordinator's log is unavailable, send nothing. The change then times out in the coordinator.
+    // If the group's `__consumer_offsets` partition is unavailable, send nothing to the share coordinators. The change
+    // then times out in the group coordinator.
     let Ok(end) = from.partition().committed_end(from.epoch()) else { return };
     let topic = from.partition().id().topic;
     let fence = Some(Fence { topic, leader_epoch: from.epoch().0, end: end.0 });

@@ -15,7 +15,8 @@ const OFFSETS_MAX: usize = 20_000;
 /// The maximum number of groups to report individually.
 const GROUPS_MAX: usize = 10_000;
 
-/// The maximum number of logs that one scrape opens, so that the next scrape can report their lag.
+/// The maximum number of logs that one metrics scrape starts to open. Lag can only be computed from an open log, so a
+/// later scrape reports it.
 const OPENED_MAX: usize = 1_000;
 
 /// A lag of at most this many offsets is reported as 0 if those offsets hold no data records, for example only
@@ -27,13 +28,13 @@ const CHECKED_OFFSETS_MAX: i64 = 2_000;
 pub struct GroupStatus {
     /// Its id.
     pub group: Str,
-    /// Kafka's name of its type.
+    /// The group's type, as Kafka names it.
     pub kind: &'static str,
     /// The group's state, as Kafka names it.
     pub state: &'static str,
-    /// How many members it has.
+    /// The number of members in the group.
     pub members: usize,
-    /// Its committed offsets. `None` if there are too many to report, and for a share group.
+    /// The group's committed offsets. `None` for a share group, or if there are too many to report.
     pub offsets: Option<Vec<OffsetStatus>>,
 }
 
@@ -54,7 +55,8 @@ pub struct OffsetStatus {
 /// All groups of a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupStatuses {
-    /// The groups up to a limit, ordered by partition and id.
+    /// The status of each group, ordered by coordinator partition and group id. The list is truncated if there are too
+    /// many groups.
     pub groups: Vec<GroupStatus>,
     /// The number of groups, by type and state.
     pub counts: BTreeMap<(&'static str, &'static str), usize>,
@@ -103,8 +105,8 @@ impl Coordinator<GroupCoordinator> {
 fn lag(partition: &Partition, committed: i64) -> (Option<i64>, bool) {
     let status = partition.status();
     let Some(offsets) = status.ends else { return (None, false) };
-    // Only the leader can tell that a committed offset is beyond the log end, because a group may be ahead of a
-    // follower.
+    // Check for a committed offset beyond the log end only on the leader. On a lagging follower, even a valid offset
+    // may be beyond the log end.
     if status.is_leader && committed > offsets.log_end.0 {
         return (None, true);
     }

@@ -1,4 +1,4 @@
-//! The clean stop: syncs and closes every log.
+//! Clean shutdown: syncs and closes every log.
 
 use super::{Node, View, partitions_in};
 use crate::partition::{CloseStep, Partition};
@@ -19,7 +19,8 @@ impl Node {
     /// holds an offline partition.
     ///
     /// # Errors
-    /// The first log directory that could not be closed cleanly. The others are still closed.
+    /// Returns the error of the first log directory that fails to close cleanly. A failure does not stop the others
+    /// from being closed.
     pub fn close(&self) -> Result<(), LogDirError> {
         self.close_log_dirs(|_| Some(CleanShutdown { broker_epoch: self.broker_epoch() }))
     }
@@ -76,7 +77,7 @@ fn close_log_dir(
     }
     match clean_shutdown {
         Some(CleanShutdown { broker_epoch }) => checkpoint_guard.close_clean(&logs, broker_epoch),
-        // Write no checkpoints into a log directory without logs, so that it still looks new at the next start: see
+        // If the log directory has no logs, write no checkpoints, so that it still looks new at the next startup. See
         // `start::check_log_dirs`.
         None if logs.is_empty() => Ok(()),
         None => checkpoint_guard.write(&logs),

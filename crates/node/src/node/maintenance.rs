@@ -90,8 +90,8 @@ impl Node {
         view.partitions.values().filter_map(|one| one.apply_retention(now, out).err()).collect()
     }
 
-    /// Removes the directories of topics deleted long enough ago, as of the last [`Node::tick`] or
-    /// [`Node::apply_retention`]. May block.
+    /// Removes the directories of deleted topics once `file.delete.delay.ms` has passed. Uses the time of the last
+    /// [`Node::tick`] or [`Node::apply_retention`]. May block.
     ///
     /// # Errors
     /// A directory could not be removed. The others are still removed.

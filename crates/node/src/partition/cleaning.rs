@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// each reads the log's dirty part again.
 const DISK_FULL_BACKOFF_MS: RangeInclusive<u64> = 60_000..=3_600_000;
 
-/// A leader keeps expired tombstones for a follower that is behind and has fetched within this time, in ms.
+/// How long after a lagging follower's last fetch the leader still keeps expired tombstones for it, in ms.
 const MARKERS_KEPT_MS: u64 = 600_000;
 
 /// The state of a log between its compactions.
@@ -25,7 +25,7 @@ const MARKERS_KEPT_MS: u64 = 600_000;
 pub(super) struct CompactionState {
     /// The number of compactions that have begun.
     started_count: u64,
-    /// The last compaction failed in a way that the next one would repeat.
+    /// Whether the last compaction failed with an error that a retry would hit again.
     is_uncleanable: bool,
     /// An operator asked to have everything before this offset compacted.
     requested_to: Option<EndOffset>,
@@ -194,7 +194,7 @@ impl Partition {
         self.log_dir().begin_sync(out);
     }
 
-    /// Begins a compaction. `None` if there is nothing to do any more.
+    /// Begins a compaction. Returns `None` if there is nothing to compact, or if the log cannot be compacted now.
     pub(crate) fn begin_cleaning(&self, now: Now) -> Option<(CompactionId, Cleaning)> {
         let mut state = self.state.lock();
         if state.task.is_some() {

@@ -20,7 +20,7 @@ pub struct PartitionCounters {
     pub produce_requests: u64,
     /// The number of fetches that were answered, including failed ones.
     pub fetch_requests: u64,
-    /// Bytes of produces that were rejected for a batch larger than `max.message.bytes`.
+    /// The produced bytes that were rejected because a batch exceeded `max.message.bytes`.
     pub bytes_rejected: u64,
     /// Produces that failed.
     pub failed_produce: u64,
@@ -54,17 +54,17 @@ impl PartitionCounters {
 /// The status of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionStatus {
-    /// Its counters.
+    /// The partition's counters.
     pub counters: PartitionCounters,
-    /// Whether this broker leads it.
+    /// Whether this broker is the partition's leader.
     pub is_leader: bool,
     /// Whether the partition is out of service on this broker.
     pub is_offline: bool,
-    /// Whether its log is damaged. Records before the damage are still served.
+    /// Whether its log is damaged. The intact records are still served.
     pub is_damaged: bool,
-    /// Its log's start and end offsets, once the log was opened.
+    /// The log's start and end offsets. `None` until the log has been opened.
     pub ends: Option<LogOffsets>,
-    /// Bytes of its segments, once it was opened.
+    /// The total size of the log's segments, in bytes. `None` until the log has been opened.
     pub size_bytes: Option<u64>,
     /// The number of segments, once the log has been opened.
     pub segments: Option<usize>,
@@ -74,14 +74,14 @@ pub struct PartitionStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplicationCounters {
-    /// Bytes that came from leaders.
+    /// The bytes that were replicated from leaders.
     pub bytes_in: u64,
-    /// Bytes that went to followers.
+    /// The record bytes sent to followers.
     pub bytes_out: u64,
 }
 
 impl Partition {
-    /// How far its log is on stable storage. `None` if the log is not open.
+    /// The offset up to which the log is synced to disk. `None` if the log is not open.
     pub fn durable_end(&self) -> Option<EndOffset> {
         Some(self.state.lock().phase.serving().ok()?.log.durable_end())
     }

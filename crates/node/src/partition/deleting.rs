@@ -76,7 +76,7 @@ impl Partition {
     /// clients see.
     ///
     /// # Errors
-    /// This broker does not lead.
+    /// This broker is not the partition's leader.
     pub(crate) fn low_watermark(&self, cluster: &Image) -> Result<Offset, PartitionError> {
         self.state.lock().low_watermark(cluster)
     }

@@ -107,8 +107,8 @@ impl Partition {
         }
     }
 
-    /// Marks the replica as deleted if it is no longer assigned to this broker and has no files. Otherwise returns
-    /// false.
+    /// Marks the replica as deleted if it is no longer assigned to this broker and has no files. Returns whether it was
+    /// marked.
     pub(crate) fn mark_removed(&self) -> bool {
         let state = &mut *self.state.lock();
         let is_due = self.due_maintenance(state) == Some(MaintenanceAction::Remove);
@@ -125,8 +125,8 @@ impl Partition {
 }
 
 impl State {
-    /// Updates the discard reason before new metadata takes effect. A reason that came from a fetch response expires
-    /// with that leader epoch.
+    /// Updates the reason for discarding this replica's log, before new metadata takes effect. A reason that came from
+    /// a fetch response is dropped when the leader epoch changes.
     pub(super) fn update_discard_reason(&mut self, new: &PartitionImage, me: BrokerId) {
         let stays =
             new.leader_epoch == self.image.leader_epoch && reason_in(&self.image, me).is_none();
@@ -161,7 +161,7 @@ impl State {
         self.needs_repair(me) && self.image.isr.len() > 1
     }
 
-    /// Whether there is nothing to discard.
+    /// Whether the replica has no log data, and so nothing to discard.
     fn is_blank(&self) -> bool {
         match &self.phase {
             Phase::Serving(serving) => {

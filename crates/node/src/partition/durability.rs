@@ -1,4 +1,4 @@
-//! Decides whether the unsynced records of a replica may be committed: see [`crate::storage::unsynced`].
+//! Decides whether a replica's records may be committed before they are fsynced: see [`crate::storage::unsynced`].
 
 use super::phase::Phase;
 use super::{Partition, State};
@@ -17,8 +17,8 @@ pub(super) enum UnsyncedListing {
     /// The replica does not need its topic on the list of unsynced topics.
     #[default]
     Unneeded,
-    /// The replica has asked for its topic to be listed as unsynced. Until it is, records are synced before they are
-    /// committed.
+    /// The replica has asked for its topic to be listed as unsynced. Until the topic is listed, records are synced to
+    /// disk before they are committed.
     Requested,
     /// The topic is listed as unsynced, so records may be committed before they are synced.
     Listed,
@@ -63,7 +63,7 @@ impl State {
 }
 
 impl Partition {
-    /// Whether records are committed only once they are synced.
+    /// Whether records are committed only after they have been fsynced.
     pub(crate) fn commits_by_sync(&self) -> bool {
         self.state.lock().durability() == Durability::Fsync
     }

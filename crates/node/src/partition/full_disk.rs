@@ -21,8 +21,8 @@ impl FullDisk {
         })
     }
 
-    /// Whether the disk has been full for at least `PERSISTENT_AFTER_MS`, and the latest rejected append is more recent
-    /// than that.
+    /// Whether the disk has been full for at least `PERSISTENT_AFTER_MS`, and an append was rejected within the last
+    /// `PERSISTENT_AFTER_MS`.
     pub fn is_still_full(self, now: Now) -> bool {
         self.is_persistent()
             && self.0.is_some_and(|(_, last_ms)| {

@@ -1,4 +1,4 @@
-//! Lets most ticks skip an unused partition.
+//! Tracks whether a partition is idle, so that most periodic checks (ticks) can skip it.
 //!
 //! Checking a partition at a tick loads its state from memory, and that is most of the work of an idle broker. An idle
 //! partition is still checked at every fourth tick. So work that no request triggers, such as a repair, begins up to
@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
-/// For how many ticks after its last use a partition is checked at every tick.
+/// A partition counts as busy for this many ticks after its last use. Busy partitions are checked at every tick.
 const BUSY_TICKS: u8 = 10;
 
 /// Idle partitions are checked once in this many ticks.
@@ -28,7 +28,7 @@ impl Idleness {
         self.0.load(Ordering::Relaxed) == 0
     }
 
-    /// Counts a tick, and returns whether the partition was idle before it.
+    /// Decrements the ticks left until the partition is idle. Returns whether it was already idle.
     pub fn count_tick(&self) -> bool {
         self.0
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))

@@ -18,8 +18,8 @@ use headwater_replication::{
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
 
-/// The grace period for a follower's next fetch beyond the fetch wait time, in ms. Within it, the leader assumes that
-/// the follower has not been elected.
+/// How late a follower's next fetch may be beyond the fetch wait time, in ms. Until then, the leader assumes that the
+/// follower has not replaced it as leader.
 const FETCH_DELAY_MAX_MS: u64 = 500;
 
 /// The space that is left in the response to a follower.
@@ -73,8 +73,9 @@ impl Partition {
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         let (fetch, current) = (read.fetch, leader.epoch());
         let offset = fetch.log.log_end.next();
-        // A follower without a leader epoch cannot use the divergence check, so report its offset as out of range if it
-        // is ahead of this log. After an unclean election, the follower's log may even start beyond this log's end.
+        // The divergence check needs the follower's last leader epoch. If the follower has none and is ahead of this
+        // log, report its offset as out of range. After an unclean election, the follower's log may even start beyond
+        // this log's end.
         let is_ahead = fetch.log.latest_epoch == LeaderEpoch::NONE
             && fetch.log.log_end > serving.log.log_end();
         if fetch.epoch == current && (offset < serving.log.log_start() || is_ahead) {
@@ -297,7 +298,7 @@ fn refusal(refused: FetchRefused, requested: LeaderEpoch, current: LeaderEpoch) 
     match refused {
         FetchRefused::Fenced => PartitionError::FencedEpoch { asked: requested, current },
         FetchRefused::UnknownEpoch => PartitionError::UnknownEpoch { asked: requested, current },
-        // The follower retries after this error.
+        // Report these as `NotLeader`, because that error makes the follower retry.
         FetchRefused::NotBegun | FetchRefused::Restarted => PartitionError::NotLeader,
     }
 }

@@ -24,7 +24,7 @@ use std::time::Duration;
 /// out.
 const LOCK_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
-/// A partition between the two steps of a clean stop.
+/// A step in closing a partition's log at a clean shutdown, whose writes are not synced yet.
 pub(crate) struct PendingClose {
     /// The sync that makes the writes of `step` durable.
     pub plan: Option<SyncPlan>,
@@ -36,7 +36,7 @@ pub(crate) struct PendingClose {
 pub(crate) enum CloseStep {
     /// Writes the indexes, which must be durable before the producer snapshots.
     Indexes,
-    /// Writes all other files, including the producer snapshots.
+    /// Writes all files other than the indexes, including the producer snapshots.
     Rest,
 }
 
@@ -67,7 +67,8 @@ impl Partition {
     }
 
     /// Applies new leadership or configuration. If the partition's lock cannot be taken within `lock_timeout`, a later
-    /// tick applies the change, and `lock_timeout` is lowered to the minimum. That way other partitions need not wait.
+    /// tick applies the change instead. `lock_timeout` is then lowered to the minimum, so that further busy partitions
+    /// do not delay the remaining updates.
     pub(crate) fn update(
         self: &Arc<Self>,
         image: &PartitionImage,
@@ -208,7 +209,8 @@ impl Partition {
     }
 
     /// Removes segments that exceed the retention time or size, or whose records were deleted. May block on the disk,
-    /// and opens a log that has files. A log that is being opened is left for the next time.
+    /// because it first opens the log if that has files. If another task is opening the log, retention is skipped until
+    /// the next call.
     pub(crate) fn apply_retention(
         self: &Arc<Self>,
         now: Now,
@@ -327,7 +329,7 @@ impl Partition {
         }
     }
 
-    /// Whether its topic was deleted.
+    /// Whether this replica was deleted from the broker, e.g. with its topic.
     pub(crate) fn is_deleted(&self) -> bool {
         matches!(self.state.lock().phase, Phase::Deleted { .. })
     }

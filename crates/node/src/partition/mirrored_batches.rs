@@ -22,7 +22,8 @@ const SET_OFFSETS_MAX: i64 = i32::MAX as i64;
 /// cannot detect.
 const GAP_OFFSETS_MAX: i64 = 1 << 40;
 
-/// The valid batches at the start of a response, and the error of the next one. A partial last batch is not an error.
+/// Parses fetched records up to the first invalid batch. Returns the valid batches, and that batch's error, if any. A
+/// partial last batch is not an error.
 pub(super) fn parse(records: Bytes) -> (Vec<ValidBatch>, Option<BatchError>) {
     let fetched = ReceivedBatches::parse_fetched(records);
     let mut batches = Vec::with_capacity(fetched.batches.len());

@@ -1,7 +1,7 @@
 //! A leader's part in a mirror: it appends the source's batches, and accepts writes once mirroring has stopped.
 //!
-//! Followers copy a mirrored partition like any other. They get each batch that the leader has, so they do not treat a
-//! gap from the source as a removed tombstone or marker.
+//! Followers replicate a mirrored partition like any other. They get every batch that the leader has, so they do not
+//! mistake an offset gap in the source for a removed tombstone or transaction marker.
 
 use super::mirrored_batches::{ContiguousBatches, parse};
 use super::phase::{OpenLog, Phase};
@@ -20,10 +20,10 @@ use std::sync::Arc;
 /// Without this minimum, a topic with a tiny `delete.retention.ms` could never be mirrored.
 const TOMBSTONE_WINDOW_MIN_MS: i64 = 60_000;
 
-/// How far the leader has copied a partition.
+/// The local leader's progress in mirroring a partition from the source cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MirrorPosition {
-    /// The epoch in which this broker leads.
+    /// The partition's leader epoch on this broker.
     pub leader_epoch: LeaderEpoch,
     /// The local log start offset. If the log's last record is in tiered storage and has `latest_epoch`, this is the
     /// log start that clients see instead.
@@ -49,8 +49,8 @@ pub struct MirrorFetchData {
     pub source_start: Offset,
     /// The source's high watermark, or -1.
     pub source_end: EndOffset,
-    /// Whether the source has no batch between the local log end and `source_end`. If so, the local log fills that
-    /// offset gap.
+    /// Whether the source has no batch between the local log end and `source_end`. If so, the local log end advances
+    /// across that offset gap.
     pub fills_gap: bool,
 }
 

@@ -148,16 +148,17 @@ pub struct LogOffsets {
     pub log_start: Offset,
     /// The offset after the last record.
     pub log_end: EndOffset,
-    /// Everything before it is committed.
+    /// The high watermark. All records before it are committed.
     pub high_watermark: EndOffset,
     /// The last stable offset: no record before it belongs to an open transaction.
     pub last_stable: EndOffset,
 }
 
-/// The offsets from the high watermark to the log end, when only this broker's own fsync is needed to commit them.
+/// The uncommitted range from the high watermark to the log end, for a partition whose commit waits only for this
+/// broker's own fsync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnLag {
-    /// Everything before it is committed.
+    /// The high watermark. All records before it are committed.
     pub high_watermark: EndOffset,
     /// Where the log ends.
     pub log_end: EndOffset,
@@ -196,19 +197,21 @@ pub struct Partition {
     /// The log directory that holds the partition. It changes only while `state` is locked.
     log_dir: ArcSwap<BrokerLogDir>,
     events: Arc<NodeEvents>,
-    /// Weak, because the fetchers hold the partitions that they fetch.
+    /// The broker's replica fetchers. The reference is weak to avoid a cycle, because the fetchers hold the partitions
+    /// that they fetch.
     fetchers: Weak<Fetchers>,
     unread_cache: Arc<UnreadCache>,
     tier_slot: Arc<TierSlot>,
     /// The broker's `producer.id.expiration.ms`, which may change at run time.
     pub(crate) producer_id_expiration_ms: AtomicI64,
     replica_fetch_wait_ms: u32,
-    /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::transition_to`] writes it.
+    /// A cached copy of [`Phase::needs_opening`], which requests can read without the lock.
+    /// [`Partition::transition_to`] updates it.
     needs_opening: AtomicBool,
-    /// Whether the topic's config enables schema validation. It is cached here so that a produce can check it without
-    /// the lock.
+    /// Whether the topic's config enables schema validation. It is cached here so that a Produce request can check it
+    /// without locking `state`.
     validates_schemas: AtomicBool,
-    /// Cached from the configuration, so that a fetch can check it without the lock.
+    /// Whether the topic uses tiered storage. It is cached here so that a fetch can check it without the lock.
     is_tiered: AtomicBool,
     idleness: Idleness,
     /// Held while a move finishes or a log is discarded. Lock it before `state`. Topic deletion waits for it, because
@@ -219,7 +222,7 @@ pub struct Partition {
     state: Mutex<State>,
 }
 
-/// A partition's image and its topic's configuration.
+/// A partition's metadata and its topic's configuration.
 type Metadata = (PartitionImage, Arc<TopicConfig>);
 
 struct State {
@@ -251,7 +254,7 @@ struct State {
 }
 
 impl Partition {
-    /// A partition whose files, if it has any, are opened when it is first touched.
+    /// Creates a partition. Its log files, if any, are opened on first use.
     pub(crate) fn new(
         init: PartitionInit,
         image: PartitionImage,
@@ -328,7 +331,7 @@ impl Partition {
         self.validates_schemas.load(Ordering::Relaxed)
     }
 
-    /// The topic's configuration in force.
+    /// The topic's effective configuration.
     pub fn config(&self) -> Arc<TopicConfig> {
         Arc::clone(&self.state.lock().config)
     }
@@ -348,7 +351,7 @@ impl Partition {
     /// Appends batches as the leader. Consumers see the new records once they are committed.
     ///
     /// # Errors
-    /// Nothing was appended.
+    /// On any error, no batch was appended.
     pub fn append(
         self: &Arc<Self>,
         batches: Vec<ValidBatch>,
@@ -392,8 +395,8 @@ impl Partition {
         }
     }
 
-    /// Writes for a client or a coordinator. It creates the log if necessary, and rejects the write if only a mirror may
-    /// write to the topic.
+    /// Appends on behalf of a client or a coordinator, creating the log if necessary. Rejects the write if the topic is
+    /// a read-only mirror.
     fn write_unless_mirrored(
         self: &Arc<Self>,
         state: &mut State,
@@ -430,8 +433,8 @@ impl Partition {
         check_epoch(serving.role.leader(), epoch)?;
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         if self.idleness.is_idle() {
-            // Record that the followers were caught up until now. An idle partition's ISR is reviewed rarely, so their
-            // caught-up times may be seconds old.
+            // Update the followers' caught-up times before the append. They may be seconds old, because an idle
+            // partition's ISR is rarely checked.
             leading::record_idle_fetches(leader, waiters);
         }
         self.idleness.record_use();
@@ -471,8 +474,8 @@ impl Partition {
         Ok(appended)
     }
 
-    /// Registers a producer that waits for `end` to be committed, unless it is already. The caller
-    /// asks [`Partition::is_committed`] afterwards.
+    /// Registers a producer to be woken when `end` is committed. Does nothing if `end` is already committed, so the
+    /// caller must check [`Partition::is_committed`] afterwards.
     pub fn wait_for_commit(&self, end: EndOffset, ticket: Ticket) {
         let mut state = self.state.lock();
         if state.is_commit_pending(end) {
@@ -554,7 +557,7 @@ impl Partition {
     /// matches any epoch.
     ///
     /// # Errors
-    /// When this broker does not lead the partition in that epoch, or it is out of service.
+    /// This broker does not lead the partition in that epoch, or the partition is out of service.
     pub(crate) fn committed_end(&self, epoch: LeaderEpoch) -> Result<EndOffset, PartitionError> {
         committed_end(&mut self.state.lock().phase, epoch)
     }

@@ -31,9 +31,9 @@ pub(crate) enum SourceRead {
     Gone,
     /// Another task is opening the log.
     NotOpen,
-    /// The next chunk to apply to the copy.
+    /// The next chunk to apply to the future replica.
     Chunk(Chunk),
-    /// The copy has caught up for now.
+    /// The future replica has caught up with the source replica for now.
     CaughtUp,
 }
 
@@ -52,7 +52,7 @@ impl Partition {
     /// move to a different log directory is cancelled. So is a running compaction, whose result would be invalid.
     ///
     /// # Errors
-    /// When the partition is out of service.
+    /// The partition is offline or deleted.
     pub(crate) fn request_move(
         self: &Arc<Self>,
         to: &Arc<BrokerLogDir>,
@@ -95,8 +95,8 @@ impl Partition {
         }
     }
 
-    /// Copies the rest, and switches the partition to its new log directory. The log is unavailable meanwhile, so
-    /// requests wait as for a log that is being opened.
+    /// Copies the remaining records to the future replica, and switches the partition to its new log directory. The log
+    /// is unavailable meanwhile, so requests wait just as they do while a log is being opened.
     pub(crate) fn finish_move(
         self: &Arc<Self>,
         moving: &Arc<Move>,
@@ -243,8 +243,9 @@ impl Partition {
             .promote_future(future, &serving.log, serving.high_watermark(), now.wall_ms)
             .map_err(|error| SwitchError::NotMoved(error.into()))?;
         if let Err(error) = from.hand_over(&identity, moving.unique_id()) {
-            // If both copies exist, the old one must stay in use, because the metadata names it. If the old copy is
-            // gone, even if not durably, keep the new one, because it may be the only copy.
+            // If both copies exist, keep using the old one, because the metadata points to its log directory. If the
+            // old copy was removed, even if the removal is not durable yet, keep the new one, which may now be the only
+            // copy.
             let is_here = from.has_log(&identity).unwrap_or(false);
             let goes_back = is_here && to.delete_log(&identity, moving.unique_id()).is_ok();
             let stuck = if goes_back { SwitchError::NotMoved } else { SwitchError::InBothLogDirs };

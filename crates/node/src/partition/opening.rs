@@ -42,7 +42,7 @@ impl Partition {
         out: &mut Outbox,
     ) -> bool {
         let mut state = self.state.lock();
-        // If another broker leads, redirect the client at once.
+        // If another broker leads, do not wait for the log to open, so that the client is redirected at once.
         if !state.phase.needs_opening() || state.followed_leader(self.me).is_some() {
             return false;
         }

@@ -60,7 +60,7 @@ impl UnreadCache {
             bytes.and_then(|bytes| usize::try_from(bytes / CHUNK_BYTES).ok());
     }
 
-    /// Bytes that were evicted since the start.
+    /// The total bytes evicted from the page cache since the broker started.
     pub fn evicted_bytes(&self) -> u64 {
         self.evicted_bytes.load(Ordering::Relaxed)
     }
@@ -106,8 +106,8 @@ impl Chunk {
 }
 
 impl Partition {
-    /// Queues the chunks that an append of `bytes` bytes has completed for later eviction from the page cache, if this
-    /// replica is not being read.
+    /// Called after an append of `bytes` bytes. If this replica is not being read, queues each file chunk that the
+    /// append filled for later eviction from the page cache.
     pub(super) fn record_cached(
         self: &Arc<Self>,
         state: &State,
@@ -133,8 +133,8 @@ impl State {
     /// Whether the replica's older records are unlikely to be read.
     fn is_unread(&self, now: Now) -> bool {
         let is_recent = |at_ms| now.monotonic_ms.saturating_sub(at_ms) < CONSUMED_MS;
-        // Besides consumers, expect readers on a compacted topic (the cleaner and coordinators), and while a follower
-        // is out of the ISR and must catch up.
+        // Consumers are not the only readers. The log cleaner and the coordinators read compacted topics, and a
+        // follower outside the ISR reads older records to catch up.
         !self.consumed_ms.is_some_and(is_recent)
             && !self.config.cleanup_policy.compact
             && self.image.isr.len() >= self.image.replicas.len()

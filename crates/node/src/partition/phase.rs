@@ -28,7 +28,7 @@ pub(super) enum Phase {
     /// A background task has exclusive use of the log's files, to open, move or discard them.
     Opening,
     Serving(Box<OpenLog>),
-    /// Out of service until the broker restarts, for this reason.
+    /// The partition is offline until the broker restarts. The string gives the reason.
     Offline(Arc<str>),
     /// The topic was deleted.
     Deleted {

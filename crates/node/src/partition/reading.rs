@@ -35,7 +35,7 @@ pub struct ReadRequest {
     pub last_fetched_epoch: LeaderEpoch,
 }
 
-/// The result of a read, taken at one moment.
+/// The result of a read: the records, and the partition's offsets at the same instant.
 #[derive(Debug)]
 pub struct PartitionRead {
     /// Whole batches; the first may begin before the offset asked for.
@@ -114,7 +114,7 @@ impl Partition {
     /// The log's start and end offsets, as its leader sees them.
     ///
     /// # Errors
-    /// When this broker does not lead it in that epoch, or it cannot be opened.
+    /// This broker does not lead the partition in `current_epoch`, or the log cannot be opened.
     #[doc(alias = "ends")]
     pub fn offsets(
         &self,

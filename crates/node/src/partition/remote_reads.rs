@@ -70,8 +70,8 @@ impl Partition {
 }
 
 impl OpenLog {
-    /// Does the tier-specific part of a read. `read` has no records on entry. Returns the offset at which to read the
-    /// local log, if that is needed.
+    /// Handles a read of a partition with tiered storage. `read` has no records on entry. Returns an offset if the
+    /// caller must read the local log from there.
     pub(super) fn read_tiered(
         &self,
         tier: &TierState,
@@ -116,7 +116,7 @@ impl OpenLog {
                 producer: one.producer,
                 first: one.first,
                 last: one.last,
-                // The store does not keep the last stable offset, and no reader needs it.
+                // This is a placeholder: tiered storage does not keep the last stable offset, and no reader uses it.
                 last_stable: one.first.as_end(),
             }));
         }
@@ -194,7 +194,7 @@ impl LogView<'_> {
         self.log.epoch_of(offset).or_else(uploaded).unwrap_or(LeaderEpoch::NONE)
     }
 
-    /// See [`TierState::epoch_end`].
+    /// Looks up the end offset of a leader epoch in tiered storage. See [`TierState::epoch_end`].
     pub(crate) fn uploaded_epoch_end(
         &self,
         epoch: LeaderEpoch,
@@ -202,7 +202,8 @@ impl LogView<'_> {
         self.tier.map_or(Ok(None), |tier| tier.epoch_end(self.log, epoch))
     }
 
-    /// The first record below `upper` with at least that timestamp.
+    /// Finds the first record below `upper` whose timestamp is at least `timestamp_ms`. Searches the remote tier before
+    /// the local log.
     pub(crate) fn offset_for_timestamp(
         &self,
         timestamp_ms: i64,
@@ -215,7 +216,7 @@ impl LogView<'_> {
         }
     }
 
-    /// The first of the records with the largest timestamp.
+    /// Finds the record with the largest timestamp in the remote and local tiers. In a tie, the lowest offset wins.
     pub(crate) fn max_timestamp(
         &self,
         ticket: Option<Ticket>,

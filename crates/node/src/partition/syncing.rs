@@ -146,7 +146,7 @@ impl Partition {
         }
     }
 
-    /// Lets syncs begin again after a move was called off.
+    /// Resumes fsyncs after a move to another log directory was cancelled.
     pub(super) fn resume_syncs(self: &Arc<Self>, serving: &mut OpenLog) {
         if let SyncState::Paused { is_in_flight } = serving.sync {
             serving.sync = match is_in_flight {

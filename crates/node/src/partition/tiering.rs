@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub(super) struct TierState {
     pub slot: Arc<TierSlot>,
     pub location: RemoteLocation,
-    /// The epoch in which this broker leads.
+    /// The leader epoch, or `None` if this broker is not the leader.
     pub leader_epoch: Option<LeaderEpoch>,
     /// Whether, according to the metadata, a segment of this partition has been uploaded to remote storage.
     pub has_uploads: bool,
@@ -55,10 +55,11 @@ impl TierState {
         }
     }
 
-    /// The start offset and the producer snapshot for a follower that lacks records before its leader's local start.
+    /// Returns the start offset and producer snapshot for a follower whose log ends before its leader's local log start
+    /// offset.
     ///
     /// # Errors
-    /// The store has not answered yet, or has failed.
+    /// The object store has not responded yet, or has failed.
     pub fn replica_start(
         &self,
         leaders_start: Offset,

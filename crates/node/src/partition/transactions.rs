@@ -31,7 +31,8 @@ impl VerificationGuard {
 pub(crate) struct TransactionalBatch {
     pub batch: ValidBatch,
     pub origin: Origin,
-    /// `None` if `transaction.partition.verification.enable` is off.
+    /// The guard from verifying the transaction with its coordinator, which is checked at append time. `None` if
+    /// `transaction.partition.verification.enable` is off.
     pub guard: Option<VerificationGuard>,
     /// Whether a producer that the log does not know must begin with sequence 0 (`transaction.version` 2).
     pub begins_at_zero: bool,
@@ -91,7 +92,7 @@ impl Partition {
     /// Appends a transactional batch. `epoch` is the expected leader epoch, as in [`Partition::append_in_epoch`].
     ///
     /// # Errors
-    /// Nothing was appended.
+    /// On any error, the batch was not appended.
     pub(crate) fn append_transactional(
         self: &Arc<Self>,
         epoch: LeaderEpoch,

@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// Identifies one leader epoch in which this broker leads a tiered partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TierLeadership {
-    /// The partition's location in the store.
+    /// The partition's location in remote storage.
     pub location: RemoteLocation,
     /// The epoch in which this broker leads.
     pub leader_epoch: LeaderEpoch,
@@ -31,9 +31,9 @@ pub struct TierLeadership {
 /// The state of a tiered replica.
 #[derive(Clone, Debug)]
 pub struct TierStatus {
-    /// Whether this broker leads.
+    /// Whether this broker is the partition's leader.
     pub is_leader: bool,
-    /// The manifest. Only the leader has it, once its uploader has run a step.
+    /// The partition's manifest. It is `None` on a follower, and on the leader until its uploader has run a step.
     pub manifest: Option<Arc<Manifest>>,
     /// The first local offset.
     pub local_start: Offset,

@@ -88,8 +88,9 @@ impl Waiters {
         }
     }
 
-    /// Wakes `ticket` once, at the next move of the high watermark. A request that names the partition several times is
-    /// registered once. Returns true if the request was woken since its last call, or was not registered.
+    /// Registers `ticket` to be woken once, when the high watermark next moves. A request that names the partition
+    /// several times is registered only once. Returns true if `ticket` is new, or has been woken since it was last
+    /// registered.
     pub fn add_reader(&mut self, ticket: Ticket) -> bool {
         match self.readers.iter_mut().rev().find(|reader| reader.ticket == ticket) {
             Some(reader) => std::mem::take(&mut reader.woken),
@@ -129,7 +130,7 @@ impl Waiters {
         }
     }
 
-    /// Takes a request off the list, whatever it waited for.
+    /// Removes a request from all wait lists.
     pub fn remove(&mut self, ticket: Ticket) {
         self.openers.retain(|waiting| *waiting != ticket);
         self.producers.retain(|(_, waiting)| *waiting != ticket);

@@ -11,7 +11,8 @@ use headwater_log::FileSlice;
 use headwater_types::{Offset, Ticket};
 use std::sync::Arc;
 
-/// How far a task reads beyond the fetch that it serves, in bytes. The next fetches then need no task.
+/// How many bytes a preload task reads beyond the fetch that triggered it, so that the following fetches need no
+/// preloading.
 const READ_AHEAD_BYTES: usize = 4 << 20;
 
 /// The maximum number of log chunks that one preload task checks. The limit keeps the tasks of other partitions from
@@ -21,7 +22,7 @@ const CHUNKS_MAX: usize = 64;
 /// Smaller reads do not probe the page cache, because the kernel's readahead serves them.
 const PROBED_BYTES_MIN: usize = 64 * 1024;
 
-/// The last read that has missed the page cache, by its offset.
+/// The offset of the last read that missed the page cache, and whether its data has been loaded since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CacheMiss {
     /// The data still has to be loaded. Probing the page cache again would mislead, because the first probe makes the

@@ -6,7 +6,7 @@ use headwater_replication::FollowerFetch;
 use headwater_types::{EndOffset, TopicPartition};
 use std::sync::{Arc, Weak};
 
-/// The entry of a follower's fetch for one partition.
+/// One partition's entry in a follower's Fetch request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplicaRead {
     pub partition: TopicPartition,
@@ -16,7 +16,8 @@ pub(crate) struct ReplicaRead {
     pub high_watermark: EndOffset,
     /// Whether the follower refuses to truncate, because it has committed records that the leader lacks.
     pub refuses_truncation: bool,
-    /// How soon the follower has to learn of a newer high watermark. Consumers that read from the follower wait for that.
+    /// How soon the follower must be sent a new high watermark. Consumers that fetch from the follower cannot see the
+    /// new records until then.
     pub commit_urgency: Urgency,
     /// The maximum number of bytes to read.
     pub bytes_max: usize,

@@ -23,7 +23,7 @@ pub enum PeerConnection {
     /// For verification requests to transaction coordinators. A response may be delayed until transaction markers are
     /// written.
     Verifications,
-    /// For the markers that end transactions.
+    /// For WriteTxnMarkers requests, which commit or abort transactions.
     Markers,
     /// For looking up the transactional id of a producer whose open transaction blocks a partition, so that the warning
     /// can name it.
@@ -69,7 +69,7 @@ impl RequestId {
 /// longer needed.
 #[derive(Debug)]
 pub struct OutboundRequest {
-    /// The shell passes it back with the response.
+    /// The request's id, which the shell passes back with the response.
     pub id: RequestId,
     /// The timeout for the response, in ms.
     pub timeout_ms: u64,
@@ -100,7 +100,8 @@ impl Node {
                 self.transactions.markers.handle_response(self, id, typed(response).ok(), now, out);
             }
             PeerConnection::TransactionalIds => {
-                // After a failure, the warning is logged without the transactional id.
+                // Ignore a failed lookup. The warning about the blocked partition is then logged without the
+                // transactional id.
                 if let Ok(response) = typed(response) {
                     self.transactions.blocked.handle_response(&response, self.events());
                 }
@@ -117,7 +118,7 @@ impl Node {
     }
 }
 
-/// The message inside a response. A response of another API counts as a failure.
+/// Converts a peer's response to the expected type `R`. Fails if the response belongs to another API.
 fn typed<R: TryFrom<PeerResponse>>(response: Result<PeerResponse, String>) -> Result<R, String> {
     response?.try_into().map_err(|_| "the response belongs to another API".to_owned())
 }

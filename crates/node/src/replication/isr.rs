@@ -93,8 +93,8 @@ impl Node {
         }
     }
 
-    /// Handles the outcome of an AlterPartition request, including a lost response. Unless this broker's metadata lags,
-    /// it already reflects the controller's decision.
+    /// Handles the outcome of an AlterPartition request, including a lost response. This broker's metadata normally
+    /// includes the controller's decision by now, but may lag.
     pub(crate) fn handle_alter_partition_reply(
         &self,
         requested: &AlterPartition,

@@ -18,11 +18,11 @@ const PROBES_MAX: usize = 8;
 /// A diagnostic message about a mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorDiagnostic {
-    /// One of `headwater_protocol::extension::mirror::finding`.
+    /// The kind of diagnostic: a constant from `headwater_protocol::extension::mirror::finding`.
     pub kind: &'static str,
     /// The topic, group or user that the diagnostic is about, if any.
     pub subject: String,
-    /// A sentence for the operator. It holds no secret.
+    /// A message for the operator. It never contains credentials or other secrets.
     pub message: String,
     /// Whether the problem prevents a cut-over or a new mirror from working.
     pub is_blocker: bool,
@@ -41,14 +41,14 @@ pub struct MirrorProgress {
     pub offsets_per_second: i64,
 }
 
-/// A query about a source cluster, made on behalf of a request.
+/// A query to a mirror's source cluster. A client's request waits for the result.
 #[derive(Debug)]
 pub struct MirrorProbe {
     /// The mirror's name. The mirror may not have been created yet.
     pub name: String,
     /// All of the mirror's settings.
     pub settings: MirrorSettings,
-    /// Whether to return topics and diagnostics besides the cluster id.
+    /// Whether the probe also returns the source's topics and diagnostics, rather than only its cluster id.
     pub is_thorough: bool,
     /// Identifies the waiting request. The shell passes it to [`SharedMirrorState::complete_probe`].
     pub ticket: Ticket,
@@ -59,7 +59,7 @@ pub struct MirrorProbe {
 pub struct MirrorProbeResult {
     /// The id of the cluster that has answered.
     pub source_cluster_id: String,
-    /// The included topics, each with its number of partitions.
+    /// The source topics that the mirror includes, each with its partition count.
     pub topics: Vec<(String, i32)>,
     /// The diagnostics that the probe produced.
     pub diagnostics: Vec<MirrorDiagnostic>,
@@ -110,7 +110,7 @@ impl SharedMirrorState {
         true
     }
 
-    /// Withdraws the probe of a request that no longer waits.
+    /// Withdraws a request's probe of a source cluster, because the request no longer waits for the result.
     pub(crate) fn withdraw_probe(&self, ticket: Ticket) {
         let mut probes = self.probes.lock();
         probes.waiting.remove(&ticket);
@@ -139,7 +139,7 @@ impl SharedMirrorState {
         self.progress.lock().insert(partition, progress);
     }
 
-    /// The last progress of a partition.
+    /// The most recently recorded mirroring progress of a partition.
     pub fn progress(&self, partition: TopicPartition) -> Option<MirrorProgress> {
         self.progress.lock().get(&partition).copied()
     }
@@ -174,7 +174,7 @@ impl SharedMirrorState {
         self.timed_diagnostics(mirror).map(|(diagnostics, _)| diagnostics).unwrap_or_default()
     }
 
-    /// Like `diagnostics`, with the time when their sync pass began.
+    /// Like `diagnostics`, but also returns the start time of the sync pass that produced them.
     pub(crate) fn timed_diagnostics(&self, mirror: &str) -> Option<(Vec<MirrorDiagnostic>, u64)> {
         self.diagnostics.lock().get(mirror).cloned()
     }

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 /// discover all new leaders at once.
 const ELECTIONS_MAX: usize = 1_000;
 
-/// When leadership was last checked, on the monotonic clock. The first check is one interval after startup.
+/// When this broker last checked for preferred leader elections, on the monotonic clock. The first check is one
+/// interval after startup.
 #[derive(Default)]
 pub(crate) struct LeaderRebalanceSchedule(Mutex<Option<u64>>);
 

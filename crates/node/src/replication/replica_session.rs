@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) enum Urgency {
     /// The update can wait for the next fetch response.
     Later,
-    /// At once: the update completes the waiting fetch.
+    /// The update must be sent at once, so it completes the follower's waiting fetch.
     Now,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct ReplicaSession {
     pub id: i32,
     /// The follower's identity, and the sequence number of the fetch that began the session.
     pub run: FollowerRun,
-    /// When the last fetch came, on the monotonic clock.
+    /// When the follower's last fetch arrived, on the monotonic clock.
     last_fetch_ms: AtomicU64,
     /// The partitions with updates for the follower. Lock order: a partition's lock first, then this lock.
     updates: Mutex<PendingUpdates>,
@@ -61,7 +61,8 @@ impl ReplicaSession {
         self.last_fetch_ms.load(Ordering::Relaxed)
     }
 
-    /// Queues a partition that has an update. `partition` is `None` if it is queued already.
+    /// Queues a partition that has an update, and wakes the parked fetch if the update is urgent. Pass `None` if the
+    /// partition is already queued.
     pub fn notify(&self, partition: Option<TopicPartition>, urgency: Urgency, out: &mut Outbox) {
         let updates = &mut *self.updates.lock();
         updates.partitions.extend(partition);
@@ -78,12 +79,12 @@ impl ReplicaSession {
         !updates.is_urgent
     }
 
-    /// Takes the queued partitions for a response.
+    /// Removes and returns the partitions that are queued for the next fetch response.
     pub fn take_updates(&self) -> VecDeque<TopicPartition> {
         std::mem::take(&mut *self.updates.lock()).partitions
     }
 
-    /// Puts partitions that the response left out back at the front of the queue.
+    /// Returns partitions to the front of the queue, because the response did not include them.
     pub fn requeue(&self, mut partitions: VecDeque<TopicPartition>, urgency: Urgency) {
         let updates = &mut *self.updates.lock();
         updates.is_urgent |= urgency == Urgency::Now && !partitions.is_empty();

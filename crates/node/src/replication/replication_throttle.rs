@@ -1,4 +1,4 @@
-//! Limits how fast replicas catch up (KIP-73), so that a reassignment leaves room for clients.
+//! Throttles replicas that are catching up (KIP-73), so that a reassignment leaves bandwidth for clients.
 //!
 //! Only the bytes of replicas that are catching up count against the rate. Apache Kafka also counts those of in-sync
 //! replicas, so there a reassignment never finishes if producers write faster than the rate.

@@ -65,7 +65,7 @@ enum Phase {
         exchange: ServerLogin,
         framing: Framing,
     },
-    /// `ends_ms` is the session's expiry on the monotonic clock.
+    /// The client is authenticated. `ends_ms` is when its session expires, on the monotonic clock.
     LoggedIn {
         ends_ms: Option<u64>,
     },

@@ -15,7 +15,8 @@ use headwater_share::internal::{AcquireRequest, Acquired, LogBatch};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, Ticket};
 use std::sync::Arc;
 
-/// The maximum number of reads in one attempt. If they yield nothing to deliver, the fetch is woken again.
+/// The maximum number of log reads in one attempt to acquire records. If they yield nothing to deliver, the fetch is
+/// woken for another attempt.
 const READS_MAX: u32 = 16;
 /// The maximum number of batches that one log read offers to the `SharePartition` for acquisition.
 const BATCHES_MAX: usize = 16_384;
@@ -81,7 +82,8 @@ impl From<PartitionError> for NoRecords {
 }
 
 impl Entry {
-    /// Registers a new fetch. Returns the number of the state write that it must wait for, or 0 for none.
+    /// Registers a new fetch. Returns the sequence number of the share state write that the fetch must wait for, or 0
+    /// for none.
     pub fn register_fetch(self: &Arc<Self>, env: &mut Env<'_>, is_added: bool) -> u64 {
         let state = &mut *self.lock(env);
         state.used_ms = env.now.monotonic_ms;
@@ -165,7 +167,8 @@ impl Entry {
             if !demand.is_response_empty || state.position().is_none_or(|(next, _)| next == from) {
                 return Err(NoRecords::AwaitingRecords);
             }
-            // The reads found only records to skip. Join the wait queue, which wakes a fetch to continue after them.
+            // All records that were read had to be skipped. Join the wait queue, so that a fetch is woken to read past
+            // them.
             state.queue.wait(demand.ticket, None);
             Ok(delivery)
         })
@@ -190,7 +193,8 @@ impl Entry {
         self.log.stop_waiting(ticket);
     }
 
-    /// Runs `step` once the entry is loaded, and queues a fetch that has to wait.
+    /// Runs `step` if the share partition's state is loaded. A fetch that has no records yet and must wait is added to
+    /// the wait queue.
     fn with_loaded_state<T>(
         self: &Arc<Self>,
         env: &mut Env<'_>,
@@ -378,8 +382,8 @@ fn acquire_from_read(
     let (mut size, mut offered) = (ReadSize::default(), 0_usize);
     let walked = walk(&read.records.slices, |header, batch_range| {
         let (first, last) = (header.base_offset, header.last_offset());
-        // Skip empty and aborted batches. Deliver a transaction marker, because clients expect it and acknowledge it as
-        // a gap, but only once, so that it never reaches the delivery limit.
+        // Skip empty and aborted batches. Transaction markers are delivered, because clients expect them and
+        // acknowledge them as gaps. They are not redelivered, so that they never reach the delivery limit.
         let is_skipped = header.records_count <= 0
             || match header.attributes.is_control() {
                 true => state.delivered_end.covers(first),

@@ -1,4 +1,4 @@
-//! Finds the batches in a read by their headers, and slices them out without a copy.
+//! Locates the batches in data read from the log by parsing their headers, and slices them out without copying.
 
 use bytes::{Buf, Bytes};
 use headwater_log::{AbortedTransaction, ReadSlice};

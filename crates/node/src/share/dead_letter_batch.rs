@@ -13,9 +13,10 @@ use headwater_share::internal::{Cause, Undeliverable};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Now, Offset, Ticket, WorkerId};
 use std::iter::Peekable;
 
-/// Records are not copied from a batch whose decompressed size exceeds this.
+/// The largest decompressed batch size, in bytes, from which record contents are copied into dead letters.
 const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
-/// A dummy ticket that belongs to no request, because starting a tiered storage download requires a ticket to wake.
+/// A dummy ticket that belongs to no request. It is needed because a tiered storage download cannot start without a
+/// ticket to wake on completion.
 const NO_REQUEST: Ticket = Ticket { worker: WorkerId(0), place: u32::MAX, generation: 0 };
 
 /// The first and last offset of a range of records, both inclusive.
@@ -26,7 +27,7 @@ pub(super) type OffsetRange = (Offset, Offset);
 pub(super) enum Delay {
     /// A brief wait, for example while a log is opened or a record is downloaded.
     Short,
-    /// The controller was asked to create the topic.
+    /// The dead letter topic does not exist yet, and the controller was asked to create it.
     Creation,
     Problem(String),
 }
@@ -40,7 +41,7 @@ impl From<PartitionError> for Delay {
     }
 }
 
-/// The dead letters that a task is to build.
+/// The input of a task that builds a batch of dead letters.
 pub(super) struct BuildRequest {
     pub ranges: Vec<Undeliverable>,
     pub copies_record: bool,
@@ -50,7 +51,7 @@ pub(super) struct BuildRequest {
 
 pub(super) struct DeadLetterBatch {
     pub batch: ValidBatch,
-    /// The records whose dead letters are in the batch.
+    /// The offset ranges of the original records whose dead letters are in the batch.
     pub ranges: Vec<OffsetRange>,
 }
 
@@ -114,7 +115,8 @@ pub(super) fn build(
     Ok(DeadLetterBatch { batch, ranges })
 }
 
-/// Finds records by ascending offsets, and decompresses each batch once.
+/// Reads the original records of dead letters. Offsets must be requested in ascending order, so that each batch is
+/// decompressed only once.
 struct Source<'a> {
     entry: &'a Entry,
     now: Now,

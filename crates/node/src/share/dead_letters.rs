@@ -33,7 +33,7 @@ const RETRY_MS: u64 = 1_000;
 const SHORT_RETRY_MS: u64 = 50;
 /// After this many consecutive `Delay::Short` retries, the delay is treated as a `Delay::Problem`.
 const SHORT_RETRIES_MAX: u32 = 200;
-/// The timeout of one attempt.
+/// The timeout of one attempt to write dead letters, in ms.
 const ATTEMPT_MAX_MS: u64 = 30_000;
 /// The timeout in a Produce request for dead letters: how long the receiving leader waits for its replicas, in ms.
 const PRODUCE_TIMEOUT_MS: i32 = 8_000;

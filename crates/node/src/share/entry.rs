@@ -22,7 +22,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// An entry without work is dropped when no request has used it for this many ms.
+/// A share partition with no pending work is unloaded when no request has used it for this many ms.
 const IDLE_MAX_MS: u64 = 60_000;
 /// The pause after a failed write.
 const WRITE_RETRY_MS: u64 = 100;
@@ -225,7 +225,7 @@ impl Entry {
 
     pub(super) fn tick(self: &Arc<Self>, env: &mut Env<'_>) {
         self.change(env, |state, env| {
-            // Ignore the error here, because a fetch gets it too and reports it.
+            // Ignore the error here, because the next ShareFetch hits the same error and reports it.
             let _ = self.refresh(state, env);
             if env.now.monotonic_ms.saturating_sub(state.used_ms) >= IDLE_MAX_MS
                 && state.queue.head().is_none()

@@ -9,9 +9,9 @@ use headwater_share::internal::{SharePartition, ShareState, StateOp, StateResult
 use headwater_types::{EndOffset, ErrorCode, Now, Offset, Ticket};
 use std::sync::Arc;
 
-/// The pause after a failed read.
+/// The backoff after a failed read of the share state, in ms.
 const READ_RETRY_MS: u64 = 500;
-/// If a load still fails this many ms after it began, the failure is logged once.
+/// If a share partition still fails to load this many ms after the first attempt, the failure is logged once.
 const NOTICE_AFTER_MS: u64 = 10_000;
 
 pub(super) struct Load {
@@ -28,8 +28,8 @@ enum Phase {
     /// The share state is not being read yet. The first fetch at or after this time starts the read.
     Due(u64),
     Reading,
-    /// The stored state has no start offset. The next fetch looks one up, because the lookup may have to wait for the
-    /// log, and a fetch can be parked meanwhile.
+    /// The stored state has no start offset. Looking one up is left to the next fetch, which can be parked if the
+    /// lookup must wait for the log.
     WithoutStart(ShareState),
     Done,
 }

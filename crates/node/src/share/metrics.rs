@@ -1,4 +1,4 @@
-//! The metrics and log lines of share partitions.
+//! Metrics and operator warnings for share partitions.
 
 use crate::node::Node;
 use headwater_protocol::extension::share::ShareProgress;
@@ -12,7 +12,7 @@ const NOTICES_MAX: usize = 1_000;
 /// The minimum time between two warnings that the share partition limit is reached, in ms.
 const LIMIT_NOTICE_EVERY_MS: u64 = 60_000;
 
-/// A warning about a share partition, for the log.
+/// A warning about a share partition, which the broker logs for operators.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ShareNotice {
@@ -50,7 +50,7 @@ pub struct ShareMetrics {
     pub session_partitions: usize,
     /// Sessions that were lost with their connection.
     pub evictions: u64,
-    /// Share partitions that were loaded since the start.
+    /// The number of share partition loads since startup.
     pub loads: u64,
     /// The longest time to load a share partition, in ms.
     pub load_ms_max: u64,

@@ -67,13 +67,13 @@ pub(crate) struct Shares {
     stats: Mutex<ShareStats>,
 }
 
-/// The work of [`Timer::Shares`].
+/// The pending work that runs when [`Timer::Shares`] fires.
 #[derive(Default)]
 struct ScheduledWork {
     timers: BTreeSet<(u64, ShareKey)>,
-    /// Entries that the next `poll` visits, regardless of their timers.
+    /// The share partitions that the next `poll` processes, even if none of their timers is due.
     watched: BTreeSet<ShareKey>,
-    /// Group and member of the sessions whose connection has closed.
+    /// The group id and member id of each share session whose connection has closed.
     closed: Vec<(Arc<str>, Arc<str>)>,
 }
 
@@ -185,10 +185,11 @@ impl Shares {
         self.entries.read().get(key).cloned()
     }
 
-    /// The entry of a share partition, which is created if need be.
+    /// Returns a share partition's in-memory entry, creating the entry if needed.
     ///
     /// # Errors
-    /// NOT_LEADER_OR_FOLLOWER, or UNKNOWN_SERVER_ERROR beyond [`SHARE_PARTITIONS_MAX`].
+    /// NOT_LEADER_OR_FOLLOWER if this broker does not lead the partition. UNKNOWN_SERVER_ERROR if it already has
+    /// [`SHARE_PARTITIONS_MAX`] entries.
     pub fn open(&self, env: &Env<'_>, key: ShareKey) -> Result<Arc<Entry>, ErrorCode> {
         if let Some(entry) = self.get(&key) {
             return Ok(entry);

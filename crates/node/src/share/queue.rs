@@ -41,8 +41,8 @@ impl Queue {
         self.0.front().map(|waiter| waiter.ticket)
     }
 
-    /// If `position` has records to acquire, wakes the first waiting fetch that has not already failed there. Returns
-    /// whether it found such a fetch.
+    /// If there are records to acquire at `position`, wakes the first waiting fetch that has not yet tried that
+    /// position without success. Returns whether it found such a fetch.
     pub fn offer(&mut self, position: Option<Position>, out: &mut Outbox) -> bool {
         if !position.is_some_and(|(next, end)| end.covers(next)) {
             return false;

@@ -1,4 +1,5 @@
-//! The members' sessions, with a flag that tells a waiting fetch that its session has ended.
+//! Tracks the share sessions of group members. Each has a flag that lets a waiting fetch detect that its session has
+//! ended.
 
 use headwater_share::internal::{ConnectionKey, SessionRequest, SessionStep, Sessions};
 use headwater_types::ErrorCode;

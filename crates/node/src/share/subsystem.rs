@@ -47,7 +47,7 @@ impl ShareSubsystem {
         self.partitions.apply_metadata(me, view, out);
     }
 
-    /// Does the periodic work of both roles.
+    /// Runs the periodic work of this broker's share partitions and share coordinators.
     pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
         self.partitions.tick(node, now, out);
         self.maintenance.tick(node, view, now, out);

@@ -10,7 +10,7 @@ use headwater_types::{ErrorCode, Ticket};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// Asks the share coordinators, and calls `then` with the results in the order of `ops`.
+/// Sends `ops` to the share coordinators, and calls `then` with the results in the same order.
 pub(crate) fn submit_state_ops<T: 'static>(
     call: &mut Call<'_>,
     ops: Vec<(ShareKey, StateOp)>,
@@ -67,7 +67,7 @@ impl<R: Send + 'static> Results<R> {
         Some(Arc::new(Self { ticket: call.ticket()?, inner }))
     }
 
-    /// Call this once for each index. The last call wakes the request.
+    /// Stores the result at `index`. Call it exactly once per index. The last missing result wakes the parked request.
     pub fn put(&self, index: usize, result: Result<R, ErrorCode>, out: &mut Outbox) {
         let mut inner = self.inner.lock();
         let Some(slot) = inner.results.get_mut(index) else { return };

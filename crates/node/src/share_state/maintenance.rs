@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How often the lag is measured, in ms.
+/// How often the lag of share partitions is measured, in ms.
 const MEASURE_EVERY_MS: u64 = 15_000;
 
 /// The maximum number of share partitions whose lag is measured.
@@ -22,7 +22,7 @@ const MEASURED_MAX: usize = 20_000;
 pub struct ShareStateMetrics {
     /// The last measured lag of each share partition whose state this broker coordinates.
     pub lags: Vec<ShareLag>,
-    /// The state writes of the share partitions that this broker leads.
+    /// The count and duration of state writes by the share partitions that this broker leads.
     pub writes: Timed,
     /// The number of state writes that have failed.
     pub failed_writes: u64,
@@ -63,7 +63,7 @@ struct Times {
     measure_ms: Option<u64>,
 }
 
-/// Whether an interval has ended. If so, the next one begins.
+/// Returns whether a periodic task is due, and if so schedules its next run. The first call only schedules it.
 fn is_due(next_ms: &mut Option<u64>, every_ms: u64, now: Now) -> bool {
     let has_ended = next_ms.take_if(|at_ms| *at_ms <= now.monotonic_ms).is_some();
     next_ms.get_or_insert(now.monotonic_ms.saturating_add(every_ms));
@@ -80,7 +80,8 @@ impl StateMaintenance {
         let prunable = std::mem::take(&mut *self.prunable.lock());
         for (partition, before) in prunable {
             if let Ok(hosted) = node.shares.coordinator.hosted(partition) {
-                // This fails only if the broker no longer leads the partition. The next leader prunes it.
+                // Ignore an error. It means that this broker no longer leads the partition, so the next leader will
+                // prune it.
                 let _ = hosted.partition().delete_records(Some(before), now, out);
             }
         }

@@ -4,7 +4,8 @@
 //! leaders and group coordinators reach any state, local or remote, through the [`Persister`]. The other inter-broker
 //! requests of share groups go through [`SharePeers`].
 //!
-//! Both only queue their requests, and do the work at [`Timer::SharePersister`]. So their callers may hold any lock.
+//! `Persister` and `SharePeers` only queue requests, and process them when [`Timer::SharePersister`] fires. So their
+//! callers may hold any lock.
 
 mod gather;
 mod leaders;

@@ -47,7 +47,8 @@ enum Route {
 struct Round<'a> {
     node: &'a Node,
     view: Arc<View>,
-    /// Whether this broker's metadata is stuck, so that another broker may be the coordinator by now.
+    /// Whether this broker's metadata has stopped updating. If so, the coordinator may have moved without this broker
+    /// knowing.
     is_metadata_stuck: bool,
     now: Now,
     /// The callbacks to run when no lock is held.

@@ -55,7 +55,7 @@ pub(super) struct Queue {
     ready: Vec<u64>,
     /// Pairs of retry time and operation id.
     paused: BTreeSet<(u64, u64)>,
-    /// Operations that found the queue full.
+    /// Operations that were rejected because the queue was full.
     rejected: Vec<PendingOp>,
     /// The operations that wait for a connection to be free.
     queued: BTreeMap<ConnectionKey, VecDeque<u64>>,
@@ -147,7 +147,7 @@ impl Queue {
         self.queued.entry(key).or_default().push_back(id);
     }
 
-    /// The next request of each connection that has none in flight.
+    /// Takes the next request for each connection that has none in flight, and marks it as in flight.
     pub fn take_requests(&mut self) -> Vec<(RequestId, PeerRequest)> {
         let mut requests = Vec::new();
         for (&key, queued) in &mut self.queued {

@@ -25,13 +25,13 @@ pub(crate) trait StateApi: Request {
     fn of_ops(group: &str, ops: &[(TopicPartition, &StateOp)]) -> Self;
     /// Returns the request's group id and operations.
     fn into_ops(self) -> (Str, Vec<Parsed>);
-    /// The response with these results.
+    /// Builds a response from each partition's result.
     fn response(results: Vec<(TopicPartition, StateResult)>) -> Self::Response;
     /// The results in a response.
     fn results(response: &Self::Response) -> Vec<(TopicPartition, StateResult)>;
 }
 
-/// The request for operations that are all of the same kind as `kind`.
+/// Builds the share coordinator request for `ops`, which must all be the same `StateOp` variant as `kind`.
 pub(super) fn request(
     group: &str,
     kind: &StateOp,
@@ -93,7 +93,8 @@ trait Outcome {
     }
 }
 
-/// All five APIs have the same shape: a group, its topics and their partitions.
+/// Implements `StateApi` for one share group state API. All five have the same structure: a group, its topics and their
+/// partitions.
 macro_rules! state_api {
     ($api:ident: $request:ident, $topic:ident, $response:ident, $result:ident) => {
         impl StateApi for $api::$request {

@@ -14,7 +14,8 @@ const DELAY_MAX: Duration = Duration::from_millis(10);
 /// The next group commit is delayed only after a commit of at most this many bytes. Merging larger commits saves
 /// little, because their duration depends mostly on their size.
 const BYTES_MAX: usize = 256 * 1024;
-/// The maximum exponent of the backoff. After repeated misses, only about one in `2^BACKOFF_MAX` commits is delayed.
+/// The maximum exponent of the backoff. If delays keep ending without the expected appends, only about one in
+/// `2^BACKOFF_MAX` commits is delayed.
 const BACKOFF_MAX: u32 = 8;
 
 /// Tracks the recent group commits of one log directory, to decide whether the next commit waits for more appends.
@@ -23,7 +24,7 @@ pub(crate) struct CommitDelay {
     /// The number of appends in the latest group commit. It is 0 after a large commit, so that the next one is not
     /// delayed.
     covered: u32,
-    /// The durations of the last two commits that were timed.
+    /// The two most recently measured group commit durations.
     times: [Duration; 2],
     /// While a commit is being delayed, the number of appends that it waits for.
     target_appends: Option<u32>,
@@ -57,8 +58,8 @@ impl CommitDelay {
         self.target_appends.is_some_and(|wanted| pending >= wanted)
     }
 
-    /// Ends the current delay, if any. If fewer appends are `pending` than it waited for, later commits are delayed
-    /// less often.
+    /// Ends the current delay, if any. If `pending` is below the target number of appends, the delay did not pay off,
+    /// so later commits are delayed less often.
     pub fn end_delay(&mut self, pending: u32) {
         match self.target_appends.take() {
             None => {}
@@ -84,8 +85,8 @@ mod tests {
     const SYNC_US: u64 = 2_000;
     const COMMITS: usize = 5_000;
 
-    /// Runs commits for requests that arrive at given times. With `turnaround_us`, each response triggers another
-    /// request that much later. Returns the sorted latencies.
+    /// Simulates group commits for requests with the given arrival times, and returns their sorted latencies. With
+    /// `turnaround_us`, each response triggers a new request, and those arrive `turnaround_us` apart.
     fn latencies(arrivals: impl Iterator<Item = u64>, turnaround_us: Option<u64>) -> Vec<u64> {
         let (mut arrivals, mut delay) = (VecDeque::from_iter(arrivals), CommitDelay::default());
         let (mut now, mut latencies) = (0, Vec::new());
@@ -133,7 +134,8 @@ mod tests {
                 at -= uniform.ln() * f64::from(mean_gap_us);
                 at as u64
             });
-            // Without a delay a request waits for two syncs at most.
+            // Without a commit delay, a request waits for at most two syncs. The delay must keep the 99th percentile
+            // within that bound.
             let all = latencies(arrivals, None);
             assert!(all[all.len() * 99 / 100] <= 2 * SYNC_US, "every {mean_gap_us} µs");
         }

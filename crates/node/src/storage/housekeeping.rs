@@ -9,7 +9,7 @@ use headwater_types::Now;
 /// The shortest time between two housekeeping runs, in ms, whatever the settings say.
 const INTERVAL_MS_MIN: u64 = 100;
 
-/// The failures of one housekeeping round. All its other work was done.
+/// The failures of one housekeeping round. A failure does not stop the round's other work.
 #[derive(Debug, Default)]
 pub struct HousekeepingFailures {
     /// Partitions to which retention could not be applied.

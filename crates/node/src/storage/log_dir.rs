@@ -79,7 +79,7 @@ impl BrokerLogDir {
         self.storage.path()
     }
 
-    /// The underlying log directory of `headwater_log`.
+    /// The `headwater_log` log directory that this type wraps.
     #[doc(alias = "log_folder")]
     pub fn storage(&self) -> &LogDir {
         &self.storage
@@ -92,7 +92,7 @@ impl BrokerLogDir {
         self.storage.remove_damaged_log(identity)
     }
 
-    /// The disk that holds its files.
+    /// The disk that holds this log directory.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
@@ -211,8 +211,8 @@ impl BrokerLogDir {
                 for (partition, plan) in gone {
                     partition.complete_sync(plan, Ok(()), out);
                 }
-                // Retry the sync without the deleted partitions. That is safe, because a file was only missing and no
-                // fsync has failed.
+                // Retry the sync without the deleted partitions. A retry is safe here, because the error was a missing
+                // file, not a failed fsync.
                 self.sync.lock().plans = left;
                 return;
             }
@@ -245,7 +245,7 @@ impl BrokerLogDir {
 /// These methods split [`Node::complete`] into two steps, for a shell that runs the next group commit on the same
 /// thread.
 impl Node {
-    /// Handles a completed commit. `took` is its duration, if the shell has timed it. The shell must call
+    /// Handles a completed group commit. `took` is its duration, if the caller measured it. The caller must call
     /// [`Node::next_commit`] after the returned delay, or when `waker` is woken.
     #[doc(hidden)]
     pub fn end_commit(
@@ -261,7 +261,8 @@ impl Node {
         log_dir.delay(took, waker)
     }
 
-    /// The next commit of the log directory, if it needs one. Its result goes to [`Node::end_commit`].
+    /// Returns the disk task for the log directory's next group commit, if one is needed. Pass the task's result to
+    /// [`Node::end_commit`].
     #[doc(hidden)]
     pub fn next_commit(&self, token: u64, out: &mut Outbox) -> Option<(Arc<dyn Disk>, DiskTask)> {
         let log_dir = self.log_dir_with_token(token)?;

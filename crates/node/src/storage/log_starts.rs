@@ -1,4 +1,4 @@
-//! Makes log starts durable, so that deleted records do not come back after a power cut.
+//! Checkpoints log start offsets, so that deleted records do not reappear after a power cut.
 
 use crate::partition::Partition;
 use crate::storage::log_dir::BrokerLogDir;

@@ -56,7 +56,7 @@ pub(crate) enum MoveError {
     TooManyRewinds,
 }
 
-/// The move of one replica.
+/// The move of one replica to another log directory.
 pub(crate) struct Move {
     partition: Arc<Partition>,
     to: Arc<BrokerLogDir>,
@@ -66,12 +66,12 @@ pub(crate) struct Move {
     /// The future replica's end offset and size, for DescribeLogDirs.
     end: AtomicI64,
     size_bytes: AtomicU64,
-    /// A pair: how often the future replica was truncated or restarted since it reached its highest end offset, and
-    /// that highest offset.
+    /// `(count, end)`: `end` is the future replica's highest end offset so far, and `count` is how often it was
+    /// truncated or restarted since reaching it.
     rewinds: Mutex<(u32, EndOffset)>,
     /// The bytes that the throttle still allows.
     allowance: AtomicI64,
-    /// Whether a step is queued or running.
+    /// Whether a step of this replica move is queued or running.
     queued: AtomicBool,
     /// Whether the move is in its final step. That step must not be delayed, because the partition's disk syncs are
     /// paused for it.
@@ -80,7 +80,7 @@ pub(crate) struct Move {
     moves: Weak<Moves>,
 }
 
-/// How a step ended.
+/// The outcome of one step of a move between log directories.
 enum Step {
     /// There is more to do.
     More,
@@ -212,7 +212,7 @@ impl Move {
         })
     }
 
-    /// Applies a chunk to the copy, and returns its size in bytes.
+    /// Applies a chunk to the future replica, and returns the chunk's size in bytes.
     pub fn apply_chunk(
         &self,
         copy: &mut FutureReplica,
@@ -297,7 +297,8 @@ impl Moves {
                 Some(rate) => {
                     let share = rate.saturating_mul(passed_ms) / 1_000 / count;
                     let share = i64::try_from(share).unwrap_or(UNLIMITED);
-                    // Unused allowance does not carry over. An overdraft does, and reduces the new allowance.
+                    // Unused allowance does not carry over. Bytes copied beyond the last allowance are deducted from
+                    // the new one.
                     let before = one.allowance.load(Ordering::Acquire).min(0);
                     one.allowance.store(before.saturating_add(share), Ordering::Release);
                 }

@@ -11,7 +11,8 @@ use headwater_types::{DirectoryId, PartitionIndex, TopicPartition};
 use std::sync::Arc;
 
 impl Node {
-    /// Whether the log directory with the only copy is missing, and the files were not moved to another one.
+    /// Whether this broker should hold the partition's only copy, but the assigned log directory is missing and no
+    /// other log directory has the files.
     pub(crate) fn misses_only_copy(&self, topic: &TopicImage, partition: PartitionIndex) -> bool {
         topic.partition(partition).is_some_and(|image| self.lacks_log_dir_of_only_copy(image))
             && !self.was_found_at_startup(TopicPartition { topic: topic.id, partition })

@@ -28,7 +28,7 @@ pub(crate) struct LogDirs {
     set_aside: Mutex<BTreeSet<(TopicPartition, DirectoryId)>>,
 }
 
-/// How many partitions each log directory holds, while new ones are placed.
+/// The partition count of each log directory, used to place new partitions.
 pub(crate) struct PartitionCounts(Vec<usize>);
 
 impl LogDirs {
@@ -69,7 +69,7 @@ impl LogDirs {
         self.set_aside.lock().insert((key, log_dir.id()));
     }
 
-    /// The log directory with a partition's files. If there are several, the assigned one wins.
+    /// Returns the log directory that holds a partition's files. If several do, prefers `assigned`.
     ///
     /// If the files are missing or their topic id is damaged, returns the log directory that expects the log to have
     /// records, because only opening the log there detects the loss.

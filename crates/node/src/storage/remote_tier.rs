@@ -12,12 +12,12 @@ use std::sync::{Arc, OnceLock};
 /// The result of a call to the remote tier.
 #[derive(Debug)]
 pub enum RemoteLookup<T> {
-    /// The result.
+    /// The call has completed with this value.
     Ready(T),
     /// The lookup is running or queued. The caller's parked request is woken when it completes, or when a retry may
     /// succeed.
     Pending,
-    /// The work has failed. A later call tries again.
+    /// The lookup has failed. A later call retries it.
     Failed(Error),
 }
 
@@ -120,7 +120,7 @@ impl Node {
         self.storage.tier.remote.get_or_init(|| tier);
     }
 
-    /// `None` if the shell has no tiered storage.
+    /// Returns the tiered storage implementation, if one was set.
     #[doc(hidden)]
     pub fn remote_tier(&self) -> Option<&Arc<dyn RemoteTier>> {
         self.storage.tier.remote()

@@ -35,7 +35,8 @@ struct State {
     ticks: u64,
     /// When log directories were last reported to the controller, on the monotonic clock.
     directories_reported_ms: Option<u64>,
-    /// Can be upgraded while a task is discarding logs, because that task holds the only strong reference.
+    /// Shows whether a task is discarding logs. That task holds the only strong reference, so this is alive only until
+    /// the task ends.
     discarding: Weak<()>,
     has_listed_strays: bool,
     /// Logs of deleted topics that were found at startup. They are removed once the broker has registered.
@@ -43,8 +44,8 @@ struct State {
 }
 
 impl State {
-    /// Returns whether this tick visits the idle partitions. If this tick has no ISR check, the next tick visits them
-    /// again.
+    /// Counts a tick, and returns whether idle partitions are due for a visit. They stay due until a tick that includes
+    /// an ISR check.
     fn count_tick(&mut self, lacks_isr_check: bool) -> bool {
         self.ticks += 1;
         let is_due = self.ticks >= TICKS_PER_IDLE_VISIT;

@@ -43,7 +43,7 @@ struct ScrubState {
 }
 
 impl Scrubber {
-    /// Bytes checked since the start.
+    /// The bytes that the scrubber has checked since the broker started.
     pub fn scrubbed_bytes(&self) -> u64 {
         self.scrubbed_bytes.load(Ordering::Relaxed)
     }
@@ -84,7 +84,7 @@ impl Scrubber {
             return false;
         };
         while *left_bytes > 0 {
-            // Skip an unreadable log. Its next reader gets the error.
+            // Skip a log that is not open or cannot be read. The next request that reads it reports any error.
             let Some(step) = partition.scrub(cursor, CHUNK_BYTES.min(*left_bytes)) else {
                 self.state.lock().position = Some((key, None));
                 return true;

@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Pause before a marker that has failed is written again, in ms.
+/// The backoff before a failed write of a transaction marker is retried, in ms.
 const RETRY_MS: u64 = 50;
 
 /// How long a transaction's markers may keep failing before the broker warns, in ms.
@@ -68,7 +68,7 @@ pub(crate) fn write_marker(
     groups.end_transaction(end, now, out)
 }
 
-/// The markers that the coordinators on this broker have asked for.
+/// The transaction markers waiting to be written for this broker's transaction coordinators.
 #[derive(Default)]
 pub(crate) struct MarkerQueue {
     /// New jobs for the next poll. A coordinator adds them while it holds its own lock, so no other lock may be taken
@@ -76,7 +76,7 @@ pub(crate) struct MarkerQueue {
     added: Mutex<Vec<Job>>,
     /// The jobs in progress. Take this lock before any coordinator or partition lock.
     state: Mutex<State>,
-    /// Whether a thread found `state` locked, so that the lock's holder must schedule another poll.
+    /// Set when a thread cannot poll because `state` is locked. The lock's holder must then schedule another poll.
     needs_poll: AtomicBool,
     /// Whether the last poll has left a request in flight.
     has_in_flight: AtomicBool,
@@ -102,7 +102,7 @@ struct Job {
     remaining: BTreeMap<(Str, i32), Stage>,
     /// The time of the first failed attempt, if any.
     failing_since_ms: Option<u64>,
-    /// Whether the broker has warned of this job's failures.
+    /// Whether a warning about this job's failures has already been logged.
     is_reported: bool,
     /// Whether a marker was abandoned because its partition kept rejecting the producer epoch as stale.
     is_stale: bool,
@@ -163,7 +163,8 @@ impl MarkerQueue {
         }
     }
 
-    /// Schedules a poll if a request is in flight, because a marker that was sent may now have to go to a new leader.
+    /// Schedules a poll if a WriteTxnMarkers request is in flight, because its transaction markers may have to be
+    /// resent to a new leader.
     pub fn handle_leader_changes(&self, out: &mut Outbox) {
         if self.has_in_flight.load(Ordering::SeqCst) {
             out.schedule(Timer::Markers, None);
@@ -356,7 +357,8 @@ impl Round<'_> {
         !left.is_empty()
     }
 
-    /// Advances the marker for one partition. Returns `true` if the marker is committed or no longer needed.
+    /// Takes the next step in writing one partition's transaction marker. Returns `true` if the marker is committed or
+    /// no longer needed.
     fn step(
         &mut self,
         key: &(Str, i32),

@@ -17,7 +17,7 @@ pub struct TransactionMetrics {
     pub oldest_age_ms: i64,
     /// Transactions whose Complete record could not be appended yet.
     pub awaiting_log: usize,
-    /// Markers whose partition has no leader.
+    /// The number of transaction markers whose partition has no leader.
     pub leaderless_markers: u64,
     /// Committed transactions, each timed from the decision to commit until all markers are committed.
     pub commits: Timed,
@@ -32,7 +32,7 @@ pub struct TransactionMetrics {
     pub late_partitions: usize,
 }
 
-/// How often something has happened, and how long it took.
+/// The count and total duration of one kind of operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timed {
     /// The number of occurrences.
@@ -88,8 +88,8 @@ impl Node {
                 for (_, known) in transactions.open() {
                     all.open += 1;
                     all.awaiting_log += usize::from(known.lacks_complete_record());
-                    // Skip the age of a transaction without partitions. With `transaction.version` 2, an abort may end
-                    // a transaction that never began.
+                    // A transaction without partitions never began, so it has no age. This happens with
+                    // `transaction.version` 2, where a producer may abort before it has written anything.
                     if !known.partitions.is_empty() {
                         let age_ms = now.wall_ms.saturating_sub(known.started_ms);
                         all.oldest_age_ms = all.oldest_age_ms.max(age_ms);

@@ -26,8 +26,8 @@ pub(super) fn outcome_of(responses: &[Response]) -> Result<Producer, ErrorCode> 
     responses.first().map_or(Err(ErrorCode::CoordinatorNotAvailable), Response::producer)
 }
 
-/// Sends requests to the coordinators of these partitions, and calls `finish` with their responses in any order. The
-/// coordinators enforce the deadlines.
+/// Sends each request to the coordinator of its `__transaction_state` partition, and calls `finish` with the responses
+/// in any order. The wait has no deadline, because the coordinators enforce their own.
 pub(crate) fn send_to_shards<T: 'static>(
     call: &mut Call<'_>,
     requests: Vec<(i32, Request)>,

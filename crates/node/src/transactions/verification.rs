@@ -1,4 +1,5 @@
-//! A leader asks a coordinator to verify that partitions belong to a transaction, or to add them (KIP-890).
+//! The requests with which a partition leader asks the transaction coordinator to verify that partitions belong to a
+//! transaction, or to add them to it (KIP-890).
 //!
 //! One request is in flight to each other broker at a time. The next one carries all verifications that were queued
 //! meanwhile.

@@ -1,4 +1,4 @@
-//! Requests about features that are off or unused. The responses match those of Apache Kafka 4.3.1.
+//! Tests requests for features that are disabled or unused. The expected responses are those of Apache Kafka 4.3.1.
 
 use crate::support::Broker;
 use crate::{Outcome, bad, bare, code, create, outcome, text};
@@ -197,7 +197,8 @@ fn a_topic_id_takes_precedence_over_a_name() {
         (code(told.error_code), told.name.map(|name| name.to_string()))
     };
     let named = |name: &str| Some(name.to_owned());
-    // The Java consumer sends this when it subscribes with a broker-side regex.
+    // Look up the topic by id, with an empty name. The Java consumer does that when it subscribes with a broker-side
+    // regex.
     assert_eq!(ask(&mut broker, 13, "", id), (ErrorCode::None, named("t")));
     let mut other = id;
     other.0[15] ^= 1;

@@ -1,5 +1,5 @@
-//! CreateAcls, DescribeAcls and DeleteAcls, and the audit log. The permissions of each API are tested in
-//! `crates/tests/client-tests`, where the same table runs on Apache Kafka.
+//! Tests CreateAcls, DescribeAcls, DeleteAcls and the audit log. Each API's permissions are tested in
+//! `crates/tests/client-tests`, which runs the same cases against Apache Kafka.
 
 use crate::support::acls::{allowing, naming};
 use crate::support::{Broker, ME, Options};
@@ -29,7 +29,7 @@ fn create(broker: &mut Broker, creations: Vec<AclCreation>) -> Vec<ErrorCode> {
     results.iter().map(|result| code(result.error_code)).collect()
 }
 
-/// The resources that a filter finds, each with the number of its ACLs.
+/// Sends a DescribeAcls request, and returns the name and ACL count of each matching resource.
 fn matching_resources(broker: &mut Broker, pattern: i8, name: Option<&str>) -> Vec<String> {
     let request = DescribeAclsRequest {
         resource_type_filter: 1,

@@ -1,4 +1,4 @@
-//! AlterConfigs and IncrementalAlterConfigs.
+//! Tests AlterConfigs and IncrementalAlterConfigs.
 
 use crate::records::producers;
 use crate::support::{Broker, produce_as};
@@ -275,7 +275,7 @@ fn too_many_resources_are_rejected_with_a_bounded_response() {
     assert!(response.responses.iter().all(|one| one.error_code == policy));
 }
 
-/// Configs by name; `None` is a null value.
+/// Pairs of config name and value. `None` is sent as a null value.
 type Entries<'a> = &'a [(&'a str, Option<&'a str>)];
 
 /// Sends the legacy AlterConfigs with these resources and their configs.

@@ -1,4 +1,4 @@
-//! DescribeConfigs and ListConfigResources.
+//! Tests DescribeConfigs and ListConfigResources.
 
 use crate::support::{Broker, Options};
 use crate::{Outcome, bad, code, create, good, outcome, text};
@@ -41,7 +41,7 @@ fn describe(
     broker.request(4, &request).results
 }
 
-/// One config: value, source, and its synonyms as name, value, source.
+/// A config's value, source and synonyms. Each synonym is a `(name, value, source)` tuple.
 type ConfigSummary = (Option<String>, i8, Vec<(String, Option<String>, i8)>);
 
 fn config_summary(results: &[DescribeConfigsResult], place: usize, name: &str) -> ConfigSummary {

@@ -1,4 +1,4 @@
-//! DescribeLogDirs and AlterReplicaLogDirs.
+//! Tests DescribeLogDirs and AlterReplicaLogDirs.
 
 use crate::support::{Broker, Options, produce};
 use crate::{code, create, text};
@@ -94,7 +94,8 @@ fn each_log_directory_is_described_separately() {
     assert_eq!(counts, [2, 2], "spread evenly");
 }
 
-/// Requests moves, and returns the topic, partition and error code of each result.
+/// Sends AlterReplicaLogDirs for `wishes`, each a (log directory, topic, partitions) tuple. Returns the topic,
+/// partition and error code of each result.
 fn request_moves(
     broker: &mut Broker,
     wishes: &[(&str, &str, &[i32])],

@@ -1,4 +1,4 @@
-//! SASL on a connection: the order of requests, sessions, and SCRAM users.
+//! Tests SASL authentication: the required order of requests, login sessions, and SCRAM users.
 
 use crate::support::Broker;
 use crate::{code, text};
@@ -99,7 +99,7 @@ fn upsertion(name: &str, mechanism: i8, iterations: i32) -> ScramCredentialUpser
     }
 }
 
-/// Returns the error codes, ordered by user name.
+/// Sends AlterUserScramCredentials, and returns the error codes ordered by user name.
 fn alter(
     broker: &mut Broker,
     deleted: &[&str],

@@ -1,5 +1,5 @@
-//! The admin APIs, tested through encoded frames: each success and each error, with the codes and messages of Apache
-//! Kafka 4.3.1.
+//! Tests the admin APIs through encoded frames. Covers each success and error case, and expects the error codes and
+//! messages of Apache Kafka 4.3.1.
 
 #![allow(
     clippy::expect_used,
@@ -34,7 +34,7 @@ fn text(text: &str) -> Str {
     Str::from(text)
 }
 
-/// The error code with this number.
+/// Converts a wire error code to an `ErrorCode`.
 fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).expect("a code of Kafka's")
 }

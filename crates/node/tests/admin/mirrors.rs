@@ -1,4 +1,5 @@
-//! The Mirror API. The tests stand in for the shell, which queries the source cluster.
+//! Tests the Mirror API. The tests supply the source cluster's responses, which the broker's I/O layer would normally
+//! fetch.
 
 use crate::support::{Broker, Options};
 use crate::{code, create, text};
@@ -77,7 +78,7 @@ fn mirror(broker: &mut Broker) {
     broker.command(Extension::Mirror { name: "m".to_owned(), change }.into());
 }
 
-/// The states of the mirror and of its topics.
+/// Returns the mirror's state, followed by the state of each of its topics.
 fn states(broker: &mut Broker) -> Vec<i8> {
     let mirror = broker.request(0, &request(action::DESCRIBE, &[])).mirrors.remove(0);
     [mirror.state].into_iter().chain(mirror.topics.iter().map(|topic| topic.state)).collect()

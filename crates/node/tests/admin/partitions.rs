@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions, OffsetForLeaderEpoch and AlterPartitionReassignments.
+//! Tests the DescribeTopicPartitions, OffsetForLeaderEpoch and AlterPartitionReassignments APIs.
 
 use crate::support::{Broker, Options, produce};
 use crate::{code, create, text};
@@ -141,7 +141,7 @@ fn the_broker_also_limits_the_page_size() {
     assert_eq!(page(&response).1, Some(("x003".to_owned(), 0)));
 }
 
-/// The error code, epoch and end offset for a partition's requested epoch.
+/// Sends OffsetForLeaderEpoch for one partition, and returns the response's error code, leader epoch and end offset.
 fn end_of(
     broker: &mut Broker,
     topic: &str,

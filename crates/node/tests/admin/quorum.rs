@@ -1,4 +1,4 @@
-//! DescribeQuorum.
+//! Tests the DescribeQuorum API.
 
 use crate::support::{Broker, ME, Options};
 use crate::{code, text};

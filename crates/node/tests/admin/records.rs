@@ -1,4 +1,4 @@
-//! DeleteRecords and DescribeProducers.
+//! Tests DeleteRecords and DescribeProducers.
 
 use crate::support::{Broker, ME, produce, produce_as};
 use crate::{bad, bare, code, create, outcome, text};
@@ -33,7 +33,7 @@ fn request(topics: &[(&str, &[(i32, i64)])]) -> DeleteRecordsRequest {
     }
 }
 
-/// Topic, partition, error code and low watermark of each result.
+/// Sends a DeleteRecords request. Returns the topic, partition, error code and low watermark of each result.
 fn delete(
     broker: &mut Broker,
     topics: &[(&str, &[(i32, i64)])],
@@ -90,7 +90,8 @@ fn deleted_records_stay_deleted_after_a_crash() {
     produce(&mut broker, "t", 0, 10);
     let outcomes = delete(&mut broker, &[("t", &[(0, 4)])]);
     assert_eq!(outcomes, [("t".to_owned(), 0, ErrorCode::None, 4)]);
-    // Keep the root directory's entries, because nothing syncs that directory.
+    // Simulate a crash that loses all unsynced changes. Exempt the root directory's entries, because nothing ever syncs
+    // that directory.
     let is_root = |effect: &PendingEffect| matches!(effect, PendingEffect::Link { path, .. } if path == Path::new("/"));
     let fate = |effect: &PendingEffect| if is_root(effect) { Fate::Kept } else { Fate::Lost };
     let disk = broker.disk.crash(fate);

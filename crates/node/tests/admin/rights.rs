@@ -1,4 +1,4 @@
-//! The responses of the admin APIs to unauthorized clients.
+//! Tests how the admin APIs respond to unauthorized clients.
 
 use crate::support::{Broker, Options};
 use crate::{code, create, text};
@@ -21,7 +21,7 @@ impl Authorizer for Denying {
     }
 }
 
-/// A broker with a topic `t`, its authorizer and the topic's id.
+/// Starts a broker with a topic `t`. Returns the broker, its authorizer and the topic's id.
 fn broker() -> (Broker, Arc<Denying>, Uuid) {
     let authorizer = Arc::new(Denying::default());
     let mut broker =

@@ -1,4 +1,4 @@
-//! Delegation tokens: their expiry, the permissions to describe and change them, and logging in with a token.
+//! Tests delegation tokens: their expiry, the permissions to describe and change them, and logging in with a token.
 
 use crate::logins::{MODULE, SCRAM, connection, log_in, reconnect};
 use crate::support::{Broker, Options};

@@ -1,4 +1,4 @@
-//! CreateTopics, CreatePartitions and DeleteTopics.
+//! Tests CreateTopics, CreatePartitions and DeleteTopics.
 
 use crate::support::{Broker, Options};
 use crate::{Outcome, bad, bare, create, good, outcome, text};
@@ -335,7 +335,7 @@ fn by_id(topic_id: Uuid) -> DeleteTopicState {
     DeleteTopicState { name: None, topic_id, ..DeleteTopicState::default() }
 }
 
-/// Name, id, error code and message of each result.
+/// Sends DeleteTopics, and returns each result's topic name, topic id, error code and message.
 fn delete(
     broker: &mut Broker,
     topics: Vec<DeleteTopicState>,

@@ -1,4 +1,5 @@
-//! Every admin API responds at every supported version: no response has a field that its version cannot encode.
+//! Tests that every admin API responds at every supported version. This catches a response that sets a field that its
+//! version cannot encode.
 
 use crate::quorum::{Fixed, quorum};
 use crate::support::{Broker, Options};

@@ -20,7 +20,8 @@ use std::time::Duration;
 /// The timeout for waiting on another thread. It is longer than any test takes, so reaching it means a deadlock.
 const IN_VAIN: Duration = Duration::from_secs(10);
 
-/// Blocks a thread other than the test's own, once, at a chosen disk operation.
+/// Blocks the first thread that reaches a chosen disk operation, until the test releases it. The test's own thread is
+/// never blocked.
 #[derive(Debug)]
 struct Gate {
     own: ThreadId,
@@ -33,12 +34,13 @@ struct Gate {
 enum Stop {
     /// The thread syncs a directory.
     FolderSync,
-    /// The thread deletes a partition's directory.
+    /// Stop the thread when it deletes a partition's directory.
     Deletion,
 }
 
 impl Gate {
-    /// Returns the gate, a receiver that signals when a thread has reached it, and a sender that opens it.
+    /// Creates a gate that blocks another thread at `at`. Also returns a receiver that signals the thread's arrival,
+    /// and a sender that releases the thread.
     fn new(at: Stop) -> (Arc<Self>, Receiver<()>, Sender<()>) {
         let (reached, told) = channel();
         let (let_go, may_go) = channel();

@@ -1,4 +1,4 @@
-//! Compacted topics: which records stay, when compaction runs, and what may happen meanwhile.
+//! Tests log compaction: which records it keeps, when it runs, and how it interacts with concurrent operations.
 
 use super::moves::request_move_of;
 use super::{create, fetch_request, outcomes, partitions, produce_request, values};
@@ -19,14 +19,14 @@ use headwater_types::ErrorCode;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Small segments, and compaction as soon as there is anything to gain.
+/// Topic configs that make compaction run early: small segments and a very low dirty ratio.
 const EAGER: &[(&str, &str)] = &[
     ("cleanup.policy", "compact"),
     ("internal.segment.bytes", "500"),
     ("min.cleanable.dirty.ratio", "0.01"),
 ];
 
-/// Compaction runs only on request, and only for records that are old enough.
+/// Topic configs under which compaction runs only on request, and only for records older than 1,000 seconds.
 const PATIENT: &[(&str, &str)] = &[
     ("cleanup.policy", "compact"),
     ("internal.segment.bytes", "500"),
@@ -40,7 +40,7 @@ fn broker_with(settings: Vec<(&'static str, &'static str)>, configs: &[(&str, &s
     broker
 }
 
-/// A broker with an eagerly compacted topic of 60 records. Values count up, and each key is its value's last digit.
+/// Starts a broker with an eagerly compacted topic of 60 records. Record `n` has the value `n` and the key `n % 10`.
 fn filled(settings: Vec<(&'static str, &'static str)>) -> Broker {
     let mut broker = broker_with(settings, EAGER);
     fill(&mut broker, 0..60);
@@ -100,7 +100,8 @@ fn clean(broker: &mut Broker) {
     }
 }
 
-/// Asserts that only superseded values are gone, and returns how many of `count` records are left.
+/// Asserts that compaction kept each key's newest record and changed no offsets. `count` is the number of records
+/// produced. Returns how many remain.
 fn count_retained(broker: &mut Broker, count: i64) -> usize {
     let found = all(broker);
     for (offset, value) in &found {
@@ -140,7 +141,7 @@ fn the_newest_record_of_each_key_stays() {
 #[test]
 fn a_fetch_skips_emptied_segments_and_returns_a_record() {
     let mut broker = broker_with(vec![], EAGER);
-    // Many segments that compaction empties completely.
+    // Fill many segments with the same key, so that compaction empties most of them completely.
     for number in 0..200 {
         let batch = keyed(&broker, &[(Some("k"), &format!("{number} {}", "x".repeat(400)))]);
         let response = broker.request(9, &produce_request(-1, vec![(0, batch)]));
@@ -284,8 +285,8 @@ fn concurrent_cleaners_each_choose_a_different_log() {
 fn a_failed_directory_sync_in_a_compaction_fails_the_log_directory() {
     let mut broker = filled(vec![]);
     broker.tick();
-    // Keep a produce's sync in flight while the compaction's directory sync fails. The produce's own sync then
-    // succeeds.
+    // Keep a Produce request's fsync in flight while the compaction's directory sync fails. The request must then fail,
+    // even though its own fsync succeeds.
     broker.hold_disk(true);
     let batch = keyed(&broker, &[(Some("k"), "v")]);
     broker.send(9, &produce_request(-1, vec![(0, batch)]));
@@ -341,7 +342,7 @@ fn a_log_that_lacks_disk_space_for_compaction_does_not_stop_the_others() {
             "{events:?}"
         );
 
-        // The cleaner retries only after the backoff.
+        // Free the disk space. The cleaner must still wait for its backoff to expire before it retries.
         broker.disk.plan_failures(|plan| plan.capacity_bytes = None);
         broker.advance_time(30_000);
         broker.tick();
@@ -387,7 +388,7 @@ fn two_cleaners_do_not_write_the_same_files() {
         let mut broker = filled([ALONE, &[("log.cleaner.threads", "2")]].concat());
         broker.tick();
         broker.hold_tasks(true);
-        // Chooses which cleaner runs next.
+        // Pseudo-random bits. At each step, one of them chooses which cleaner runs.
         let mut bits = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         for step in 0..24 {
             if step == 4 + seed % 8 {
@@ -467,7 +468,7 @@ fn a_replica_moves_to_another_log_directory_while_it_is_compacted() {
     let partition = partition(&broker);
     during_cleaning(&mut broker, |broker| {
         request_move_of(broker, other.expect("another folder"), "t", 0);
-        // The cleaner resumes after the move, with a result that is based on the old files.
+        // Finish the move while the cleaner is paused, so that the cleaner's result is based on the old files.
         while partition.log_dir().path() == before {
             broker.do_newest_task();
         }
@@ -489,7 +490,8 @@ fn a_damaged_log_does_not_stop_the_others() {
     let header_only = ("record.validation", "header");
     let mut broker = broker_with(vec![], &[("internal.segment.bytes", "500"), header_only]);
     create(&mut broker, "other", 1, EAGER);
-    // The checksum is valid, but the records are malformed. The cleaner is the first to parse them.
+    // This batch has a valid checksum but malformed records. Produce validates only the header here, so the log cleaner
+    // is the first to notice.
     let lying = corrupt_batch(&broker);
     let response = broker.request(9, &produce_request(-1, vec![(0, lying)]));
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)]);
@@ -530,7 +532,7 @@ fn uncleanable(broker: &Broker) -> usize {
 
 #[test]
 fn a_quarantined_log_does_not_stop_the_others() {
-    // Try both orders, because either log may be chosen first.
+    // Damage each partition in turn, because the cleaner may pick either log first.
     for (damaged, sound) in [(0, 1), (1, 0)] {
         let mut broker = Broker::start();
         create(&mut broker, "t", 2, &[("internal.segment.bytes", "500")]);

@@ -9,7 +9,7 @@ use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::list_offsets::ListOffsetsRequest;
 use headwater_types::{ErrorCode, buggify};
 
-/// Restarts a broker, opens its logs, and then keeps new background tasks from running.
+/// Restarts the broker cleanly and opens its logs. Later background tasks are queued until the test runs them.
 fn restart(broker: &mut Broker) {
     broker.node.close().expect("a clean stop");
     broker.kill_and_restart();
@@ -108,7 +108,7 @@ fn a_fetch_that_misses_the_page_cache_waits_for_one_task_and_gets_the_same_recor
             broker.do_one_task();
             broker.response_on::<FetchRequest>(consumer, 12).expect("it was loaded")
         });
-        // Another fault that `buggify` injects may shorten the read.
+        // Accept a prefix of the expected records, because `buggify` may also inject a short read.
         let read = values(partitions(&response)[0]);
         assert!(!read.is_empty() && cached[which].starts_with(&read), "seed {seed}");
     }

@@ -42,7 +42,7 @@ fn a_delay_ends_with_the_expected_append_and_syncs_continue_after_it_times_out()
     let submitted = || std::iter::from_fn(|| disk.run_submitted()).find(|it| it.token != NO_TOKEN);
     let is_committed = |end| partition.is_committed(EndOffset(end)).unwrap();
 
-    // The first of three appends gets its own commit.
+    // The first append starts a disk commit at once, so the other two must wait for the next commit.
     (0..3).for_each(|_| append());
     let first = submitted().unwrap();
     let token = first.token;

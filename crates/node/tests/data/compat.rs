@@ -16,7 +16,7 @@ use headwater_protocol::wire::Writer;
 
 type TakeEffects = fn(&mut Outbox) -> Vec<Effect>;
 
-/// The two ways in which the released public API takes the effects from an outbox.
+/// The two ways to take the effects from an outbox in the public API of earlier releases.
 pub(super) const RELEASED_WAYS: [TakeEffects; 2] = [drain, deliver];
 
 fn drain(out: &mut Outbox) -> Vec<Effect> {

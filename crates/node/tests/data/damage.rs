@@ -1,4 +1,5 @@
-//! A damaged partition: reads of the damaged records get a specific error, and everything else keeps working.
+//! Tests a partition with a damaged log. Reads of the damaged records must get a specific error, and all other
+//! operations must still succeed.
 
 use super::{
     batch, broker_with_topic, create, fetch_request, outcomes, partitions, produce_request, values,
@@ -60,8 +61,8 @@ fn only_the_damaged_records_become_unavailable() {
     empty_the_journal(&mut broker);
     damage(&broker, batch_bytes);
     broker.kill_and_restart();
-    // The error must be CORRUPT_MESSAGE, which consumers report to their application. They would silently retry
-    // KAFKA_STORAGE_ERROR.
+    // The error must be CORRUPT_MESSAGE, because consumers report it to the application. With KAFKA_STORAGE_ERROR they
+    // would silently retry.
     let corrupt = ErrorCode::CorruptMessage.code();
     assert_eq!(fetched(&mut broker, 0, 0), (0, 3, 9));
     for offset in [3, 4, 5] {
@@ -150,7 +151,7 @@ fn the_scrubber_finds_damage_in_unread_data() {
     produce(&mut broker, "t", 0, 3);
     damage(&broker, batch_bytes);
     assert_eq!(broker.node.scrubbed_bytes(), 0);
-    // The first tick only records the time.
+    // The first tick only starts the scrubber's clock, so a second tick is needed to scrub anything.
     broker.tick();
     broker.advance_time(500);
     broker.tick();

@@ -1,4 +1,4 @@
-//! Replicas that discard their logs: reassigned ones, damaged ones, and those that may have missed a tombstone.
+//! Tests that a replica discards its log if it is reassigned away, is damaged, or may have missed a tombstone.
 
 use super::damage::damage;
 use super::follower::{
@@ -40,7 +40,8 @@ fn ticks(broker: &mut Broker) {
     }
 }
 
-/// The name suffixes of the partition's directories: `0` for the replica, `delete` or `damaged`.
+/// The part after the last `-` in the name of each of the partition's directories: `0` for the live replica (`t-0`),
+/// and `delete` or `damaged` for a discarded one.
 fn dir_suffixes(broker: &Broker) -> Vec<String> {
     let entries = broker.disk.list(Path::new("/logs-0")).expect("there").into_iter();
     let names = entries.filter(|entry| entry.name.starts_with("t-0"));
@@ -60,7 +61,7 @@ fn image(broker: &Broker) -> PartitionImage {
     topic.partition(PartitionIndex(0)).expect("created").clone()
 }
 
-/// The leader, broker 2, changes the in-sync set.
+/// Sets the ISR to `members`, with an AlterPartition on behalf of the leader, broker 2.
 pub(super) fn set_in_sync(broker: &mut Broker, members: &[BrokerId]) {
     let PartitionImage { leader_epoch, partition_epoch, .. } = image(broker);
     let partitions = vec![PartitionAlteration {
@@ -85,7 +86,7 @@ fn reassignment(replicas: &[BrokerId]) -> Command {
     })
 }
 
-/// The leader answers the newest fetch.
+/// Acts as the leader: answers the follower's latest fetch with `data`, and drops its other pending requests.
 pub(super) fn send(broker: &mut Broker, data: PartitionData) {
     broker.asks.reverse();
     let ask = take(broker, PeerConnection::Records);
@@ -170,7 +171,7 @@ fn a_replica_that_recovered_metadata_does_not_assign_is_kept_and_listed() {
     assert!(matches!(broker.node.take_events()[..], [NodeEvent::StrayReplica { .. }]));
 }
 
-/// Has the controller delete topic `t`. The node does not learn of that.
+/// Deletes topic `t` at the controller, without passing the new metadata to the node.
 fn delete_without_notifying(broker: &mut Broker) {
     let topics = vec![TopicRef::Name("t".to_owned())];
     broker.commit(Command::DeleteTopics(DeleteTopics { topics })).expect("decided");
@@ -201,7 +202,7 @@ fn a_topic_that_the_metadata_lacks_is_kept_and_listed() {
     let mut broker = follower();
     copy(&mut broker, 0..3);
     let whole = broker.image.clone();
-    // The node starts with an image without the topic, and never sees a record that deletes it.
+    // Restart the node with metadata that lacks the topic, but has no record of its deletion either.
     delete_without_notifying(&mut broker);
     reload_image(&mut broker, |record| !matches!(record.kind, Some(Kind::RemoveTopic(_))));
     broker.kill_and_restart();
@@ -239,7 +240,8 @@ fn a_removal_that_fails_is_reported_and_the_next_start_repeats_it() {
 fn a_topic_that_was_deleted_while_its_broker_was_down_is_removed() {
     let mut broker = follower();
     copy(&mut broker, 0..3);
-    // The node starts with its own copy of the metadata, and then catches up with the quorum.
+    // The broker restarts with stale metadata that still has the topic. It learns of the deletion only when it catches
+    // up with the quorum.
     let own = broker.image.clone();
     broker.kill_and_restart();
     delete_without_notifying(&mut broker);
@@ -263,7 +265,7 @@ fn a_deletion_that_a_crash_has_interrupted_is_finished() {
     assert_eq!(discards(&broker), [DiscardReason::TopicDeleted]);
 }
 
-/// A leader of three committed batches, of which the second is damaged.
+/// Starts a partition leader whose log has three committed batches. The second batch is damaged on disk.
 fn damaged_leader() -> Broker {
     damaged_leader_of(3)
 }
@@ -324,8 +326,8 @@ fn a_damaged_leader_leaves_sequences_and_transactions_to_its_successor() {
 /// have diverged.
 #[test]
 fn a_leader_that_may_have_lost_an_epoch_makes_no_follower_or_consumer_truncate() {
-    // The second batch is damaged. With two batches, the leader cannot rule out that it began epoch 1. With three, the
-    // intact third batch of epoch 0 shows that it did not.
+    // The second batch is damaged. If it is the last batch, it might have been the start of epoch 1. An intact third
+    // batch of epoch 0 rules that out.
     for (batches, cut) in [(2, -1), (3, 3)] {
         let mut broker = damaged_leader_of(batches);
         for replicas in [&[ME, LEADER][..], &[ME, LEADER, BrokerId(3)], &[ME, LEADER]] {
@@ -488,7 +490,7 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_its_log_anew() {
     set_in_sync(&mut broker, &[LEADER]);
     send(&mut broker, compacted(2, 2, 1));
     assert_eq!(ends(&broker).0, 3, "it has seen the removed tombstones");
-    // A leader that has just restarted may know only an old high watermark.
+    // Send a stale high watermark, as a leader that has just restarted might. The follower must still discard its log.
     send(&mut broker, PartitionData { high_watermark: 0, ..compacted(3, 50, 2) });
     ticks(&mut broker);
     assert_eq!(discards(&broker), [DiscardReason::MissedMarkers]);
@@ -512,7 +514,8 @@ fn truncating_committed_records_of_a_compacted_log_discards_it() {
     assert_eq!(requested_partition(&take(&mut broker, PeerConnection::Records)).fetch_offset, 0);
 }
 
-/// The first offset of each reported truncation, and the number of batches in its saved copy after a power cut.
+/// For each reported truncation, returns the first removed offset, and how many batches its backup file would still
+/// hold after a power cut.
 fn truncation_backups(broker: &Broker) -> Vec<(i64, usize)> {
     let disk = broker.disk.crash(|_| Fate::Lost);
     let count = |file: &Path| LogDump::open(&disk, file).expect("a segment").flatten().count();
@@ -590,7 +593,7 @@ fn a_leader_keeps_tombstones_for_a_follower_that_catches_up() {
     let mut broker = leader(&[("cleanup.policy", "compact"), ("delete.retention.ms", "0")]);
     broker.command(Command::FenceBroker(BrokerId(3)));
     let mut end = 0;
-    // Appends a tombstone, compacts, and returns the response that broker 3 gets for the first offset.
+    // Each round appends a tombstone, compacts the log, and returns the response to broker 3's fetch from offset 0.
     let mut round = |broker: &mut Broker| {
         let (mut tombstone, key) = (BatchBuilder::new(BatchOptions::default()), end.to_string());
         let record = NewRecord { key: Some(key.as_bytes()), ..NewRecord::default() };
@@ -614,7 +617,8 @@ fn a_leader_keeps_tombstones_for_a_follower_that_catches_up() {
 
 #[test]
 fn a_follower_with_an_impossible_epoch_copies_its_log_again() {
-    /// The position in a batch of a high-order byte of its leader epoch.
+    /// The byte position, within a batch, of the leader epoch's second most significant byte. A bit flip there makes
+    /// the epoch impossibly high.
     const EPOCH: u64 = 13;
     let mut broker = follower();
     copy(&mut broker, 0..1);

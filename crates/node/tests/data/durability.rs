@@ -1,4 +1,4 @@
-//! Crash handling depends on the durability that a replica actually had.
+//! Tests that crash handling follows the `durability` setting that was actually in effect on a replica.
 
 use super::follower::{
     empty_response, ends, follower_with, leader_batch, records, requested_partition, respond, take,
@@ -30,7 +30,7 @@ fn ticks(broker: &mut Broker) {
     (0..3).for_each(|_| broker.tick());
 }
 
-/// Appends a record that both followers have synced, and returns the high watermark.
+/// Appends a record, and has both followers report it as fsynced. Returns the resulting high watermark.
 fn replicate_one(broker: &mut Broker) -> i64 {
     send_record(broker, "a");
     fetched(broker, 2, all(1));

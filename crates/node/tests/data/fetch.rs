@@ -1,4 +1,4 @@
-//! Fetch: limits, long polls, errors, offsets by time.
+//! Tests Fetch (size limits, long polling and errors) and ListOffsets by timestamp.
 
 use super::{batch, broker_with_topic, create, fetch_request, partitions, produce_request, values};
 use headwater_protocol::messages::fetch::FetchRequest;

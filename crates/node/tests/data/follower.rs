@@ -1,4 +1,4 @@
-//! A broker that follows: the test plays the leader, broker 2.
+//! Tests the broker as a follower. The test itself acts as the leader, broker 2.
 
 use super::{batch, create_on};
 use crate::support::{Broker, ME, Options};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 pub(super) const LEADER: BrokerId = BrokerId(2);
 
-/// A broker that follows broker 2 in partition 0 of topic `t`.
+/// Starts a broker that is a follower of partition 0 of topic `t`. Broker 2 is the leader.
 pub(super) fn follower() -> Broker {
     follower_with(Vec::new(), &[])
 }
@@ -35,7 +35,7 @@ pub(super) fn partition(broker: &Broker) -> Arc<Partition> {
     Arc::clone(broker.node.view().partitions.values().next().expect("one is held here"))
 }
 
-/// The log end and the high watermark.
+/// Returns the test partition's log end offset and high watermark on this broker.
 pub(super) fn ends(broker: &Broker) -> (i64, i64) {
     let ends = partition(broker).status().ends.expect("the log is open");
     (ends.log_end.0, ends.high_watermark.0)
@@ -229,7 +229,7 @@ fn fetch_waits_and_backoffs_follow_the_settings_and_fit_the_broker_session() {
 
 #[test]
 fn messages_from_before_kafka_0_11_are_rejected_with_a_specific_error() {
-    // Offset, length, checksum, format 0, attributes, no key, no value.
+    // Build a message in format v0: offset, length, CRC, magic byte, attributes, null key and null value.
     let message =
         [&[0; 8][..], &[0, 0, 0, 14], &[0xa7, 0xec, 0x68, 0x03], &[0, 0], &[0xff; 8]].concat();
     let mut broker = follower();
@@ -328,8 +328,8 @@ fn the_truncations_of_one_response_share_their_syncs_and_survive_a_power_cut() {
     assert_eq!(ends.collect::<Vec<_>>(), [Some(EndOffset(1)); 100]);
 }
 
-/// Regression test for simulation seed 10105 with three machines: the leader had lost power, and the follower's
-/// connection for position reports did not notice.
+/// The leader lost power without closing the follower's connection for position reports, so a report was silently lost.
+/// Regression test for simulation seed 10105 with three machines.
 #[test]
 fn the_next_fetch_repeats_an_unanswered_position_report() {
     let mut broker = follower();

@@ -19,17 +19,17 @@ use headwater_protocol::messages::offset_for_leader_epoch::{
 use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::{BrokerId, EndOffset, ErrorCode, PartitionIndex, Uuid};
 
-/// The version in which followers fetch.
+/// The Fetch version that followers use.
 const V: i16 = 18;
 /// A version of Produce and Fetch that identifies topics by name rather than by id.
 const BY_NAME: i16 = 9;
 
-/// A broker that leads partition 0 of topic `t`, which has two more replicas.
+/// Starts a broker that leads partition 0 of topic `t`, with brokers 2 and 3 as followers.
 pub(super) fn leader(configs: &[(&str, &str)]) -> Broker {
     leader_with(Vec::new(), configs)
 }
 
-/// Like `leader`, with broker settings.
+/// Like `leader`, but also takes broker settings.
 pub(super) fn leader_with(
     settings: Vec<(&'static str, &'static str)>,
     configs: &[(&str, &str)],
@@ -55,7 +55,7 @@ pub(super) struct FollowerPosition {
     epoch: i32,
 }
 
-/// A follower that has synced all records before `end`.
+/// The position of a follower that has all records before `end`, synced to disk.
 pub(super) fn all(end: i64) -> FollowerPosition {
     FollowerPosition {
         log_start: 0,
@@ -65,7 +65,7 @@ pub(super) fn all(end: i64) -> FollowerPosition {
     }
 }
 
-/// A follower's fetch that waits for an update.
+/// Builds a Fetch request from follower `replica` at position `holds`. The leader may park it for up to 500 ms.
 pub(super) fn fetch(broker: &Broker, replica: i32, holds: FollowerPosition) -> FetchRequest {
     let mut partition = FetchPartition {
         current_leader_epoch: 0,
@@ -93,14 +93,14 @@ pub(super) fn fetch(broker: &Broker, replica: i32, holds: FollowerPosition) -> F
     request
 }
 
-/// A follower fetches and does not wait.
+/// Fetches as follower `replica` from position `holds`, with `max_wait_ms` 0. Returns the partition's response.
 pub(super) fn fetched(broker: &mut Broker, replica: i32, holds: FollowerPosition) -> PartitionData {
     let request = FetchRequest { max_wait_ms: 0, ..fetch(broker, replica, holds) };
     let response = broker.request(V, &request);
     partitions(&response)[0].clone()
 }
 
-/// A producer with acks=all sends a record on a connection of its own.
+/// Produces a record with acks=all on a new connection. Returns that connection without waiting for the response.
 pub(super) fn send_record(broker: &mut Broker, value: &str) -> ConnectionId {
     let request = produce_request(-1, vec![(0, batch(broker, &[value], None))]);
     let producer = broker.connect();
@@ -124,7 +124,7 @@ fn records_are_committed_once_all_followers_have_synced_them() {
     fetched(&mut broker, 2, all(1));
     fetched(&mut broker, 3, FollowerPosition { durable_end: 0, ..all(1) });
     assert_eq!(response_to(&mut broker, producer), None, "broker 3 has not synced it");
-    // Broker 3 reports its sync with a zero-byte fetch, which reads no records.
+    // Broker 3 reports that it has fsynced the record. It uses a fetch with `max_bytes` 0, which returns no records.
     let report = FetchRequest { max_wait_ms: 0, max_bytes: 0, ..fetch(&broker, 3, all(1)) };
     let response = broker.request(V, &report);
     assert_eq!(partitions(&response)[0].high_watermark, 1);
@@ -163,8 +163,8 @@ fn a_parked_fetch_does_not_undo_a_newer_position_report() {
     let report = FetchRequest { max_wait_ms: 0, max_bytes: 0, ..fetch(&broker, 2, all(1)) };
     broker.request_on(reports, V, &report);
     assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::None, 0)));
-    // A new record completes the parked fetch. Its stale position must not overwrite the newer one that the follower
-    // has reported.
+    // A new record completes the parked fetch. That fetch's stale position must not overwrite the newer position that
+    // the follower has since reported.
     let producer = send_record(&mut broker, "b");
     assert!(broker.response::<FetchRequest>(V).is_some());
     for replica in [2, 3] {
@@ -179,7 +179,8 @@ pub(super) fn in_sync(broker: &Broker) -> Vec<i32> {
     partition.isr.iter().map(|id| id.0).collect()
 }
 
-/// Advances time by `seconds`, while these followers fetch with all records before `end`.
+/// Advances time by `seconds`. Once per second, each of `followers` sends a fetch that reports `end` as its log end
+/// offset.
 pub(super) fn advance_time(broker: &mut Broker, seconds: usize, followers: &[i32], end: i64) {
     for _ in 0..seconds {
         broker.advance_time(1_000);
@@ -323,7 +324,7 @@ fn the_batches_after_a_rejected_one_get_its_error() {
     assert_eq!(errors(&mut broker, 1, &[1, 2]), [ErrorCode::None; 2]);
 }
 
-/// Another broker takes over the partition.
+/// Moves the partition's leadership to another broker, by fencing and then unfencing this one.
 fn depose(broker: &mut Broker) {
     broker.command(Command::FenceBroker(ME));
     broker.command(Command::UnfenceBroker(ME));
@@ -390,7 +391,8 @@ fn a_client_that_poses_as_a_replica_is_rejected_and_does_not_count() {
         let data = partitions(&response)[0];
         assert_eq!(data.error_code, ErrorCode::UnknownLeaderEpoch.code(), "{request:?}");
     }
-    // Up to version 14 a fetch names its sender by an id alone.
+    // Up to Fetch version 14, only `replica_id` identifies the sender. Any client can set that, so such a fetch is
+    // rejected too.
     let mut old = FetchRequest { replica_id: 2, ..fetch_request(&[(0, 1)]) };
     let response = broker.request(BY_NAME, &old);
     let code = partitions(&response)[0].error_code;
@@ -421,7 +423,8 @@ fn a_follower_learns_where_the_logs_diverge() {
     assert_eq!(values(&data), []);
 }
 
-/// A leader with two committed records, and a client that has asked it to delete them.
+/// Sets up a leader with two committed records, and sends a DeleteRecords request for both. Also returns that request's
+/// connection.
 fn deleting(configs: &[(&str, &str)]) -> (Broker, ConnectionId) {
     let mut broker = leader(configs);
     for value in ["a", "b"] {
@@ -445,7 +448,7 @@ pub(super) fn delete_before(offset: i64) -> DeleteRecordsRequest {
     DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1_000, ..Default::default() }
 }
 
-/// The error code and the low watermark, if the client was answered.
+/// The error code and the low watermark from the client's DeleteRecords response, or `None` if it has not arrived yet.
 pub(super) fn deleted(broker: &mut Broker, client: ConnectionId) -> Option<(i16, i64)> {
     let response = broker.response_on::<DeleteRecordsRequest>(client, 2)?;
     let result = &response.topics[0].partitions[0];

@@ -1,4 +1,5 @@
-//! The lifecycle of partitions: deletion during a sync, a reused name, a failing log directory and a clean stop.
+//! Tests the partition lifecycle: deletion during an fsync, reuse of a topic name, log directory failure and clean
+//! shutdown.
 
 use super::{batch, broker_with_topic, create, outcomes, produce_request};
 use crate::support::{Broker, produce};
@@ -27,7 +28,7 @@ fn produce_to(broker: &mut Broker, topic: &str) {
     broker.send(9, &request);
 }
 
-/// The error with which the next produce is answered.
+/// The error code of the next Produce response, or `None` if no response has arrived.
 fn produced(broker: &mut Broker) -> Option<ErrorCode> {
     let response: ProduceResponse = broker.response::<ProduceRequest>(9)?;
     Some(outcomes(&response)[0].1)
@@ -37,7 +38,7 @@ fn produced(broker: &mut Broker) -> Option<ErrorCode> {
 fn a_dropped_broker_frees_its_unsynced_partitions() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
-    // One sync is in flight, and a produce waits for the next.
+    // The first produce starts an fsync that stays in flight. The second waits for the next fsync.
     produce_to(&mut broker, "t");
     produce_to(&mut broker, "t");
     let log_dir = Arc::downgrade(&broker.node.log_dirs()[0]);
@@ -112,7 +113,7 @@ fn a_failed_sync_also_fails_the_produces_that_wait_for_the_next_one() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     produce_to(&mut broker, "t");
-    // A produce to another partition, which the sync in flight does not cover.
+    // Produce to another partition. The fsync in flight does not cover this request, so it waits for the next fsync.
     broker.send(9, &produce_request(-1, vec![(1, batch(&broker, &["b"], None))]));
     broker.fail_syncs(true);
     broker.hold_disk(false);
@@ -127,7 +128,7 @@ fn a_log_that_fails_before_its_sync_begins_leaves_no_request_waiting() {
     create(&mut broker, "u", 1, &[]);
     broker.hold_disk(true);
     produce_to(&mut broker, "t");
-    // A sync is already in flight, so this produce waits for the next one.
+    // A disk sync is already in flight, so this Produce request waits for the next sync.
     produce_to(&mut broker, "u");
     broker.disk.plan_failures(|plan| {
         plan.by_kind.insert(OperationKind::Write, std::io::ErrorKind::Other);
@@ -216,7 +217,8 @@ fn the_largest_timestamp_is_not_returned_before_it_is_committed() {
             ..ListOffsetsRequest::default()
         };
         broker.send(7, &request);
-        // Advance past the time for which ListOffsets waits for a sync.
+        // ListOffsets waits a limited time for a pending fsync. Advance past that limit, so that it responds even while
+        // the disk is paused.
         broker.advance_time(10_000);
         broker.response::<ListOffsetsRequest>(7).expect("an answer").topics[0].partitions[0].offset
     };
@@ -310,6 +312,6 @@ fn a_topic_created_anew_on_a_full_disk_works_once_there_is_room() {
     produce_to(&mut broker, "t");
     assert_eq!(produced(&mut broker), Some(ErrorCode::KafkaStorageError));
     broker.disk.plan_failures(|plan| plan.by_kind.clear());
-    // The broker retries opening the log.
+    // The disk has space again, so the next produce opens the log and succeeds.
     produce(&mut broker, "t", 0, 1);
 }

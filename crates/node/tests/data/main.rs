@@ -1,4 +1,4 @@
-//! The data path: produce, fetch, offsets, producer ids, and the timing and order of responses.
+//! Tests the data path: produce, fetch, offsets, producer ids, and the timing and order of responses.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -59,7 +59,7 @@ use headwater_protocol::wire::Records;
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
 use support::Broker;
 
-/// A broker with topic `t` of two partitions.
+/// Starts a broker, and creates topic `t` with two partitions and the given configs.
 fn broker_with_topic(configs: &[(&str, &str)]) -> Broker {
     let mut broker = Broker::start();
     create(&mut broker, "t", 2, configs);
@@ -75,7 +75,7 @@ fn topic_configs(configs: &[(&str, &str)]) -> Vec<CreatableTopicConfig> {
     configs.collect()
 }
 
-/// A topic of one partition on these brokers.
+/// Creates a single-partition topic with its replicas on the brokers in `replicas`.
 fn create_on(broker: &mut Broker, name: &str, replicas: &[i32], configs: &[(&str, &str)]) {
     let assignment =
         CreatableReplicaAssignment { broker_ids: replicas.to_vec(), ..Default::default() };
@@ -101,7 +101,7 @@ fn create(broker: &mut Broker, name: &str, partitions: i32, configs: &[(&str, &s
     create_topic(broker, topic);
 }
 
-/// A topic with several replicas per partition.
+/// Creates a topic with the replication factor `replicas`.
 fn create_replicated(broker: &mut Broker, name: &str, partitions: i32, replicas: i16) {
     let topic = CreatableTopic {
         name: name.into(),
@@ -161,7 +161,7 @@ fn produce_request(acks: i16, partitions: Vec<(i32, Records)>) -> ProduceRequest
     }
 }
 
-/// Code and base offset of each partition of the first topic, by partition.
+/// Returns (partition index, error code, base offset) for each partition of the response's first topic.
 fn outcomes(response: &ProduceResponse) -> Vec<(i32, ErrorCode, i64)> {
     let outcome = |one: &PartitionProduceResponse| {
         let error = ErrorCode::from_code(one.error_code).expect("a known code");
@@ -199,7 +199,7 @@ fn partitions(response: &FetchResponse) -> Vec<&PartitionData> {
     response.responses.iter().flat_map(|topic| &topic.partitions).collect()
 }
 
-/// The values in a partition's part of a response, with their offsets.
+/// Decodes one partition of a Fetch response into (offset, value) pairs.
 fn values(data: &PartitionData) -> Vec<(i64, String)> {
     let Some(bytes) = data.records.clone().and_then(Records::into_memory) else {
         return Vec::new();
@@ -217,7 +217,7 @@ fn values(data: &PartitionData) -> Vec<(i64, String)> {
     values
 }
 
-/// Asks where a partition of topic `t` ends.
+/// Builds a ListOffsets request for the latest offset of a partition of topic `t`.
 fn latest(partition_index: i32) -> ListOffsetsRequest {
     ListOffsetsRequest {
         replica_id: -1,
@@ -235,7 +235,8 @@ fn latest(partition_index: i32) -> ListOffsetsRequest {
     }
 }
 
-/// The error code and offset in the response to `latest`.
+/// Returns the error code and offset from the response to the ListOffsets request built by `latest`, or `None` if there
+/// is no response yet.
 fn end(broker: &mut Broker) -> Option<(i16, i64)> {
     let response = broker.response::<ListOffsetsRequest>(7)?;
     let one = &response.topics[0].partitions[0];

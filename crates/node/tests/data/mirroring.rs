@@ -1,4 +1,4 @@
-//! A broker that leads a mirror's copy of topic `t`: the test plays the source.
+//! Tests a broker that leads the mirrored copy of topic `t`. Each test acts as the source cluster.
 
 use super::transactions::{marker, stable};
 use super::{
@@ -99,7 +99,7 @@ fn partition(broker: &Broker) -> Arc<Partition> {
 
 fn position(broker: &mut Broker) -> MirrorPosition {
     let mut out = Outbox::new();
-    // The first call may only begin to open the log.
+    // Call twice, because the first call returns no position if it has to open the log first.
     partition(broker).mirror_position(broker.now, &mut out);
     out.deliver_to(broker);
     partition(broker).mirror_position(broker.now, &mut Outbox::new()).expect("it leads a copy")
@@ -137,7 +137,7 @@ pub(super) fn answer(batches: &[Bytes]) -> MirrorFetchData {
     }
 }
 
-/// Applies a response from the source, and returns the log end.
+/// Applies a fetch response from the source cluster, and returns the new log end offset.
 pub(super) fn copy(broker: &mut Broker, fetched: MirrorFetchData) -> Result<i64, MirrorError> {
     let (at, mut out) = (position(broker), Outbox::new());
     let outcome = partition(broker).append_mirrored(&at, fetched, broker.now, &mut out);
@@ -250,7 +250,7 @@ fn a_gap_may_be_wider_than_a_segment() {
     assert!(reason.starts_with("The source's offsets jump"), "{reason}");
 }
 
-/// A message of format 1 with log-append time.
+/// Builds a legacy message (magic 1) with a LogAppendTime timestamp.
 fn old_message(offset: i64, value: u8) -> Bytes {
     let mut body: Vec<u8> = vec![1, 0x08];
     body.put_i64(TIME_MS);
@@ -423,7 +423,8 @@ fn a_local_producer_with_a_colliding_id_can_write_but_source_retries_are_dedupli
     }
 }
 
-/// A broker whose mirrored partition has records, has failed, and is to be recovered by copying it again.
+/// Starts a broker with a mirrored partition that copied two records and then failed. The partition is now waiting to
+/// be copied again.
 fn recovering() -> Broker {
     let mut broker = mirroring(&[]);
     assert_eq!(copy(&mut broker, answer(&[plain(0, 3, "ab")])), Ok(2));

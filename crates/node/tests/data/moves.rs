@@ -1,4 +1,4 @@
-//! Replicas that move between log directories (KIP-113).
+//! Tests moving replicas between log directories (KIP-113).
 
 use super::{batch, create, fetch_request, outcomes, partitions, produce_request, values};
 use crate::support::{Broker, Options, produce};
@@ -25,7 +25,8 @@ use std::sync::Arc;
 /// The index of a log directory.
 type LogDirIndex = usize;
 
-/// A broker with three log directories and topic `t` of one partition, with the smallest allowed segments.
+/// Starts a broker with three log directories, and creates the single-partition topic `t` with the minimum
+/// `segment.bytes`.
 fn broker() -> Broker {
     let mut broker = Broker::start_with(Options { folders: 3, ..Options::default() });
     create(&mut broker, "t", 1, &[("segment.bytes", "1048576")]);
@@ -121,7 +122,7 @@ fn all(broker: &mut Broker) -> Vec<String> {
     }
 }
 
-/// Appends one value with acks=all and expects it at an offset.
+/// Produces one record with `acks=all`, and asserts that it is written at `offset`.
 fn append(broker: &mut Broker, value: &str, offset: i64) {
     let request = produce_request(-1, vec![(0, batch(broker, &[value], None))]);
     let connection = broker.connect();
@@ -133,7 +134,7 @@ fn numbers(range: std::ops::Range<i64>) -> Vec<String> {
     range.map(|n| n.to_string()).collect()
 }
 
-/// A value so large that one step of a move copies fewer than twelve.
+/// A 900 kB record value. Twelve such records are too large for a replica move to copy in one step.
 fn big(number: i64) -> String {
     format!("{number} {}", "x".repeat(900_000))
 }
@@ -168,7 +169,7 @@ fn a_replica_moves_with_its_records_and_producer_state() {
     assert!(matches!(&events[..], [NodeEvent::ReplicaMoved { .. }]), "{events:?}");
     assert_eq!(described(&mut broker).len(), 1);
 
-    // The metadata learns of the move, and a restart finds the replica there.
+    // The next tick records the new log directory in the metadata, and a restart finds the replica in that directory.
     broker.tick();
     let id = broker.node.log_dirs()[to].id();
     let key = partition(&broker).id();
@@ -184,7 +185,7 @@ fn a_replica_moves_with_its_records_and_producer_state() {
 fn a_future_replica_is_described_with_its_lag_and_catches_up() {
     let mut broker = broker();
     let (from, to) = (log_dir_index(&broker), (log_dir_index(&broker) + 1) % 3);
-    // More data than one step copies.
+    // Append enough data that the move needs several copy steps.
     for number in 0..12 {
         append(&mut broker, &big(number), number);
     }
@@ -220,7 +221,7 @@ fn a_move_waits_for_the_sync_in_flight() {
     };
     ask(&mut broker, "3");
     assert_eq!(request_move(&mut broker, to), ErrorCode::None);
-    // Another record arrives while the move waits.
+    // Produce another record while the move waits for the paused disk sync.
     ask(&mut broker, "4");
     assert_ne!(log_dir_index(&broker), to);
     broker.hold_disk(false);
@@ -303,7 +304,7 @@ fn delete_before(broker: &mut Broker, offset: i64) {
 
 #[test]
 fn a_move_keeps_the_log_start_offset() {
-    // Delete up to the middle of a batch, up to a batch boundary, and everything.
+    // Try three log start offsets: inside a batch, at a batch boundary, and at the log end.
     for offset in [1, 3, 6] {
         let mut broker = broker();
         let to = (log_dir_index(&broker) + 1) % 3;
@@ -333,7 +334,7 @@ fn records_that_are_deleted_during_a_move_are_dropped_from_the_copy() {
         broker.hold_tasks(true);
         assert_eq!(request_move(&mut broker, to), ErrorCode::None);
         broker.do_one_task();
-        // This also deletes records that are not copied yet.
+        // Delete records during the move, including some that the future replica has not copied yet.
         delete_before(&mut broker, 12 - rest);
         broker.hold_tasks(false);
         assert_eq!(log_dir_index(&broker), to);
@@ -491,7 +492,7 @@ fn a_restart_discards_an_unfinished_copy() {
     assert_eq!(all(&mut broker).len(), 12);
 }
 
-/// The combinations of kept and lost disk effects to try when `pending` of them are unsynced.
+/// Returns the crash outcomes to test. Each says which of the `pending` unsynced disk changes survive.
 fn choices(pending: usize) -> Vec<Vec<Fate>> {
     let mut choices = vec![vec![Fate::Kept; pending], vec![Fate::Lost; pending]];
     for one in 0..pending {
@@ -500,7 +501,8 @@ fn choices(pending: usize) -> Vec<Vec<Fate>> {
         };
         choices.push(but(Fate::Lost, Fate::Kept));
         choices.push(but(Fate::Kept, Fate::Lost));
-        // Keep the disk effects up to index `one`, and lose the later ones.
+        // Also try a crash that keeps the pending disk operations up to and including index `one`, and loses the later
+        // ones.
         choices
             .push((0..pending).map(|at| if at <= one { Fate::Kept } else { Fate::Lost }).collect());
     }
@@ -612,7 +614,7 @@ fn a_move_that_fails_anywhere_loses_nothing() {
     assert!(failed > 20, "{failed}");
 }
 
-/// Another partition in the same log directory as partition 0.
+/// Returns the index of another partition that shares partition 0's log directory.
 fn beside(broker: &Broker) -> i32 {
     let view = broker.node.view();
     let log_dir = partition(broker).log_dir();
@@ -673,7 +675,8 @@ fn a_checkpoint_without_files_does_not_outrank_a_replica_that_has_lost_its_topic
     let (from, to) = (log_dir_index(&broker), (log_dir_index(&broker) + 1) % 3);
     append_numbers(&mut broker, 0..3);
     assert_eq!(request_move(&mut broker, to), ErrorCode::None);
-    // Simulate a move back to the first log directory that was killed after it wrote its checkpoint.
+    // Simulate a crash during a move back to the original log directory, which leaves a checkpoint entry there but no
+    // files.
     let pending_append = PartitionCheckpoint { recovery_point: EndOffset(3), ..Default::default() };
     let first = broker.node.log_dirs()[from].storage();
     first.write_checkpoints(&[(identity(&broker), pending_append)]).expect("written");

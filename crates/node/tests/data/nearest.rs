@@ -1,4 +1,4 @@
-//! Consumers read from a replica in their rack.
+//! Tests fetching from followers: a consumer is directed to a replica in its own rack.
 
 use super::discarding::{send, set_in_sync};
 use super::follower::{LEADER, empty_response, follower_with, leader_batch, records};
@@ -18,7 +18,8 @@ pub(super) fn request(rack: &str, offset: i64) -> FetchRequest {
     FetchRequest { rack_id: rack.into(), ..fetch_request(&[(0, offset)]) }
 }
 
-/// The error code, the preferred replica and the number of records.
+/// Fetches from `offset` as a consumer in `rack`. Returns the error code, the preferred read replica and the record
+/// count.
 fn read(broker: &mut Broker, rack: &str, offset: i64) -> (i16, i32, usize) {
     let response = broker.request(12, &request(rack, offset));
     let data = partitions(&response)[0];

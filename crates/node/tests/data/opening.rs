@@ -1,4 +1,4 @@
-//! Logs that have files are opened by a job, and requests for them wait meanwhile.
+//! Tests that existing logs are opened in the background, and that requests wait until their logs are open.
 
 use super::{
     batch, broker_with_topic, create, end, fetch_request, latest, outcomes, partitions,
@@ -62,7 +62,7 @@ fn requests_for_other_partitions_go_on() {
 #[test]
 fn pipelined_produces_are_not_overtaken() {
     let mut broker = killed();
-    // The second partition is open already.
+    // Open partition 1's log with a ListOffsets request, so that only partition 0 must wait to be opened.
     let other = broker.connect();
     broker.send_on(other, 7, &latest(1));
     broker.do_one_task();

@@ -1,4 +1,4 @@
-//! Many requests on one connection: responses are sent in request order.
+//! Tests that pipelined requests on one connection get their responses in request order.
 
 use super::{
     batch, broker_with_topic, end, fetch_request, latest, outcomes, partitions, produce_request,

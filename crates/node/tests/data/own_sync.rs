@@ -1,5 +1,5 @@
-//! A producer with acks=1 gets its response before its records are synced. A request for the log end right afterwards
-//! still sees them, as on a single Apache Kafka broker.
+//! Tests that a request for the log end offset sees records that were just produced with acks=1, as on a single Apache
+//! Kafka broker. This needs care because such records are acknowledged before they are synced to disk.
 
 use super::{batch, broker_with_topic, produce_request};
 use crate::support::Broker;
@@ -16,7 +16,8 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 
-/// Appends to partitions of `t` with acks=1. The response arrives even if the disk is paused.
+/// Produces three records to each given partition of `t` with acks=1. Asserts that the response arrives without waiting
+/// for a disk sync.
 fn written(broker: &mut Broker, partitions: &[i32]) {
     let batches = partitions.iter().map(|&index| (index, batch(broker, &["a", "b", "c"], None)));
     let request = produce_request(1, batches.collect());
@@ -45,7 +46,7 @@ fn offsets_request(timestamp: i64, partitions: &[i32], timeout_ms: i32) -> ListO
     }
 }
 
-/// Error and offset of each partition in the next response, if it is ready.
+/// The error code and offset of each partition in the next ListOffsets response. `None` if no response is ready.
 fn offsets(broker: &mut Broker, version: i16) -> Option<Vec<(ErrorCode, i64)>> {
     let response = broker.response::<ListOffsetsRequest>(version)?;
     let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);

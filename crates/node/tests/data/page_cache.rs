@@ -1,4 +1,4 @@
-//! `log.unread.cache.bytes`: which replicas are evicted from the page cache, and when.
+//! Tests `log.unread.cache.bytes`: which replicas are evicted from the page cache, and when.
 
 use super::follower::{follower_with, leader_batch, records, respond, take};
 use super::{batch, create, fetch_request, outcomes, partitions, produce_request};
@@ -19,12 +19,12 @@ fn broker_with_limit(limit: &'static str) -> Broker {
     broker
 }
 
-/// A 4 MiB record value, which fills one eviction chunk.
+/// A 4 MiB record value, the size of one chunk of page cache eviction.
 fn value() -> String {
     "x".repeat(4 << 20)
 }
 
-/// Appends 4 MiB, and returns the total MiB evicted since the broker started.
+/// Appends 4 MiB, and returns the total MiB evicted from the page cache since the broker started.
 fn append(broker: &mut Broker, partition: i32) -> u64 {
     let request = produce_request(1, vec![(partition, batch(broker, &[&value()], None))]);
     assert_eq!(outcomes(&broker.request(9, &request))[0].1, ErrorCode::None);

@@ -1,4 +1,4 @@
-//! Produce: which batches are appended or rejected, and when the response is sent.
+//! Tests Produce: which batches are appended or rejected, and when the response is sent.
 
 use super::{
     batch, broker_with_topic, create, create_replicated, fetch_request, outcomes, partitions,

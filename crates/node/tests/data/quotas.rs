@@ -1,4 +1,5 @@
-//! Quotas on virtual time. The clients ignore `throttle_time_ms`, and send whenever the broker reads.
+//! Tests client quotas with a simulated clock. The test clients ignore `throttle_time_ms` and send as fast as the
+//! broker reads, so the broker alone must enforce the quotas.
 
 use crate::support::Broker;
 use crate::{batch, broker_with_topic, fetch_request, partitions, produce_request};
@@ -62,8 +63,8 @@ fn is_read(broker: &mut Broker, id: ConnectionId) -> bool {
     broker.worker.connection(id).expect("connected").has_room()
 }
 
-/// Runs three connections under one quota. Checks their rate and its metric in the minute after the initial burst, and
-/// returns each connection's share.
+/// Runs three connections under one quota. Checks that their combined rate and the quota metric match `limit` in the
+/// minute after the initial burst. Returns each connection's rate as a fraction of `limit`.
 fn assert_rate(
     broker: &mut Broker,
     key: QuotaKey,

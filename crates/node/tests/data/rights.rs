@@ -1,4 +1,4 @@
-//! ACLs on the data path: no log is opened for an unauthorized client, and a change applies at once.
+//! Tests ACLs on the data path: no log is opened for an unauthorized client, and ACL changes take effect immediately.
 
 use super::leader::{all, fetch, leader_with, send_record};
 use super::{batch, create, fetch_request, latest, outcomes, partitions, produce_request, values};
@@ -21,7 +21,7 @@ fn broker() -> Broker {
     broker
 }
 
-/// The error and the number of records.
+/// Returns the error code and record count of the response's first partition.
 fn error_and_count(response: &FetchResponse) -> (i16, usize) {
     let data = partitions(response)[0];
     (data.error_code, values(data).len())

@@ -1,4 +1,4 @@
-//! The state that a partition keeps when its role changes.
+//! Tests which state a replica keeps when it gains or loses leadership.
 
 use super::produce::set_in_sync;
 use super::{batch, broker_with_topic, create_replicated, outcomes, produce_request};
@@ -16,7 +16,7 @@ fn partition(broker: &Broker) -> Arc<Partition> {
     Arc::clone(broker.node.view().partitions.values().next().expect("one is held here"))
 }
 
-/// The high watermark that the partition knows.
+/// The high watermark of the broker's first partition.
 fn high_watermark(broker: &Broker) -> EndOffset {
     partition(broker).status().ends.expect("the log is open").high_watermark
 }
@@ -46,7 +46,7 @@ fn the_high_watermark_survives_lost_leadership_and_a_restart() {
     assert_eq!(high_watermark(&broker), EndOffset(3));
     broker.node.write_checkpoints().expect("there is room");
     broker.kill_and_restart();
-    // A request opens the log, although the partition has no leader.
+    // Send a request to make the broker open the log. It does so even though the partition has no leader.
     broker.send(7, &super::latest(0));
     assert_eq!(high_watermark(&broker), EndOffset(3));
 }

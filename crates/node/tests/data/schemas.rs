@@ -1,4 +1,4 @@
-//! Schema validation. The test plays the registry.
+//! Tests schema validation. The tests answer the broker's lookups themselves, in place of a schema registry.
 
 use super::{broker_with_topic, fetch_request, outcomes, partitions, produce_request, values};
 use crate::support::Broker;
@@ -73,7 +73,7 @@ fn code(broker: &mut Broker) -> ErrorCode {
     outcomes(&response(broker))[0].1
 }
 
-/// Produces with a registry that has only the id 1.
+/// Sends a Produce request, and answers its schema lookups as if only schema id 1 were registered.
 fn produce(broker: &mut Broker, request: &ProduceRequest) -> ProduceResponse {
     broker.send(V, request);
     complete_lookups(broker, only_one);
@@ -229,8 +229,8 @@ fn a_deleted_id_stops_passing_after_a_minute() {
 #[test]
 fn payloads_that_look_like_many_ids_cost_few_lookups() {
     let mut broker = validating(&[]);
-    // At most eight schema lookups are pending at a time. The first result lets a ninth start, so 1,000 unknown ids
-    // cost at most nine lookups.
+    // At most eight schema lookups are pending at a time. The first result lets a ninth start, but also fails the
+    // request, so 1,000 unknown ids cost at most nine lookups.
     for (count, lookups_max) in [(1_000, 9), (1_001, 0)] {
         let ids: Vec<_> = (0..count).map(|id: u64| (id << 24).to_be_bytes()).collect();
         broker.send(V, &request(&ids.iter().map(|id| Some(&id[..])).collect::<Vec<_>>()));

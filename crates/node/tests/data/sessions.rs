@@ -1,4 +1,4 @@
-//! Incremental fetch sessions from end to end.
+//! End-to-end tests of incremental fetch sessions.
 
 use super::{batch, broker_with_topic, fetch_request, partitions, produce_request, values};
 use headwater_protocol::messages::fetch::{FetchRequest, ForgottenTopic};

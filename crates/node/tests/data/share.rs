@@ -42,10 +42,11 @@ const RENEW: i8 = 4;
 const LOCK_MS: u64 = 30_000;
 const ONE_STATE_PARTITION: (&str, &str) = ("share.coordinator.state.topic.num.partitions", "1");
 
-/// The first and the last offset, and the type of acknowledgement.
+/// Acknowledgement batches, each as `(first offset, last offset, acknowledgement type)`.
 type Acks<'a> = &'a [(i64, i64, i8)];
 
-/// A broker with share groups, and the topic `t` of two partitions. The group begins at the first record.
+/// Starts a broker with share groups enabled and a two-partition topic `t`. The share group starts at the earliest
+/// offset.
 fn started() -> Broker {
     started_with(Options::default())
 }
@@ -73,7 +74,7 @@ fn enable(broker: &mut Broker) {
         coordinator_keys: keys.collect(),
         ..Default::default()
     };
-    // The first request triggers the topic's creation.
+    // Send FindCoordinator twice. The first request creates `__share_group_state`.
     broker.request(6, &request);
     assert_eq!(broker.request(6, &request).coordinators[0].node_id, ME.0);
     (0..2).for_each(|partition| reset(broker, partition, 1, -1));
@@ -83,10 +84,10 @@ fn topic(broker: &Broker) -> TopicId {
     broker.image.topic_id("t").expect("the topic")
 }
 
-/// The type and name of the group as a config resource.
+/// The config resource of the test's group: type GROUP (32) and name `g`.
 const GROUP_CONFIGS: (i8, &str) = (32, "g");
 
-/// Sets a setting of the group.
+/// Sets a config of the group `g`, and asserts success.
 fn configure(broker: &mut Broker, name: &str, value: &str) {
     assert_eq!(set_config(broker, GROUP_CONFIGS, name, value), OK, "{name}={value}");
 }
@@ -190,7 +191,7 @@ fn batches(response: &ShareFetchResponse) -> Vec<i64> {
     all.map(|batch| batch.validate().expect("a sound batch").header().base_offset.0).collect()
 }
 
-/// A member with its own connection, which reads partition 0.
+/// A share group member that reads partition 0 over its own connection.
 struct Member {
     id: &'static str,
     connection: ConnectionId,
@@ -203,7 +204,7 @@ impl Member {
         Self { id, connection: broker.connect(), topic: topic(broker), epoch: 0 }
     }
 
-    /// The session's next fetch. It does not wait for records.
+    /// Builds the share session's next ShareFetch request, with `acks` and no wait time.
     fn request(&mut self, acks: Acks<'_>) -> ShareFetchRequest {
         let batches = acks.iter().map(|&(first_offset, last_offset, kind)| AcknowledgementBatch {
             first_offset,
@@ -245,7 +246,7 @@ impl Member {
         acquired(&response)
     }
 
-    /// Sends a fetch that waits for a minute.
+    /// Sends a ShareFetch with a `max_wait_ms` of one minute, and asserts that it gets no immediate response.
     fn wait(&mut self, broker: &mut Broker, min_bytes: i32) {
         let request = ShareFetchRequest { max_wait_ms: 60_000, min_bytes, ..self.request(&[]) };
         broker.send_on(self.connection, V, &request);

@@ -1,4 +1,5 @@
-//! The share coordinator's topic and APIs, and the persister's requests to another broker.
+//! Tests the share coordinator's internal topic and APIs, and the requests that a broker sends to a remote share
+//! coordinator.
 
 use super::busy::small;
 use super::compat::RELEASED_WAYS;
@@ -21,7 +22,7 @@ use headwater_types::{BrokerId, ErrorCode, TopicId, Uuid};
 const STATE_TOPIC: &str = "__share_group_state";
 const OK: ErrorCode = ErrorCode::None;
 
-/// A broker with share groups, and the id of its topic `t` of two partitions.
+/// Starts a broker with share groups enabled and a two-partition topic `t`. Returns the broker and the topic's id.
 fn started() -> (Broker, TopicId) {
     let mut broker = Broker::start();
     create(&mut broker, "t", 2, &[]);
@@ -109,7 +110,7 @@ fn writing(
     }
 }
 
-/// Resets both partitions to offset 0.
+/// Sends AlterShareGroupOffsets to reset both partitions of `t` to offset 0. Does not read the response.
 fn send_reset(broker: &mut Broker) {
     let partitions = [0, 1].map(|partition_index| alter::AlterShareGroupOffsetsRequestPartition {
         partition_index,
@@ -125,7 +126,8 @@ fn send_reset(broker: &mut Broker) {
         .send(0, &alter::AlterShareGroupOffsetsRequest { group_id, topics, ..Default::default() });
 }
 
-/// The error of the reset, once it is answered.
+/// The first error code in the AlterShareGroupOffsets response, or `ErrorCode::None` on success. Returns `None` if
+/// there is no response yet.
 fn reset_outcome(broker: &mut Broker) -> Option<ErrorCode> {
     let response = broker.response::<alter::AlterShareGroupOffsetsRequest>(0)?;
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
@@ -133,7 +135,8 @@ fn reset_outcome(broker: &mut Broker) -> Option<ErrorCode> {
     Some(code(codes.find(|code| *code != 0).unwrap_or(0)))
 }
 
-/// Takes the only request in flight, and checks its partitions.
+/// Takes the broker's only outbound request. Asserts that it goes to broker 2 and initializes the share state of
+/// exactly `partitions`.
 fn sent(broker: &mut Broker, partitions: &[i32]) -> OutboundRequest {
     // Ignore replica fetches, which the broker also sends after it has lost a partition's leadership.
     broker.asks.retain(|request| !matches!(request.body, PeerRequest::Fetch(_)));
@@ -297,7 +300,8 @@ fn a_request_that_a_released_shell_cannot_send_fails_and_frees_its_connection() 
         let first = sent(&mut broker, &[0, 1]);
         broker.peer_responds(&first, Err("unreachable".to_owned()));
 
-        // Route the first retry through the older public `Outbox` API, whose types cannot represent this request.
+        // Route the first retry through the older public `Outbox` API, whose types cannot represent this request. That
+        // retry is never sent, but the next one must be.
         let mut out = Outbox::new();
         broker.now.monotonic_ms += 20;
         broker.node.run_timer(Timer::SharePersister, broker.now, &mut out);

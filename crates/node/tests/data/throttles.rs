@@ -1,4 +1,4 @@
-//! Replicas catch up no faster than their throttle allows.
+//! Tests that replicas catch up no faster than the replication throttle allows.
 
 use super::discarding::{send, set_in_sync};
 use super::follower::{LEADER, ends, follower_with, leader_batch, records};

@@ -1,4 +1,4 @@
-//! Tests of a broker with the tiered topic `t`. Each test stands in for the shell's uploader and cache.
+//! Tests a broker with the tiered topic `t`. The uploader and the remote read cache are faked.
 
 mod api;
 pub(super) mod fake;
@@ -33,7 +33,8 @@ fn write(broker: &mut Broker, value: &str) -> (ErrorCode, i64) {
     (error, offset)
 }
 
-/// Partition 0 has `a` and `b` in the store, and `c` on disk. Their timestamps are `T0` plus 0, 10 and 1011.
+/// Starts a broker whose partition 0 has records `a` and `b` in remote storage, and `c` on local disk. Their timestamps
+/// are `T0` plus 0, 10 and 1011 ms.
 fn tiered() -> (Broker, Arc<Fake>, Manifest) {
     tiered_with(&[])
 }
@@ -51,7 +52,7 @@ pub(super) fn tiered_with(
     (broker, fake, manifest)
 }
 
-/// The error, the log start and the values of the fetch response, if it has arrived.
+/// The error code, log start offset and concatenated record values of the Fetch response. `None` if it has not arrived.
 fn fetched(broker: &mut Broker) -> Option<(ErrorCode, i64, String)> {
     let response = broker.response::<FetchRequest>(12)?;
     let data = partitions(&response)[0];

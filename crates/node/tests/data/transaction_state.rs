@@ -1,4 +1,5 @@
-//! A transaction coordinator whose log is damaged or has lost its tail, and one without producer ids.
+//! Tests the transaction coordinator when its log is damaged or has lost its tail, and when no producer ids are
+//! available.
 
 use super::transactions::{ID, OK, code, end, init, stable, started, state, write};
 use crate::support::Broker;
@@ -8,7 +9,7 @@ use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_types::ErrorCode;
 use std::path::PathBuf;
 
-/// The segment that holds the transactional id's records, and its length.
+/// Returns the path and size of the `__transaction_state` segment that holds the test's records.
 fn segment(broker: &Broker) -> (PathBuf, u64) {
     let is_segment = |(path, length): &(PathBuf, u64)| {
         let name = path.to_string_lossy();

@@ -47,7 +47,7 @@ pub(super) fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).expect("a known code")
 }
 
-/// A broker with topic `t`, both coordinators, and a producer.
+/// Starts a broker with topic `t` and the group and transaction coordinators, and initializes a transactional producer.
 pub(super) fn started() -> (Broker, Producer) {
     let settings =
         vec![("transaction.state.log.num.partitions", "2"), ("offsets.topic.num.partitions", "2")];
@@ -307,8 +307,7 @@ fn an_open_transaction_outlives_a_kill_and_ends_with_its_timeout() {
         if commits {
             assert_eq!(end(&mut broker, 5, producer, true).0, OK);
         }
-        // Advance the time once more at the end, because the transaction markers are retried only after their logs have
-        // opened.
+        // Advance time in two steps. The logs open during the first, and only then are the transaction markers retried.
         for ms in [15_000, 100] {
             broker.advance_time(ms);
         }
@@ -504,8 +503,8 @@ fn decompression_during_the_verification_does_not_count_against_the_request() {
     broker.send(10, &request);
     let ask = broker.asks.remove(0);
 
-    // Use up the request limit on this thread's decompression counter, which the broker shares. A failed decompression
-    // is a fast way to do that, because it is charged its whole limit.
+    // Add a full request limit to the thread-local count of decompressed bytes, which the broker also uses. A failed
+    // decompression does this quickly, because it counts as if it had reached its limit.
     let before = decompressed_bytes();
     assert!(decompress(Codec::Gzip, b"not gzip", REQUEST_LIMIT_BYTES).is_err());
     assert_eq!(decompressed_bytes() - before, REQUEST_LIMIT_BYTES as u64);
@@ -613,7 +612,7 @@ fn a_full_disk_postpones_the_end_of_a_transaction() {
     }
 }
 
-/// The transactional ids in the warnings of blocked partitions since the last call.
+/// Drains the broker's events, and returns the transactional id of each `PartitionBlocked` warning.
 fn warned_of(broker: &mut Broker) -> Vec<Option<String>> {
     let blocked = |event| match event {
         NodeEvent::PartitionBlocked { id, .. } => Some(id.map(|id| id.to_string())),

@@ -1,4 +1,4 @@
-//! The APIs that the broker advertises, and how it handles unknown APIs and versions.
+//! Tests which APIs the broker advertises, and how it handles unknown APIs and versions.
 
 use super::support::Broker;
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;

@@ -1,4 +1,4 @@
-//! Metadata changes that arrive while a group request is being handled.
+//! Tests metadata changes that arrive while a group request is being handled.
 
 use super::{AT_ONCE, code, commit, coordinator_with, creating};
 use crate::support::{Broker, ME, Options};
@@ -10,10 +10,11 @@ use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbe
 use headwater_types::ErrorCode;
 use std::sync::{Arc, Mutex, mpsc};
 
-/// An action of another thread while a request is being handled.
+/// A callback that simulates another thread acting in the middle of a request.
 type Meanwhile = Box<dyn FnOnce() + Send>;
 
-/// Allows everything, but first runs the stored action.
+/// An authorizer that allows everything. It first runs the stored action, once, so that a test can change state in the
+/// middle of a request.
 #[derive(Default)]
 struct Interrupting(Mutex<Option<Meanwhile>>);
 
@@ -64,7 +65,7 @@ fn a_topic_that_is_created_during_a_heartbeat_is_not_missed() {
     };
     *authorizer.0.lock().expect("no panic before") = Some(Box::new(meanwhile));
     assert_eq!(broker.request(1, &alive(1)).error_code, 0);
-    // Target assignments are computed at most once a second.
+    // Let a second pass, because the coordinator computes a target assignment at most once per second.
     broker.advance_time(1_000);
     let told = broker.request(1, &alive(1));
     assert_eq!((told.error_code, told.member_epoch), (0, 2), "the new topic is shared out");
@@ -84,7 +85,7 @@ impl Authorizer for InterruptingGroups {
     }
 }
 
-/// How many records the open logs of this broker hold together.
+/// The total number of records appended to this broker's open logs: the sum of their log end offsets.
 fn records_held(broker: &Broker) -> i64 {
     let view = broker.node.view();
     view.partitions.values().filter_map(|one| one.status().ends).map(|ends| ends.log_end.0).sum()

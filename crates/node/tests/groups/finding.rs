@@ -1,4 +1,4 @@
-//! FindCoordinator, and the internal topic that it creates.
+//! Tests FindCoordinator, including how it creates `__consumer_offsets`.
 
 use super::{code, coordinator_with, find_group_coordinator};
 use crate::support::{Broker, ME, Options};
@@ -93,8 +93,8 @@ fn find_coordinator_times_out_if_the_controller_does_not_reply() {
     assert_eq!(code(response.coordinators[0].error_code), ErrorCode::CoordinatorNotAvailable);
 }
 
-/// Found by simulation seed 10034 with three machines: a coordinator with a full disk had lost its leadership, but kept
-/// its members.
+/// A regression test for simulation seed 10034 with three machines. A coordinator with a full disk had lost its
+/// leadership, but kept serving its members.
 #[test]
 fn a_coordinator_that_cannot_apply_new_metadata_disconnects_its_members() {
     #[derive(Default)]
@@ -109,7 +109,7 @@ fn a_coordinator_that_cannot_apply_new_metadata_disconnects_its_members() {
     }
     let behind = Arc::new(Behind::default());
     let mut broker = coordinator_with(Options { quorum: behind.clone(), ..Options::default() });
-    // Heartbeat v0 of group `g`, generation 1 and member `m`.
+    // The body of a Heartbeat v0 request for group `g`, generation 1 and member `m`.
     let heartbeat = [0, 1, b'g', 0, 0, 0, 1, 0, 1, b'm'];
     assert!(broker.try_send_raw(ApiKey::Heartbeat.code(), 0, &heartbeat).is_ok());
     behind.0.store(true, Ordering::Relaxed);

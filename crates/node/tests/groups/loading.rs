@@ -1,4 +1,4 @@
-//! Groups are loaded from their partition's log and unloaded as its leadership changes.
+//! Tests that groups are loaded from their `__consumer_offsets` partition, and unloaded, as its leadership changes.
 
 use super::{
     code, commit, committed, committed_v1, committing, coordinator, coordinator_with, create,
@@ -24,7 +24,7 @@ fn acknowledged_group_state_survives_a_crash_that_loses_all_unsynced_data() {
     commit(&mut broker, "other", "t", 6);
     broker.restart(broker.disk.crash(|_| Fate::Lost));
     assert_eq!(committed(&mut broker, "other", "t"), Ok(6));
-    // An existing member continues in its generation.
+    // The member that joined before the crash keeps its generation and assignment, without rejoining.
     let heartbeat = HeartbeatRequest {
         group_id: "g".into(),
         generation_id: joined.generation_id,
@@ -94,7 +94,7 @@ fn a_commit_is_not_confirmed_if_leadership_was_lost_and_regained_meanwhile() {
 fn waiting_members_get_not_coordinator_when_the_offsets_topic_is_deleted() {
     let mut broker = coordinator();
     let first = member_of(&mut broker, "g");
-    // A second member waits for the first one to join again.
+    // A second member's JoinGroup stays pending, because the first member has not rejoined.
     let second = broker.connect();
     let given = broker.request_on(second, 5, &super::joining("g", ""));
     broker.send_on(second, 5, &super::joining("g", &given.member_id));
@@ -104,12 +104,12 @@ fn waiting_members_get_not_coordinator_when_the_offsets_topic_is_deleted() {
     let request: SyncGroupRequest = syncing("g", &first, Vec::new());
     assert_eq!(code(broker.request(3, &request).error_code), ErrorCode::NotCoordinator);
     assert_eq!(committed_v1(&mut broker, "g", "t"), Err(ErrorCode::NotCoordinator));
-    // With a new offsets topic the group starts over.
+    // FindCoordinator recreates `__consumer_offsets`, so the group has no committed offset.
     super::find_group_coordinator(&mut broker, "g");
     assert_eq!(committed(&mut broker, "g", "t"), Ok(-1));
 }
 
-/// The first segment of one of the fifty partitions of the offsets topic.
+/// The path of the first segment file of this `__consumer_offsets` partition.
 fn log_of(partition: i32) -> PathBuf {
     format!("/logs-0/__consumer_offsets-{partition}/00000000000000000000.log").into()
 }
@@ -146,7 +146,7 @@ fn a_damaged_log_affects_only_its_own_groups() {
 fn groups_load_once_a_temporarily_unreadable_log_is_readable_again() {
     let mut broker = coordinator();
     commit(&mut broker, "g", "t", 5);
-    // After the restart, none of the log is in memory.
+    // Restart to empty the log's in-memory cache, so that loading the groups must read from disk.
     broker.kill_and_restart();
     assert_eq!(committed(&mut broker, "g", "t"), Ok(5));
     broker.command(Command::FenceBroker(BrokerId(1)));

@@ -1,4 +1,5 @@
-//! The broker as a group coordinator: from the first FindCoordinator to offsets that survive a crash.
+//! Tests the broker as a group coordinator, from the first FindCoordinator request to committed offsets that survive a
+//! crash.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -64,7 +65,7 @@ fn code(number: i16) -> ErrorCode {
     ErrorCode::from_code(number).expect("a code of Kafka's")
 }
 
-/// A JoinGroup request.
+/// Builds a consumer's JoinGroup request with the `range` assignor.
 fn joining(group: &str, member: &str) -> JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol {
         name: "range".into(),
@@ -82,7 +83,8 @@ fn joining(group: &str, member: &str) -> JoinGroupRequest {
     }
 }
 
-/// Makes a group of one member that has its assignment.
+/// Creates a stable classic group with one member, through JoinGroup and SyncGroup. Returns the member's JoinGroup
+/// response.
 fn member_of(broker: &mut Broker, group: &str) -> JoinGroupResponse {
     let given = broker.request(5, &joining(group, ""));
     assert_eq!(code(given.error_code), ErrorCode::MemberIdRequired);
@@ -112,7 +114,7 @@ fn syncing(
     }
 }
 
-/// An offset commit for partition 0 of a topic, from a client that is not a member.
+/// Builds an OffsetCommit request for partition 0 of a topic, from a client that is not a group member.
 fn committing(group: &str, topic: &str, offset: i64) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition {
         partition_index: 0,

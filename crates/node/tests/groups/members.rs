@@ -1,4 +1,4 @@
-//! Members of classic groups, on real connections and the broker's own timers.
+//! Tests classic group membership through the broker's request handling and timers.
 
 use super::{JoinGroupRequest, code, coordinator, coordinator_with, joining, member_of, syncing};
 use crate::support::{Broker, Options};

@@ -1,4 +1,4 @@
-//! Committed offsets, in every version of their APIs.
+//! Tests the APIs for committed offsets, in every version.
 
 use super::{code, commit, committed, committing, coordinator, create, fetching};
 use headwater_protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;

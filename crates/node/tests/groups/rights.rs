@@ -1,4 +1,4 @@
-//! The responses of the group APIs to unauthorized clients.
+//! Tests how the group APIs respond to unauthorized clients.
 
 use super::{AT_ONCE, code, committed, committed_v1, committing, coordinator_with, joining};
 use crate::support::{Broker, Options};
@@ -117,7 +117,7 @@ fn a_regex_subscription_follows_acl_changes() {
         ..Default::default()
     };
     let mut assigned = |broker: &mut Broker| {
-        // A group evaluates its regex subscriptions at most this often.
+        // Advance by 10 s, the minimum interval at which a group re-evaluates its regex subscriptions.
         broker.advance_time(10_000);
         let response = broker.request_on(alice, 1, &request);
         request.member_epoch = response.member_epoch;

@@ -1,4 +1,4 @@
-//! Share groups with the broker's own share coordinator.
+//! Tests share groups against the broker's real share coordinator.
 
 use super::{code, coordinator_with, create};
 use crate::support::{Broker, Options, produce};
@@ -77,7 +77,8 @@ fn forgetting(topic: &str) -> DeleteShareGroupOffsetsRequest {
     DeleteShareGroupOffsetsRequest { group_id: "g".into(), topics, ..Default::default() }
 }
 
-/// Sends a request, and lets the retries to the share coordinator run, for example while its topic is still loading.
+/// Sends a request, and advances the clock until the response arrives. This lets the broker retry the share
+/// coordinator, whose topic may still be loading.
 fn request_with_retries<R: headwater_protocol::Request + 'static>(
     broker: &mut Broker,
     version: i16,

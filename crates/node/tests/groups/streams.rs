@@ -1,4 +1,4 @@
-//! The broker creates the internal topics of a streams group.
+//! Tests that the broker creates the internal topics of a streams group.
 
 use super::{code, coordinator_with};
 use crate::support::{Broker, Options};

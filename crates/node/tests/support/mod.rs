@@ -55,7 +55,7 @@ pub struct Options {
     pub authorizer: Arc<dyn Authorizer>,
     /// The quorum status that the broker reports.
     pub quorum: Arc<dyn QuorumSource>,
-    /// Wraps the in-memory disk.
+    /// Lets a test wrap the in-memory disk in its own `Disk` implementation.
     pub wrap_disk: Box<dyn FnOnce(MemoryDisk) -> Arc<dyn Disk>>,
 }
 
@@ -80,14 +80,14 @@ pub struct Broker {
     pub now: Now,
     /// The metadata that the controller has committed.
     pub image: Image,
-    /// Whether the controller answers.
+    /// Whether the fake controller responds to the broker's requests.
     pub controller_answers: bool,
     /// Whether each broker has its own rack. True if the broker under test has `broker.rack` set.
     has_racks: bool,
     policy: Policy,
     connection: ConnectionId,
     requests: i32,
-    /// Requests that have arrived but may not begin yet, in order.
+    /// Received requests that their connection is not yet ready to handle, in arrival order.
     waiting_frames: VecDeque<(ConnectionId, Bytes)>,
     ids_drawn: u8,
     /// Whether the disk's submitted tasks are paused.
@@ -100,7 +100,7 @@ pub struct Broker {
     appointments: BTreeSet<(u64, Timer)>,
     /// ISR changes that were proposed while the controller did not respond.
     pub in_sync_asked: Vec<AlterPartition>,
-    /// Requests for other brokers, which the test answers.
+    /// The requests that this broker has sent to other brokers. The test supplies the responses.
     pub asks: Vec<OutboundRequest>,
     folders: u8,
     out: Outbox,
@@ -174,7 +174,7 @@ impl Broker {
     /// Registers a broker with the cluster.
     pub fn register(&mut self, broker: BrokerId, log_dirs: Vec<DirectoryId>) {
         if broker == ME {
-            // Tell the node its own incarnation id.
+            // Called only for its side effect of setting the node's incarnation id.
             start::registration(&self.node, Vec::new(), incarnation(ME));
         }
         self.command(Command::RegisterBroker(RegisterBroker {
@@ -216,7 +216,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Kills and restarts the broker. All its writes survive.
+    /// Kills and restarts the broker's process. Unlike in a power loss, even writes that were not fsynced survive.
     pub fn kill_and_restart(&mut self) {
         self.restart(self.disk.crash(|_| Fate::Kept));
     }
@@ -248,7 +248,7 @@ impl Broker {
         self.send_on(self.connection, version, request);
     }
 
-    /// Sends a request on another connection.
+    /// Like `send`, but on the given connection.
     pub fn send_on<R: Request + 'static>(
         &mut self,
         connection: ConnectionId,
@@ -258,7 +258,7 @@ impl Broker {
         self.try_send_on(connection, version, request).expect("the connection stays");
     }
 
-    /// Sends a request that may close the connection.
+    /// Sends a request. Returns an error if the broker closes the connection because of it.
     pub fn try_send<R: Request + 'static>(
         &mut self,
         version: i16,
@@ -286,13 +286,13 @@ impl Broker {
         self.try_send_raw(key, version, body).expect("the connection stays");
     }
 
-    /// Like [`Broker::send_raw`], for a request that may close the connection.
+    /// Like [`Broker::send_raw`], but returns an error instead of panicking if the broker rejects the frame.
     pub fn try_send_raw(&mut self, key: i16, version: i16, body: &[u8]) -> Result<(), FrameError> {
         let mut frame = BytesMut::new();
         frame.extend_from_slice(&key.to_be_bytes());
         frame.extend_from_slice(&version.to_be_bytes());
         frame.extend_from_slice(&7i32.to_be_bytes());
-        // No client id.
+        // A length of -1 encodes a null client id.
         frame.extend_from_slice(&(-1i16).to_be_bytes());
         frame.extend_from_slice(body);
         self.handle(self.connection, frame.freeze())
@@ -315,7 +315,7 @@ impl Broker {
         self.worker.connection(connection).expect("connected").may_begin(frame)
     }
 
-    /// Submits a queued request that may begin now. Returns false if there is none.
+    /// Passes the next queued request whose connection is ready for it to the worker. Returns false if there is none.
     fn begin_waiting(&mut self) -> bool {
         let mut seen = BTreeSet::new();
         let frames = std::mem::take(&mut self.waiting_frames);
@@ -349,7 +349,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Like `request`, on another connection.
+    /// Like `request`, but uses `connection` instead of the default connection.
     pub fn request_on<R: Request + 'static>(
         &mut self,
         connection: ConnectionId,
@@ -404,7 +404,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Runs the oldest paused task.
+    /// Runs the oldest of the I/O tasks that `hold_tasks` has held back.
     pub fn do_one_task(&mut self) {
         let held = self.tasks_held.as_mut().expect("tasks are held");
         let task = held.remove(0);
@@ -429,7 +429,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Runs the newest paused task, ahead of the others.
+    /// Runs only the most recently queued of the paused tasks.
     pub fn do_newest_task(&mut self) {
         let task = self.tasks_held.as_mut().and_then(Vec::pop).expect("tasks are held");
         task(&mut self.out);
@@ -459,7 +459,7 @@ impl Broker {
         self.tasks_held.as_ref().map_or(0, Vec::len)
     }
 
-    /// Makes every read of a file fail, or lets them work again.
+    /// Turns injected failures of all file reads on or off.
     pub fn fail_reads(&mut self, fail: bool) {
         self.disk.plan_failures(|plan| {
             plan.by_kind.clear();
@@ -469,7 +469,7 @@ impl Broker {
         });
     }
 
-    /// Makes every sync fail, or lets them work again.
+    /// While `fail` is true, every fsync fails.
     pub fn fail_syncs(&mut self, fail: bool) {
         self.disk.plan_failures(|plan| {
             plan.by_kind.clear();
@@ -501,7 +501,7 @@ impl Broker {
         self.response_on::<R>(self.connection, version)
     }
 
-    /// The next response on another connection, if it is ready.
+    /// The next response on the given connection, if it is ready.
     pub fn response_on<R: Request>(
         &mut self,
         connection: ConnectionId,
@@ -562,7 +562,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Like `peer_responds`, for a fetch.
+    /// Delivers the leader's response to `fetch`. An `Err` means that the leader could not be reached.
     pub fn leader_responds(
         &mut self,
         fetch: &OutboundRequest,
@@ -571,7 +571,7 @@ impl Broker {
         self.peer_responds(fetch, response.map(PeerResponse::Fetch));
     }
 
-    /// Delivers the controller's response to a proposed ISR change, or the loss of that response.
+    /// Delivers the outcome of an AlterPartition request. Pass an error to simulate a lost response.
     pub fn deliver_isr_response(
         &mut self,
         asked: &AlterPartition,

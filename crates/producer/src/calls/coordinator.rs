@@ -51,7 +51,7 @@ pub struct Coordinator<B> {
     brokers: B,
     id: Str,
     timeout_ms: i32,
-    /// How long a request may take with its retries.
+    /// The timeout for a request, including all retries.
     call_timeout_ms: u64,
     /// The interval between refreshes of the cluster's `transaction.version` feature level, in ms.
     version_age_max_ms: u64,

@@ -22,7 +22,7 @@ pub(super) enum Content {
     Sealed(ValidBatch),
     /// Encoding the batch failed with this error.
     Broken(BatchError),
-    /// Moved into a request that is in flight.
+    /// The batch's records have been moved into an in-flight request.
     InFlight,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Batch<T> {
     pub records: u32,
     /// The time at which its first record was added.
     pub opened_ms: u64,
-    /// The bytes that it counts against `buffer.memory`.
+    /// The bytes that this batch counts against `buffer.memory`.
     pub charged_bytes: usize,
     pub content: Content,
     /// Whether the batch is closed to further records.

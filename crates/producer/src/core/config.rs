@@ -7,12 +7,12 @@ use headwater_protocol::records::{Codec, Compression, compress};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// When a broker acknowledges a batch.
+/// The `acks` setting, which determines when a broker acknowledges a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acks {
     /// The broker sends no acknowledgement. Records get no offset, and are lost if the broker does not accept them.
     None,
-    /// The leader acknowledges a batch once it has written it.
+    /// `acks=1`: the leader acknowledges a batch after appending it to its own log.
     Leader,
     /// The leader acknowledges a batch once every in-sync replica has it.
     #[default]
@@ -52,12 +52,11 @@ impl Acks {
 pub struct ProducerConfig {
     /// `bootstrap.servers`: a comma-separated list of `HOST:PORT` addresses for the first connection.
     pub bootstrap_servers: String,
-    /// `client.id`: the name in the brokers' logs, and for quotas.
+    /// `client.id`: identifies this producer in the brokers' logs and quotas.
     pub client_id: String,
     /// `acks`: when a record counts as written.
     pub acks: Acks,
-    /// `enable.idempotence`: a batch that is sent again is written once, and batches stay in order.
-    /// It needs `acks=all`.
+    /// `enable.idempotence`: retries neither duplicate nor reorder batches. It requires `acks=all`.
     pub idempotence: bool,
     /// `linger.ms`: how long a batch waits for more records before it is sent.
     pub linger: Duration,
@@ -90,7 +89,7 @@ pub struct ProducerConfig {
     /// `connections.max.idle.ms`: how long a connection may be idle before it is closed;
     /// [`Duration::MAX`] leaves it open.
     pub connection_idle_max: Duration,
-    /// `retry.backoff.ms` and `retry.backoff.max.ms`: waits between attempts.
+    /// `retry.backoff.ms` and `retry.backoff.max.ms`: the backoff between attempts.
     pub backoff: BackoffPolicy,
     /// `reconnect.backoff.ms` and `reconnect.backoff.max.ms`: waits between attempts to connect to a
     /// broker.
@@ -173,7 +172,7 @@ impl ProducerConfig {
         Self { compression: compression.into(), ..self }
     }
 
-    /// Sets how many bytes of records may wait for their acknowledgements.
+    /// Sets `buffer.memory`: the maximum total size of the records that are not yet acknowledged.
     #[must_use]
     pub fn buffer_bytes(self, buffer_bytes: usize) -> Self {
         Self { buffer_bytes, ..self }

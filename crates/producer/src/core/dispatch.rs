@@ -14,7 +14,7 @@ use headwater_protocol::records::{BatchHeader, ProducerStamp};
 use headwater_protocol::wire::{Records, Str};
 use headwater_types::{BrokerId, TopicId};
 
-/// The last version of Produce that names topics; later ones have their ids.
+/// The last Produce version that identifies topics by name. Later versions use topic ids.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
 /// The last Produce version of transaction protocol V1. From the next version on, the broker adds the partitions to the
@@ -31,7 +31,7 @@ pub struct Dispatch {
     /// The batches to send, sorted by topic so that the request lists each topic once.
     pub(super) batches: Vec<OutgoingBatch>,
     pub(super) sealed: Sealed,
-    /// The transactional id, if the batches belong to a transaction.
+    /// The transactional id and the transaction protocol, if the batches belong to a transaction.
     pub(super) transaction: Option<(Str, TransactionProtocol)>,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct OutgoingBatch {
     pub topic: Str,
     pub topic_id: TopicId,
     pub partition: i32,
-    /// The time since its first record was added.
+    /// The time since the batch's first record was added, in ms.
     pub waited_ms: u64,
     pub stamp: Option<ProducerStamp>,
     pub content: Content,

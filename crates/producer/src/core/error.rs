@@ -26,8 +26,8 @@ pub enum ProduceError {
     /// The broker refused the batch that the record was in.
     #[error("{0}")]
     Refused(Refusal),
-    /// The record itself is fine, but another one of its batch is not, and a batch is written as a
-    /// whole or not at all.
+    /// The broker rejected another record in the same batch. Batches are written atomically, so this record was not
+    /// written either.
     #[error("not written, for another record of its batch was refused: {0}")]
     RefusedWithOthers(Refusal),
     /// The Produce request could not be sent, or got no valid response.
@@ -63,7 +63,7 @@ pub enum ProduceError {
     /// The broker rejected the request for a producer id.
     #[error("no producer id: {0}")]
     ProducerIdRefused(Refusal),
-    /// The record is larger than a request may be.
+    /// The record alone exceeds the maximum request size.
     #[error(
         "a request of {bytes} bytes for one record of topic {topic} where {limit_bytes} are allowed"
     )]
@@ -93,7 +93,7 @@ pub enum ProduceError {
     UnknownPartition {
         /// The topic's name.
         topic: String,
-        /// The partition that the record or the partitioner names.
+        /// The partition index that the record specified or the partitioner chose.
         partition: i32,
         /// The topic's partition count.
         partitions: usize,
@@ -101,7 +101,7 @@ pub enum ProduceError {
     /// The producer's buffer stayed full of unacknowledged records for the whole wait.
     #[error("the producer's {limit_bytes} bytes of memory were full for {waited_ms} ms")]
     Full {
-        /// `buffer.memory`.
+        /// The configured `buffer.memory`.
         limit_bytes: usize,
         /// How long the producer waited for buffer space.
         waited_ms: u64,
@@ -288,7 +288,7 @@ impl ProduceError {
         }
     }
 
-    /// Kafka's error code, where a broker sent one that this client knows.
+    /// The Kafka error code from the broker. `None` if the broker sent none, or this client does not know the code.
     pub fn error_code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(refusal)

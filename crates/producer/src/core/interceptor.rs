@@ -31,8 +31,8 @@ pub trait ProducerInterceptor: Send + Sync + 'static {
     /// Called before a record is assigned a partition. It may modify the record.
     fn on_send(&self, _record: &mut Draft<'_>) {}
 
-    /// Called when records that were sent together are acknowledged or fail, with their count. Also called for a single
-    /// record that the producer did not accept.
+    /// Called once for each set of records that were sent together, when they are acknowledged or fail. The first
+    /// argument is the record count. Also called for a single record that the producer did not accept.
     fn on_acknowledgement(&self, _records: u32, _outcome: Result<&Written, &ProduceError>) {}
 }
 

@@ -28,7 +28,7 @@ use std::collections::VecDeque;
 /// Why a partition must reset its sequence numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SequenceReset {
-    /// The broker found a sequence gap, or has no state for the producer.
+    /// The broker found a sequence gap or has no state for the producer, so the producer epoch must be bumped.
     BumpEpoch,
     /// The broker has a higher epoch for the producer, so a new producer id is needed.
     NewProducerId,
@@ -54,7 +54,7 @@ pub(super) struct PartitionSettings {
 pub(super) struct Partition<T> {
     /// The partition's leader, or `None` while it is unknown.
     pub leader: Option<BrokerId>,
-    /// Oldest first; only the last one may be open.
+    /// The partition's batches, oldest first. Only the last one may still accept records.
     pub batches: VecDeque<Batch<T>>,
     /// The broker in whose queue of sendable partitions this partition waits, if any.
     pub queued_at: Option<BrokerId>,

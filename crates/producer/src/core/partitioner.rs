@@ -1,4 +1,4 @@
-//! Which partition a record goes to.
+//! Chooses the partition for each record.
 //!
 //! A keyed record is placed by the key's hash, as in Java's client, so that all clients map a key to the same
 //! partition. Keyless records stick to one partition until a batch is full, then switch. Partitions with fewer queued
@@ -12,7 +12,7 @@ use std::fmt;
 /// The producer calls it for each record without an explicit partition, while holding its lock. It must be quick and
 /// must not call the producer.
 pub trait CustomPartitioner: Send + Sync + 'static {
-    /// The partition, `0 <= partition < partitions`; `None` leaves it to the sticky partitioner.
+    /// Returns the record's partition, in `0..partitions`, or `None` to let the sticky partitioner choose.
     fn partition(
         &self,
         topic: &str,
@@ -28,7 +28,7 @@ impl fmt::Debug for dyn CustomPartitioner {
     }
 }
 
-/// The hash by which Java's clients spread keys: Murmur2 of 32 bits with Kafka's seed.
+/// The hash with which the Java client maps keys to partitions: 32-bit Murmur2 with Kafka's seed.
 pub fn murmur2(key: &[u8]) -> i32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;

@@ -36,7 +36,7 @@ use transaction::Transaction;
 pub struct ProducerIdAndEpoch {
     /// Its id.
     pub id: ProducerId,
-    /// The id's epoch.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
 }
 
@@ -120,7 +120,7 @@ pub enum ProduceOutcome {
     },
     /// The request was not sent, because there is no connection.
     NotSent(CallError),
-    /// No answer came.
+    /// The request got no response.
     Failed(CallError),
 }
 
@@ -140,7 +140,8 @@ struct RequestState {
     backoff: Backoff,
 }
 
-/// A producer. The token `T` identifies the waiters of a batch: a shared cell in the shell, a number in the simulation.
+/// The producer's state machine. `T` is a token for the callers that wait for a batch: a shared cell in the real
+/// client, and a number in the simulation.
 #[derive(Debug)]
 pub struct Producer<T> {
     config: ProducerConfig,
@@ -369,7 +370,7 @@ impl<T: Clone> Producer<T> {
         self.timers.first().map_or(u64::MAX, |&(at_ms, _)| at_ms).min(question_ms).min(tidy_ms)
     }
 
-    /// Handles the outcome of a dispatch.
+    /// Handles the response to a Produce request, or that request's failure.
     #[doc(alias = "answered")]
     pub fn handle_response(&mut self, now_ms: u64, dispatch: Dispatch, answer: ProduceOutcome) {
         if let Some(queue) = self.queues.get_mut(&dispatch.broker) {
@@ -517,7 +518,7 @@ impl<T: Clone> Producer<T> {
         self.closed && self.incomplete.is_empty()
     }
 
-    /// Closes the producer, fails all pending records, and returns their number.
+    /// Closes the producer, fails all pending records, and returns how many it failed.
     pub fn abandon(&mut self) -> u64 {
         self.closed = true;
         self.fail_all(&ProduceError::Closed)

@@ -47,7 +47,7 @@ const KEYS: [&str; 31] = [
 const IGNORED_SETTINGS: &[&str] =
     &["auto.include.jmx.reporter", "key.serializer", "transaction.timeout.ms", "value.serializer"];
 
-/// Reads the text of a `producer.properties`, as [`ProducerConfig::from_properties`].
+/// Parses the text of a `producer.properties` file, and passes its entries to [`ProducerConfig::from_properties`].
 ///
 /// ```
 /// use headwater_producer::ProducerConfig;
@@ -206,7 +206,8 @@ impl ProducerConfig {
         Ok(())
     }
 
-    /// Applies a level only if its codec is selected, because a file may set levels for several codecs.
+    /// Sets the compression level, but only if `codec` is the selected codec. A properties file may set levels for
+    /// several codecs.
     fn set_level(&mut self, codec: Codec, setting: Setting<'_>) -> Result<(), ConfigError> {
         let level = setting.number()?;
         if self.compression.codec == codec {

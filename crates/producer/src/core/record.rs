@@ -5,8 +5,8 @@ use headwater_protocol::records::RecordHeader;
 use headwater_protocol::wire::Str;
 use headwater_types::Offset;
 
-/// A record to be sent. It borrows: the bytes are written into a batch before `send` returns, and
-/// nothing else is copied or kept.
+/// A record to be sent. It borrows its topic, key, value and headers. `send` copies the data straight into a batch
+/// before it returns, and makes no other copy.
 ///
 /// ```
 /// use headwater_producer::Record;
@@ -67,8 +67,8 @@ impl<'a> Record<'a> {
         Self { timestamp_ms: Some(timestamp_ms), ..self }
     }
 
-    /// An upper bound on its size in a batch. It matches the Java client's estimate, so that both accept the same
-    /// records.
+    /// An upper bound on the record's size in a batch. It matches the Java client's estimate, so that both clients
+    /// accept the same records.
     pub(super) fn bytes_max(&self) -> usize {
         let part =
             |part: Option<&[u8]>| part.map_or(1, |part| length_bytes(part.len()) + part.len());

@@ -1,5 +1,5 @@
-//! Tests the core against minimal fake brokers on virtual time: a script for each rule, and random histories with
-//! faults at every step.
+//! Tests the producer's core against minimal fake brokers, with a simulated clock. `rules` has a scripted test for each
+//! behaviour, and `histories` runs random sequences of operations with faults at every step.
 
 mod brokers;
 mod histories;

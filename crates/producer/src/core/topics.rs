@@ -32,8 +32,8 @@ pub(super) struct Topic<T> {
     pub count: usize,
     /// The partition count when the metadata last described the topic.
     last_count: usize,
-    /// A partition that a record was sent to but the metadata lacks, and the count of metadata responses at that time.
-    /// The record fails only if a later response lacks the partition too.
+    /// The index of a requested partition that the metadata lacks, and how many metadata responses had arrived when it
+    /// was requested. A record for it fails only if a later response lacks the partition too.
     missing: Option<(i32, u64)>,
     /// The topic's error code in the last metadata response, if any.
     pub error_code: Option<i16>,
@@ -222,7 +222,7 @@ impl<T> Topic<T> {
     /// partition.
     ///
     /// # Errors
-    /// The partition that the record or the custom partitioner chose, if it does not exist.
+    /// The record or the custom partitioner chose a partition that does not exist. The error is that partition's index.
     pub fn choose_partition(
         &mut self,
         record: &Record<'_>,

@@ -36,8 +36,8 @@ pub(super) enum Verdict {
         refresh: bool,
         attempt: Attempt,
     },
-    /// The broker expected another sequence number or epoch. If this is the oldest batch, its partition must reset its
-    /// sequence. Otherwise it only failed because an earlier batch did.
+    /// The broker expected a different sequence number or producer epoch. If this is the partition's oldest batch, the
+    /// producer must reset the partition's sequence. A later batch gets this error only because an earlier one failed.
     OutOfSequence { error: ProduceError, reset: SequenceReset },
     /// The batch is too large, but may fit if it is split.
     TooLarge(ProduceError),

@@ -1,4 +1,4 @@
-//! A producer for programs without a runtime: the same producer, with a thread of its own.
+//! A blocking producer for programs without an async runtime. It runs the async producer on its own thread.
 
 use super::shared::ThreadOwner;
 use super::{CloseError, Delivery, Producer, Transaction, TransactionalProducer};
@@ -145,7 +145,7 @@ impl BlockingTransactionalProducer {
     /// Creates a producer that uses TLS, SASL authentication or both.
     ///
     /// # Errors
-    /// As [`BlockingTransactionalProducer::new`].
+    /// Returns the same errors as [`BlockingTransactionalProducer::new`].
     pub fn with_security(
         config: TransactionalConfig,
         security: Security,
@@ -184,7 +184,7 @@ impl BlockingTransactionalProducer {
         self.runtime.wait(self.producer.settle_commit())
     }
 
-    /// Runs async code with the producer, and waits for it.
+    /// Runs `work` on the underlying async producer, and blocks until it completes.
     pub fn wait<T>(&mut self, work: impl AsyncFnOnce(&mut TransactionalProducer) -> T) -> T {
         self.runtime.wait(work(&mut self.producer))
     }

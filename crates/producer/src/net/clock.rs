@@ -15,7 +15,7 @@ pub(super) struct WallClock {
     /// Reads the CPU's tick counter; `None` if the counter is not a reliable clock.
     counter: Option<fn() -> u64>,
     now_ms: i64,
-    /// The counter's value just before the system clock was last read.
+    /// The CPU tick count just before the system clock was last read.
     read_at_tick: u64,
     /// The number of ticks after `read_at_tick` for which `now_ms` is certain to be current.
     valid_ticks: u64,

@@ -17,7 +17,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// A command for the task, and the channel for its result.
+/// A command for the task that talks to the transaction coordinator, and the channel for the command's result.
 pub(super) type QueuedCommand = (Command, oneshot::Sender<Result<(), ProduceError>>);
 
 pub(super) enum Command {
@@ -103,7 +103,7 @@ impl Task {
         self.outage.send_if_modified(|outage| outage.take().is_some());
     }
 
-    /// Runs the commands of one transaction. An error ends the producer.
+    /// Runs the commands of one transaction. A returned error is fatal for the producer.
     async fn run_transaction(
         &mut self,
         commands: &mut mpsc::UnboundedReceiver<QueuedCommand>,

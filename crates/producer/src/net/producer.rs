@@ -63,8 +63,7 @@ pub struct CloseError {
 }
 
 impl Producer {
-    /// Starts a producer in the tokio runtime that this is called in. Nothing is connected before
-    /// the first record.
+    /// Starts a producer on the current tokio runtime. It opens no connection until the first record is sent.
     ///
     /// # Errors
     /// The settings are invalid, or there is no tokio runtime.
@@ -72,7 +71,7 @@ impl Producer {
         Self::with_transport(config, Box::new(TcpTransport))
     }
 
-    /// A producer with TLS, a login or both.
+    /// Creates a producer that uses TLS, SASL or both.
     ///
     /// # Errors
     /// As [`Producer::new`].
@@ -92,7 +91,7 @@ impl Producer {
         Self::with_security(config, security)
     }
 
-    /// A producer over a custom transport.
+    /// Creates a producer that connects through a custom transport.
     ///
     /// # Errors
     /// As [`Producer::new`].
@@ -211,7 +210,8 @@ impl Producer {
         sent
     }
 
-    /// Runs the interceptors on a record. Returns `None` if there are none.
+    /// Runs the interceptors on a record, and returns the possibly modified record. Returns `None` if no interceptors
+    /// are configured.
     fn intercepted<'a>(&self, record: &Record<'a>) -> Option<Draft<'a>> {
         let shared = &self.inner.shared;
         if shared.interceptors.is_empty() {
@@ -278,7 +278,7 @@ impl Producer {
         }
     }
 
-    /// Closes the producer, fails all unacknowledged records, and returns their number.
+    /// Closes the producer and fails all unacknowledged records. Returns how many records it failed.
     pub(super) fn force_close(&self) -> u64 {
         self.inner.shared.with(|core, _| core.abandon())
     }
@@ -329,7 +329,7 @@ impl Producer {
         }
     }
 
-    /// Bytes of records that wait for their acknowledgements.
+    /// The bytes of buffer memory used by records that are not acknowledged yet.
     pub fn buffered_bytes(&self) -> usize {
         self.inner.shared.read_core(core::Producer::used_bytes)
     }

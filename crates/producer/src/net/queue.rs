@@ -27,7 +27,8 @@ impl WaitQueue {
         self.waiting.front().cloned()
     }
 
-    /// Removes a sender from the queue. If it was the first, returns the new first one.
+    /// Removes a sender from the queue. If that sender was at the head, returns the new head so that the caller can
+    /// wake it.
     fn leave(&mut self, turn: &Arc<Notify>) -> Option<Arc<Notify>> {
         let at = self.waiting.iter().position(|waiting| Arc::ptr_eq(waiting, turn))?;
         self.waiting.remove(at);

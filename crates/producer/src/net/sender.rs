@@ -31,8 +31,8 @@ pub(super) async fn serve(shared: Arc<Shared>, mut dispatches: mpsc::UnboundedRe
         }
     };
     let answers = async {
-        // The oldest request always completes next: responses arrive in order, and a broken connection fails its
-        // remaining requests before a new one opens.
+        // Await the requests in send order, which is also their completion order: responses arrive in order, and a
+        // broken connection fails its remaining requests before a new connection opens.
         while let Some((dispatch, sent, since)) = waiting.recv().await {
             let outcome = sent.answer().await;
             if matches!(outcome, ProduceOutcome::Response(..)) {

@@ -54,7 +54,7 @@ pub(super) struct Shared {
 
 struct State {
     core: core::Producer<Token>,
-    /// The clock for records without a timestamp.
+    /// Supplies the timestamp for records that were sent without one.
     clock: WallClock,
     /// The channel to each broker's send task. Dispatches are enqueued under the lock, which keeps them in order.
     senders: BTreeMap<BrokerId, mpsc::UnboundedSender<Dispatch>>,
@@ -67,12 +67,12 @@ struct State {
     next_notification: u64,
 }
 
-/// The owner of the runtime's threads.
+/// Whether the async runtime's threads belong to the application or to the producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ThreadOwner {
     /// The application owns the threads, and also runs other work on them.
     Application,
-    /// The producer owns the threads, so an interceptor may block one.
+    /// The producer owns the threads, so it is safe for an interceptor to block one.
     Producer,
 }
 

@@ -102,7 +102,7 @@ impl TransactionalProducer {
         Self::with_security(config, security).await
     }
 
-    /// A producer over a custom transport.
+    /// Creates a transactional producer that connects through a custom transport.
     ///
     /// # Errors
     /// As [`TransactionalProducer::new`].
@@ -202,8 +202,8 @@ impl TransactionalProducer {
         self.last_commit.clone()
     }
 
-    /// Waits until a dropped transaction is aborted, and ends the producer. A program that exits without this leaves the
-    /// abort to the timeout or to the next producer.
+    /// Waits until any dropped transaction is aborted, and closes the producer. If a program exits without this call,
+    /// that transaction may stay open until it times out or another producer takes over the transactional id.
     ///
     /// # Errors
     /// The producer has already ended, its last commit is in doubt, or its coordinator is unavailable.
@@ -316,8 +316,8 @@ pub struct Transaction<'a> {
 }
 
 impl Transaction<'_> {
-    /// Queues a record, like [`Producer::send`]. Its [`Delivery`] may be dropped, because a record that fails later
-    /// fails the commit.
+    /// Queues a record, like [`Producer::send`]. You need not await the returned [`Delivery`], because the commit fails
+    /// if any queued record fails.
     ///
     /// Cancel-safe: if dropped early, the record is not accepted.
     ///
@@ -354,7 +354,8 @@ impl Transaction<'_> {
     /// If the future is dropped after its first poll, the commit goes on.
     ///
     /// # Errors
-    /// See [`TransactionalProducer`]. After [`ProduceError::Abortable`] the program need not abort.
+    /// See [`TransactionalProducer`]. If this returns [`ProduceError::Abortable`], the caller does not need to call
+    /// `abort`.
     pub async fn commit(self) -> Result<(), ProduceError> {
         if let Err(error) = self.check() {
             if !self.producer.is_in_doubt() {
@@ -389,15 +390,15 @@ impl Transaction<'_> {
     /// See [`Transaction::send`].
     ///
     /// # Errors
-    /// As `Transaction::send`.
+    /// The same errors as `Transaction::send`.
     pub fn blocking_send(&self, record: Record<'_>) -> Result<Delivery, ProduceError> {
         self.producer.runtime.block_on(self.send(record))
     }
 
-    /// See [`Transaction::commit_offsets`].
+    /// The blocking version of [`Transaction::commit_offsets`].
     ///
     /// # Errors
-    /// As `Transaction::commit_offsets`.
+    /// The same as for `Transaction::commit_offsets`.
     pub fn blocking_commit_offsets(
         &self,
         member: &GroupMember,

@@ -1,4 +1,4 @@
-//! A producer for one topic whose records have types.
+//! A producer that serializes typed keys and values for one topic.
 
 use super::{Delivery, Producer};
 use crate::core::{ProduceError, Record};

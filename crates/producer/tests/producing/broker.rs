@@ -1,4 +1,4 @@
-//! The producer against real brokers: ours in this process and, with `--ignored`, Apache Kafka.
+//! Tests the producer against real brokers: an in-process Headwater broker and, with `--ignored`, Apache Kafka.
 
 use crate::common::{Refusing, records, values};
 use headwater_broker::testing::TestBroker;
@@ -35,7 +35,7 @@ pub async fn create_topic(bootstrap: &str, name: &str, partitions: i32) {
     assert!(created[name].is_ok(), "{:?}", created[name]);
 }
 
-/// The checks that the producer must pass against any broker.
+/// Runs the producer checks that must pass against any Kafka-compatible broker.
 async fn everything(bootstrap: &str) {
     in_order_with_every_codec(bootstrap).await;
     headers_keys_and_times(bootstrap).await;
@@ -155,7 +155,7 @@ async fn each_record_is_written_once_across_a_broker_restart() {
     broker.stop();
 }
 
-/// Runs on a paused clock, which advances only when all tasks are idle.
+/// Uses tokio's paused clock, which skips ahead when all tasks are idle, so the timeouts take no real time.
 #[tokio::test(start_paused = true)]
 async fn no_call_hangs_when_no_broker_is_reachable() {
     let producer = Producer::with_transport(config("nobody:1"), Box::new(Refusing)).unwrap();

@@ -1,4 +1,4 @@
-//! Runs the examples and checks their results.
+//! Tests the example programs by running them and checking their results.
 
 #[allow(dead_code, reason = "its main function")]
 #[path = "../../examples/produce.rs"]

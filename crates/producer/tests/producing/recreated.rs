@@ -13,8 +13,8 @@ async fn recreate(bootstrap: &str, partitions: i32) {
     create_topic(bootstrap, "t", partitions).await;
 }
 
-/// A producer that has the topic's metadata. Its backoff is zero, because a delayed refresh could run while the topic
-/// is deleted.
+/// Creates a producer that has cached the metadata of topic `t`. The backoff is zero, so that no delayed metadata
+/// refresh falls between the topic's deletion and its recreation.
 async fn producer(bootstrap: &str) -> Producer {
     let mut config = config(bootstrap);
     config.backoff.initial_ms = 0;

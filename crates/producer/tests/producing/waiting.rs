@@ -1,4 +1,4 @@
-//! Callers that wait for buffer space or for acknowledgements are not starved by other callers.
+//! Tests that a caller waiting for buffer space or acknowledgements is not starved by other callers.
 
 use headwater_broker::testing::TestBroker;
 use headwater_producer::{
@@ -74,7 +74,7 @@ async fn a_cancelled_wait_for_buffer_space_wakes_the_next_sender() {
     while producer.buffered_bytes() > 0 {
         tokio::task::yield_now().await;
     }
-    // The large send has been woken, but is dropped before it is polled again.
+    // Cancel the large send after it was woken but before it runs. The send queued behind it must still proceed.
     drop(large);
     let behind = tokio::time::timeout(PATIENCE / 2, behind).await.unwrap().unwrap();
     assert_eq!(behind.await.unwrap().offset.unwrap().0, 1);
@@ -84,7 +84,7 @@ async fn a_cancelled_wait_for_buffer_space_wakes_the_next_sender() {
 /// it.
 struct BlockingInterceptor {
     told: AtomicUsize,
-    /// The number of callbacks that have been released.
+    /// Callbacks are numbered from 0. Those with a number below this value may return.
     may_go: Mutex<usize>,
     news: Condvar,
 }

@@ -1,4 +1,4 @@
-//! Sequences of appends, syncs, fetches and ISR changes for one leader.
+//! Tests a single leader with sequences of appends, fsyncs, fetches and ISR changes.
 
 use super::*;
 use crate::follower::LogPosition;
@@ -104,7 +104,7 @@ fn fetch_with(leader: &mut Leader, report: FollowerReport, now_ms: u64) {
     assert!(matches!(fetched, Ok(Fetched::InStep { .. })));
 }
 
-/// The members of the ISR that the leader requests, if it requests a change.
+/// The broker id and broker epoch of each member of the ISR that the leader proposes. `None` if it proposes no change.
 fn proposed_isr(leader: &mut Leader, now_ms: u64) -> Option<Vec<(i32, i64)>> {
     let proposal = leader.propose_isr_change(now_ms, &LIMITS, |_, _| true)?;
     Some(proposal.members.iter().map(|(id, epoch)| (id.0, *epoch)).collect())

@@ -1,4 +1,4 @@
-//! A few replicas, the messages between them, and the rules that must hold.
+//! The test harness: a model of one partition's replicas and the messages between them, with invariant checks.
 
 use headwater_replication::{
     Durability, EpochEnd, Fetched, FollowerFetch, FollowerRun, IsrLimits, IsrMetadata, IsrProposal,
@@ -12,7 +12,8 @@ pub const REPLICAS: usize = 3;
 /// `min.insync.replicas`.
 const MIN_IN_SYNC: usize = 2;
 
-/// A follower leaves the ISR if it does not fetch during one [`Action::Pass`], or lags during two.
+/// With these limits, a follower leaves the ISR after one clock step ([`Action::Pass`]) without a fetch, or after
+/// lagging for two steps.
 const LIMITS: IsrLimits = IsrLimits { silence_max_ms: 5, lag_max_ms: 15, join_lag_max_ms: 10 };
 const PASS_MS: u64 = 10;
 
@@ -22,17 +23,17 @@ pub enum Action {
     /// A replica appends a record, if it believes that it leads.
     Append(usize),
     Sync(usize),
-    /// A replica sends a fetch, if it follows.
+    /// A replica sends a fetch, if it is a follower.
     Fetch(usize),
     Deliver(usize),
-    /// A message is delivered, and a copy stays in flight.
+    /// Duplicates a message: delivers it, and keeps a copy in flight.
     Repeat(usize),
     Lose(usize),
-    /// The controller elects a replica, if it is in sync. The replicas learn it later.
+    /// The controller elects this replica as leader, if it is in the ISR. The replicas learn of the election later.
     Elect(usize),
-    /// A replica learns the newest metadata.
+    /// A replica receives the controller's latest metadata.
     Learn(usize),
-    /// Time passes.
+    /// The simulated clock advances.
     Pass,
     /// A replica that believes it is the leader recomputes the ISR.
     Review(usize),
@@ -43,7 +44,7 @@ pub enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Record {
     epoch: LeaderEpoch,
-    /// Unique for each record.
+    /// A unique payload, so that any two records can be told apart.
     value: u32,
 }
 
@@ -136,13 +137,14 @@ enum Message {
         from: usize,
         wish: IsrProposal,
     },
-    /// The controller's response.
+    /// The controller's response to an ISR change request.
     Decision {
         to: usize,
         wish: IsrProposal,
         answer: IsrResponse,
     },
-    /// A fetch response. Its records are read from the leader's log on delivery, as with a file slice.
+    /// A fetch response. Its records are read from the leader's log only on delivery. This models a zero-copy send,
+    /// where the log may change after the response was built.
     Answer {
         from: usize,
         to: usize,
@@ -204,7 +206,8 @@ impl Cluster {
         self.run(&[Action::Fetch(replica), Action::Deliver(0), Action::Deliver(0)])
     }
 
-    /// The leader checks its ISR, and the controller responds at once.
+    /// Drops all messages in flight, makes the leader check its ISR, and delivers any proposed change and the
+    /// controller's response.
     pub fn check_isr(&mut self) -> &mut Self {
         self.lose_all();
         let leader = self.leader;
@@ -374,7 +377,7 @@ impl Cluster {
             Durability::Fsync => log.durable,
             Durability::Replicated => log.records.len(),
         });
-        // Restart with a lower high watermark, as if the last checkpoint was long ago.
+        // Restart with half the high watermark, to simulate a stale high watermark checkpoint.
         *role = Role::Unassigned { high_watermark: end(length(role.high_watermark()) / 2) };
         if self.leader == replica {
             // The restarted leader may have lost records of its epoch, so it gets a new leader epoch.

@@ -1,8 +1,9 @@
-//! Replicas of one partition under elections, restarts, and lost, late and repeated messages.
+//! Tests that the replicas of one partition stay consistent through elections, restarts, and lost, delayed or
+//! duplicated messages.
 //!
-//! Three rules hold after every step: each replica that is in sync has all committed records, all logs agree
-//! below their high watermarks, and no high watermark passes what is committed. In the end, without further
-//! faults, all logs become equal and all replicas are in sync, in a bounded number of fetches.
+//! Three invariants hold after every step: each ISR member has all committed records, all logs agree below their high
+//! watermarks, and no high watermark is past the committed records. Once the faults stop, all logs must become equal
+//! and all replicas must join the ISR within a bounded number of fetches.
 //!
 //! Replicas leave and join the ISR, and only its members are elected.
 
@@ -48,7 +49,8 @@ proptest! {
 
 use Action::{Append, Deliver, Elect, Fetch, Learn, Restart};
 
-/// Replica 0 leads, has one record, and all replicas have it; replica 0 alone knows that it is committed.
+/// A cluster in which replica 0 is the leader and all replicas have one record. Only the leader's high watermark covers
+/// that record so far.
 fn one_committed() -> Cluster {
     let mut cluster = Cluster::new(Durability::Replicated);
     cluster.run(&[Elect(0), Learn(0), Learn(1), Learn(2), Append(0)]);
@@ -60,7 +62,8 @@ fn one_committed() -> Cluster {
     cluster
 }
 
-/// KIP-101: the follower's high watermark lags, so the follower must not truncate to it.
+/// KIP-101: a restarted follower must not truncate to its high watermark. That watermark lags the leader's, so
+/// committed records would be lost.
 #[test]
 fn a_restarted_follower_keeps_records_above_its_high_watermark() {
     let mut cluster = one_committed();
@@ -70,7 +73,8 @@ fn a_restarted_follower_keeps_records_above_its_high_watermark() {
     assert_eq!(cluster.high_watermarks(), [1, 1, 1]);
 }
 
-/// KIP-279: after two elections the logs differ in more than one epoch.
+/// The scenario of KIP-279: after two quick elections the logs differ in more than one leader epoch, and must still
+/// converge.
 #[test]
 fn a_follower_truncates_to_the_last_common_epoch() {
     let mut cluster = one_committed();
@@ -82,7 +86,7 @@ fn a_follower_truncates_to_the_last_common_epoch() {
     assert_eq!(cluster.lengths(), [4, 4, 4]);
 }
 
-/// KAFKA-10706: replica 0 has an epoch without records, which the others have never heard of.
+/// KAFKA-10706: replica 0 leads an epoch but writes no records, so the other replicas never learn of that epoch.
 #[test]
 fn logs_converge_despite_an_epoch_without_records() {
     let mut cluster = one_committed();
@@ -100,13 +104,14 @@ fn followers_truncate_even_if_the_new_leader_has_not_written_yet() {
     assert_eq!(cluster.lengths(), [1, 1, 1]);
 }
 
-/// KAFKA-18723: the former leader has already replicated from the new leader when the records of its delayed fetch
-/// response are read.
+/// KAFKA-18723: a former leader's fetch response is delayed. By the time its records are read from the log, that log
+/// holds batches of the new leader's epoch. The follower must not append them.
 #[test]
 fn a_late_fetch_response_appends_no_batch_of_a_newer_epoch() {
     let mut cluster = one_committed();
     cluster.run(&[Fetch(2), Deliver(0)]);
-    // The response to replica 2 is in flight. Replica 0 now follows replica 1.
+    // While replica 0's fetch response to replica 2 is in flight, elect replica 1 and let replica 0 replicate a new
+    // record from it.
     cluster.run(&[Elect(1), Learn(1), Append(1), Learn(0), Fetch(0), Deliver(1), Deliver(1)]);
     assert_eq!(cluster.lengths(), [2, 2, 1]);
     cluster.run(&[Deliver(0)]);

@@ -1,4 +1,4 @@
-//! Chooses the records of a fetch, and locks them.
+//! Chooses the records for a ShareFetch, and takes their acquisition locks.
 
 use super::runs::{Lock, Runs, State};
 use super::{RUNS_MAX, SharePartition, signed};
@@ -250,8 +250,8 @@ impl Plan<'_> {
         signed(self.request.max_records) - self.records
     }
 
-    /// Lifts a positive record limit, so that a fetch that takes any record of a batch takes the rest of it too. With
-    /// `is_strict`, the limit stays as it is.
+    /// Turns a positive record limit into `i64::MAX`, so that a fetch that acquires part of a batch acquires all of it.
+    /// With `is_strict`, returns the limit unchanged.
     fn round_up(&self, records: i64) -> i64 {
         if records > 0 && !self.request.is_strict { i64::MAX } else { records }
     }
@@ -266,8 +266,8 @@ impl Plan<'_> {
         is_released: bool,
     ) -> Option<DeliveryCap> {
         let limit = i32::from(self.delivery_limit);
-        // A record is normally delivered alone on its final attempt. Kafka does not apply that rule if the delivery
-        // limit is 2. Here the exception covers only explicitly released records, for which it is harmless.
+        // A record is normally delivered alone on its final attempt. Kafka skips that rule if the delivery limit is 2.
+        // Headwater skips it at that limit only for explicitly released records, where skipping is harmless.
         let is_exempt = limit == 2 && count == 1 && is_released;
         if i32::from(count) + 1 >= limit && !is_exempt {
             return Some(DeliveryCap { count, records_max: 1 });

@@ -26,7 +26,7 @@ pub struct Limits {
     pub delivery_count: i16,
     /// The size of the in-flight window, which begins at the oldest unfinished record.
     pub record_locks: usize,
-    /// How long a lock lasts.
+    /// The duration of a record's acquisition lock, in ms.
     pub lock_ms: u64,
     /// Whether the group has a dead letter topic.
     pub has_dead_letters: bool,
@@ -62,7 +62,7 @@ impl Undeliverable {
     }
 }
 
-/// Record counters for metrics.
+/// Counts of records, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Records delivered, including redeliveries.
@@ -73,13 +73,13 @@ pub struct Counts {
     pub accepted: u64,
     /// Records that a member released, either with an acknowledgement or by ending its share session.
     pub released: u64,
-    /// Rejected by a member.
+    /// The number of records that members have rejected.
     pub rejected: u64,
-    /// Locks that were renewed.
+    /// The number of acquisition locks that were renewed.
     pub renewed: u64,
-    /// Locks that ran out.
+    /// Acquisition locks that expired.
     pub expired: u64,
-    /// Records that the broker stopped delivering without writing them to a dead letter topic.
+    /// The number of records that the broker stopped delivering without writing them to a dead letter topic.
     pub dropped: u64,
     /// Dead letters that were written.
     pub dead_letters: u64,
@@ -296,7 +296,7 @@ impl SharePartition {
         std::mem::take(&mut self.dropped)
     }
 
-    /// The counts since the last call.
+    /// Returns the record counts accumulated since the last call, and resets them.
     pub fn take_counts(&mut self) -> Counts {
         self.totals = self.totals();
         std::mem::take(&mut self.counts)
@@ -312,7 +312,8 @@ impl SharePartition {
         }
     }
 
-    /// The statistics for operators. The caller adds the log's end and any problem with dead letters.
+    /// Returns the share partition's statistics for operators. The caller fills in the log end offset and any
+    /// dead-letter problem.
     pub fn progress(&self, now_ms: u64) -> ShareProgress {
         let locked = self.runs.iter().filter_map(|run| Some((run, run.lock()?)));
         let oldest = locked.clone().min_by_key(|(_, lock)| lock.acquired_ms);

@@ -17,7 +17,7 @@ pub(super) enum State {
     Accepted,
     Archiving {
         cause: Cause,
-        /// The number of the first share coordinator write that includes this state.
+        /// The sequence number of the first share coordinator write that includes this state.
         write: u64,
     },
     Archived,
@@ -30,7 +30,7 @@ pub(super) struct Lock {
     pub member: Arc<str>,
     pub acquired_ms: u64,
     pub deadline_ms: u64,
-    /// As in [`State::Available`].
+    /// How many records were acquired together in the first delivery of these offsets, as in [`State::Available`].
     pub delivery_size: i64,
 }
 
@@ -117,7 +117,7 @@ impl Runs {
         self.runs.get(from..to).unwrap_or_default()
     }
 
-    /// Appends the untracked offsets before `end`, if there are any, with this delivery count and state.
+    /// Extends the tracked offsets up to `end`, and gives the added ones this delivery count and state.
     pub fn push(&mut self, end: i64, count: i16, state: State) {
         let offsets = self.end()..end;
         if !offsets.is_empty() {
@@ -125,7 +125,7 @@ impl Runs {
         }
     }
 
-    /// Appends the untracked offsets before `end` as available.
+    /// Extends the tracked offset range up to `end`, exclusive. The added offsets are in the Available state.
     pub fn extend_to(&mut self, end: i64) {
         self.push(end, 0, State::Available { delivery_size: 0, is_released: false });
     }
@@ -164,7 +164,8 @@ impl Runs {
         self.runs.iter_mut()
     }
 
-    /// Merges equal adjacent runs, and advances the start past all finished runs. Returns whether the start moved.
+    /// Merges adjacent offset ranges that have the same state and delivery count, and advances the start offset past
+    /// the leading finished ranges. Returns whether the start offset moved.
     pub fn compact(&mut self) -> bool {
         let open = self.runs.iter().position(|run| !run.is_done()).unwrap_or(self.runs.len());
         self.start = self.runs.get(open).map_or(self.end(), |run| run.offsets.start);

@@ -14,7 +14,7 @@ const TURN_BYTES_MAX: usize = 256 << 10;
 /// The progress of rewriting every share partition's snapshot in key order, so that older log records can be pruned.
 #[derive(Debug)]
 pub(super) struct Checkpoint {
-    /// The log's end before the rewrite began.
+    /// The log end offset when the rewrite began.
     pub end: Offset,
     /// The last key that was rewritten.
     pub last: Option<ShareKey>,
@@ -22,7 +22,7 @@ pub(super) struct Checkpoint {
 }
 
 impl ShareStates {
-    /// Writes the next tombstones for deleted topics.
+    /// Writes tombstones for the share partitions of deleted topics, as many as fit in one turn.
     pub(super) fn clean_up(&mut self, turn: &mut Turn<'_, Self>) {
         let deleted =
             self.snapshots.keys().filter(|key| turn.world.is_deleted(key.partition.topic));
@@ -59,7 +59,7 @@ impl ShareStates {
     }
 }
 
-/// The records that fit into `TURN_BYTES_MAX`, and whether there are more.
+/// Takes as many records as fit into `TURN_BYTES_MAX`, but at least one. Also returns whether any remain.
 fn one_turn(records: impl Iterator<Item = StateRecord>) -> (Vec<StateRecord>, bool) {
     let (mut taken, mut bytes) = (Vec::new(), 0);
     for record in records {

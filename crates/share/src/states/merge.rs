@@ -14,8 +14,8 @@ pub(super) fn are_valid(batches: &[StateBatch]) -> bool {
     })
 }
 
-/// Merges a write into the stored state: it keeps the greater start offset, and the more advanced delivery state of
-/// each offset from there on. All batches must be valid.
+/// Merges a write into the stored state. The result has the greater of the two start offsets and, for each offset from
+/// there on, the more advanced delivery state. All batches must be valid.
 pub(super) fn merge(stored: &ShareState, start: Offset, written: &[StateBatch]) -> ShareState {
     let start = stored.start.max(start);
     let mut batches = Vec::new();

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 /// 1 MiB.
 const BATCHES_MAX: usize = 2 * RUNS_MAX;
 
-/// The wait before tombstones that could not be appended are tried again.
+/// The backoff before retrying a failed append of tombstones, in ms.
 const CLEANUP_RETRY_MS: u64 = 1_000;
 
 /// The coordinator's view of the cluster.
@@ -65,7 +65,7 @@ pub struct ShareStates {
 }
 
 impl ShareStates {
-    /// All states, without their batches.
+    /// The state of every share partition, without its state batches.
     pub fn summaries(&self) -> Vec<(ShareKey, ShareState)> {
         self.snapshots.iter().map(|(key, one)| (key.clone(), summary(&one.state))).collect()
     }
@@ -135,14 +135,14 @@ fn initialize(
     let is_newer = order == Some(Ordering::Greater);
     match stored {
         _ if start.0 < -1 => Err(ErrorCode::InvalidRequest),
-        // The group expects no state here. If no leader has read the stored one, a delayed reset created it after a
-        // deletion, so replace it. If a leader has read it, keep it, because the group's log may just have lost track
-        // of it.
+        // The group expects this partition to have no state yet. Replace a stored state that no leader has read,
+        // because a delayed reset created it after a deletion. Keep a state that a leader has read, because the group's
+        // log may have lost its record of that state.
         Some(stored) if is_first && is_newer && stored.leader_epoch == LeaderEpoch::NONE => {
             Ok(Some(initial_state(state_epoch, start)))
         }
-        // A start offset of -1 keeps the existing state. If the fencing token is newer, write the state again to store
-        // that token, so that a delayed request cannot change a state that members may now use.
+        // A start offset of -1 keeps the existing state. If the request's fencing token is newer, rewrite the state to
+        // store the token. That keeps a delayed older request from changing a state that members may now use.
         Some(stored) if start.0 == -1 => Ok(is_newer.then(|| stored.clone())),
         // A request with a newer fencing token replaces the state regardless of its state epoch, because the stored
         // epoch may be that of a deleted group.
@@ -172,7 +172,8 @@ fn write(stored: &ShareState, written: &StateWrite) -> Result<ShareState, ErrorC
     if written.state_epoch != -1 && written.state_epoch != stored.state_epoch {
         return Err(ErrorCode::FencedStateEpoch);
     }
-    // Reject a leader that has not read the state since the state was initialised.
+    // A leader's epoch is stored when it reads the share state. So reject a higher epoch: that leader has not read the
+    // state since its initialisation.
     if has_leader_epoch && written.leader_epoch > stored.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }

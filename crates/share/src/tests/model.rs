@@ -1,4 +1,5 @@
-//! Tests a leader and its coordinator against a model that tracks each offset separately.
+//! Tests a share partition's leader and the share coordinator against a reference model that tracks each offset
+//! separately.
 
 use super::{ACCEPT, Coordinator, GAP, REJECT, RELEASE, RENEW, data, key, skipped};
 use crate::internal::{
@@ -51,7 +52,8 @@ enum Op {
     DeleteRecords(usize),
     Configure(i16, bool),
     TakeWrite,
-    /// Ends the write in flight. It may reach the coordinator even if the leader sees it fail.
+    /// Completes the share state write in flight. The write may reach the coordinator (`arrives`) even if the leader
+    /// gets no response (`is_answered`).
     EndWrite {
         arrives: bool,
         is_answered: bool,
@@ -119,7 +121,7 @@ struct Model {
     writes: Vec<(u64, StateWrite)>,
     is_writing: bool,
     has_failed: bool,
-    /// The current leader's newest state write that has reached the coordinator, as its sequence number and content.
+    /// The sequence number and content of the current leader's latest state write that reached the coordinator.
     durable: (u64, Image),
     /// Accepted offsets, each with the number of the state write that makes the acceptance durable.
     accepted: Vec<(u64, usize)>,
@@ -351,7 +353,8 @@ impl Model {
         }
     }
 
-    /// The leader and the coordinator both start again.
+    /// Simulates a crash of both the share partition's leader and the share coordinator, and reloads them from the
+    /// durable state.
     fn crash(&mut self) {
         let log = std::mem::take(&mut self.coordinator.log);
         self.coordinator = Coordinator::load(log, super::Topics::default());

@@ -13,7 +13,7 @@ use std::sync::Arc;
 const LIMITS: Limits =
     Limits { delivery_count: 5, record_locks: 2_000, lock_ms: 30, has_dead_letters: false };
 
-/// A partition with its log. The member is "m".
+/// A share partition under test, with a fake log. Requests come from the member "m".
 struct Queue {
     core: SharePartition,
     log: Vec<LogBatch>,
@@ -61,7 +61,7 @@ impl Queue {
         self.core.acquire(&request, from, &self.log[first..], self.now_ms)
     }
 
-    /// Returns the first offset, the last offset and the delivery count of each range.
+    /// Acquires records, and returns the first offset, last offset and delivery count of each acquired range.
     fn fetch(&mut self, max_records: usize) -> Vec<(i64, i64, i16)> {
         let ranges = self.acquire(max_records).ranges;
         ranges.iter().map(|range| (range.first.0, range.last.0, range.delivery_count)).collect()

@@ -1,4 +1,4 @@
-//! Share sessions.
+//! Tests the share session cache.
 
 use super::topic_partition;
 use crate::internal::{SESSION_PARTITIONS_MAX, SessionRequest, Sessions};

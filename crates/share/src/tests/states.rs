@@ -60,7 +60,7 @@ fn with_a_leader() -> Coordinator {
     coordinator
 }
 
-/// Single accepted offsets with holes between them.
+/// Returns `count` state batches of one acknowledged offset each, at every second offset from `first`.
 fn scattered(first: i64, count: usize) -> Vec<StateBatch> {
     (first..).step_by(2).take(count).map(|at| stored(at, at, Acknowledged, 1)).collect()
 }
@@ -231,7 +231,8 @@ fn a_failed_reset_cannot_take_effect_after_a_member_has_joined() {
     assert_eq!(ask(initialize_at(at(20), 6, -1)), Ok(None));
     assert_eq!(ask(initialize_at(at(10), 5, 0)), Err(ErrorCode::FencedStateEpoch));
     assert_eq!(ask(read(-1)), Ok(Some(state((3, 4), 5, 0, &[]))));
-    // A reset with a newer fence applies regardless of its epoch, and only once.
+    // A reset with a newer fence (`at(30)`) applies even though its state epoch is lower. Repeating that reset changes
+    // nothing.
     assert_eq!(ask(initialize_at(at(30), 2, 1)), Ok(None));
     ask(read(4)).unwrap();
     assert_eq!(ask(initialize_at(at(30), 2, 1)), Ok(None));
@@ -246,7 +247,7 @@ fn a_new_group_does_not_inherit_a_reset_that_came_after_the_deletion() {
         assert_eq!(ask(op), Ok(None));
     }
     assert_eq!(ask(read(-1)), Ok(Some(state((2, -1), -1, 0, &[]))));
-    // A late duplicate of the first initialisation does not undo a reset.
+    // Reset the start offset to 6. A late duplicate of the earlier `create_at` request must not undo that reset.
     ask(initialize_at(at(40), 3, 6)).unwrap();
     assert_eq!(ask(create_at(at(30))), Ok(None));
     assert_eq!(ask(read(-1)), Ok(Some(state((3, -1), 6, 0, &[]))));
@@ -328,7 +329,8 @@ fn deleted_topics_lose_their_state() {
     assert_eq!((keys(&coordinator), coordinator.shard.next_deadline_ms()), (vec![key(1, 2)], None));
 }
 
-/// Three keys of 200 KB each in six records, so that a checkpoint is written in three steps.
+/// Creates a coordinator with three share partitions of 200 KB of state each, stored in six log records. They are so
+/// large that a checkpoint takes three steps.
 fn with_large_states() -> Coordinator {
     let mut coordinator = Coordinator::new();
     for partition in 0..3 {

@@ -51,7 +51,7 @@ pub struct AdminPlan {
     pub segment_bytes: u64,
 }
 
-/// An administrator.
+/// A simulated admin client that creates, changes and deletes topics.
 #[derive(Debug)]
 pub struct Administrator {
     plan: AdminPlan,
@@ -411,7 +411,8 @@ fn is_in_newest_metadata(topic: TopicId, context: &WorkloadContext<'_>) -> bool 
     context.oracle.image().is_some_and(|image| image.topic(topic).is_some())
 }
 
-/// How many replicas a partition gets: mostly three.
+/// Picks a random replication factor, most often 3. It is raised to the minimum that `hazard` requires, and capped at
+/// `machines`.
 pub(super) fn draw_replica_count(hazard: Hazard, machines: usize, random: &mut Random) -> usize {
     let count = random.pick(&[1, 2, 2, 3, 3, 3, 3, 3, 4, 5]).copied().unwrap_or(3);
     usize::try_from(hazard.copies_min().max(count)).unwrap_or(machines).min(machines)
@@ -466,7 +467,8 @@ pub(super) fn check_error_code(
         ErrorCode::NotController,
         ErrorCode::ThrottlingQuotaExceeded,
     ];
-    // In a cluster, also allow these errors: the broker may not know yet of a change that another broker has confirmed.
+    // In a cluster, also allow these errors, because this broker's metadata may lag behind a change that another broker
+    // has confirmed.
     let soon = [
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::UnknownTopicOrPartition,
@@ -479,7 +481,7 @@ pub(super) fn check_error_code(
     }
 }
 
-/// Sends a request at its highest version; false without a connection.
+/// Sends a request at the highest supported API version. Returns false if there is no connection.
 pub(super) fn send_request<R: headwater_protocol::Request>(
     request: &R,
     context: &mut WorkloadContext<'_>,
@@ -569,7 +571,7 @@ impl Workload for Administrator {
 
     fn failed(&mut self, _: u64, context: &mut WorkloadContext<'_>) {
         if let Some(task) = self.in_flight.take() {
-            // The outcome is unknown, so check the metadata.
+            // A failed request may still have created a topic or partitions, so refresh the metadata to find out.
             self.needs_metadata |= matches!(task, Task::Create(_) | Task::Grow);
         }
         context.wake_after_ms(RETRY_MS);

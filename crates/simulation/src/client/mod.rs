@@ -1,6 +1,6 @@
-//! There are two kinds of clients. A [`RawClient`] has one connection to each machine that it needs and builds raw
-//! requests, so it can send requests that no well-behaved client would. [`cores`] runs the cores of the producer and
-//! consumer crates, with as many connections as their shells open.
+//! The simulated clients, of which there are two kinds. A [`RawClient`] has one connection to each machine that it
+//! needs and builds raw requests, so it can send requests that no well-behaved client would. [`cores`] runs the state
+//! machines of the producer and consumer crates, with as many connections as the real clients open.
 
 mod administrator;
 mod bank;

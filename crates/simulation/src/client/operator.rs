@@ -53,7 +53,8 @@ enum AdminCommand {
 }
 
 impl Operator {
-    /// Creates an operator that carries out those of `faults` that are admin requests.
+    /// Creates a simulated operator. It injects the `faults` that take the form of admin requests, such as elections
+    /// and reassignments.
     pub fn new(hazard: Hazard, faults: &[Fault]) -> Self {
         let mut commands = Vec::new();
         for Fault { at, machine, kind } in faults {
@@ -275,7 +276,8 @@ impl Workload for Operator {
         }
     }
 
-    /// The operator never finishes, because a timed-out request may still remove a voter, which it must then add back.
+    /// Always false. A timed-out request may still remove a voter later, so the operator must keep running to add that
+    /// voter back.
     fn is_done(&self) -> bool {
         false
     }

@@ -1,4 +1,4 @@
-//! Producers: idempotent ones that retry until they get a response, and plain ones that never retry.
+//! Simulated producers. Idempotent ones retry until they get a response; non-idempotent ones never retry.
 
 use super::records::batch;
 use super::workload::{Role, Workload, WorkloadContext};
@@ -22,14 +22,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The maximum number of in-flight batches per partition, as in Kafka's producer.
 const IN_FLIGHT_MAX: usize = 5;
-/// How long the broker may wait for other replicas, or its disk, in ms.
+/// The `timeout_ms` of each Produce request.
 const ACK_TIMEOUT_MS: i32 = 5_000;
 /// The retry backoff of an idempotent producer, in ms.
 const RETRY_MS: u64 = 100;
 /// The share of a plain producer's requests, per mille, that go to an arbitrary broker, such as a follower or a deposed
 /// leader.
 const STRAY_PER_MILLE: u64 = 30;
-/// The record timestamp at the start of a simulation.
+/// The wall-clock time at the start of a simulation, in ms. Record timestamps are based on it.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 
 /// The settings of a producer.
@@ -39,7 +39,7 @@ pub struct ProducerPlan {
     pub process: Process,
     /// The `acks` setting: -1, 0 or 1. Idempotent producers use -1.
     pub acks: i16,
-    /// Whether it is idempotent.
+    /// Whether the producer is idempotent.
     pub idempotent: bool,
     /// Mean time between two batches.
     pub every: Micros,
@@ -55,7 +55,7 @@ pub struct Producer {
     plan: ProducerPlan,
     id: Option<(ProducerId, ProducerEpoch)>,
     is_requesting_id: bool,
-    /// The target partitions, keyed by a running number.
+    /// The partitions that the producer writes to, keyed by an id taken from `next_target`.
     targets: BTreeMap<u64, Target>,
     next_target: u64,
     /// For each in-flight request, by token: its partition's key in `targets`, and its operation in the history.
@@ -99,7 +99,7 @@ struct Batch {
 }
 
 impl Producer {
-    /// A producer that has done nothing yet.
+    /// Creates a producer with the settings in `plan`.
     pub fn new(plan: ProducerPlan) -> Self {
         Self {
             plan,
@@ -141,7 +141,8 @@ impl Producer {
         self.targets.retain(|_, target| !(target.gone && target.in_flight == 0));
         let quiet = self.targets.values().all(|target| target.queue.is_empty());
         if quiet && context.random.per_mille(20) {
-            // Switch to other partitions. Sequences restart there, so request a new producer id.
+            // Occasionally pick new target partitions. That resets the sequence numbers, so a new producer id is
+            // needed.
             self.targets.clear();
             self.abandoned.clear();
             self.id = None;
@@ -250,14 +251,15 @@ impl Producer {
         }
         target.leader = leader;
         target.is_paused = false;
-        // Use the newest version for topics that get recreated, because only the topic id distinguishes them from their
-        // predecessors.
+        // Use the newest Produce version for topics that get recreated. It sends the topic id, which alone
+        // distinguishes a topic from an earlier one with the same name.
         let version = match target.partition.kind {
             TopicKind::Passing => best,
             _ => i16::try_from(context.random.between(9, best as u64 + 1)).unwrap_or(best),
         };
-        // Send the first batch alone. A broker accepts any sequence from an unknown producer. If it rejected the first
-        // batch for lack of replicas and accepted the second, it would reject the first forever.
+        // Send the producer's first batch alone, because a broker accepts any sequence number from an unknown producer.
+        // If the first batch failed for lack of replicas and the second succeeded, every retry of the first would be
+        // out of order.
         let is_unknown = self.plan.idempotent
             && context.oracle.is_cluster()
             && target.queue.front().is_some_and(|oldest| oldest.number == 0);
@@ -375,8 +377,8 @@ impl Producer {
                 | ErrorCode::UnknownProducerId
                 | ErrorCode::InvalidProducerEpoch,
             ) if front => {
-                // Tolerate the error for a deleted topic. A deposed leader may not know of the deletion, and lacks the
-                // batches that its successor accepted.
+                // Tolerate the error if the topic was deleted. A former leader may still serve the topic, without the
+                // batches that the next leader accepted.
                 let is_stale =
                     context.oracle.is_cluster() && context.oracle.is_gone(target.partition.id);
                 // Tolerate the error if the partition may have lost batches. This can affect any topic, because the
@@ -440,8 +442,8 @@ fn offset_of(nth: u64) -> i64 {
     i64::try_from(nth).unwrap_or(0)
 }
 
-/// Whether InitProducerId succeeded. Reports any error other than a timeout, a missing controller or a loading
-/// coordinator.
+/// Returns whether InitProducerId succeeded. Records a violation for any error other than a timeout, NOT_CONTROLLER or
+/// a loading coordinator.
 fn is_expected(code: i16, context: &mut WorkloadContext<'_>) -> bool {
     let may = [
         ErrorCode::RequestTimedOut,
@@ -459,7 +461,7 @@ fn is_expected(code: i16, context: &mut WorkloadContext<'_>) -> bool {
     false
 }
 
-/// Whether a correct producer may get this error from a correct broker, and may retry.
+/// Whether this is a retriable error that can occur without a bug in the producer or the broker.
 pub(super) fn is_retriable(error: ErrorCode) -> bool {
     matches!(
         error,

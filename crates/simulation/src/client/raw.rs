@@ -1,5 +1,5 @@
-//! A client that sends raw requests. It uses the client crate's core for one connection to each machine that it needs,
-//! and a workload builds the requests.
+//! A client that sends the raw requests built by a workload. It opens one connection to each machine that it needs,
+//! using the client crate's connection state machine.
 
 use super::workload::{Role, Workload, WorkloadContext};
 use super::{BACKOFF, CONNECT_TIME_MAX, Client, NetworkAction, bytes_of, check_disconnect};

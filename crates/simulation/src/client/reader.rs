@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const DISCOVERY_INTERVAL_MS: u64 = 2_000;
 /// How long a reader waits after an error, in ms.
 const RETRY_MS: u64 = 200;
-/// The `max_wait_ms` of a fetch. It is much longer than the delivery of a new record takes.
+/// The `max_wait_ms` of a fetch. It is much longer than a new record needs to reach a waiting reader.
 const MAX_WAIT_MS: i32 = 3_000;
 /// The probability, per mille, that a reader restarts from the beginning when it checks for new partitions.
 const REREADS_PER_MILLE: u64 = 15;
@@ -35,8 +35,8 @@ const PARTITIONS_MAX: usize = 8;
 const EARLIEST: i64 = -2;
 /// The ListOffsets timestamp for the latest offset.
 const LATEST: i64 = -1;
-/// The share of fetches, per mille, that are followed on the same connection by a ListOffsets request for the latest
-/// offset.
+/// After this many of every 1,000 fetches, the reader requests the latest offset with ListOffsets on the same
+/// connection.
 const ENDS_PER_MILLE: u64 = 100;
 
 /// The settings of a reader.
@@ -87,7 +87,7 @@ const TOKEN_RESET: u64 = 2;
 const TOKEN_END: u64 = 3;
 
 impl Reader {
-    /// A reader that has read nothing yet.
+    /// Creates a reader that tracks no partitions yet.
     pub fn new(plan: ReaderPlan) -> Self {
         Self {
             plan,
@@ -234,13 +234,14 @@ impl Reader {
         }
     }
 
-    /// Requests a partition's latest offset right after a fetch that may wait. The result must not be below the high
-    /// watermark in that fetch's response.
+    /// Sends ListOffsets for a partition's latest offset, pipelined behind a fetch that may long-poll. The result must
+    /// be at least the high watermark in that fetch's response.
     fn request_end_offset(&self, key: Key, context: &mut WorkloadContext<'_>) {
         let Some(state) = self.partitions.get(&key) else { return };
         context.route_to_leader(&state.partition);
         let Some(version) = context.version::<ListOffsetsRequest>() else { return };
-        // Send the leader epoch. A deposed leader has a stale end offset, but rejects a request with a newer epoch.
+        // Send the current leader epoch, so that a deposed leader rejects the request instead of returning a stale end
+        // offset.
         let topic = context.oracle.image().and_then(|image| image.topic(state.partition.id));
         let known = topic.and_then(|topic| {
             topic.partition(headwater_types::PartitionIndex(state.partition.index))

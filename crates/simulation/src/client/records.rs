@@ -1,4 +1,4 @@
-//! Self-verifying records, in which a reader detects any wrong byte.
+//! Test records whose payload is derived from a number, so that a reader can detect any corrupt byte.
 
 use bytes::Bytes;
 use headwater_protocol::records::{
@@ -9,7 +9,7 @@ use headwater_types::SplitMix64;
 /// The number of distinct record keys. A value's key is the value modulo this number.
 pub const RECORD_KEYS: u64 = 50;
 
-/// The size limit for decoding records. Ours are far smaller.
+/// The size limit for decoding records. The simulation's records are far smaller.
 pub(super) const RECORD_BYTES_MAX: usize = 1 << 20;
 
 /// Returns the record payload for `value`: the number itself, followed by bytes derived from it.
@@ -67,16 +67,16 @@ pub(super) fn batch_with(
 /// The records of one fetch.
 #[derive(Debug, Default)]
 pub struct Fetched {
-    /// Offsets and values, in order.
+    /// Each record's offset and value, in fetch order.
     pub records: Vec<(i64, u64)>,
     /// The next fetch offset.
     pub next: i64,
 }
 
-/// Reads the records of a fetch from `position` on.
+/// Decodes the records in a fetch response, starting at the offset `position`.
 ///
 /// # Errors
-/// A description of the corruption. No record may reach a client with a wrong byte.
+/// The data is corrupt, which a broker must never serve to a client. The error describes the corruption.
 pub fn read(bytes: Bytes, position: i64) -> Result<Fetched, String> {
     let mut fetched = Fetched { next: position, ..Fetched::default() };
     let found = ReceivedBatches::parse_fetched(bytes);

@@ -1,5 +1,6 @@
-//! A writer that sets and deletes keys in compacted topics of a cluster. Compaction removes old values and tombstones
-//! within seconds, so a replica that is away can miss them. No client reads the topics: their replicas are compared.
+//! A workload that sets and deletes keys in a cluster's compacted topics. Compaction removes old values and tombstones
+//! within seconds, so an offline replica can miss them. The topics are verified by comparing their replicas, not by
+//! consuming them.
 
 use super::administrator::{TIMEOUT_MS, check_error_code, create_topics_request, send_request};
 use super::producer::is_retriable;
@@ -22,8 +23,8 @@ const TABLES: [&str; 2] = ["table-clean", UNCLEAN_TABLE];
 /// Time between two batches, in ms.
 const EVERY_MS: u64 = 250;
 const BATCH_RECORDS: usize = 4;
-/// The writer picks keys from a sliding window of this size. Each batch drops the oldest key from the window for good,
-/// so that later writes cannot hide a wrong value of that key on a replica.
+/// The size of the sliding window from which the writer picks keys. Each batch retires the oldest key permanently. If a
+/// replica holds a wrong value for a retired key, no later write can hide it.
 const LIVE_KEYS: u64 = 20;
 
 /// A client that sets and deletes keys in compacted topics.
@@ -43,7 +44,7 @@ enum Task {
 }
 
 impl TableWriter {
-    /// A writer whose topics do not exist yet. Its pauses are multiplied by `slowdown`.
+    /// Creates a writer, which will create its own topics. Its pauses are multiplied by `slowdown`.
     pub fn new(hazard: Hazard, slowdown: u64) -> Self {
         Self {
             hazard,
@@ -72,7 +73,7 @@ impl TableWriter {
             ("min.insync.replicas", self.hazard.copies_min().to_string()),
             ("unclean.leader.election.enable", is_unclean.to_string()),
         ];
-        // Use only two replicas for the unclean topic, so that it more often has no in-sync replica.
+        // The topic with unclean leader election gets only two replicas, so that it loses its whole ISR more often.
         let replicas = if is_unclean { 2 } else { context.oracle.machines().min(3) };
         send_request(&create_topics_request(name, 1, replicas, configs), context)
             .then_some(Task::Create)

@@ -35,10 +35,10 @@ pub trait Workload {
     /// Called when a connection is established and its API versions are known.
     fn ready(&mut self, context: &mut WorkloadContext<'_>);
 
-    /// A request was answered.
+    /// Called when the response to the request with this `token` arrives.
     fn answered(&mut self, token: u64, response: RawResponse, context: &mut WorkloadContext<'_>);
 
-    /// A request will never be answered; it may have been carried out.
+    /// Called when a request will never get a response. The broker may still have executed it.
     fn failed(&mut self, token: u64, context: &mut WorkloadContext<'_>);
 
     /// Called at the requested wake-up time.
@@ -111,7 +111,7 @@ impl<'a> WorkloadContext<'a> {
         Some(())
     }
 
-    /// Closes the connection to a machine. Its requests fail.
+    /// Closes the connection to a machine, which fails the requests in flight on it.
     pub(super) fn disconnect(&mut self, machine: MachineId) {
         if let Some(connection) = self.sessions.connection(machine) {
             connection.close(ConnectionError::Closed);

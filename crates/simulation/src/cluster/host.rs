@@ -22,7 +22,7 @@ use std::time::Duration;
 /// request triggered by a timer is sent up to this much later.
 const TICK: Micros = 5 * MS;
 
-/// The longest time for which a service is down.
+/// The maximum delay before a crashed or exited service is restarted.
 const DOWN_MAX: Micros = 2 * SECOND;
 
 /// The time by which a standalone broker is assumed to have started, because the oracle sees metadata only in
@@ -34,7 +34,7 @@ const SINGLE_START: Micros = 100 * MS;
 pub(super) struct Limits {
     /// The mean time between a service's crashes while faults are being injected.
     pub crash_every: Option<Micros>,
-    /// How long programs and checks may go on after the faults.
+    /// How long programs and checks may keep running after fault injection ends.
     pub after_faults: Micros,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct Host {
 }
 
 enum ProcessState {
-    /// The process starts at this time, or later once programs of its kind may start.
+    /// The process is not running. It starts at `until`, or later if programs of its kind may not start yet.
     Down {
         until: Micros,
     },

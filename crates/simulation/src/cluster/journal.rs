@@ -45,8 +45,8 @@ impl Journal {
         self.0.push(Entry { at, program: program.to_owned(), action: how.to_owned() });
     }
 
-    /// Returns the first action in which another run differs. `has_same_hash` says whether both runs had the same hash
-    /// of simulation events.
+    /// Compares this run's program actions with those of `other`, and returns the first difference. Also reports a
+    /// difference if `has_same_hash` is false, meaning that the runs' simulation events differ.
     pub fn difference(&self, other: &Self, has_same_hash: bool) -> Option<Problem> {
         let same = self.0.iter().zip(&other.0).take_while(|(one, other)| one == other).count();
         let [first, second] = [self, other].map(|journal| match journal.0.get(same) {

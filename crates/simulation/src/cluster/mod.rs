@@ -31,13 +31,13 @@ use watchdog::{Actor, Watchdog};
 /// The environment variable that names the one seed to run.
 const SEED_VARIABLE: &str = "SIMULATION_SEED";
 
-/// The allowed numbers of brokers.
+/// The supported cluster sizes, in brokers.
 const BROKERS: RangeInclusive<usize> = 1..=9;
 
 /// The longest simulated time that a user can request. Longer times are capped.
 const TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Fills the [`Scenario`] of each run.
+/// The user's callback that sets up the [`Scenario`] of each run.
 type Setup = dyn Fn(&mut Scenario) + Send + Sync;
 
 /// A simulated cluster for the tests of programs that use `headwater-producer`, `headwater-consumer` or
@@ -85,12 +85,12 @@ pub struct Cluster {
 /// The broker and network faults to inject: either drawn at random, or listed explicitly.
 #[derive(Clone, Debug)]
 enum Faults {
-    /// The seed generates the faults, and the function filters them.
+    /// Random faults, generated from the seed and filtered by this function.
     Drawn(fn(&FaultKind) -> bool),
     Listed(Vec<Fault>),
 }
 
-/// One run of one seed.
+/// The result of running the simulation with one seed.
 struct Run {
     outcome: Outcome,
     problems: Vec<Problem>,
@@ -128,8 +128,8 @@ impl Cluster {
         Self { seeds, ..self }
     }
 
-    /// Runs only the seed that [`Report::replay`] names, as the environment variable `SIMULATION_SEED` does. A plain number
-    /// is a seed too.
+    /// Runs a single seed, like the environment variable `SIMULATION_SEED`. `replay` is either the string from
+    /// [`Report::replay`] or just the seed's number.
     pub fn replay(self, replay: &str) -> Self {
         Self { replay: Some(replay.to_owned()), ..self }
     }
@@ -155,26 +155,27 @@ impl Cluster {
         self.listed_faults(Vec::new()).crash_every(None)
     }
 
-    /// Sets when the faults end, in simulated time. The seed's faults begin after 5 s.
+    /// Sets when fault injection ends, in simulated time. Randomly generated faults begin 5 s into the run.
     pub fn fault_time(self, time: Duration) -> Self {
         Self { fault_time: micros(time), ..self }
     }
 
-    /// Sets how long a [service](Scenario::service) lives on average while there are faults: 10 s by default. With `None`
-    /// services do not crash.
+    /// Sets the average time between crashes of a [service](Scenario::service) while faults are injected: 10 s by
+    /// default. With `None`, services do not crash.
     pub fn crash_every(mut self, time: Option<Duration>) -> Self {
         self.limits.crash_every = time.map(micros);
         self
     }
 
-    /// Sets the timeout for programs and checks, in simulated time from the end of the faults. Any that are still
-    /// running then fail. The default is 10 minutes.
+    /// Sets how long programs and checks may keep running after the faults end, in simulated time. Those that take
+    /// longer fail. The default is 10 minutes.
     pub fn time_limit(mut self, time: Duration) -> Self {
         self.limits.after_faults = micros(time);
         self
     }
 
-    /// Sets how long a program or the setup may run without yielding, in real time: 60 s by default.
+    /// Sets how long a program or the setup function may run without yielding. This is real time, not simulated time.
+    /// The default is 60 s.
     pub fn patience(self, patience: Duration) -> Self {
         Self { patience, ..self }
     }

@@ -33,7 +33,7 @@ pub(super) enum Exit {
 impl Process {
     /// Creates a process. Its program does not run before the first `take_turn`.
     pub fn new(program: ProgramFuture, system: System, now: Micros) -> io::Result<Self> {
-        // Without tokio's I/O driver a program cannot reach the real network by mistake.
+        // Leave tokio's I/O driver disabled, so that a program cannot reach the real network by mistake.
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build()?;
         let local = LocalSet::new();
         let main = local.spawn_local(program);
@@ -47,7 +47,8 @@ impl Process {
         (self.clock_ms + 1) * MS
     }
 
-    /// Runs the tasks until their clock has reached `now`.
+    /// Runs the process's tasks until tokio's clock reaches `now`. Returns the outcome of the main task if it has
+    /// finished.
     pub fn take_turn(&mut self, now: Micros) -> Option<Exit> {
         let (local, runtime) = self.tasks.as_ref()?;
         let _entered = environment::enter(Arc::new(self.system.clone()));

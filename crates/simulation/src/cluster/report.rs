@@ -1,4 +1,4 @@
-//! The result of a user's run, as data and as text.
+//! The report of a simulation run of a user's application, and its text format.
 
 use super::SEED_VARIABLE;
 use crate::Outcome;
@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The text of a report shows at most this many of the latest faults and crashes.
 const SHOWN_MAX: usize = 40;
 
-/// The result of one seed. [`Display`](fmt::Display) prints the whole report.
+/// The result of running the simulation with one seed. [`Display`](fmt::Display) prints the whole report.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 #[must_use = "a test calls `assert_ok`"]
@@ -22,7 +22,8 @@ pub struct Report {
     pub outcome: Option<Outcome>,
     /// The simulated time and the reason of each crash or exit of a service.
     pub crashes: Vec<(Duration, String)>,
-    /// How many different records the programs have written with `acks=all`, or read. The run checks each of them.
+    /// The number of distinct records that the programs have read, or have written with `acks=all`. The run checks that
+    /// none is lost or changed.
     pub records: u64,
     /// Whether a replay's hash differs from the recorded one. If so, the programs, Headwater or the build profile have
     /// changed since the recording.
@@ -53,7 +54,7 @@ pub enum Problem {
     },
     /// Two runs of the seed differ. The fields describe the first event that differs.
     Diverged {
-        /// The event in the first run.
+        /// The first run's version of the differing event.
         first: String,
         /// The event in the second run.
         second: String,
@@ -85,7 +86,7 @@ impl Report {
         self.problems.is_empty()
     }
 
-    /// Fails a test if something went wrong. Otherwise it prints the report, which `cargo test -- --nocapture` shows.
+    /// Fails the test if the run found a problem. Otherwise prints the report, which `cargo test -- --nocapture` shows.
     ///
     /// # Panics
     /// If the report has a problem. The panic message is the report.

@@ -12,9 +12,9 @@ pub(super) type ProgramFuture = Pin<Box<dyn Future<Output = ProgramResult>>>;
 
 /// The programs of one run.
 ///
-/// Each is an async closure or function that gets the bootstrap servers. It runs on a tokio runtime of its own, like a
-/// process: the tasks that it spawns end with it. All run on one thread, so they can share state in an `Rc`. A panic fails
-/// the run, so `assert!` works as in any test.
+/// A program is an async closure or function that receives the bootstrap servers. It has its own tokio runtime, so the
+/// tasks that it spawns end when it does, like the threads of a process. All programs run on one thread, so they can
+/// share state in an `Rc`. A panic fails the run, so `assert!` works as in any test.
 ///
 /// A `tokio::time::Instant` is valid only within one program, until it restarts. Times that programs share come from
 /// `headwater_client::environment::wall_time`.
@@ -51,10 +51,12 @@ impl Scenario {
         self.add(name, Kind::Program, program);
     }
 
-    /// Adds a program that runs until all programs and checks have ended.
+    /// Adds a service: a background program that keeps running until the scenario's regular programs and checks have
+    /// ended.
     ///
-    /// While there are faults it crashes now and then: it stops at an `await`, and sends nothing more. It starts again
-    /// within 2 s, as under a supervisor. It also starts again if it returns, with or without an error.
+    /// While faults are being injected, the service crashes occasionally: it stops at an `await`, and sends nothing
+    /// more. It is restarted within 2 s, as a supervisor would do. It is also restarted if it returns, with or without
+    /// an error.
     pub fn service(
         &mut self,
         name: &str,
@@ -63,8 +65,8 @@ impl Scenario {
         self.add(name, Kind::Service, service);
     }
 
-    /// Adds a program that must return `Ok`. It begins once the faults are over and each [program](Self::program) has
-    /// succeeded. Services are still running then, and may have a backlog.
+    /// Adds a final check, which must return `Ok`. It starts once the faults are over and each [program](Self::program)
+    /// has succeeded. Services are still running then, and may have a backlog.
     pub fn check(&mut self, name: &str, check: impl AsyncFn(String) -> ProgramResult + 'static) {
         self.add(name, Kind::Check, check);
     }

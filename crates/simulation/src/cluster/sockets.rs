@@ -62,7 +62,7 @@ impl System {
         self.0.lock().now = now;
     }
 
-    /// Assigns `pipe` to the oldest requested connection. Returns false if this process has requested none.
+    /// Assigns `pipe` to this process's oldest pending connection attempt. Returns false if there is none.
     pub fn connecting(&self, pipe: PipeId) -> bool {
         let mut state = self.0.lock();
         let caller = state.requested.pop_front();

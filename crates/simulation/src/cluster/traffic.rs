@@ -1,7 +1,7 @@
 //! Reads the Kafka protocol on a program's connections, to learn which records the cluster has acknowledged or served.
 //!
-//! The program needs no hook for that. If bytes cannot be decoded, they are skipped, because the broker or the program's
-//! client reports them.
+//! Programs therefore need no instrumentation. Undecodable bytes are skipped here, because the broker or the program's
+//! client already reports them as an error.
 
 use crate::client::NetworkAction;
 use crate::machine::{RECORDS_BYTES_MAX, content_of, take_frame};
@@ -19,7 +19,7 @@ use headwater_protocol::{ApiKey, Message};
 use headwater_types::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::BTreeMap;
 
-/// Only a response to `acks=all` guarantees that the records are kept.
+/// The wire value of `acks=all`, the only setting that guarantees that acknowledged records are not lost.
 const ACKS_ALL: i16 = -1;
 
 /// The open connections of a program.
@@ -58,7 +58,8 @@ impl Traffic {
         }
     }
 
-    /// Reports to the oracle the records of each response that these bytes complete.
+    /// Buffers bytes received from a broker. For each complete Produce or Fetch response, reports the acknowledged or
+    /// fetched records to the oracle.
     pub fn receive(&mut self, pipe: PipeId, bytes: &[u8], oracle: &mut Oracle) {
         let Some(connection) = self.connections.get_mut(&pipe) else { return };
         connection.received.extend_from_slice(bytes);
@@ -86,7 +87,8 @@ fn next_frame(bytes: &mut BytesMut) -> Option<Bytes> {
     take_frame(bytes, usize::MAX, |_| true).ok()?
 }
 
-/// Returns the request with its correlation id, if its response will acknowledge or return records.
+/// Returns the correlation id, request and version of a Fetch or an `acks=all` Produce, and `None` for other requests.
+/// Also reports unclean election requests to the oracle.
 fn track_request(frame: Bytes, oracle: &mut Oracle) -> Option<(i32, (TrackedRequest, i16))> {
     let reader = &mut Reader::new(frame);
     let header = RequestHeader::decode(reader).ok()?;
@@ -137,8 +139,8 @@ fn observe_fetch(response: FetchResponse, oracle: &mut Oracle) {
     }
 }
 
-/// Returns the partition's id, or `None` for a request without topic ids, because a name does not distinguish a
-/// recreated topic from its predecessor. Our clients send ids.
+/// Returns the partition's id, or `None` if the request has no topic id. The topic name is no substitute, because a
+/// recreated topic has the same name. Headwater's clients send topic ids.
 fn partition_of(topic: TopicId, index: i32) -> Option<TopicPartition> {
     (!topic.is_zero()).then_some(TopicPartition { topic, partition: PartitionIndex(index) })
 }

@@ -1,7 +1,7 @@
 //! Detects code that blocks or spins, because simulated time cannot pass meanwhile.
 //!
-//! Each run has a thread of its own, and the caller's thread watches it. No thread can be ended from outside, so a stuck one
-//! is left behind until the test's process ends.
+//! Each run has its own thread, which the caller's thread watches. Rust cannot kill a thread, so a stuck one is leaked
+//! until the test process exits.
 
 use super::report::Problem;
 use crate::agenda::Micros;
@@ -12,10 +12,11 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// The stack of a run's thread. Unoptimised futures are large.
+/// The stack size of the thread that runs a simulation. It is large because futures need much more stack in unoptimised
+/// builds.
 const STACK_BYTES: usize = 16 << 20;
 
-/// How often the caller's thread checks the run.
+/// How often the thread that started the simulation checks whether it is stuck.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The real-time limit for one simulator event. It allows for an unoptimised build on a busy machine.
@@ -42,7 +43,7 @@ pub(super) enum Actor {
 
 impl Watchdog {
     /// Calls `work` on a new thread, and waits for its result. Fails if any code runs too long without returning
-    /// control to the simulation. `patience` is that limit for a user's code.
+    /// control to the simulation. `patience` is the time limit for the user's code.
     pub fn run<T: Send + 'static>(
         patience: Duration,
         work: impl FnOnce(Self) -> T + Send + 'static,

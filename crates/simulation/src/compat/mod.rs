@@ -6,7 +6,8 @@ use headwater_node::PeerConnection;
 use headwater_node::internal::ConnectionKey;
 use headwater_types::BrokerId;
 
-/// The public form of a connection key: a broker and a kind of connection. Several internal connections may share one.
+/// The public form of a connection key: a broker and a kind of connection. Several internal connections may map to the
+/// same `Lane`.
 pub type Lane = (BrokerId, PeerConnection);
 
 /// Converts an internal connection key to a public `Lane`. Kinds that the public API lacks all map to

@@ -1,4 +1,4 @@
-//! The former names of released methods.
+//! Aliases for renamed public methods, kept for compatibility with earlier releases.
 
 use crate::Trace;
 use crate::agenda::Micros;

@@ -1,8 +1,8 @@
 //! Chooses where a disk may be damaged: only where another good copy exists.
 //!
 //! Headwater must keep a record unless all its copies are destroyed. So [`spared`] damages only files that can be
-//! rebuilt from others, and topics whose readers expect to lose records. The records that those readers do get must be
-//! correct. [`decay`] damages any topic, on a machine whose records all have another replica.
+//! rebuilt, and topics whose readers tolerate lost records (but not wrong ones). [`decay`] may damage any topic, but
+//! only on a machine whose records all have another replica.
 
 use crate::oracle::{Oracle, TopicKind};
 use crate::random::Random;
@@ -52,11 +52,12 @@ pub fn spared(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Corruption {
 /// ones.
 #[derive(Clone, Copy)]
 enum Target {
-    /// The records of a segment.
+    /// The record data in a segment file.
     Records,
     /// The bytes of a batch that its checksum does not cover.
     Header,
-    /// The leader epoch or the records of a log's last batch, where no later batch can reveal the damage.
+    /// The leader epoch or the records of a log's last batch. Damage there is harder to detect, because there is no
+    /// later batch to compare with.
     Tail,
     /// The file with this name in a partition's directory.
     OfPartition(&'static str),
@@ -168,8 +169,8 @@ fn tail_bit(disk: &MemoryDisk, path: &Path, random: &mut Random) -> Option<u64> 
     Some(random.between(bytes.start * 8, bytes.end * 8))
 }
 
-/// Picks a bit of a journal file, at or before `bit`, whose flip is detected as damage. A flip in the last commit is
-/// not, because it looks like a torn write. The log's own tests check that all other flips are detected.
+/// Picks a bit of a journal file, at or before `bit`, whose flip is detected as damage. This excludes the journal's
+/// last commit, where a flip looks like a torn write. The log crate's tests check that all other flips are detected.
 fn journal_bit(disk: &MemoryDisk, path: &Path, bit: u64) -> Option<u64> {
     let dir = path.parent()?;
     [bit, bit / 4, bit / 16].into_iter().find(|bit| {

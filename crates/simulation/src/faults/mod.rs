@@ -41,7 +41,7 @@ pub struct Fault {
 pub enum FaultKind {
     /// The broker is killed, either at once or at a later disk operation.
     Kill {
-        /// The number of disk operations until the kill, or `None` for at once.
+        /// The number of disk operations before the broker is killed. `None` kills it immediately.
         operations: Option<u64>,
         /// How long the broker stays down before it is restarted.
         down: Micros,
@@ -50,7 +50,7 @@ pub enum FaultKind {
     },
     /// The machine loses power, either at once or at a later disk operation.
     PowerCut {
-        /// The number of disk operations until the power cut, or `None` for at once.
+        /// The number of disk operations until the power cut. `None` cuts the power immediately.
         operations: Option<u64>,
         /// How long the machine stays down.
         down: Micros,
@@ -59,17 +59,18 @@ pub enum FaultKind {
         /// The seed that decides which unsynced data survives.
         seed: u64,
     },
-    /// The broker is stopped, and started again.
+    /// The broker is shut down gracefully, and restarted later.
     Stop {
-        /// How long until it is started again.
+        /// How long the broker stays down before it is restarted.
         down: Micros,
     },
-    /// The broker does nothing for a while, as when it is stopped by a signal.
+    /// The whole broker process freezes for a while, as with SIGSTOP.
     Pause {
         /// The duration of the pause.
         time: Micros,
     },
-    /// The broker's workers do nothing for a while. Its controller and its fetchers go on.
+    /// The broker's worker threads stop handling requests for a while. Its controller and replica fetchers keep
+    /// running.
     Stall {
         /// The duration of the stall.
         time: Micros,
@@ -93,7 +94,7 @@ pub enum FaultKind {
     },
     /// An fsync fails, and the data that it covered is lost. The machine is replaced some time later.
     FailedSync {
-        /// The number of syncs until the failure.
+        /// The countdown, in fsyncs, to the one that fails.
         syncs: u64,
         /// The delay until the machine is replaced.
         replaced_after: Micros,
@@ -161,11 +162,11 @@ pub enum FaultKind {
     Roll {
         /// How long each broker is down.
         down: Micros,
-        /// Time from one start to the next stop.
+        /// The time between starting one broker and stopping the next.
         gap: Micros,
     },
-    /// The machine comes back with an empty disk. The fault is skipped if the cluster has not recovered from the
-    /// previous one.
+    /// The machine restarts with an empty disk. This fault is skipped if the cluster has not recovered from the
+    /// previous disk loss.
     Emptied {
         /// Whether only the second log directory is emptied, if there is one.
         keeps_metadata: bool,
@@ -176,12 +177,12 @@ pub enum FaultKind {
     /// refuses to start, an operator removes the metadata directory. The fault is skipped if the cluster has not
     /// recovered from the last lost disk.
     DamagedMetadata {
-        /// How long until it is started again.
+        /// The delay until the broker is restarted.
         down: Micros,
         /// The seed that decides which bit flips.
         seed: u64,
     },
-    /// An operator requests preferred leader elections, or unclean elections in topics that expect them.
+    /// An operator requests preferred leader elections, or unclean elections for topics whose checks tolerate them.
     Elect {
         /// Whether the elections are unclean rather than preferred.
         is_unclean: bool,
@@ -203,7 +204,7 @@ pub enum FaultKind {
     /// The next request of any leader to add a follower to an ISR is delayed. Meanwhile the follower's broker is
     /// restarted.
     SlowJoin {
-        /// How long the request is held up.
+        /// How long the leader's AlterPartition request is delayed.
         time: Micros,
         /// How long the follower is down.
         down: Micros,
@@ -211,7 +212,7 @@ pub enum FaultKind {
     /// The machine loses power, and with it committed records that were not synced. The fault is skipped if the cluster
     /// has not recovered from the previous one.
     LostTail {
-        /// How long until it is started again.
+        /// How long the machine stays down.
         down: Micros,
         /// The seed that decides which unsynced data survives.
         seed: u64,
@@ -232,20 +233,20 @@ pub enum FaultKind {
 pub enum Hazard {
     /// Processes are killed, but no machine loses power. Topics may have `durability=replicated`.
     Kills,
-    /// Machines also lose their power. All topics have `durability=fsync`.
+    /// Processes are killed, and machines lose power. All topics have `durability=fsync`.
     PowerCuts,
     /// Machines also lose their disks, one at a time. Each record is committed on two replicas at least.
     LostDisks,
     /// Machines lose power, and records are corrupted on one machine. Each record is committed on at least two
     /// replicas.
     Decay,
-    /// One machine at a time loses its power, and all other stops are clean. Topics may have `durability=replicated`.
-    /// Each record is committed on two replicas at least (KIP-966).
+    /// One machine at a time loses power, and with it the unsynced tails of its logs. All other shutdowns are clean.
+    /// Topics may have `durability=replicated`. Each record is committed on at least two replicas (KIP-966).
     LostTails,
 }
 
 impl Hazard {
-    /// The minimum replication factor, which is also the minimum `min.insync.replicas`.
+    /// The lowest replication factor and `min.insync.replicas` with which a topic survives this hazard.
     pub fn copies_min(self) -> u64 {
         if matches!(self, Self::Kills | Self::PowerCuts) { 1 } else { 2 }
     }
@@ -262,8 +263,8 @@ impl Fault {
         let keeps_power = hazard.allows_unsynced();
         let one_crash = hazard == Hazard::LostTails;
         let kind = match self.kind {
-            // This hazard allows only one unclean stop at a time. So avoid kills, which the cluster cannot tell from
-            // power cuts, and full disks, on which no stop is clean.
+            // `LostTails` allows only one unclean shutdown at a time. So turn a kill into a clean stop, because the
+            // cluster cannot tell a kill from a power cut. Drop a full disk, because it prevents a clean shutdown.
             FaultKind::Kill { down, .. } if one_crash => FaultKind::Stop { down },
             FaultKind::FullDisk { .. } if one_crash => return None,
             FaultKind::PowerCut { down, seed, .. } if one_crash => {

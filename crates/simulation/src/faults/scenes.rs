@@ -1,13 +1,14 @@
-//! A scene is a set of faults that are timed to each other. It leads a cluster into a state that independent faults
-//! almost never reach.
+//! A scene is a set of faults with coordinated timing. It drives a cluster into a state that independent faults almost
+//! never reach.
 //!
-//! A scene consists of ordinary faults, so the shrinker can leave each one out. Scenes have a random stream of their own.
+//! A scene consists of ordinary faults, so each can be dropped separately when a failing run is minimized. Scenes use
+//! their own random number stream.
 
 use super::{Fault, FaultKind};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::random::Random;
 
-/// The share of runs, per mille, that include each scene (a coordinated set of faults).
+/// For each scene (a coordinated set of faults), how many of every 1,000 runs include it.
 const LATE_START_PER_MILLE: u64 = 200;
 const SLOW_JOIN_PER_MILLE: u64 = 400;
 const REMOVE_AND_ADD_VOTER_PER_MILLE: u64 = 300;
@@ -23,8 +24,8 @@ const FIRST_START_TIME: Micros = 600 * MS;
 /// The longest duration of a scene (a coordinated set of faults), not counting its wait for a broker's session timeout.
 const SCENE_TIME_MAX: Micros = 5 * SECOND;
 
-/// Generates the scenes (coordinated sets of faults) for a cluster run whose other faults lie within `times`. Brokers
-/// are fenced after `session`.
+/// Generates the scenes (coordinated sets of faults) for a cluster run. `times` is the period in which faults are
+/// injected, and `session` is the broker session timeout.
 pub fn scenes(
     seed: u64,
     machines: usize,
@@ -70,7 +71,8 @@ struct SceneBuilder {
 }
 
 impl SceneBuilder {
-    /// Randomly decides whether the run includes a scene. If so, returns its start time and its machine.
+    /// Randomly decides whether the run includes a scene (a scripted combination of faults). If so, returns the scene's
+    /// start time and target machine.
     fn draw(&mut self, per_mille: u64, from: Micros, until: Micros) -> Option<(Micros, usize)> {
         let machine = usize::try_from(self.random.below(self.machines as u64)).unwrap_or(0);
         let at = self.random.between(from, until);
@@ -105,7 +107,8 @@ impl SceneBuilder {
         self.add(back, machine, FaultKind::SlowDisk { time: 4 * SECOND });
     }
 
-    /// Reassignments wait for a broker that is down. Then an old replica stops too, and the operator cancels them.
+    /// Stops a broker, and starts reassignments that get stuck waiting for it. Then stops a second broker, which may
+    /// hold original replicas, and cancels the reassignments.
     fn stuck_reassignment(&mut self, at: Micros, machine: usize) {
         self.add(at, machine, FaultKind::Stop { down: 8 * SECOND });
         // Request several reassignments, because each moves only some of the partitions. The last one also schedules
@@ -117,7 +120,8 @@ impl SceneBuilder {
         self.add(at + 4 * SECOND, machine + 1, FaultKind::Stop { down: 4 * SECOND });
     }
 
-    /// A broker loses and regains the leadership of its partitions, while its workers still hold old requests.
+    /// Schedules faults that make a broker lose and regain the leadership of its partitions, while its stalled workers
+    /// still hold old requests.
     fn regain_leadership(&mut self, at: Micros, machine: usize, session: Micros) {
         let time = session + 200 * MS;
         self.add(at, machine, FaultKind::Split { further: 0, time });

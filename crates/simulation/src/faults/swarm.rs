@@ -194,7 +194,7 @@ mod tests {
         let count = |wanted: fn(&FaultKind) -> bool| {
             faults.iter().filter(|fault| wanted(&fault.kind)).count()
         };
-        // The 40 seeds of three minutes each add up to two hours of faults.
+        // These minimum counts are for two hours in total: 40 seeds of three minutes each.
         assert!(count(|kind| matches!(kind, FaultKind::Kill { .. })) >= 120);
         assert!(count(|kind| matches!(kind, FaultKind::PowerCut { .. })) >= 40);
         assert!(faults.iter().all(|fault| fault.at < HOUR / 20));

@@ -1,4 +1,4 @@
-//! Rules for the queues, sessions and files that a broker holds.
+//! Invariants on a broker's resources: its queues, sessions and files.
 
 use super::{Invariant, Observation};
 use headwater_controller::storage::METADATA_TOPIC;
@@ -14,11 +14,11 @@ pub struct ResourceUsage {
     pub name: &'static str,
     /// How much of the resource the broker currently uses.
     pub held: u64,
-    /// The maximum amount that the broker may hold.
+    /// The upper limit for `held`.
     pub bound: u64,
 }
 
-/// Queues, sessions, the journal and open files stay within their bounds.
+/// Checks that a broker's queues, sessions, journal and open files stay within their limits.
 #[derive(Debug)]
 pub struct BoundedAccounts;
 
@@ -37,8 +37,8 @@ impl Invariant for BoundedAccounts {
     }
 }
 
-/// Once the workload has ended and the cluster has recovered, every parked request has a client that waits for its
-/// response.
+/// Checks that no parked request has leaked. Once the workload has ended and the cluster has recovered, each one must
+/// have a client that waits for its response.
 #[derive(Debug)]
 pub struct NoTicketHeld;
 

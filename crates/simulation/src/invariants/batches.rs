@@ -6,7 +6,8 @@ use headwater_protocol::records::ReceivedBatches;
 use headwater_types::Offset;
 use std::collections::BTreeMap;
 
-/// In a log that is not compacted, the sequences of a producer's epoch follow each other without a gap or a repeat.
+/// Checks that, in an uncompacted log, a producer's sequence numbers have no gaps or duplicates within a producer
+/// epoch.
 #[derive(Debug)]
 pub struct GaplessSequences;
 
@@ -29,8 +30,8 @@ impl Invariant for GaplessSequences {
     }
 }
 
-/// After a clean stop, indexes, producer snapshots, epochs and checkpoints match the batches. Clients would notice a
-/// follower's wrong file only after an election.
+/// Checks that indexes, producer snapshots, epochs and checkpoints match the batches after a clean shutdown. The files
+/// are checked directly, because clients would not notice a follower's bad file until it became leader.
 #[derive(Debug)]
 pub struct VerifiedFiles;
 
@@ -57,7 +58,7 @@ impl Invariant for VerifiedFiles {
 pub struct SameLookups;
 
 impl SameLookups {
-    /// The rule in a few words.
+    /// The invariant's name in violation reports.
     pub const RULE: &str = "a damaged index changes no answer";
 
     /// Compares the first offset that a read of each offset returns, before and after the damage. `after` is `None` if
@@ -71,7 +72,7 @@ impl SameLookups {
     }
 }
 
-/// Every batch that a client gets passes its checksum.
+/// Checks that every batch served to a client has a valid checksum.
 #[derive(Debug)]
 pub struct ServedChecksums;
 

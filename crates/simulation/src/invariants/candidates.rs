@@ -2,8 +2,8 @@
 
 use super::{Invariant, Observation};
 
-/// The log of every in-sync or eligible replica reaches the true high watermark, which is the highest that any replica
-/// has ever known. So no such replica is truncated below it, and a leader commits only records that all of them have.
+/// Checks that every replica in the ISR or ELR has all records below the highest high watermark that any replica has
+/// ever known. This catches both a truncation of committed records and a leader that commits too early.
 #[derive(Debug)]
 pub struct CompleteCandidates;
 
@@ -22,8 +22,8 @@ impl Invariant for CompleteCandidates {
     }
 }
 
-/// The leader of the newest epoch never reports an end offset below the true high watermark. So "latest" does not move
-/// backwards after an election (KIP-207).
+/// Checks that the leader of the newest epoch never reports an end offset below the true high watermark. Otherwise the
+/// latest offset in ListOffsets could move backwards after an election (KIP-207).
 #[derive(Debug)]
 pub struct KnownEnds;
 
@@ -43,8 +43,9 @@ impl Invariant for KnownEnds {
     }
 }
 
-/// The leader of the newest epoch waits for every replica in the controller's ISR. So it commits nothing that such a
-/// replica lacks, even before it learns of the controller's decision (KIP-497).
+/// The leader of the newest epoch must wait for every replica in the controller's ISR before it advances the high
+/// watermark. This holds even before the leader learns of an ISR expansion, so it commits nothing that an ISR member
+/// lacks (KIP-497).
 #[derive(Debug)]
 pub struct CountedCandidates;
 

@@ -1,10 +1,10 @@
-//! Checks that the record at an offset never changes.
+//! Checks that a committed offset always holds the same record.
 
 use super::{Invariant, Observation};
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
-/// A committed record never changes.
+/// Checks that a committed record never changes.
 #[derive(Debug, Default)]
 pub struct LogChains {
     /// The value at each offset of each partition, or `None` if it has not been seen.

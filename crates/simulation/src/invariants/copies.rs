@@ -26,8 +26,7 @@ struct RequiredCopies {
     latest: usize,
     /// The required number of copies that applies to the last committed record.
     current: usize,
-    /// A requirement that is not in effect yet: an end offset, and the number of copies required once a record beyond
-    /// it is committed.
+    /// A future requirement, as `(end offset, copies)`. It takes effect once a record beyond that offset is committed.
     pending: Option<(EndOffset, usize)>,
 }
 

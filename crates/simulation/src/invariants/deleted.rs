@@ -4,7 +4,7 @@ use super::{Invariant, Observation};
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
-/// Once DeleteRecords is acknowledged, the records stay deleted, even after a crash.
+/// Checks that records stay deleted once DeleteRecords is acknowledged, even after a crash.
 #[derive(Debug, Default)]
 pub struct DeletedRecords {
     below: BTreeMap<Key, i64>,

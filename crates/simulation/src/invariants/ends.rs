@@ -4,7 +4,7 @@ use super::{Invariant, Observation};
 use headwater_history::{Key, Process};
 use std::collections::BTreeMap;
 
-/// A reader never sees a high watermark move back, even across a restart.
+/// Checks that a reader never sees a high watermark decrease, even across a restart.
 #[derive(Debug, Default)]
 pub struct HighWatermarks {
     highest: BTreeMap<(Process, Key), i64>,

@@ -4,7 +4,7 @@ use super::{Invariant, Observation};
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
-/// In one generation of a group a partition belongs to one member.
+/// Checks that no partition is assigned to two members in the same generation of a group.
 #[derive(Debug, Default)]
 pub struct OneOwner {
     owners: BTreeMap<(String, i32, Key), String>,
@@ -26,7 +26,7 @@ impl Invariant for OneOwner {
     }
 }
 
-/// A coordinator rejects a member's commit for a partition that another member now owns.
+/// Checks that the coordinator rejects a member's offset commit for a partition that another member now owns.
 #[derive(Debug)]
 pub struct FencedCommits;
 
@@ -41,7 +41,7 @@ impl Invariant for FencedCommits {
     }
 }
 
-/// An acknowledged commit survives restarts and moves of its coordinator.
+/// An acknowledged offset commit survives coordinator restarts and failovers.
 #[derive(Debug)]
 pub struct KeptOffsets;
 

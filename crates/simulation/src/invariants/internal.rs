@@ -4,8 +4,8 @@ use super::{Invariant, Observation};
 use headwater_types::TopicPartition;
 use std::collections::BTreeSet;
 
-/// Each partition of the offsets topic must reach its configured replication factor once enough brokers are active.
-/// Later reassignments may reduce it.
+/// Checks that each `__consumer_offsets` partition reaches its configured replication factor once enough brokers are
+/// active. A later reassignment to fewer replicas is not a violation.
 #[derive(Debug, Default)]
 pub struct OffsetsReplicated {
     complete: BTreeSet<TopicPartition>,

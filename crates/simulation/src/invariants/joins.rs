@@ -5,8 +5,8 @@ use headwater_metadata::image::PartitionImage;
 use headwater_types::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A follower joins the ISR only if a leader proposed it with the follower's current broker epoch (KIP-903). Once the
-/// follower restarts, the leader's knowledge of its log is stale.
+/// Checks that a follower joins the ISR only if a leader proposed it with the follower's current broker epoch
+/// (KIP-903). A proposal from before the follower's restart relies on stale knowledge of its log.
 #[derive(Debug, Default)]
 pub struct CurrentJoins {
     /// The ISR members that leaders have requested, each with its broker epoch.
@@ -15,8 +15,8 @@ pub struct CurrentJoins {
 }
 
 impl CurrentJoins {
-    /// Records a partition's ISR. Returns a new follower in it that no leader proposed with that follower's current
-    /// broker epoch, if there is one.
+    /// Records a partition's ISR, and returns a follower that has wrongly joined it, if any. A join is valid only if a
+    /// leader proposed it with the follower's current broker epoch.
     fn unrequested_join(
         &mut self,
         id: TopicPartition,

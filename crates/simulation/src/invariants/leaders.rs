@@ -5,8 +5,8 @@ use crate::machine::{AnsweredFetch, LedLog};
 use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::BTreeMap;
 
-/// A partition has one leader in each epoch, and no epoch is reused. Two leaders of an epoch would give one offset to
-/// two records.
+/// Checks that a partition has at most one leader per leader epoch, and that no epoch is reused. Two leaders in one
+/// epoch could write different records at the same offset.
 #[derive(Debug, Default)]
 pub struct OneLeader {
     leaders: BTreeMap<(TopicPartition, LeaderEpoch), BrokerId>,
@@ -30,8 +30,8 @@ impl Invariant for OneLeader {
     }
 }
 
-/// A leader's log records the leader's epoch even before that epoch has a record (KAFKA-15608). Otherwise the leader
-/// cannot tell a follower where the previous epoch ended.
+/// Checks that a leader's log contains its leader epoch even before any record is appended in it (KAFKA-15608).
+/// Otherwise the leader cannot tell a follower where the previous epoch ended.
 #[derive(Debug)]
 pub struct OwnEpoch;
 
@@ -49,8 +49,8 @@ impl Invariant for OwnEpoch {
     }
 }
 
-/// A leader serves a follower's fetch only if both had the same leader epoch at some time between the request and the
-/// response (KIP-320).
+/// Checks that a leader serves a follower's fetch only if the fetch's leader epoch matched its own at some time between
+/// the request and the response (KIP-320).
 #[derive(Debug)]
 pub struct FencedFetches;
 

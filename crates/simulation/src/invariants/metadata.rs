@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// The number of recent metadata images kept for comparison between machines.
 const IMAGES_MAX: usize = 500;
 
-/// All machines have the same image at the same position of the metadata log.
+/// Checks that all machines have the same metadata image at any given position of the metadata log.
 #[derive(Debug, Default)]
 pub struct SameMetadata {
     images: BTreeMap<EndOffset, Arc<Image>>,
@@ -56,8 +56,8 @@ impl Invariant for RisingEpochs {
     }
 }
 
-/// The producer id and broker epoch counters never decrease, even when a quorum is recovered from old metadata. So no
-/// id or epoch is assigned twice.
+/// Checks that the producer id and broker epoch counters never decrease, even when a quorum is recovered from old
+/// metadata. A decrease could assign an id or epoch twice.
 #[derive(Debug, Default)]
 pub struct RisingCounters {
     newest: Arc<Image>,

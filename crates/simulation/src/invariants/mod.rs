@@ -1,6 +1,7 @@
 //! Invariants that hold at every step. They are checked on the state that the step touched.
 //!
-//! Each invariant is a type. Clients, the oracle and the simulation report their observations to it as a [`Observation`].
+//! Each invariant is a separate type, which receives every [`Observation`] from the clients, the oracle and the
+//! simulation.
 
 mod accounts;
 mod batches;
@@ -78,7 +79,7 @@ pub use self::StoredReplicas as Stored;
 #[derive(Clone, Copy, Debug)]
 #[doc(alias = "Sight")]
 pub enum Observation<'a> {
-    /// A record is committed at an offset: it was read, or acknowledged by all replicas.
+    /// A record is known to be committed at an offset, because it was consumed or was acknowledged with `acks=all`.
     Record {
         /// The partition.
         key: Key,
@@ -89,14 +90,15 @@ pub enum Observation<'a> {
     },
     /// A broker reported a partition's high watermark.
     HighWatermark {
-        /// The client that received it. Responses to different clients may overtake each other.
+        /// The client that received the high watermark. Values are comparable only per client, because responses to
+        /// different clients may arrive out of order.
         reader: Process,
         /// The partition.
         key: Key,
         /// The high watermark.
         offset: i64,
     },
-    /// Records before an offset were deleted, and the client has received the response.
+    /// A client has received a successful DeleteRecords response.
     Deleted {
         /// The partition.
         key: Key,
@@ -126,7 +128,7 @@ pub enum Observation<'a> {
         /// The member id.
         member: &'a str,
     },
-    /// A machine's metadata names a leader.
+    /// A machine's metadata shows `leader` as the partition's leader in `epoch`.
     Leads {
         /// The partition.
         partition: TopicPartition,
@@ -146,7 +148,7 @@ pub enum Observation<'a> {
     Decided {
         /// The partition.
         partition: PartitionView<'a>,
-        /// The metadata.
+        /// The newest metadata image.
         image: &'a Image,
     },
     /// The open log of a replica on a running broker.
@@ -170,7 +172,7 @@ pub enum Observation<'a> {
         partition: PartitionView<'a>,
         /// The broker that considers itself the leader.
         broker: BrokerId,
-        /// The log.
+        /// The state of that broker's log.
         log: LedLog,
     },
     /// A leader's log has committed records that are not fsynced, and its topic now has `durability=fsync`.
@@ -179,7 +181,7 @@ pub enum Observation<'a> {
         partition: PartitionView<'a>,
         /// The broker.
         broker: BrokerId,
-        /// The log.
+        /// The state of that broker's log.
         log: LedLog,
         /// Whether the topic is in the broker's on-disk list of topics that may have unsynced committed records.
         is_listed: bool,
@@ -190,7 +192,7 @@ pub enum Observation<'a> {
         partition: PartitionView<'a>,
         /// The leader's epoch.
         epoch: LeaderEpoch,
-        /// The replicas that the leader waits for.
+        /// The maximal ISR: the replicas that must have a record before the high watermark passes it.
         counted: &'a [BrokerId],
     },
     /// A reader received records.
@@ -200,11 +202,11 @@ pub enum Observation<'a> {
         /// The batches.
         records: &'a Bytes,
     },
-    /// A running broker's usage of one resource.
+    /// Reports how much of one resource a running broker currently uses.
     Holds {
-        /// Which broker.
+        /// The broker that uses the resource.
         broker: BrokerId,
-        /// The resource and its amount.
+        /// The resource, with its current usage and its limit.
         account: ResourceUsage,
     },
     /// A broker's state after all clients have finished and the cluster has recovered from its faults.
@@ -217,14 +219,14 @@ pub enum Observation<'a> {
         files: &'a BTreeSet<PathBuf>,
         /// The number of requests parked on the broker.
         parked: usize,
-        /// The requests that it has not answered.
+        /// The number of requests to which the broker has not responded yet.
         in_flight: usize,
     },
     /// A leader has answered a follower without an error.
     Fetched {
         /// The fetch.
         fetch: AnsweredFetch,
-        /// The leader epoch in the leader's metadata when the follower asked.
+        /// The leader epoch in the leader's metadata when the follower sent the fetch.
         earliest: LeaderEpoch,
         /// The leader epoch in the leader's metadata when the response arrived.
         latest: LeaderEpoch,
@@ -242,13 +244,14 @@ pub enum Observation<'a> {
     },
     /// A node has lost the disk with its metadata directory.
     DiskLost(BrokerId),
-    /// The quorum was recovered from one survivor. Its metadata may be older than what was seen before.
+    /// The quorum was recovered from one surviving node, so the metadata may now be older than in earlier observations.
     QuorumRecovered,
     /// The simulation has read all replicas of a partition from their disks.
     Stored(&'a StoredReplicas<'a>),
     /// A controller has sent a message.
     Raft(&'a RaftMessage),
-    /// A controller has sent a Raft vote or acknowledged log entries, so its disk must already hold them.
+    /// A controller has sent a Raft vote or acknowledged log entries. That vote or those entries must already be
+    /// durable on its disk.
     Promised {
         /// The message.
         message: &'a RaftMessage,
@@ -265,7 +268,8 @@ pub enum Observation<'a> {
         /// The state that would survive a power cut.
         durable: &'a Restored,
     },
-    /// All replicas of a partition were read, and no fault has destroyed one.
+    /// The on-disk contents of all of a partition's replicas. It is reported only if no fault has destroyed any of
+    /// them.
     Copies(&'a StoredReplicas<'a>),
     /// A coordinator has accepted a member's commit for a partition.
     OffsetCommitted {
@@ -283,7 +287,7 @@ pub enum Observation<'a> {
         /// The highest offset whose commit was acknowledged before the request was sent.
         floor: i64,
     },
-    /// After a clean shutdown, `headwater log verify` reported a finding in files that no injected fault had damaged.
+    /// After a clean shutdown, `headwater log verify` reported a problem in files that no injected fault had damaged.
     Found {
         /// The broker that has written the files.
         broker: BrokerId,
@@ -292,7 +296,7 @@ pub enum Observation<'a> {
     },
     /// A topic was created.
     TopicCreated {
-        /// Its name.
+        /// The topic name.
         name: &'a str,
         /// Its id.
         id: TopicId,
@@ -336,15 +340,15 @@ impl Observation<'_> {
     }
 }
 
-/// A partition as the newest metadata knows it.
+/// A partition's state in the newest metadata.
 #[derive(Clone, Copy, Debug)]
 #[doc(alias = "Known")]
 pub struct PartitionView<'a> {
     /// Its topic's name.
     pub topic: &'a str,
-    /// Its identity.
+    /// The topic id and partition index.
     pub id: TopicPartition,
-    /// Its replicas and its leader.
+    /// The partition's metadata, including its replicas and leader.
     pub state: &'a PartitionImage,
 }
 
@@ -360,13 +364,13 @@ impl<'a> PartitionView<'a> {
         })
     }
 
-    /// One partition of an image.
+    /// Looks up a partition in a metadata image.
     pub(crate) fn of(image: &'a Image, id: TopicPartition) -> Option<Self> {
         let topic = image.topic(id.topic)?;
         Some(Self { topic: &topic.name, id, state: topic.partition(id.partition)? })
     }
 
-    /// Whether a clean election may choose the broker.
+    /// Whether the broker is in the ISR or the ELR, and so may win a clean leader election.
     pub fn is_candidate(&self, broker: BrokerId) -> bool {
         self.state.isr.contains(&broker) || self.state.elr.contains(&broker)
     }
@@ -402,12 +406,12 @@ impl std::fmt::Display for PartitionView<'_> {
     }
 }
 
-/// Each broken rule, with the details.
+/// The violated invariants, as pairs of the rule and a description of the violation.
 pub type Broken = Vec<(&'static str, String)>;
 
-/// One rule.
+/// A rule that must hold throughout a simulation run.
 pub trait Invariant {
-    /// The rule in a few words.
+    /// A short description of the invariant, used in violation reports.
     fn rule(&self) -> &'static str;
 
     /// Checks an observation. Returns a description of the violation, if there is one.
@@ -417,7 +421,7 @@ pub trait Invariant {
 /// The set of all invariants.
 pub struct Invariants {
     rules: Vec<Box<dyn Invariant>>,
-    /// Partitions that are exempt from the checks.
+    /// Damaged partitions, which are exempt from the invariant checks.
     damaged: BTreeSet<Key>,
 }
 

@@ -3,8 +3,8 @@
 use super::{Invariant, Observation};
 use std::collections::BTreeSet;
 
-/// A producer id is never reused, even across a restart. Otherwise a broker would take one producer's batches for
-/// duplicates of another's.
+/// Checks that no producer id is reused, even across a restart. Otherwise a broker would mistake one producer's batches
+/// for duplicates of another's.
 #[derive(Debug, Default)]
 pub struct ProducerIds {
     allocated: BTreeSet<i64>,

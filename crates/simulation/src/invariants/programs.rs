@@ -5,9 +5,9 @@ use super::StoredReplicas;
 use headwater_types::{TopicId, TopicPartition};
 use std::collections::BTreeMap;
 
-/// Once a broker has served a record, or acknowledged it with `acks=all`, the record keeps its offset: in every later
-/// response, and on the disk of every replica that may be elected. Compaction may still remove the record. Offsets
-/// before the log start offset are not checked, because retention and DeleteRecords move it.
+/// Checks that a record keeps its offset once a broker has served it or acknowledged it with `acks=all`. This must hold
+/// in every later response, and on the disk of every electable replica. Compaction may still remove the record. Offsets
+/// before the log start offset are not checked, because retention and DeleteRecords advance that offset.
 #[derive(Debug, Default)]
 pub struct KeptRecords {
     /// The digest of each record by its topic, partition and offset.
@@ -15,7 +15,7 @@ pub struct KeptRecords {
 }
 
 impl KeptRecords {
-    /// The rule in a few words.
+    /// The description of this invariant in violation reports.
     pub const RULE: &str = "a record that a program has written or read stays";
 
     /// Remembers a record that a broker has acknowledged or served. Returns false if a different record was seen at
@@ -25,7 +25,8 @@ impl KeptRecords {
         *records.entry(offset).or_insert(content) == content
     }
 
-    /// Names the first record that a disk has lost or changed.
+    /// Describes the first known record that is missing or different on a replica that could become leader. `None` if
+    /// all match.
     pub fn check(&self, stored: &StoredReplicas<'_>) -> Option<String> {
         let StoredReplicas { partition, replicas, is_compacted, .. } = stored;
         let known = self.known.get(&partition.id.topic)?.get(&partition.id.partition.0)?;
@@ -43,7 +44,7 @@ impl KeptRecords {
         })
     }
 
-    /// Whether the rule needs the contents of a topic's replicas.
+    /// Whether any record of this topic is tracked. If so, the check needs the contents of the topic's replicas.
     pub fn covers(&self, topic: TopicId) -> bool {
         self.known.contains_key(&topic)
     }

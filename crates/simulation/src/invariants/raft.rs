@@ -8,7 +8,7 @@ use headwater_controller::messages::RaftMessage;
 use headwater_types::{BrokerId, EndOffset};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Kinds of messages, as the crate `raft` numbers them.
+/// The numeric message types of the `raft` crate.
 const APPEND: u32 = 3;
 const APPENDED: u32 = 4;
 const REQUEST_VOTE: u32 = 5;
@@ -46,7 +46,7 @@ fn breaks_promise(message: &RaftMessage, durable: HardState, last_index: u64) ->
     durable.term < message.term || durable.term == message.term && !is_held
 }
 
-/// A voter gives one vote in a term.
+/// Checks that each voter votes for at most one candidate per term.
 #[derive(Debug, Default)]
 pub struct OneVote {
     /// The candidate that received each vote, keyed by voter and term.
@@ -87,7 +87,7 @@ impl Invariant for OneController {
     }
 }
 
-/// Entries with the same index and term have the same content, in messages and on disks.
+/// Checks that Raft entries with the same index and term have the same content, both in messages and on disk.
 #[derive(Debug, Default)]
 pub struct SameEntries {
     entries: BTreeMap<(u64, u64), Bytes>,
@@ -115,8 +115,8 @@ impl Invariant for SameEntries {
     }
 }
 
-/// A Raft leader has all entries that earlier leaders have committed. So the entries of its own term must have higher
-/// indexes.
+/// Checks that a Raft leader has all entries that earlier leaders committed: the entries of its own term must have
+/// higher indexes than those.
 #[derive(Debug, Default)]
 pub struct CompleteController {
     /// The highest commit index that the leader of each term has sent.
@@ -170,8 +170,8 @@ impl Invariant for DurablePromises {
     }
 }
 
-/// A running voter's disk still holds its earlier vote and acknowledged entries, however often the voter has crashed
-/// since.
+/// Checks that a running voter's disk still holds the vote that it cast and the entries that it acknowledged, even
+/// after crashes.
 #[derive(Debug, Default)]
 pub struct KeptPromises {
     promises: BTreeMap<BrokerId, Promises>,
@@ -179,7 +179,7 @@ pub struct KeptPromises {
 
 #[derive(Debug, Default)]
 struct Promises {
-    /// The last message with a vote.
+    /// The last message in which the voter cast a vote, for itself or for another node.
     vote: Option<RaftMessage>,
     /// The voter's append response with the highest log index in its latest term.
     acknowledgement: Option<RaftMessage>,
@@ -262,10 +262,11 @@ impl Invariant for OneChange {
     }
 }
 
-/// A node that has lost its disk has forgotten its votes and its entries. So it must never send under its old Raft id.
+/// A node that has lost its disk has forgotten its votes and log entries, so it must never send a message with its old
+/// Raft id.
 #[derive(Debug, Default)]
 pub struct NewIdentity {
-    /// The Raft ids that have sent messages, and whether their disks are lost.
+    /// For each Raft id that has sent a message, whether its node has since lost its disk.
     is_lost: BTreeMap<u64, bool>,
 }
 

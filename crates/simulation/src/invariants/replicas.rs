@@ -27,7 +27,7 @@ impl StoredReplicas<'_> {
     }
 }
 
-/// The disk of each replica that is in sync or eligible holds all committed records.
+/// Checks that every replica in the ISR or the ELR has all committed records on disk.
 #[derive(Debug)]
 pub struct CommittedIsHeld;
 
@@ -48,8 +48,8 @@ impl Invariant for CommittedIsHeld {
     }
 }
 
-/// A replica's log start offset stays at 0, unless DeleteRecords or retention applies to its topic. A consumer would
-/// notice a follower's missing records only after an election.
+/// Checks that a replica's log start offset stays at 0, unless DeleteRecords or retention applies to its topic. It
+/// inspects the replicas directly, because a consumer would notice a follower's missing records only after an election.
 #[derive(Debug)]
 pub struct KeptFronts;
 
@@ -80,7 +80,8 @@ impl Invariant for SameRecords {
     fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
         let Observation::Stored(stored) = *observation else { return None };
         let partition = stored.partition;
-        // Fast path: the replicas are usually equal, which is far cheaper to check.
+        // Fast path: usually all replicas hold identical records, and checking that is far cheaper than the per-offset
+        // comparison below.
         let (_, first) = stored.replicas.first()?;
         if stored.replicas.iter().skip(1).all(|(_, other)| other.records == first.records) {
             return None;
@@ -112,8 +113,8 @@ impl Invariant for SameRecords {
     }
 }
 
-/// Compacted replicas that end at the high watermark give the same newest record for each key, and have deleted the
-/// same keys.
+/// Checks that the compacted replicas whose logs end at the high watermark agree on the latest record of each key, and
+/// on which keys are deleted.
 #[derive(Debug)]
 pub struct SameTables;
 
@@ -161,8 +162,8 @@ impl Invariant for EpochsInOrder {
     }
 }
 
-/// A log's leader epoch cache matches the epoch of each batch. Otherwise followers would truncate their logs at wrong
-/// offsets.
+/// Checks that a log's leader epoch cache matches the epoch of each batch. Otherwise followers would truncate their
+/// logs at wrong offsets.
 #[derive(Debug)]
 pub struct EpochsMatchBatches;
 

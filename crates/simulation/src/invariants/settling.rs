@@ -28,7 +28,7 @@ impl Settles {
         Self { rule: "everything comes to rest once faults are over", deadline }
     }
 
-    /// The rule in a few words.
+    /// A short description of the rule.
     pub fn rule(self) -> &'static str {
         self.rule
     }

@@ -4,7 +4,7 @@ use super::{Invariant, Observation};
 use headwater_types::TopicId;
 use std::collections::BTreeMap;
 
-/// The id of a topic is never used again.
+/// Checks that no topic id is ever reused.
 #[derive(Debug, Default)]
 pub struct TopicIds {
     names: BTreeMap<TopicId, String>,

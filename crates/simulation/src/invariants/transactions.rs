@@ -7,14 +7,16 @@ use headwater_node::TRANSACTIONS_TOPIC;
 use headwater_types::{PartitionIndex, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The committed markers of all replicas, each with whether it raises its producer's epoch.
+/// Returns the commit and abort markers in the committed part of every replica's log. Each comes with a flag that is
+/// true if the marker bumps the producer epoch.
 fn markers<'a>(stored: &'a StoredReplicas<'_>) -> impl Iterator<Item = (TxnMarker, bool)> + 'a {
     stored.replicas.iter().flat_map(|(broker, replica)| {
         replica.markers.range(..stored.committed_on(*broker, replica).0).map(|(_, marker)| *marker)
     })
 }
 
-/// A transaction has one outcome in all partitions and offsets (invariant I9).
+/// Checks that a transaction has the same outcome, commit or abort, for all its partitions and offset commits
+/// (invariant I9).
 ///
 /// This checks only transaction protocol V2. In V1 a producer epoch has many transactions, and only the bank workload's
 /// `Ledger` can tell them apart.
@@ -72,8 +74,8 @@ impl Invariant for StableOffsets {
     }
 }
 
-/// A transaction ends with the same marker on all replicas. If compaction removed the marker before the records, the
-/// producer's next marker would decide their outcome.
+/// A transaction must end with the same transaction marker on all replicas. This catches compaction that removes a
+/// marker before the transaction's records, which would let the producer's next marker decide their outcome.
 #[derive(Debug)]
 pub struct SameEndings;
 
@@ -144,15 +146,16 @@ impl Invariant for IndexedAborts {
     }
 }
 
-/// Each transaction marker has a committed PrepareCommit or PrepareAbort record. This is checked after the workload has
-/// ended, unless compaction has removed such records.
+/// Checks that each transaction marker has a committed PrepareCommit or PrepareAbort record in `__transaction_state`.
+/// The check runs after the workload has ended, and is skipped if compaction has removed such records.
 #[derive(Debug, Default)]
 pub struct PreparedMarkers {
     markers: BTreeSet<TxnMarker>,
     decisions: BTreeSet<TxnMarker>,
     /// For each partition of `__transaction_state`, whether a replica had all its records at the last check.
     is_whole: BTreeMap<PartitionIndex, bool>,
-    /// Whether the controller quorum was recovered from a survivor, which may lose Prepare records.
+    /// Whether the controller quorum was rebuilt from a surviving node. Such a recovery may lose PrepareCommit and
+    /// PrepareAbort records.
     is_recovered: bool,
 }
 
@@ -197,8 +200,8 @@ impl Invariant for PreparedMarkers {
     }
 }
 
-/// A transaction ends at most 10 s after its timeout (invariant I15). A reader passes its fetch responses to this
-/// check.
+/// Checks that a transaction ends at most 10 s after its timeout (invariant I15), using the last stable offsets in a
+/// reader's fetch responses.
 #[derive(Debug, Default)]
 pub struct TransactionsEnd {
     /// For each partition with an open transaction: its last stable offset, and when that was first seen.
@@ -206,10 +209,11 @@ pub struct TransactionsEnd {
 }
 
 impl TransactionsEnd {
-    /// The rule in a few words.
+    /// A short description of this invariant, used to report violations.
     pub const RULE: &str = "a transaction ends soon after its timeout";
 
-    /// Returns for how long an open transaction has held a partition at this last stable offset.
+    /// Returns how long an open transaction has kept the partition's last stable offset at `stable`. Returns 0 if that
+    /// offset has reached the high watermark.
     pub fn observe(
         &mut self,
         partition: i32,
@@ -240,7 +244,7 @@ mod tests {
         (ProducerId(9), ProducerEpoch(1), commits)
     }
 
-    /// Whether a rule is broken by a replica with two committed records.
+    /// Whether `rule` reports a violation for `replica`, with its log end and high watermark set to 2.
     fn breaks(rule: &mut dyn Invariant, topic: &str, replica: Replica) -> bool {
         let (state, end) = (PartitionImage::default(), EndOffset(2));
         let replica = Replica { end, high_watermark: end, ..replica };

@@ -1,10 +1,9 @@
-//! Checks committed records that would be lost in a power cut.
+//! Checks that each broker keeps track of the topics whose committed records it would lose in a power cut.
 
 use super::{Invariant, Observation};
 
-/// Each broker keeps an on-disk list of topics that may have committed records that are not fsynced. A topic must be in
-/// that list while its replica has such records. After a crash, only this list shows the controller that it must not
-/// elect the replica.
+/// Checks that a topic is in a broker's on-disk list of unsynced topics while that broker's replica has committed
+/// records that are not fsynced. After a crash, only this list tells the controller not to elect the replica.
 #[derive(Debug)]
 pub struct UnsyncedIsListed;
 

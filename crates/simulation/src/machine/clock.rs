@@ -9,7 +9,7 @@ const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 /// A machine's wall clock and monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock {
-    /// How far the wall clock is ahead, in ms.
+    /// How far the wall clock is ahead of the true simulated time, in ms.
     offset_ms: i64,
     /// The drift of the monotonic clock, in parts per million. A positive value makes it run fast.
     drift_ppm: i64,
@@ -36,7 +36,8 @@ impl Clock {
         }
     }
 
-    /// The true time at which the monotonic clock reaches `monotonic_ms`, rounded up slightly.
+    /// Converts a time on this machine's drifting monotonic clock to simulation time. Adds 1 ms, so that the result is
+    /// never too early.
     pub fn when(&self, monotonic_ms: u64) -> Micros {
         let own_us = i128::from(monotonic_ms) * 1_000;
         let true_us = own_us * 1_000_000 / i128::from(1_000_000 + self.drift_ppm) + 1_000;

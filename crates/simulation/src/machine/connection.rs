@@ -10,21 +10,21 @@ use std::collections::VecDeque;
 /// The maximum request size, in bytes.
 const FRAME_BYTES_MAX: usize = 8 << 20;
 
-/// One connection.
+/// The broker's end of one simulated connection.
 #[derive(Debug)]
 pub struct ServerConnection {
     pipe: PipeId,
     received: BytesMut,
     /// Responses that have not been written to the socket yet.
     outgoing: VecDeque<Reply>,
-    /// Whether the socket is full. A retry is scheduled in that case.
+    /// Whether the socket's send buffer is full. If so, a retry of the write is scheduled.
     blocked: bool,
     /// Whether the peer that opened this connection is another broker.
     pub(super) is_of_broker: bool,
 }
 
 impl ServerConnection {
-    /// A connection that has received nothing yet.
+    /// Creates a connection on `pipe`, with empty buffers.
     pub fn new(pipe: PipeId) -> Self {
         Self {
             pipe,

@@ -19,7 +19,7 @@ pub enum Waiter {
     Request(Ticket),
     /// This broker's replication logic, which waits for the result of its ISR changes.
     AlterPartition,
-    /// The broker's startup.
+    /// The broker's startup sequence waits for the result.
     Start,
     /// The broker's controlled shutdown.
     Stop,
@@ -53,7 +53,7 @@ pub struct ControllerEffects {
 }
 
 impl<'a> ControllerEnvironment<'a> {
-    /// The environment at time `now`.
+    /// Creates the controller driver's environment for the time `now`.
     pub fn new(node: &'a Node, now: Now, random: &'a mut Random, out: &'a mut Outbox) -> Self {
         Self { node, now, random, out, effects: ControllerEffects::default() }
     }

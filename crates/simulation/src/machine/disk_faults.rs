@@ -61,14 +61,14 @@ impl Machine {
         !self.decayed_files.is_empty()
     }
 
-    /// Whether `decay` has damaged the journal or a checkpoint file of this log directory. Such damage can also affect
-    /// logs that have no files of their own.
+    /// Whether `decay` has corrupted the journal or a checkpoint file of this log directory. Such corruption can affect
+    /// even a log that has no partition files yet.
     pub(crate) fn has_decayed_log_dir(&self, dir: &Path) -> bool {
         self.decayed_files.iter().any(|file| file.parent() == Some(dir))
     }
 
-    /// Whether a file is in a partition directory whose topic id `decay` has damaged. A broker never removes the
-    /// directory of an unknown topic.
+    /// Whether a file is in a partition directory whose `partition.metadata` was damaged by `decay`. Such a file may be
+    /// left behind, because a broker never removes a directory with an unknown topic id.
     pub(crate) fn may_be_stray(&self, file: &Path) -> bool {
         self.decays() && self.decayed_files.contains(&file.with_file_name("partition.metadata"))
     }
@@ -89,7 +89,8 @@ impl Machine {
         if self.process.is_none() {
             return;
         }
-        // Cancel planned crashes. Otherwise the broker could be killed, and restart with data that is not on the disk.
+        // Cancel planned crashes. Otherwise the broker could be killed, and on restart read cached data that the failed
+        // fsync never wrote to disk.
         let _ = self.take_planned_crash();
         self.planned_startup_crash = None;
         let number = self.disk.syncs() + syncs;
@@ -109,12 +110,12 @@ impl Machine {
         self.disk.plan_failures(|plan| plan.capacity_bytes = capacity);
     }
 
-    /// Whether nothing is wrong with the disk.
+    /// Whether the disk has neither an injected fsync failure nor a space limit.
     pub(super) fn is_disk_healthy(&self) -> bool {
         !self.has_failing_sync() && self.capacity.is_none()
     }
 
-    /// Makes syncs slow until `until`.
+    /// Slows down the disk's fsyncs until the given time.
     pub fn slow_disk(&mut self, until: Micros) {
         self.slow_until = self.slow_until.max(until);
     }

@@ -17,7 +17,7 @@ const LENGTH_BYTES: usize = 4;
 pub struct Envelope {
     /// The correlation id of a request and its response, or 0 if no response is expected.
     pub correlation_id: u64,
-    /// The content.
+    /// The message's payload.
     pub body: Body,
 }
 
@@ -26,7 +26,8 @@ pub struct Envelope {
 pub enum Body {
     /// A Raft message.
     Raft(RaftMessage),
-    /// A node that does not vote yet describes its metadata directory, and asks about the receiver's.
+    /// Sent by a node that is not a voter yet. It describes the sender's metadata directory, and asks the receiver to
+    /// describe its own.
     ReportRequest(Report),
     /// The response to `ReportRequest`.
     ReportResponse(Report),
@@ -36,7 +37,7 @@ pub enum Body {
     SnapshotResponse(SnapshotChunk),
     /// A command for the active controller.
     Submit(OpenCommand),
-    /// The response to `Submit`, and an end offset of the metadata log that includes the command's effect.
+    /// The response to `Submit`, and the metadata log offset that a node must reach to see the command's effect.
     Outcome(OpenOutcome, EndOffset),
     /// A broker's heartbeat for the active controller.
     HeartbeatRequest(Heartbeat),

@@ -1,9 +1,9 @@
-//! A hung disk. The threads that wait for it finish no work until it is released.
+//! Simulates a hung disk. Work that needs the disk is deferred until the hang ends.
 
 use super::{Machine, Timer};
 
 impl Machine {
-    /// The disk hangs from now on.
+    /// Makes the disk hang until `release_disk` is called.
     pub(crate) fn hang_disk(&mut self) {
         self.held = Some(Vec::new());
     }

@@ -59,7 +59,7 @@ pub struct Broken {
 }
 
 impl Links {
-    /// Links to other controllers, by their Raft ids.
+    /// Creates an idle link to each of the other controllers. `peers` yields their Raft ids and machines.
     pub fn new(peers: impl Iterator<Item = (u64, MachineId)>) -> Self {
         let link = |(peer, machine)| {
             let state = State::Idle { not_before: 0 };
@@ -130,7 +130,7 @@ impl Links {
         broken
     }
 
-    /// Records the pipe of a connection attempt that has started.
+    /// Records that a connection attempt to `peer` has started on the simulated socket `pipe`.
     pub fn connecting(&mut self, peer: u64, pipe: PipeId, now: Micros) {
         if let Some(link) = self.peers.get_mut(&peer) {
             link.state = State::Opening { pipe, until: now + CONNECT_TIME_MAX };
@@ -145,7 +145,7 @@ impl Links {
         }
     }
 
-    /// Another controller has connected.
+    /// Registers an incoming connection from another controller.
     pub fn accept(&mut self, pipe: PipeId) {
         self.accepted.insert(pipe, BytesMut::new());
     }
@@ -165,7 +165,7 @@ impl Links {
         envelopes.flatten().map(|envelope| (peer, envelope)).collect()
     }
 
-    /// A connection is gone, or was refused.
+    /// Handles a closed or refused connection. Returns the broken link if this node opened the connection.
     pub fn closed(&mut self, pipe: PipeId, now: Micros) -> Option<Broken> {
         if self.accepted.remove(&pipe).is_some() {
             return None;
@@ -194,7 +194,7 @@ impl Link {
 
     fn end(&mut self, now: Micros) {
         self.received.clear();
-        // Drop the queue, because Raft retransmits its messages, and the other requests have failed.
+        // Drop the unsent messages. Raft retransmits its own, and all other requests fail with the connection.
         self.waiting.clear();
         if now.saturating_sub(self.started_at) > STABLE_AFTER {
             self.backoff = BACKOFF_MIN;

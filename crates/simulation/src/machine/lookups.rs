@@ -1,4 +1,5 @@
-//! Reads a damaged log on a copy of the disk, because clients would rarely fetch the few offsets that reveal a bug.
+//! Checks a damaged log by reading it directly from a copy of the disk. A bug may show at only a few offsets, which the
+//! simulated clients would rarely fetch.
 
 use super::Machine;
 use crate::agenda::Micros;
@@ -8,8 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 impl Machine {
-    /// Reads a copy of the log that `index` belongs to, once from each offset. `restored_bit` is a flipped bit of the
-    /// index to restore first. Returns the offset at which each read began, or `None` if the log cannot be read.
+    /// Looks up every offset in a copy of the log that owns the index file `index`. If `restored_bit` is set, that
+    /// corrupted bit of the index is flipped back first. Returns the offset at which each read began, or `None` if the
+    /// log cannot be read.
     pub(crate) fn lookups(
         &self,
         index: &Path,
@@ -21,7 +23,7 @@ impl Machine {
             copy.flip_bit(index, bit);
         }
         self.with_log_of(copy, index, now, |log| {
-            // Read backwards, because sequential reads would not use the index.
+            // Look up the offsets in descending order to exercise the index, which sequential reads bypass.
             let offsets = (log.log_start().0..log.log_end().0).rev();
             let firsts: Option<_> = offsets.map(|offset| look_up(log, Offset(offset))).collect();
             firsts.filter(|_| log.damage().is_none())

@@ -37,26 +37,26 @@ use std::sync::Arc;
 pub const CONTROLLER_TICK: Micros = 100 * MS;
 /// The interval between retries of a write while the disk is full, as in the real server.
 const FULL_RETRY: Micros = 500 * MS;
-/// How long a command waits for an active controller, as in the shell.
+/// How long a command waits for an active controller, as in the real server.
 const LEADER_WAIT: Micros = 10 * SECOND;
-/// How long a forwarded command may take, as in the shell.
+/// The timeout of a command forwarded to the active controller, as in the real server.
 const FORWARD_TIME_MAX: Micros = 30 * SECOND;
-/// The timeout of all other requests to a peer, as in the real controller.
+/// The timeout of any request to a peer except a forwarded command, as in the real controller.
 const REQUEST_TIMEOUT: Micros = 2 * SECOND;
 /// How long a command's result waits for this node's own metadata to catch up, as in the real controller.
 const APPLY_TIME_MAX: Micros = 5 * SECOND;
-/// The heartbeat interval while the broker is not active, as in the shell.
+/// The heartbeat interval while the broker is not active, as in the real server.
 const INACTIVE_HEARTBEAT_INTERVAL: Micros = 100 * MS;
 /// How long a stopping broker waits for other brokers to take over its partition leaderships, as in the real server.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Micros = 3 * SECOND;
-/// How long a stopping active controller waits for another one to become active, as in the real shell.
+/// How long the active controller waits at shutdown for its successor's election, as in the real server.
 const ELECTION_TIME_MAX: Micros = SECOND;
 
 /// The context in which a quorum member (one machine's controller) runs.
 pub struct MemberContext<'a> {
     /// The broker.
     pub node: &'a Node,
-    /// The time.
+    /// The true simulated time.
     pub now: Micros,
     /// The time according to the machine's clocks.
     pub local_now: Now,
@@ -203,7 +203,7 @@ impl Member {
         Ok(member)
     }
 
-    /// Whether the broker takes requests of clients.
+    /// Whether the broker accepts client requests.
     pub fn serves(&self) -> bool {
         matches!(self.joining, JoinState::Serving | JoinState::ReportingFailedLogDirs)
     }
@@ -480,7 +480,8 @@ impl Member {
             .in_flight
             .values()
             .any(|in_flight| matches!(in_flight.kind, RequestKind::Heartbeat));
-        // A broker that was paused learns from its metadata that it is fenced, and sends a heartbeat at once.
+        // If the metadata shows this broker as fenced, for example after a pause, send a heartbeat without waiting for
+        // the interval.
         let is_fenced = || {
             let view = context.node.view();
             view.image.broker(context.node.me()).is_none_or(|own| own.fenced)

@@ -1,4 +1,4 @@
-//! Faults of a machine's metadata directory, and the repairs that the docs tell an operator to make.
+//! Injects faults into a machine's metadata directory, and simulates the documented operator repairs.
 
 use super::Machine;
 use crate::agenda::Micros;
@@ -75,7 +75,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Does what `headwater quorum recover --execute` does, while no broker runs.
+    /// Runs the equivalent of `headwater quorum recover --execute` on this machine. Its broker must be stopped.
     pub(crate) fn recover_quorum(&mut self, now: Micros) -> Result<(), RecoveryError> {
         let (server, now_ms) = (&self.config.server, self.clock.now(now).wall_ms);
         let disk = Arc::new(self.disk.clone());

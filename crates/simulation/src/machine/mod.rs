@@ -58,8 +58,8 @@ pub use self::TxnMarker as Ending;
 const SYNC_TIME: Micros = 230;
 /// How long a sync usually takes while the disk is slow.
 const SLOW_SYNC_TIME: Micros = 300 * MS;
-/// The longest delay of a controller command while the disk is slow. It exceeds the timeout of the requests that wait
-/// for it.
+/// The longest delay of a controller command while the disk is slow. Requests that wait for such a command can time out
+/// first.
 pub const SLOW_COMMANDS_TIME: Micros = 9 * SECOND;
 /// How long a broker usually takes to start.
 const START_TIME: Micros = 30 * MS;
@@ -71,7 +71,7 @@ pub struct MachineConfig {
     pub id: MachineId,
     /// The broker's configuration.
     pub server: Arc<ServerConfig>,
-    /// The number of the broker's workers.
+    /// How many workers the broker has.
     pub workers: u16,
     /// The size of each of a log directory's two journal files, in bytes.
     pub journal_bytes: u64,
@@ -90,7 +90,7 @@ pub enum ScheduledTask {
     Tick,
     /// Periodic housekeeping: applies retention, deletes files and writes checkpoints.
     Housekeeping,
-    /// A worker processes the wake-ups in its mailbox.
+    /// The worker with this index processes the wake-ups in its mailbox.
     Mail(usize),
     /// A parked request of a worker reaches its deadline.
     Deadline(usize),
@@ -104,15 +104,15 @@ pub enum ScheduledTask {
     DiskDone(Completion),
     /// The group coordinator's timer fires for the groups stored in this partition of the offsets topic.
     Attend(i32),
-    /// Other work that the node has scheduled.
+    /// One of the node's other timers fires.
     Due(headwater_node::Timer),
     /// A background task, which a real broker runs on another thread.
     Errand(BackgroundTask),
     /// A tick of a controller that has peers.
     ControllerTick,
-    /// The disk runs a job of a controller that has peers.
+    /// Runs a controller's disk job. Used only in a multi-node quorum.
     ControllerJob(DiskJob),
-    /// A snapshot of the metadata is written.
+    /// Writes a metadata snapshot.
     Snapshot(SnapshotJob),
     /// The replica fetcher checks whether it has anything to fetch from this leader.
     Replicate(BrokerId),
@@ -163,14 +163,15 @@ impl std::fmt::Debug for ScheduledTask {
 pub enum Timer {
     /// Scheduled work of one incarnation of the broker.
     Todo {
-        /// The incarnation that scheduled the work.
+        /// The incarnation of the broker process that scheduled the task.
         life: u32,
         /// The number that identifies the `ScheduledTask`.
         number: u64,
     },
-    /// The broker is started, if none runs.
+    /// Starts the broker, unless it is already running.
     Start {
-        /// The machine's incarnation when the timer was set. The timer is ignored if that has changed.
+        /// The broker's incarnation when the timer was set. The timer is ignored if the broker has started or stopped
+        /// since.
         life: u32,
     },
 }
@@ -189,14 +190,14 @@ pub enum End {
     Stop,
 }
 
-/// The end of a broker process.
+/// How and why a broker process terminated.
 #[derive(Clone, Debug)]
 pub struct Ended {
     /// How the process ended.
     pub end: End,
     /// The reason, if the process exited by itself.
     pub why: Option<String>,
-    /// Whether a sync failure had been injected into its disk.
+    /// Whether an fsync failure had been injected into the machine's disk.
     pub lied: bool,
 }
 
@@ -212,7 +213,7 @@ pub struct StepEffects {
     pub ended: Option<Ended>,
     /// The events that an operator would see in the broker's log.
     pub facts: Vec<NodeEvent>,
-    /// Rules that were broken, and how.
+    /// The invariant violations, each as the rule's name and a description.
     pub broken: Vec<(&'static str, String)>,
     /// Copies of the messages that the controller has sent.
     pub raft_messages: Vec<RaftMessage>,
@@ -220,7 +221,7 @@ pub struct StepEffects {
     pub observed: Vec<Observed>,
 }
 
-/// One machine.
+/// A simulated machine, with its disk, clock and broker process.
 pub struct Machine {
     config: MachineConfig,
     disk: MemoryDisk,
@@ -231,12 +232,12 @@ pub struct Machine {
     /// The scheduled tasks by number. They are boxed, because a `BTreeMap` moves its values on insertion and removal.
     tasks: BTreeMap<u64, Box<ScheduledTask>>,
     task_number: u64,
-    /// The crash that is planned for a disk operation, and the downtime after it.
+    /// The crash that a future disk operation will trigger, and the downtime after the crash.
     planned_crash: Option<(End, Micros)>,
     /// The crash that is planned for the next startup, and the disk operation at which it happens.
     planned_startup_crash: Option<(End, u64)>,
     slow_until: Micros,
-    /// While the disk hangs: the work that waits for it.
+    /// The work that is blocked on a hung disk. `None` unless the disk is hung.
     held: Option<Vec<Timer>>,
     paused_until: Micros,
     random: Random,
@@ -247,11 +248,11 @@ pub struct Machine {
     failing_sync: Option<u64>,
     /// The number of syncs that failed before `failing_sync`.
     failed_syncs: u64,
-    /// Bytes that the disk may hold, while it is nearly full.
+    /// The disk's capacity in bytes while a nearly full disk is simulated.
     capacity: Option<u64>,
     /// Whether the failure of a log directory was already reported.
     has_reported_failure: bool,
-    /// During a controlled shutdown, the downtime that follows it.
+    /// How long the broker stays down after the controlled shutdown that is in progress, if any.
     shutdown_downtime: Option<Micros>,
     /// The partitions whose local replicas were damaged, while other machines kept good copies.
     decayed: Vec<Damage>,
@@ -297,7 +298,7 @@ impl Machine {
         &self.disk
     }
 
-    /// The clocks.
+    /// The machine's simulated clock.
     pub fn clock(&self) -> &Clock {
         &self.clock
     }
@@ -307,12 +308,12 @@ impl Machine {
         self.clock.set(offset_ms);
     }
 
-    /// The broker, while one runs.
+    /// The broker process, or `None` while it is down.
     pub fn process(&mut self) -> Option<&mut Process> {
         self.process.as_mut()
     }
 
-    /// The node, while a broker runs.
+    /// The running broker's `Node`, or `None` if the broker is down.
     pub fn node(&self) -> Option<&Arc<Node>> {
         self.process.as_ref().map(Process::node)
     }
@@ -322,18 +323,18 @@ impl Machine {
         self.process.as_ref().is_some_and(|process| process.serves() && process.is_voter())
     }
 
-    /// How the machine is set up.
+    /// The machine's configuration.
     pub fn config(&self) -> &MachineConfig {
         &self.config
     }
 
-    /// The broker's incarnation counter. It rises with each start and each end.
+    /// The broker's incarnation counter, which is incremented each time its process starts or exits.
     #[doc(alias = "life")]
     pub fn incarnation(&self) -> u32 {
         self.incarnation
     }
 
-    /// The error of the last start, if it failed.
+    /// The reason why the broker's last startup failed, if it did.
     pub fn refused(&self) -> Option<&str> {
         self.start_error.as_deref()
     }
@@ -343,13 +344,14 @@ impl Machine {
         self.paused_until = self.paused_until.max(until);
     }
 
-    /// The end of the pause, if the broker is paused.
+    /// The time at which the broker resumes, or `None` if it is not paused.
     pub fn paused_until(&self, now: Micros) -> Option<Micros> {
         Some(self.paused_until).filter(|until| *until > now)
     }
 
-    /// Stops injecting faults, without undoing the damage already done. A pause is not ended early, because the
-    /// machine's timers are already postponed to its end: the broker would handle requests while no timer fires.
+    /// Stops injecting faults, without undoing the damage already done. A paused broker stays paused, because its
+    /// timers are already postponed to the end of the pause. If it resumed early, it would handle requests with no
+    /// timers firing.
     pub fn heal(&mut self) {
         self.slow_until = 0;
         self.capacity = None;
@@ -493,7 +495,7 @@ impl Machine {
     fn handle_failed_start(&mut self, reason: String, now: Micros) -> StepEffects {
         let mut effects = StepEffects::default();
         if reason.contains("move the directory") && self.metadata_damage.take().is_some() {
-            // The operator moves the directory away, as the error advises.
+            // Simulate an operator who removes the metadata directory, as the error message advises.
             self.replace_disk(self.disk.kill());
             let error = self.remove_metadata().err();
             effects
@@ -519,7 +521,8 @@ impl Machine {
         self.config.server.other_voters().next().is_none()
     }
 
-    /// Asks the broker to stop. If it needs a controlled shutdown first, it ends a while later.
+    /// Stops the broker gracefully. If a controlled shutdown is needed, the process keeps running until that has
+    /// finished.
     pub fn stop(&mut self, down: Micros, now: Micros) -> StepEffects {
         let mut step = Step::default();
         if let Some(process) = &mut self.process
@@ -531,7 +534,7 @@ impl Machine {
         self.end(End::Stop, down, now)
     }
 
-    /// Ends the broker process now.
+    /// Terminates the broker process as `end` specifies, and schedules its restart after the downtime `down`.
     pub fn end(&mut self, end: End, down: Micros, now: Micros) -> StepEffects {
         let mut effects = StepEffects::default();
         let end = match end {
@@ -573,7 +576,8 @@ impl Machine {
                 }
                 effects.outputs.append(&mut step.outputs);
                 if self.disk.lost_power() {
-                    // A planned crash struck during the shutdown.
+                    // A scheduled crash interrupted the shutdown, so keep only the disk contents that survive that kind
+                    // of crash.
                     match doom {
                         Some((End::PowerCut { seed }, _)) => {
                             self.replace_disk(power::cut(&self.disk, seed));
@@ -597,7 +601,8 @@ impl Machine {
         self.shutdown_downtime = None;
     }
 
-    /// Switches to the disk as the next broker process finds it. A full disk stays full.
+    /// Replaces the machine's disk with `disk`, which the next broker process will use. The capacity limit carries
+    /// over, so a full disk stays full.
     fn replace_disk(&mut self, disk: MemoryDisk) {
         // Drop the submitted tasks, because they keep the old disk alive.
         while self.disk.take_submitted().is_some() {}
@@ -678,7 +683,8 @@ impl Machine {
             _ => None,
         });
         if let Some(reason) = dies {
-            // A sync has failed, so the page cache may hold data that the disk lacks. Restart the whole machine.
+            // The broker exits because a sync has failed. Simulate a power cut, to discard any data that is in the page
+            // cache but not on disk.
             let seed = self.random.draw();
             let mut effects = self.end(End::PowerCut { seed }, 3 * SECOND, now);
             if let Some(ended) = &mut effects.ended {

@@ -9,14 +9,14 @@ use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::sync::Arc;
 
-/// Something that a broker has sent or received in a step.
+/// A broker event that the simulation observed during a step.
 #[derive(Debug)]
 pub enum Observed {
     /// The broker asked the controller to change an ISR.
     Wish(PartitionAlteration),
     /// The broker received a successful fetch response from a leader.
     Fetch(AnsweredFetch),
-    /// The broker appended a fetch response although it knows a newer leader epoch (KIP-320).
+    /// The broker appended records from a fetch response although it already knew of a newer leader epoch (KIP-320).
     StaleAppend(AnsweredFetch),
     /// The broker refused to start with a damaged metadata directory, and the operator removed the directory.
     MetadataLost,
@@ -46,7 +46,7 @@ impl AnsweredFetch {
         Some(view.partitions.get(&self.partition)?.status().ends?.log_end)
     }
 
-    /// The partitions of a request that its response lists without an error.
+    /// Returns one entry for each partition that the follower requested and the leader answered without an error.
     pub(super) fn all<'a>(
         leader: BrokerId,
         request: &'a FetchRequest,
@@ -75,7 +75,7 @@ impl AnsweredFetch {
     }
 }
 
-/// The open log of a leader.
+/// The observed state of a partition leader's log.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LedLog {
     /// The epoch in which the broker leads.
@@ -91,8 +91,8 @@ pub struct LedLog {
 }
 
 impl Machine {
-    /// The state of a replica's log, if this broker leads the partition and its disk works. Call it only for an open
-    /// log, because it would open a closed one as a side effect.
+    /// The state of a replica's log, if this broker leads the partition and its disk has not failed. Call this only for
+    /// an open log, because the call would open a closed one as a side effect.
     pub fn led_log(&self, replica: &Partition, now: Micros) -> Option<LedLog> {
         let seen = replica.with_log(LeaderEpoch::NONE, self.clock.now(now), |view| {
             view.log.failure().is_none().then(|| LedLog {
@@ -111,7 +111,7 @@ impl Machine {
     pub fn lists_unsynced(&self, topic: TopicId) -> bool {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Lost));
         self.config.server.log_dirs.iter().any(|path| {
-            // A log directory that cannot be opened counts as listing the topic. The effect is the same: its replicas
+            // Treat a log directory that cannot be opened as if it listed the topic, because in both cases its replicas
             // are not elected.
             let Ok(folder) = self.open_copy(&disk, path) else { return true };
             folder.unsynced_at_open().is_none_or(|list| list.contains(&topic))

@@ -96,7 +96,7 @@ impl Peers {
         }
     }
 
-    /// Records the pipe of a connection attempt that has started.
+    /// Records that the connection attempt requested for `lane` has started on the simulated connection `pipe`.
     pub fn connecting(&mut self, lane: Lane, pipe: PipeId) {
         for (key, slot) in &mut self.connections {
             if lane_of(*key) == lane
@@ -126,8 +126,8 @@ impl Peers {
     pub fn connected(&mut self, key: ConnectionKey, to: MachineId, now_ms: u64) {
         let Some(slot) = self.connections.get_mut(&key) else { return };
         if let State::Opening { pipe, until_ms } = slot.state {
-            // Disable the idle timeout, because the node sends the next request only once it has processed the previous
-            // response.
+            // Disable the idle timeout. The connection is idle while the node processes a response, and must stay open
+            // for the next request.
             let config = ConnectionConfig { idle_ms_max: u64::MAX, ..ConnectionConfig::default() };
             let connection = Box::new(Connection::new(config, now_ms));
             slot.state = State::Open { pipe, to, connection, until_ms, is_sent: false };
@@ -150,7 +150,7 @@ impl Peers {
         Some((slot.request.take()?, Err("the connection is closed".to_owned())))
     }
 
-    /// All connections.
+    /// The pipes of all connections that are open or being opened.
     pub fn pipes(&self) -> Vec<PipeId> {
         let pipe = |slot: &PeerSlot| match &slot.state {
             State::Opening { pipe, .. } | State::Open { pipe, .. } => Some(*pipe),

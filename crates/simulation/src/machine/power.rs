@@ -1,4 +1,4 @@
-//! The effect of a power cut on a disk.
+//! Simulates a power cut, by deciding which of a disk's unsynced changes survive.
 
 use crate::random::Random;
 use headwater_log::{Fate, MemoryDisk, PendingEffect};

@@ -40,11 +40,12 @@ use std::sync::Arc;
 
 /// The interval of the node's tick, as in the real broker.
 const TICK_EVERY: Micros = 500 * MS;
-/// How often the controller tries again while the disk is full, as in the shell.
+/// The controller's retry interval while the disk is full, as in the real broker.
 const FULL_RETRY: Micros = 500 * MS;
-/// The maximum number of commands processed between two writes, as in the shell.
+/// The maximum number of commands that the controller processes between two metadata log writes, as in the real
+/// controller.
 const COMMANDS_AT_ONCE: usize = 1_000;
-/// Threads that open logs, as in the shell.
+/// The number of threads that open logs, as in the real broker.
 const OPEN_THREADS: usize = 4;
 /// The share of responses, per mille, that find their socket full for a while.
 const BLOCKED_PER_MILLE: u64 = 50;
@@ -71,9 +72,9 @@ pub struct Process {
     commands_due: bool,
     /// The flag that shows the node whether it has fallen behind the metadata log.
     metadata_lag: Arc<MetadataLag>,
-    /// The errors of housekeeping.
+    /// The errors reported by housekeeping tasks.
     failures: Arc<Mutex<Vec<String>>>,
-    /// When the threads of each pool are free again.
+    /// The time at which the job pool becomes free. The next two fields do the same for the other pools.
     jobs_free: Micros,
     background_free: Micros,
     opening_free: [Micros; OPEN_THREADS],
@@ -85,16 +86,16 @@ pub struct Process {
 enum Controller {
     /// This machine is the only voter.
     Alone(Box<Driver<Waiter>>),
-    /// This machine is one member of a quorum of several.
+    /// This machine is a member of a multi-node quorum.
     Member(Box<Member>),
 }
 
 /// Identifies one of a machine's outbound connections to other machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Line {
-    /// To the controller with this Raft id.
+    /// The connection to the controller with this Raft id.
     Controller(u64),
-    /// To a broker.
+    /// A connection to another broker.
     Broker(Lane),
 }
 
@@ -116,7 +117,7 @@ pub enum Output {
     Close(PipeId),
     /// Connects to another machine. The connection's id is passed to [`Process::connecting`] at once.
     Connect(Line, MachineId, Port),
-    /// The process cannot go on and ends by itself.
+    /// The process exits because of this fatal error.
     Dies(String),
     /// The process exits because it cannot join its cluster.
     Refuses(String),
@@ -124,7 +125,7 @@ pub enum Output {
     Stopped,
 }
 
-/// The results of one step.
+/// The actions, scheduled work and events that one step of a simulated broker produced.
 #[derive(Debug, Default)]
 pub struct Step {
     /// The requested actions, in order.
@@ -145,7 +146,7 @@ impl Process {
     /// Starts a broker on a disk, up to the point where it can accept connections.
     ///
     /// # Errors
-    /// The message with which the real broker would have exited.
+    /// Startup failed. The error is the message with which the real broker would have exited.
     pub fn start(
         config: &MachineConfig,
         disk: MemoryDisk,
@@ -433,9 +434,9 @@ impl Process {
                 Ok(sent) => {
                     step.outputs.extend(sent.into_iter().map(|bytes| Output::Send(pipe, bytes)));
                 }
-                // A short file is expected in a response to a follower, because followers fetch uncommitted records. A
-                // deposed leader may truncate those before it writes them to the socket. Close the connection, as the
-                // real broker does.
+                // In a response to a follower, the log file may legitimately end before the range being sent. Followers
+                // fetch uncommitted records, and a deposed leader may truncate those before it writes them to the
+                // socket. Close the connection, as the real broker does.
                 Err(error)
                     if connection.is_of_broker
                         && error.kind() == std::io::ErrorKind::UnexpectedEof =>
@@ -497,7 +498,8 @@ impl Process {
             ScheduledTask::DiskTask(token, task) => {
                 let result = self.disk.run(&task);
                 if token != NO_TOKEN {
-                    // Delay the completion, so that the broker may be killed before it arrives.
+                    // Delay the completion, so that the simulation can kill the broker after the disk task has run but
+                    // before the broker learns of it.
                     let delay = self.random.around(50);
                     step.tasks.push((delay, ScheduledTask::DiskDone(Completion { token, result })));
                 }
@@ -703,7 +705,8 @@ impl Process {
             closed = driver.close().map_err(|error| error.to_string());
         }
         self.node.stop_background();
-        // Threads finish their queued work before they exit.
+        // Run the remaining background tasks, because a real broker's threads finish their queued work before they
+        // exit.
         let mut left = VecDeque::from(left);
         let mut rounds = 0;
         while let Some(task) = left.pop_front() {

@@ -19,7 +19,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Bytes of a log that are read at once.
+/// The size of each log read, in bytes.
 const READ_BYTES: usize = 1 << 20;
 /// The size limit for decoding a batch's records. Simulated batches are far smaller.
 pub(crate) const RECORDS_BYTES_MAX: usize = 1 << 24;
@@ -29,7 +29,7 @@ pub(crate) const RECORDS_BYTES_MAX: usize = 1 << 24;
 pub struct Replica {
     /// Its topic's name.
     pub topic: String,
-    /// The first offset.
+    /// The log start offset.
     pub start: Offset,
     /// The log end offset.
     pub end: EndOffset,
@@ -46,7 +46,7 @@ pub struct Replica {
     pub epochs: Vec<LeaderEpoch>,
     /// The offset of a batch whose epoch differs from the one in the leader epoch cache.
     pub wrong_epoch: Option<Offset>,
-    /// The sequences of each batch of an idempotent producer, in the order of the log.
+    /// The producer and the range of sequence numbers of each idempotent batch, in log order.
     pub sequences: Vec<((ProducerId, ProducerEpoch), Range<i32>)>,
     /// The running broker's last stable offset, or 0 if no broker runs.
     pub last_stable: EndOffset,
@@ -55,12 +55,12 @@ pub struct Replica {
     pub snapshot: i64,
     /// Maps the first offset of each non-empty transaction to the offset of its commit or abort marker, if it has one.
     pub transactions: BTreeMap<i64, Option<i64>>,
-    /// The transaction markers by offset, each with whether its producer epoch is above that of the transaction's
-    /// records.
+    /// The transaction markers by offset. The flag is true if the marker has a higher producer epoch than the
+    /// transaction's records.
     pub markers: BTreeMap<i64, (TxnMarker, bool)>,
     /// The entries of the replica's transaction index.
     pub aborted: Vec<AbortedTransaction>,
-    /// The Prepare records of `__transaction_state` by offset.
+    /// The PrepareCommit and PrepareAbort records of `__transaction_state`, by offset.
     pub decisions: BTreeMap<i64, TxnMarker>,
 }
 
@@ -73,7 +73,7 @@ pub struct Reading {
     pub with_contents: bool,
 }
 
-/// The producer and the epoch of a transaction's markers, and whether they commit.
+/// A transaction marker: the producer id, the producer epoch, and `true` for a commit or `false` for an abort.
 #[doc(alias = "Ending")]
 pub type TxnMarker = (ProducerId, ProducerEpoch, bool);
 
@@ -105,8 +105,8 @@ impl Machine {
         strays.map(|one| one.folder.clone()).collect()
     }
 
-    /// Reads all replicas from the disk, except for the topics that `spared` selects. If `power_is_lost`, unsynced data
-    /// is left out, as after a power cut. Returns `None` if the disk cannot be trusted.
+    /// Reads all replicas from the disk, skipping topics for which `spared` returns true. If `power_is_lost`, unsynced
+    /// data is left out, as after a power cut. Returns `None` while an fsync failure is injected.
     pub fn replicas(
         &self,
         spared: impl Fn(&str) -> bool,
@@ -158,7 +158,7 @@ impl Machine {
     }
 }
 
-/// The transactions that have not ended: the epoch of each, and the keys and offsets of its records.
+/// Each producer's open transaction: its producer epoch, and the keys and offsets of its records.
 type OpenTransactions = BTreeMap<ProducerId, (ProducerEpoch, Vec<(u64, i64)>)>;
 
 impl Replica {
@@ -214,8 +214,8 @@ fn read(topic: String, reading: Reading, log: &Log) -> Result<Replica, String> {
                     replica.sequences.push((producer, header.base_sequence..end));
                 }
                 let epoch = u64::from(batch.header().leader_epoch.0.unsigned_abs());
-                // Include the batch's CRC in each record's digest, which is cheaper than hashing the values. Omit it
-                // for compacted topics, because compaction changes it.
+                // Include the batch's CRC in each record's digest, which is cheaper than hashing the values. For
+                // compacted topics, hash the values instead, because compaction changes the CRC.
                 let of_batch = epoch << 32 | if is_compacted { 0 } else { u64::from(header.crc) };
                 let held = batch.records(RECORDS_BYTES_MAX).map_err(|error| error.to_string())?;
                 for record in held.views() {

@@ -4,14 +4,14 @@ use super::Machine;
 use crate::invariants::ResourceUsage;
 use headwater_node::IN_FLIGHT_MAX;
 
-/// The bytes by which a journal file may exceed its configured size, because it always accepts one whole commit after
-/// its initial `opening` bytes.
+/// How far a journal file may exceed its configured size, in bytes. The first commit after the file's preamble is
+/// always written whole, even if it does not fit.
 const JOURNAL_EXCESS_BYTES: u64 = 1 << 20;
 /// The maximum factor by which the active journal file may outgrow its configured size. It grows while the other
 /// journal file cannot be reused, because many syncs are outstanding.
 const JOURNAL_GROWTH_MAX: u64 = 8;
-/// The active journal file does not grow if at most this many syncs are needed before the other journal file can be
-/// reused.
+/// The active journal file may outgrow its configured size only if more than this many fsyncs are needed before the
+/// other journal file can be reused.
 const JOURNAL_SYNCS_FEW: u64 = 128;
 
 /// The number of open files allowed per replica. The journal keeps files open until it has synced them.

@@ -21,8 +21,8 @@ impl Machine {
     /// Checks the following invariants and returns the violations. Skips the topics for which `spared` returns true.
     ///
     /// * A log's start offset, last stable offset, high watermark and end offset are in order.
-    /// * If a single machine lost power now, each log with `durability=fsync` would still reach its high watermark. In
-    ///   a cluster, that is checked with [`Machine::replicas`].
+    /// * On a standalone broker, each log with `durability=fsync` would still reach its high watermark if power were
+    ///   lost now. In a cluster, that is checked with [`Machine::replicas`].
     pub fn sweep(
         &mut self,
         spared: impl Fn(&str) -> bool,
@@ -69,7 +69,8 @@ impl Machine {
         broken
     }
 
-    /// Opens every log as the broker would after a power cut at this moment.
+    /// Checks that committed records would survive a power cut now, by opening every log on a copy of the disk that
+    /// lacks all unsynced writes.
     fn check_after_power_cut(
         &self,
         reported: &[ReportedLog],

@@ -91,7 +91,8 @@ impl Oracle {
         partition.and_then(|partition| self.coordinator_moved_at.get(&partition.0)) >= Some(&since)
     }
 
-    /// Checks a successful fetch response that a follower received.
+    /// Checks a follower's successful fetch against the leader epochs that the leader knew while the fetch was in
+    /// flight.
     pub fn fetched(&mut self, fetch: AnsweredFetch) {
         let TopicPartition { topic, partition } = fetch.partition;
         let learned = MachineId::of_broker(fetch.leader).and_then(|id| self.image_history.get(&id));
@@ -144,7 +145,8 @@ impl Oracle {
         self.unclean.extend(of_coordinators.map(|one| one.id));
     }
 
-    /// Records that a fault or a dead connection delays requests until `until`, regardless of the cluster's state.
+    /// Records that a fault or a dead connection may delay requests up to the time `until`, even if the cluster is
+    /// healthy.
     pub(crate) fn record_delay(&mut self, until: Micros) {
         self.delay_until = self.delay_until.max(until);
         self.record_disruption(until);
@@ -165,7 +167,8 @@ impl Oracle {
             && self.is_settled_for(machine, took.max(timeout + RESPONSE_TIME_MAX))
     }
 
-    /// Records that exactly these machines now form a majority that has recovered from its faults.
+    /// Records which machines form a majority that has recovered from its faults. A machine that was already in that
+    /// set keeps the time at which it joined.
     pub(crate) fn record_settled(&mut self, machines: Vec<MachineId>) {
         let since = |machine| (machine, self.settled.get(&machine).copied().unwrap_or(self.now));
         self.settled = machines.into_iter().map(since).collect();
@@ -203,7 +206,8 @@ impl Oracle {
         self.is_unclean_requested = true;
     }
 
-    /// Whether a topic's name, its settings or a program's request allow unclean elections.
+    /// Whether unclean elections are allowed for a topic: its name marks it as expecting them,
+    /// `unclean.leader.election.enable` is true for it, or a user program has requested one.
     pub(crate) fn enables_unclean_elections(&self, image: &Image, topic: TopicId) -> bool {
         let Some(topic) = image.topic(topic) else { return false };
         let inherited = || image.configs(&ConfigResource::all_brokers())?.get(UNCLEAN_ELECTIONS);
@@ -251,7 +255,7 @@ impl Oracle {
         self.unclean.contains(&partition)
     }
 
-    /// The newest metadata that any of several machines has applied.
+    /// In a multi-machine run, the newest metadata image that any machine has applied.
     pub fn image(&self) -> Option<&Arc<Image>> {
         self.image.as_ref()
     }
@@ -271,8 +275,8 @@ impl Oracle {
     }
 }
 
-/// The Raft ids of the members that vote, or will once they have caught up. Node ids would not do, because a node that
-/// has lost its disk returns as a different voter.
+/// The Raft ids of the members that vote, or will once they have caught up. A node id does not identify a voter,
+/// because a node that loses its disk returns as a different voter.
 fn voters(image: &Image) -> impl Iterator<Item = u64> + '_ {
     image.members().filter(|member| member.vote == Vote::Wanted).map(|member| member.raft_id)
 }

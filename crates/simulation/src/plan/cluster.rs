@@ -1,4 +1,4 @@
-//! The part of a plan that applies only to clusters.
+//! The part of a simulation plan that applies only to runs with several machines.
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::faults::Hazard;
@@ -18,7 +18,7 @@ pub struct ClusterPlan {
     /// The minimum time for which a minority of the machines stays down after the other faults end. `None` if all
     /// machines are healed together.
     pub minority_away: Option<Micros>,
-    /// The machine from which the quorum is recovered at the end. `None` if the quorum keeps its majority.
+    /// If set, the quorum loses its majority at the end of the run, and is recovered from this machine.
     pub survivor: Option<MachineId>,
     machines: usize,
     /// The number of racks, or 0 if the brokers have no `broker.rack`.

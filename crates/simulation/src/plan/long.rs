@@ -1,4 +1,4 @@
-//! Long runs: one cluster lives through many mixes of faults, under a light load.
+//! Plans long simulation runs, in which one lightly loaded cluster goes through many different mixes of faults.
 //!
 //! An ordinary run ends after about twenty faults. A long run finds bugs that build up over time: state that one fault
 //! leaves behind and a later fault hits, and resource leaks. It also has more faults per second of processor time.
@@ -22,7 +22,8 @@ impl Plan {
         for chapter in 1..FAULT_PHASES {
             let faults =
                 draw_faults(random.draw(), self.machines.len(), self.cluster.as_ref(), length);
-            // Only the first phase has faults during the cluster's first start.
+            // Drop the faults before `FAULTS_START`. They target the cluster's first start, which happens only in the
+            // first phase.
             let faults = faults.into_iter().filter(|fault| fault.at >= FAULTS_START);
             self.faults.extend(faults.map(|one| Fault { at: one.at + chapter * length, ..one }));
         }
@@ -32,8 +33,8 @@ impl Plan {
         self
     }
 
-    /// Under a light load the broker would rarely reach the sync that is planned to fail. So make it fail sooner, and
-    /// add another failure.
+    /// Makes each planned sync failure trigger after fewer syncs, and adds one more such failure. Under a light load
+    /// the broker would otherwise rarely sync often enough to hit them.
     fn fail_more_syncs(&mut self, random: &mut Random) {
         for fault in &mut self.faults {
             if let FaultKind::FailedSync { syncs, .. } = &mut fault.kind {

@@ -21,7 +21,7 @@ pub(super) fn draw(
     let protocol = match random.below(10) {
         0..4 => Some(GroupProtocol::Classic),
         4..8 => Some(GroupProtocol::Consumer),
-        // Mix members of both protocols in one group.
+        // `None` makes the group mix members of both protocols.
         _ => None,
     };
     let mut assignors = vec![Assignor::CooperativeSticky];

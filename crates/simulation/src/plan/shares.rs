@@ -1,4 +1,5 @@
-//! Builds the simulation plan for a share group run: a seed's cluster and faults, with few other clients.
+//! Builds the simulation plan for a share group run. It keeps the cluster and the faults that the seed generates, but
+//! only a few of the other clients.
 
 use super::{ClusterPlan, Plan};
 use crate::oracle::TopicKind;
@@ -21,7 +22,7 @@ impl Plan {
     /// The plan for [`Simulation::with_share_group`](crate::Simulation::with_share_group).
     ///
     /// # Errors
-    /// A broker's configuration is refused, which is a bug.
+    /// A generated broker config is invalid, which is a bug.
     #[doc(hidden)]
     pub fn draw_for_share_group(seed: u64, machines: usize) -> Result<Self, ServerConfigError> {
         let cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));

@@ -6,12 +6,14 @@ use crate::faults::{self, Hazard};
 use crate::oracle::TopicKind;
 use headwater_metadata::config::ServerConfigError;
 
-/// The administrator's time between two changes, in ms: longer than any run.
+/// An interval in ms that is longer than any run. It effectively disables the simulated administrator's periodic
+/// changes.
 const NEVER_MS: u64 = 1 << 32;
 
 impl Plan {
-    /// A plan with faults until `heals_at`. It keeps one of the simulator's idempotent producers, so that there is a
-    /// history to check. No fault destroys a disk, because a user's topic may have a single replica.
+    /// Generates a plan for testing a user's programs, with faults until `heals_at`. One of the simulator's idempotent
+    /// producers also runs, so that there is a history to check. No fault destroys a disk, because a user's topic may
+    /// have a single replica.
     pub(crate) fn for_programs(
         seed: u64,
         machines: usize,

@@ -156,8 +156,8 @@ impl Simulation {
         }
     }
 
-    /// Handles a leader's request to change an ISR. If it adds a follower and a `SlowJoin` fault is pending, the
-    /// follower's broker restarts before the controller gets the request.
+    /// Injects a pending `SlowJoin` fault if this ISR change adds a follower. The follower's broker then restarts
+    /// before the controller receives the change.
     pub(super) fn slow_down_join(
         &mut self,
         id: MachineId,

@@ -1,5 +1,5 @@
-//! The phases of a run: faults, a healed majority, full healing, and two full reads of all partitions. Each phase after
-//! the faults must reach its goal in bounded time.
+//! The phases of a simulation run: inject faults, heal a majority of the machines, heal the rest, and read all
+//! partitions twice. Each phase after the faults must reach its goal in bounded time.
 
 use super::recovery::RecoveryStep;
 use super::{Event, Simulation};
@@ -17,30 +17,31 @@ use headwater_metadata::image::Vote;
 const ADMIN_COMMAND_TIME_MAX: Micros = 40 * SECOND;
 /// How often the simulation checks whether the current phase has reached its goal.
 const PHASE_CHECK_INTERVAL: Micros = 200 * MS;
-/// The share of runs, per mille, in which the minority stays up with hung disks.
+/// The probability, per mille, that the unavailable minority of machines gets hung disks instead of being stopped.
 const HANGING_PER_MILLE: u64 = 400;
 /// How long a node whose disk hangs may remain an active broker or the quorum's leader.
 const HAND_OVER_TIME_MAX: Micros = 15 * SECOND;
-/// The process ids of the final readers in the history.
+/// The ids under which the history records the two readers that read all partitions at the end of a run.
 const FINAL_READERS: [Process; 2] = [Process(1_000), Process(1_001)];
 
 /// The phases of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Clients work while faults are injected.
+    /// Clients run their workloads while faults are injected.
     Faults,
     /// The faults are over, but a removed voter may still have to be added back.
     AwaitingVoters,
-    /// Clients keep running while only a majority of the machines is available. The others stay unavailable at least
-    /// until this time.
+    /// Clients keep running while a minority of the machines is unavailable. That outage lasts at least until the given
+    /// time.
     Majority(Micros),
     /// Clients finish their work in progress.
     WindingDown,
     /// All partitions are read: once, and then again after a clean restart.
     Reading(usize),
-    /// Instead of the clean restart, the quorum is recovered from one machine.
+    /// The metadata quorum is recovered from one surviving machine. This replaces the clean restart between the two
+    /// `Reading` phases.
     Recovering {
-        /// The machine that keeps its metadata.
+        /// The machine from whose metadata the quorum is recovered.
         survivor: MachineId,
         /// The current step.
         step: RecoveryStep,
@@ -165,8 +166,8 @@ impl Simulation {
         });
         away.truncate((away.len() - 1) / 2);
         self.trace.log(now, || format!("FAULT {away:?} stay away"));
-        // Hang disks only in a healthy cluster, because only then must a node with a hung disk give up its roles within
-        // the time limit.
+        // Hang disks only if the cluster is healthy. Otherwise a node with a hung disk cannot be expected to give up
+        // its roles within the time limit.
         let hangs = Random::named(self.plan.seed, "hanging disks").per_mille(HANGING_PER_MILLE)
             && self.unsettled().is_none();
         for &id in &away {
@@ -203,7 +204,7 @@ impl Simulation {
         keeper.is_none()
     }
 
-    /// Brings all machines back, and tells the clients to start no new work.
+    /// Restarts or unblocks the unavailable machines, and tells the clients to start no new work.
     fn wind_down(&mut self, now: Micros) {
         self.phase = Phase::WindingDown;
         self.oracle.record_settled(Vec::new());

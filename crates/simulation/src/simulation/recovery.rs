@@ -1,7 +1,7 @@
-//! A quorum loses its majority, and an operator recovers it from one survivor.
+//! Simulates the loss of the controller quorum's majority, and an operator's recovery from one surviving node.
 //!
-//! The survivor stops first, so it misses new leaders, broker epochs and producer ids. No client writes meanwhile, because a
-//! recovery may lose such records by design.
+//! The future survivor is stopped first, so that its metadata misses later leaders, broker epochs and producer ids. No
+//! client writes during that time, because a recovery may lose such records by design.
 
 use super::{Event, Phase, Simulation};
 use crate::agenda::{Micros, SECOND};
@@ -14,12 +14,12 @@ use crate::network::{ClientId, MachineId};
 /// itself.
 const DOWN_TIME: Micros = 600 * SECOND;
 
-/// The steps before the recovery, in their order.
+/// The steps that set up a quorum recovery, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecoveryStep {
     SurvivorStops,
-    /// The other brokers restart and allocate a producer id to this client, so that the stopped survivor's metadata
-    /// becomes stale.
+    /// The other brokers restart and allocate a producer id to this client. The survivor is stopped, so its metadata
+    /// misses these changes.
     OthersGoOn(ClientId),
     OthersStop,
 }
@@ -33,7 +33,8 @@ impl Simulation {
         self.stop(survivor, DOWN_TIME, now);
     }
 
-    /// Takes the next step, if it is due. Returns true once the quorum is recovered and all machines are starting.
+    /// Advances the quorum recovery by one step, if that is due. Returns true once the quorum is recovered and all
+    /// machines are starting.
     pub(super) fn recover(&mut self, survivor: MachineId, step: RecoveryStep, now: Micros) -> bool {
         self.oracle.record_disruption(now + self.grace_period);
         if self.settles.is_overdue(now) {

@@ -161,7 +161,7 @@ impl Simulation {
         opened.map_err(|error| self.oracle.violated(rule, format!("{}: {error}", id.host()))).ok()
     }
 
-    /// Reports a leader's open log to the invariants, and returns it.
+    /// Reports the state of a leader's open log to the invariants, and returns that state.
     fn observe_leader(
         &mut self,
         id: MachineId,
@@ -227,7 +227,7 @@ impl Simulation {
         }
     }
 
-    /// Compares the replicas on all disks while faults go on.
+    /// Compares the replicas on all disks while faults are still being injected.
     pub(super) fn compare_replicas(&mut self, now: Micros) {
         self.observe_voters();
         self.compare(
@@ -237,8 +237,8 @@ impl Simulation {
         );
     }
 
-    /// Compares the replicas once the cluster has recovered and the clients are done. If a topic's durability was
-    /// raised, all its records are synced by now.
+    /// Compares the replicas once the cluster has recovered and the clients are done. A topic with `durability=fsync`
+    /// must survive a power loss by now, even if it began with a weaker setting.
     pub(super) fn compare_replicas_at_rest(&mut self, now: Micros) {
         self.observe_voters();
         let by_default = self.plan.syncs_by_default();
@@ -297,7 +297,8 @@ impl Simulation {
         let empty = Replica::default();
         for partition in partitions {
             let id = partition.id;
-            // After an unclean election the replicas differ until all have followed the new leader.
+            // After an unclean election, skip the partition until the cluster has settled. Its replicas may differ
+            // until they have all caught up with the new leader.
             let was_unclean = self.oracle.was_unclean(id);
             if was_unclean && !conditions.is_at_rest {
                 continue;

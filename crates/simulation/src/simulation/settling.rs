@@ -1,4 +1,4 @@
-//! Checks whether a cluster has recovered as far as its available machines allow.
+//! Checks whether a cluster has recovered from its faults, allowing for machines that are still down.
 
 use super::Simulation;
 use crate::invariants::PartitionView;
@@ -34,8 +34,8 @@ impl Simulation {
         })
     }
 
-    /// Describes a replica that its broker has yet to remove or repair. No repair is expected with `has_rotten`, which
-    /// means that the topic's only good copy was damaged.
+    /// Describes a replica that its broker has yet to remove or repair. If `has_rotten` is true, the topic's only good
+    /// copy was damaged, so no repair is expected.
     fn stale_replica(&self, partition: &PartitionView<'_>, has_rotten: bool) -> Option<String> {
         partition.state.leader?;
         let present = self.machines.iter().filter(|one| !self.away.contains(&one.config().id));

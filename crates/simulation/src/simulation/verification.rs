@@ -38,7 +38,7 @@ impl Simulation {
         }
     }
 
-    /// Verifies the chosen logs of a broker that has ended.
+    /// Verifies the logs that `plan_verification` chose, after their broker has stopped.
     pub(super) fn verify_files(&mut self, id: MachineId) {
         let due = self.verification.due.remove(&id);
         let Some((logs, machine)) = due.zip(self.machines.get(id.0)) else { return };

@@ -1,4 +1,5 @@
-//! A seeded history of three replicas, which injects each kind of fault at each store call in turn.
+//! Tests tiered storage under faults. It replays a seeded workload of three replicas, injecting each kind of fault at
+//! each store call in turn.
 
 use super::log::Log;
 use super::memory::{HookedStore, MemoryStore, Outcome};
@@ -18,9 +19,9 @@ const TRANSACTION: i64 = 6;
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Error(Outcome),
-    /// The leader dies after the call.
+    /// The leader crashes right after the object store call.
     Crash,
-    /// The leader freezes before the call while another leader takes over, and then resumes.
+    /// The leader freezes just before the object store call, and resumes after another leader has taken over.
     Freeze,
 }
 
@@ -126,7 +127,8 @@ impl Cluster {
         let result = leader.step(&hooked);
         drop(hooked);
 
-        // Apply the step's local deletion to the leader's log, even if it was deposed, and to one of the two followers.
+        // The step may have deleted local segments. Apply the new local log start offset to the leader, even if it was
+        // deposed, and to one follower. The other follower lags.
         for (number, log) in self.logs.iter_mut().enumerate() {
             log.local.has_uploads |= leader.log.local.has_uploads;
             if number != (replica + 2) % 3 {
@@ -184,7 +186,8 @@ impl Cluster {
     }
 }
 
-/// Runs one history. Returns the number of calls at which a fault can be injected.
+/// Runs one random scenario, injecting the given fault at the given call. Returns the number of calls at which a fault
+/// could be injected.
 fn run(seed: u64, fault: (usize, Fault)) -> usize {
     let (store, mut cluster) = (new_store(), Cluster::new(seed, fault));
     for _ in 0..ROUNDS {

@@ -1,4 +1,5 @@
-//! A log in memory. Each batch has two records, and each record's timestamp is ten times its offset.
+//! A fake in-memory log for the tiered storage tests. Each batch has two records, and each record's timestamp is ten
+//! times its offset.
 
 use crate::internal::{
     AbortedTxn, EpochStart, Error, LocalLog, LocalSegment, LocalState, Manifest, UploadSource,
@@ -12,14 +13,15 @@ use std::sync::Arc;
 
 #[derive(Clone, Default)]
 pub struct Log {
-    /// The batches by first offset. Batches before the log start are kept as the tests' expected data.
+    /// All batches by base offset. Those before the local log start are kept so that tests can compare reads against
+    /// them.
     pub batches: BTreeMap<i64, Bytes>,
-    /// The first offset of each segment. The last is that of the active one.
+    /// The base offset of each segment, with the active segment last.
     pub bases: Vec<i64>,
     pub aborted: Vec<AbortedTxn>,
     /// How far the last stable offset lies behind the log end offset.
     pub unstable: i64,
-    /// The start and end offsets, all epochs and the settings.
+    /// The local log's start and end offsets, leader epochs and tiering settings.
     pub local: LocalState,
 }
 
@@ -68,7 +70,7 @@ impl Log {
         }
     }
 
-    /// A replica that has only the offsets before `end`, and has deleted none.
+    /// Returns a copy of this log that is truncated at `end`, with its log start offset reset to 0.
     pub fn replica(&self, end: i64) -> Self {
         let mut log = self.clone();
         log.batches.retain(|base, _| *base < end);
@@ -78,7 +80,7 @@ impl Log {
         log
     }
 
-    /// The batches that have offsets in `from..end`.
+    /// The concatenated bytes of the batches that overlap the offsets `from..end`.
     pub fn bytes(&self, from: i64, end: i64) -> Vec<u8> {
         let batches = self.batches.range(from - 1..end).filter(|_| from < end);
         batches.map(|(_, bytes)| bytes.to_vec()).collect::<Vec<_>>().concat()

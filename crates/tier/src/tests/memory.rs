@@ -1,4 +1,4 @@
-//! A store in memory, and a wrapper that makes its calls fail.
+//! An in-memory object store for tests, and a wrapper that injects failures into its calls.
 
 use crate::internal::{Error, ErrorKind, Parts, Store, Version};
 use bytes::Bytes;
@@ -38,7 +38,7 @@ impl MemoryStore {
     }
 }
 
-/// As in S3, equal contents have equal versions.
+/// Derives an object's version from its contents, like an S3 ETag.
 fn version_of(bytes: &[u8]) -> Version {
     Version { tag: Some(String::from_utf8_lossy(bytes).into_owned()), id: None }
 }
@@ -102,7 +102,7 @@ impl Store for MemoryStore {
     }
 }
 
-/// Whether a call fails, and when it takes effect.
+/// The injected outcome of an object store call: whether it reports an error, and whether and when it takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Succeeds,
@@ -114,7 +114,7 @@ pub enum Outcome {
 
 type Hook<'a> = Box<dyn FnMut() -> Outcome + Send + 'a>;
 
-/// A store that runs a hook to decide each call's outcome.
+/// A store for fault injection. A hook decides whether each call fails, and whether it takes effect anyway.
 pub struct HookedStore<'a> {
     store: &'a MemoryStore,
     hook: Mutex<Hook<'a>>,

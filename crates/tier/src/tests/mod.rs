@@ -1,4 +1,4 @@
-//! Tests of the whole crate, on a store and a log in memory.
+//! Tests the whole crate with an in-memory object store and an in-memory log.
 
 mod crashes;
 mod log;
@@ -42,7 +42,7 @@ impl Leader {
         Self { uploader, log, now_ms: 0, losses: Vec::new() }
     }
 
-    /// The leader of epoch 1, with closed segments that end at these offsets.
+    /// Creates a leader in epoch 1, whose log has one closed segment for each end offset in `ends`.
     fn first(ends: &[i64]) -> Self {
         let mut leader = Self::new(1, Log::new());
         leader.log.fill(ends);
@@ -104,7 +104,7 @@ fn read_all(store: &dyn Store, manifest: &Manifest) -> Result<Vec<u8>, Error> {
     Ok(all)
 }
 
-/// Asserts that the partition's directory holds the manifest, the objects of its entries, and nothing else.
+/// Asserts that the store has only the partition's manifest and the objects of the segments that it lists.
 fn assert_no_orphans(store: &dyn Store, manifest: &Manifest) {
     let mut expected = vec!["manifest.json".to_owned()];
     for one in manifest.segments.iter().chain(&manifest.cut) {

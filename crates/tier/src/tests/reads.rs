@@ -1,4 +1,4 @@
-//! The stored formats, and reads of them.
+//! Tests the formats of the objects in tiered storage, and reading from those objects.
 
 use super::log::batch;
 use super::{Leader, load_chunks, new_store, read_all, test_location};
@@ -103,7 +103,7 @@ fn holes_empty_batches_and_headers_without_timestamps_are_read() {
 
 #[test]
 fn messages_of_the_old_formats_are_read() {
-    // Format 1 at offset 1, with the timestamp 77, no key and the value "v".
+    // A legacy message with magic 1, offset 1, timestamp 77, no key and the value "v".
     const MESSAGE: &[u8] = b"\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x17\xdf\x25\xcb\x3e\
         \x01\x00\x00\x00\x00\x00\x00\x00\x00\x4d\xff\xff\xff\xff\x00\x00\x00\x01\x76";
     let (store, mut leader) = (new_store(), Leader::first(&[2]));
@@ -146,7 +146,7 @@ fn each_changed_byte_and_each_missing_object_is_an_error_with_the_key() {
     }
 }
 
-/// A manifest of version 1 without its checksum. Later releases must still read it.
+/// A stored manifest in format version 1, which later releases must still be able to read. The test adds the checksum.
 const STORED: &str = r#""version":1,"topic":"clicks","tier_id":"BwcHBwcHBwcHBwcHBwcHBw","partition":0,
 "cluster_id":"ours","leader_epoch":4,"term":2,"revision":9,
 "partitions":3,"configs":{"retention.ms":"-1"},

@@ -80,7 +80,8 @@ fn sizes_count_each_byte_once_and_local_data_waits_for_the_metadata() {
 
 #[test]
 fn future_timestamps_keep_a_segment_in_the_store_but_not_on_disk() {
-    // The segments were written at 10, 20, 30 and 40 ms, and their largest timestamps are 90 ms or later.
+    // The segments were written at 10, 20, 30 and 40 ms. Their largest record timestamps are at least 90 ms, which is
+    // still in the future at 50 ms.
     let (store, mut leader) = (new_store(), Leader::first(&[10, 20, 30, 40]));
     leader.settle(&store);
     leader.now_ms = 50;
@@ -168,7 +169,8 @@ fn another_cluster_takes_a_topic_over_with_a_blank_log() {
     let read = read_all(&store, &new.settle(&store)).unwrap();
     assert_eq!(read, [old.log.bytes(0, 20), new.log.bytes(20, 24)].concat());
 
-    // A replica that has lost its disk.
+    // A replica that has lost its disk becomes the leader. The uploaded segments must stay, but without their producer
+    // snapshots.
     let mut blank = Leader::new(4, Log::new());
     blank.uploader = Uploader::new(test_location(), "new".to_owned(), LeaderEpoch(4));
     blank.log.local.has_uploads = true;
@@ -268,7 +270,7 @@ fn a_copy_that_does_not_read_back_or_is_stopped_is_not_recorded() {
     assert_no_orphans(&store, &claimed);
 }
 
-/// A log whose requested start offset may change during a step.
+/// A log that lets a test change the requested start offset during an uploader step.
 struct ChangingLog<'a> {
     log: &'a Log,
     requested_start: Cell<i64>,
@@ -294,8 +296,8 @@ fn the_start_moves_during_an_upload() {
     for (start, end_meanwhile, left) in
         [(4, 10, vec![(0, 10), (10, 20)]), (14, 14, vec![(10, 20)]), (20, 20, vec![])]
     {
-        // Move the start offset at each of the six transfers in turn: a segment's three objects are written, and then
-        // read back.
+        // An upload makes six transfers: it writes a segment's three objects and reads them back. Each iteration
+        // advances the log start offset during a different transfer.
         for piece in 1..=6 {
             let (store, mut leader) = (new_store(), Leader::first(&[10]));
             leader.settle(&store);

@@ -1,4 +1,4 @@
-//! The fetcher's access to the node's partitions. It publishes their progress in the node's mirror state.
+//! Gives the mirror fetcher access to the node's partitions, and publishes their progress in the node's mirror state.
 
 use super::fetcher::{AssignedTopic, Logs};
 use crate::mirror::metrics::lag;
@@ -54,7 +54,7 @@ impl NodeLogs {
         topics.collect()
     }
 
-    /// Starts the fsyncs for the appended records, and wakes the requests that wait for them.
+    /// Starts the fsyncs for the appended records, and wakes the requests that wait for those records.
     pub fn end_round(&mut self) {
         if std::mem::take(&mut self.has_appended) {
             self.shared.node.end_round(&mut self.out);

@@ -37,8 +37,8 @@ const CLIENT_AGE_MS_MAX: u64 = 5_000;
 const REPORT_EVERY_MS: u64 = 1_000;
 /// The backoff after a failed controller command.
 const CHANGE_BACKOFF_MS: u64 = 1_000;
-/// The pause before the next fetch after a small response. It batches records, because each fetch costs a disk sync and
-/// a busy source answers every fetch at once.
+/// The pause before the next fetch after a small response, which lets records accumulate at the source. Otherwise a
+/// busy source would cause many small fetches, and each costs an fsync.
 const LINGER_MS: u64 = 20;
 /// The response size, in bytes, above which the fetcher skips the `LINGER_MS` pause. A partition with a backlog gets
 /// such large responses, so it is fetched without a pause.
@@ -82,7 +82,7 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: Mirror, mut images: watch::
 /// The result of a finished background task: a metadata refresh, a connection attempt, a request to the source or a
 /// controller command.
 enum Event {
-    /// The client has read the metadata of these topics.
+    /// A metadata refresh for these topics has finished. On success, it holds the source cluster's client.
     Refreshed(Vec<TopicId>, Result<Client, String>),
     /// A new connection, with the cluster id that the peer reported.
     Connected(BrokerId, Result<(Connection, String), String>),

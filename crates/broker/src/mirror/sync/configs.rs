@@ -35,7 +35,7 @@ fn is_cluster_specific(name: &str) -> bool {
 #[derive(Default)]
 pub(super) struct DesiredConfigs {
     set: Configs,
-    /// Configs that must have no override.
+    /// The configs for which the local topic must use the default instead of an override.
     inherited: BTreeSet<String>,
     /// Configs that were set explicitly at the source and that this cluster rejects, as `name=value`.
     refused: Vec<String>,

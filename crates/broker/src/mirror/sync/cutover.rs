@@ -37,7 +37,7 @@ pub(super) struct CutoverInputs<'a> {
 pub(super) struct Cutover {
     /// The topics being cut over for which a deny ACL already blocks writes at the source.
     fenced: BTreeSet<String>,
-    /// The source's end offsets, and when they were first seen.
+    /// The source's latest end offsets, and the time since which they have been unchanged.
     seen: Option<(EndOffsets, u64)>,
 }
 

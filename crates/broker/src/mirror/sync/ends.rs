@@ -30,7 +30,7 @@ fn partitions(topic: &str, count: usize) -> impl Iterator<Item = PartitionKey> {
     (0..).take(count).map(move |index| PartitionKey::new(topic, index))
 }
 
-/// Reads high watermarks, or with `read_committed` last stable offsets.
+/// Reads each partition's high watermark, or its last stable offset if `read_committed` is set.
 pub(super) async fn read(
     admin: &AdminClient,
     counts: &[(String, usize)],
@@ -51,9 +51,9 @@ pub(super) async fn read(
 #[derive(Default)]
 pub(super) struct Positions {
     pub source: EndOffsets,
-    /// Our high watermarks.
+    /// The high watermarks in the local cluster.
     pub local: EndOffsets,
-    /// Our last stable offsets.
+    /// The last stable offsets in the local cluster.
     pub stable: EndOffsets,
 }
 

@@ -13,7 +13,7 @@ const FINDINGS_PER_KIND_MAX: usize = 1_000;
 /// The kinds of findings that are also written to the broker's log, because they need an operator.
 const LOGGED: [&str; 4] = [finding::SOURCE, finding::PERMISSION, finding::CONFLICT, finding::ERROR];
 
-/// The cluster that has answered a call.
+/// Identifies which of a mirror's two clusters responded to a call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
     Source,

@@ -36,7 +36,7 @@ use topics::Listing;
 
 /// The interval between two sync passes while a cut-over is in progress.
 const CUTOVER_INTERVAL: Duration = Duration::from_millis(100);
-/// During a cut-over, configs, ACLs, quotas and users are compared only this often.
+/// The minimum interval at which a cut-over compares configs, ACLs, quotas and users with those of the source cluster.
 const SETTINGS_INTERVAL_MS: u64 = 1_000;
 /// The time between two passes while the mirror's settings are not known.
 const FALLBACK_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Checks a source before a mirror is created or altered. It changes nothing.
+//! Runs read-only checks of the source cluster before a mirror is created or altered.
 
 use super::findings::{Findings, Side};
 use super::offsets::{self, OffsetSyncResult};
@@ -103,8 +103,8 @@ pub(in crate::mirror) async fn probe(
     })
 }
 
-/// Checks the READ permission on these topics. Kafka before 2.3 cannot report it, so there only the first fetch reveals
-/// a missing permission.
+/// Checks that the mirror has READ permission on these source topics. Kafka before 2.3 does not report authorized
+/// operations, so with such a source only the first fetch reveals a missing permission.
 async fn check_reading(pass: &Pass<'_>, names: Vec<String>, findings: &mut Findings) {
     let mut request = metadata_request(&MetadataRequestFor::Topics(names), OPERATIONS_VERSION);
     request.include_topic_authorized_operations = true;

@@ -1,7 +1,7 @@
-//! Copies ACLs and quotas, and lists the SCRAM users that we lack.
+//! Copies ACLs and quotas from the source cluster, and lists the source's SCRAM users that are missing locally.
 //!
-//! The mirror marks an entry as its own in the metadata before it creates it. It only ever changes or deletes marked
-//! entries.
+//! Before creating an ACL or quota, the mirror records in the metadata that it owns that entry. It changes or deletes
+//! only entries that it owns.
 
 use super::findings::{Findings, Side};
 use super::{Pass, fence};
@@ -147,7 +147,7 @@ fn own_entity(entity: &admin::QuotaEntity) -> Option<QuotaEntity> {
     let mut own = QuotaEntity::default();
     for (kind, name) in entity.parts() {
         let (part, name) = match (kind, name) {
-            // An empty name cannot be represented, because our metadata uses it for the default entity.
+            // An empty name cannot be represented, because in Headwater's metadata it denotes the default entity.
             (_, Some("")) => return None,
             ("user", _) => (&mut own.user, name.map(str::to_owned)),
             ("client-id", _) => (&mut own.client_id, name.map(str::to_owned)),

@@ -86,8 +86,8 @@ fn was_fetched(offset: &ShareOffset) -> bool {
     offset.leader_epoch.is_some()
 }
 
-/// The share group start offsets to set in this cluster. An unchanged offset is included if local members have fetched.
-/// Setting it resets their delivery state, which may refer to records that are gone.
+/// Returns the share group start offsets to set in this cluster. If local members have fetched from a partition, its
+/// offset is set even if unchanged. That resets the delivery state, which may refer to records that no longer exist.
 fn changes(source: Offsets, ours: &Offsets, ends: &EndOffsets) -> BTreeMap<PartitionKey, i64> {
     let changed = source.into_iter().filter_map(|(key, offset)| {
         let start = offset.start?.min(end_of(ends, &key)?);
@@ -133,7 +133,7 @@ async fn read(
     groups
 }
 
-/// Whether the cluster has turned share groups off, or is older than Kafka 4.1.
+/// Whether `error` means that the cluster has share groups disabled, or is older than Kafka 4.1.
 fn is_unsupported(error: &AdminError) -> bool {
     error.error_code() == Some(ErrorCode::UnsupportedVersion)
         || matches!(

@@ -18,11 +18,11 @@ use headwater_types::ErrorCode;
 #[derive(Clone, Debug)]
 pub struct DescribeAcls(AclFilter);
 
-/// Creates ACLs. One that exists already is no error.
+/// Creates ACLs. Creating an ACL that already exists is not an error.
 #[derive(Clone, Debug)]
 pub struct CreateAcls(Vec<Acl>);
 
-/// Deletes the ACLs that filters select.
+/// Deletes the ACLs that match any of the filters.
 #[derive(Clone, Debug)]
 pub struct DeleteAcls(Vec<AclFilter>);
 

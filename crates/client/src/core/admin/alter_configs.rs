@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs.
+//! The IncrementalAlterConfigs admin operation, which changes individual configs of a resource.
 
 use super::{ConfigResource, ConfigResourceKind, text};
 use crate::core::operation::{Answers, Operation, controller_advice, key_result};
@@ -16,7 +16,7 @@ pub enum ConfigOperation {
     Set(String),
     /// Removes the override, so that the inherited value applies.
     Delete,
-    /// Adds these items to a list config, unless it has them already.
+    /// Appends these items to a list config, skipping those that are already in the list.
     Append(String),
     /// Removes these items from a list config.
     Subtract(String),

@@ -1,4 +1,4 @@
-//! CreatePartitions.
+//! The CreatePartitions admin operation, which adds partitions to existing topics.
 
 use super::{ids, text};
 use crate::core::operation::{Answers, Operation, controller_advice, key_result};
@@ -22,7 +22,7 @@ pub struct MorePartitions {
 /// Adds partitions to topics.
 #[derive(Clone, Debug, Default)]
 pub struct CreatePartitions {
-    /// The topics by name.
+    /// The requested partition increase for each topic, by topic name.
     pub topics: BTreeMap<String, MorePartitions>,
     /// If true, the controller only validates the request and creates no partitions.
     pub validate_only: bool,

@@ -1,4 +1,4 @@
-//! DeleteRecords.
+//! DeleteRecords: advances the log start offsets of partitions.
 
 use super::{PartitionKey, by_topic, text};
 use crate::core::operation::{Answers, Operation, key_result};

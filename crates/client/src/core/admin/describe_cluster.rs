@@ -14,18 +14,18 @@ const ENDPOINT_BROKERS: i8 = 1;
 /// A cluster's brokers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// Its id.
+    /// The cluster id.
     pub cluster_id: Option<String>,
     /// The broker that accepts requests for the controller.
     pub controller: Option<BrokerId>,
-    /// Its brokers, by id.
+    /// The cluster's brokers, sorted by id.
     pub brokers: Vec<BrokerDescription>,
 }
 
 /// A broker of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerDescription {
-    /// Its id.
+    /// The broker id.
     pub id: BrokerId,
     /// Host name or address.
     pub host: String,
@@ -40,7 +40,7 @@ pub struct BrokerDescription {
 /// Describes the cluster.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DescribeCluster {
-    /// Whether to list the brokers that the controller has fenced, too (since version 2).
+    /// Whether to include fenced brokers. Ignored before DescribeCluster version 2.
     pub include_fenced: bool,
 }
 

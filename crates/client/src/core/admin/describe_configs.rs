@@ -22,7 +22,7 @@ pub enum ConfigSource {
     DynamicDefaultBroker,
     /// From the broker's file, flags or environment.
     StaticBroker,
-    /// The default.
+    /// The config's built-in default value.
     Default,
     /// A broker logger's level, set at runtime.
     DynamicBrokerLogger,
@@ -133,7 +133,7 @@ impl fmt::Display for ConfigType {
 pub struct ConfigEntry {
     /// Its name.
     pub name: String,
-    /// Its value, or `None` if it is unset or secret.
+    /// The config's value, or `None` if it is unset or sensitive.
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: ConfigSource,
@@ -156,7 +156,7 @@ pub struct ConfigSynonym {
     pub name: String,
     /// The config's value in this source.
     pub value: Option<String>,
-    /// The source.
+    /// Where this value comes from, such as a topic config or a broker default.
     pub source: ConfigSource,
 }
 

@@ -1,4 +1,4 @@
-//! DescribeLogDirs.
+//! The DescribeLogDirs admin operation, which lists brokers' log directories and the replicas in them.
 
 use super::{PartitionKey, by_topic, text};
 use crate::core::operation::{Answers, Operation, controller_advice};
@@ -22,14 +22,14 @@ pub struct LogDirDescription {
     pub total_bytes: Option<i64>,
     /// The file system's free bytes.
     pub usable_bytes: Option<i64>,
-    /// The replicas in it.
+    /// The replicas in this log directory.
     pub replicas: BTreeMap<PartitionKey, ReplicaLog>,
 }
 
 /// A replica in a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaLog {
-    /// Bytes of its segments.
+    /// The total size of the replica's segments.
     pub size_bytes: i64,
     /// A current replica's lag behind the high watermark, or a future replica's lag behind the current one.
     pub offset_lag: i64,

@@ -11,11 +11,11 @@ use headwater_types::ProducerId;
 /// A producer that has written to a partition lately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// Its id.
+    /// The producer id.
     pub id: ProducerId,
     /// The producer epoch.
     pub epoch: i32,
-    /// The sequence number of the last record that it wrote.
+    /// The sequence number of the producer's last record.
     pub last_sequence: i32,
     /// The timestamp of the producer's last record, in ms since the Unix epoch.
     pub last_timestamp_ms: i64,

@@ -9,7 +9,7 @@ use headwater_protocol::messages::describe_quorum::{
 use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 
-/// The topic of the quorum's only partition.
+/// The name of the metadata log's topic, which has a single partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// The metadata quorum's members and their progress.
@@ -34,11 +34,11 @@ pub struct QuorumReplica {
     pub id: BrokerId,
     /// Its directory id. Zero if the cluster does not report it (before KIP-853).
     pub directory: Uuid,
-    /// Its log end offset, or -1 if unknown.
+    /// The replica's log end offset, or -1 if unknown.
     pub log_end: i64,
     /// When the replica last fetched from the leader, in milliseconds since the Unix epoch.
     pub last_fetch_ms: Option<i64>,
-    /// When it was last caught up with the leader.
+    /// When the replica was last caught up with the leader, in milliseconds since the Unix epoch.
     pub last_caught_up_ms: Option<i64>,
 }
 

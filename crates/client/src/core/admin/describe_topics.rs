@@ -131,7 +131,7 @@ impl TopicPages {
     }
 }
 
-/// Requests one page.
+/// The operation that requests one page of DescribeTopicPartitions results.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeTopicPage {
     topics: Vec<String>,

@@ -1,4 +1,4 @@
-//! ElectLeaders (KIP-183, KIP-460).
+//! The ElectLeaders admin operation, which triggers preferred or unclean leader elections (KIP-183, KIP-460).
 
 use super::{PartitionKey, by_topic, text};
 use crate::core::operation::{
@@ -16,10 +16,11 @@ const TYPE_FROM: i16 = 1;
 /// Which replica may become the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ElectionType {
-    /// The first replica, if it is in sync.
+    /// The preferred (first) replica, if it is in the ISR.
     #[default]
     Preferred = 0,
-    /// Any living replica, if the partition has no leader. Acknowledged records may be lost.
+    /// If the partition has no leader, elects any live replica, even one outside the ISR. Acknowledged records may be
+    /// lost.
     Unclean = 1,
 }
 

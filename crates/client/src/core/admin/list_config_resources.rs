@@ -7,10 +7,11 @@ use headwater_protocol::messages::list_config_resources::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 
-/// Lists the resources that have configs, including those that exist only through their configs.
+/// Lists the resources that have configs. This includes resources that consist only of configs, such as client metrics
+/// subscriptions.
 #[derive(Clone, Debug, Default)]
 pub struct ListConfigResources {
-    /// Only these kinds; by default all.
+    /// The resource types to list. By default, all types are listed.
     pub kinds: Vec<ConfigResourceKind>,
 }
 

@@ -1,4 +1,4 @@
-//! ListOffsets.
+//! The ListOffsets admin operation, which looks up offsets in partitions' logs.
 
 use super::{PartitionKey, by_topic, text};
 use crate::core::operation::{Answers, Operation, key_result};
@@ -29,7 +29,7 @@ pub enum OffsetSpec {
 }
 
 impl OffsetSpec {
-    /// The number that Kafka sends in place of a timestamp, and the first version that has it.
+    /// The value for the request's timestamp field, and the first ListOffsets version that supports it.
     fn wire(self) -> (i64, i16) {
         match self {
             Self::Timestamp(ms) => (ms.max(0), 1),

@@ -8,13 +8,13 @@ use headwater_types::TopicId;
 /// One entry in the list of topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicListing {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
     /// The topic id, or zero if the broker sends none.
     pub id: TopicId,
     /// Whether it is an internal topic, e.g. `__consumer_offsets`.
     pub internal: bool,
-    /// How many partitions it has.
+    /// The topic's partition count.
     pub partitions: usize,
     /// The number of replicas per partition, or the smallest number if they differ.
     pub replication_factor: usize,

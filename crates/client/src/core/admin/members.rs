@@ -147,7 +147,7 @@ pub struct UpdateFeatures {
     pub validate_only: bool,
 }
 
-/// The direction in which a feature's level changes, with Kafka's numbers.
+/// The direction in which a feature's level changes. The discriminants are Kafka's protocol codes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(i8)]
 pub enum UpgradeType {

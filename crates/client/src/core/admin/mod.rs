@@ -98,7 +98,7 @@ impl std::fmt::Display for PartitionKey {
     }
 }
 
-/// Partitions grouped by topic, as requests want them.
+/// Groups partition indexes by topic, which is the layout of Kafka's requests.
 fn by_topic(keys: &[PartitionKey]) -> std::collections::BTreeMap<&str, Vec<i32>> {
     let mut topics: std::collections::BTreeMap<&str, Vec<i32>> = Default::default();
     for key in keys {

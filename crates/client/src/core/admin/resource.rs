@@ -63,12 +63,12 @@ pub struct ConfigResource {
 }
 
 impl ConfigResource {
-    /// A topic.
+    /// The config resource for a topic.
     pub fn topic(name: impl Into<String>) -> Self {
         Self { kind: ConfigResourceKind::Topic, name: name.into() }
     }
 
-    /// One broker.
+    /// The config resource of the broker with this id.
     pub fn broker(id: BrokerId) -> Self {
         Self { kind: ConfigResourceKind::Broker, name: id.to_string() }
     }

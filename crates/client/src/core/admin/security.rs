@@ -59,7 +59,7 @@ impl fmt::Display for QuotaEntity {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct NewDelegationToken {
-    /// An owner other than the caller (KIP-373).
+    /// The token's owner (KIP-373). `None` means the caller.
     pub owner: Option<Principal>,
     /// The principals, besides the owner, that may renew the token.
     pub renewers: Vec<Principal>,
@@ -67,7 +67,7 @@ pub struct NewDelegationToken {
     pub lifetime_max: Option<Duration>,
 }
 
-/// A secret with which a program logs in as the token's owner, by SCRAM (KIP-48).
+/// A delegation token (KIP-48): a secret that lets a client authenticate with SCRAM as the token's owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DelegationToken {
@@ -79,13 +79,13 @@ pub struct DelegationToken {
     pub owner: Principal,
     /// The principal that created the token. Brokers before Kafka 3.3 do not report it.
     pub requester: Option<Principal>,
-    /// Principals that may renew it besides the owner.
+    /// The principals that may renew the token, in addition to its owner.
     pub renewers: Vec<Principal>,
     /// When it was created, in milliseconds since 1970.
     pub issued_ms: i64,
     /// When the token expires unless it is renewed.
     pub expires_ms: i64,
-    /// The latest expiry time that renewals can reach.
+    /// The time beyond which the token cannot be renewed, in milliseconds since 1970.
     pub expires_ms_max: i64,
 }
 

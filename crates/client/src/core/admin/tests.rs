@@ -1,4 +1,4 @@
-//! Tests of every call at every version, and of the special cases of some calls.
+//! Tests every admin operation at every API version, plus the special cases of individual operations.
 
 use super::*;
 use crate::core::operation::Operation;
@@ -15,7 +15,8 @@ use headwater_protocol::messages::list_offsets::{
 use headwater_protocol::{ApiKey, Request};
 use headwater_types::{BrokerId, EndOffset, Uuid};
 
-/// The versions that can express a call. Asserts that its request encodes in each of them.
+/// Returns the API versions in which `operation` can build its request, and asserts that the request encodes in each of
+/// them.
 pub(super) fn encodable_versions<O: Operation>(operation: &O) -> Vec<i16> {
     let keys = operation.keys();
     let versions = <O::Request as Request>::VERSIONS;

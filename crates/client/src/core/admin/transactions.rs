@@ -23,13 +23,13 @@ use std::collections::BTreeMap;
 pub struct ListTransactions {
     /// The brokers to ask.
     pub brokers: Vec<BrokerId>,
-    /// Kafka's names of states, such as `Ongoing`; empty means any.
+    /// Lists only transactions in these states, given by Kafka's names such as `Ongoing`. Empty means all states.
     pub states: Vec<String>,
     /// The producer ids to match. Empty means any.
     pub producers: Vec<ProducerId>,
-    /// Only ids whose latest transaction began more than this many ms ago.
+    /// Lists only the transactional ids whose latest transaction began more than this many ms ago.
     pub older_than_ms: Option<i64>,
-    /// Only ids that fully match this regular expression.
+    /// If set, only transactional ids that fully match this regular expression are listed.
     pub pattern: Option<String>,
 }
 
@@ -155,7 +155,7 @@ impl Operation for FindTransactionCoordinators {
 /// Describes transactional ids. Does not retry at a broker that no longer coordinates an id.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeTransactions {
-    /// Each id with its coordinator.
+    /// The transactional ids to describe, each with its transaction coordinator.
     pub coordinators: BTreeMap<String, BrokerId>,
 }
 

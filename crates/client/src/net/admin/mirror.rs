@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 #[doc(hidden)]
 impl AdminClient {
-    /// Sends one request with retries, to `broker` or, with `None`, to any broker.
+    /// Sends a Mirror request to `broker`, or to any broker if it is `None`, and retries as needed.
     ///
     /// If the future is dropped, a change may still take effect.
     ///

@@ -1,6 +1,6 @@
 //! The admin calls for SCRAM users, quotas and delegation tokens. Each is one request to any broker.
 //!
-//! If a call that changes something is dropped before it ends, the change may have been made.
+//! If a call's future is dropped before it completes, its change may still take effect.
 
 use super::{AdminClient, single_result};
 use crate::core::admin::{DelegationToken, NewDelegationToken, QuotaEntity};
@@ -163,7 +163,8 @@ impl AdminClient {
         Ok(entries.collect())
     }
 
-    /// Sets quotas of an entity by Kafka's names, such as `producer_byte_rate`. `None` removes one.
+    /// Sets an entity's quotas, each identified by its Kafka name such as `producer_byte_rate`. A value of `None`
+    /// removes that quota.
     ///
     /// # Errors
     /// The cluster rejects the request or does not respond.
@@ -287,10 +288,11 @@ impl AdminClient {
             .expiry_timestamp_ms)
     }
 
-    /// Expires a token `after` some time, by default at once. Returns the new expiry time in milliseconds since 1970.
+    /// Makes a token expire once `after` has elapsed, or at once if `after` is `None`. Returns the new expiry time in
+    /// ms since the Unix epoch.
     ///
     /// # Errors
-    /// As [`AdminClient::renew_delegation_token`].
+    /// Returns the same errors as [`AdminClient::renew_delegation_token`].
     pub async fn expire_delegation_token(
         &self,
         hmac: &Secret,

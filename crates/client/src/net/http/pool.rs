@@ -25,7 +25,8 @@ use tokio::io::{AsyncRead, AsyncWrite, Join};
 use tokio::runtime::{self, Handle};
 use tokio_rustls::rustls::{self, ClientConfig};
 
-/// How long an idle connection may be reused by default. Our services and Jetty close it after 30 s.
+/// The default limit on how long a connection may be idle and still be reused. It is below the 30 s after which
+/// Headwater's services and Jetty close idle connections.
 pub(super) const IDLE_TIME: Duration = Duration::from_secs(20);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
 /// The maximum number of idle connections per runtime and server.

@@ -117,8 +117,8 @@ impl ServiceClient {
         outcome.map_err(|mut all| all.pop().unwrap_or_else(|| io::ErrorKind::NotFound.into()))
     }
 
-    /// Tries each server in turn, until `read` accepts an outcome. `read` also gets the server's URL. The next call
-    /// starts with the server that succeeded.
+    /// Tries each server in turn, until `read` returns `Ok` for a server's URL and result. A call that is not
+    /// repeatable is sent to only one server. The next call starts with the server that succeeded.
     ///
     /// # Errors
     /// The errors of `read`, one for each server that was asked.

@@ -10,7 +10,8 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
 
 const PATIENCE: Duration = Duration::from_secs(180);
 
-/// A test server for requests without a body. Each response body is the sequence number of the connection.
+/// An HTTP test server that handles only requests without a body. It numbers its connections from 0, and responds with
+/// the number of the connection that the request came on.
 struct Server {
     address: SocketAddr,
     /// Receives the request line and headers of each request, and `closed` when a client closes a connection.
@@ -19,8 +20,8 @@ struct Server {
 }
 
 impl Server {
-    /// After `answers` responses on one connection, the server closes it at the next request. To the client this looks
-    /// like a restarted server, or one that closes an idle connection at that moment.
+    /// Starts a server that answers `answers` requests per connection, and closes the connection at the next one. To
+    /// the client this looks like a server restart, or an idle timeout that races with its request.
     async fn start(answers: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, (sender, seen)) = (listener.local_addr().unwrap(), mpsc::unbounded_channel());
@@ -106,7 +107,7 @@ async fn a_connection_that_the_server_has_closed_is_replaced() {
 async fn a_get_survives_a_restart_that_left_several_dead_connections() {
     let server = Server::start(1).await;
     let client = server.client();
-    // Each of these calls is the first one on its connection.
+    // Each call must get a new connection, so all five connection numbers must differ.
     let get = || connections(&client, "/");
     let (a, b, c) = tokio::join!(get(), get(), get());
     let numbers = [a, b, c, get().await, get().await];

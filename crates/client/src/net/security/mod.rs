@@ -182,8 +182,8 @@ impl Security {
         bare.collect::<Vec<_>>().join(",")
     }
 
-    /// Configures the login from `sasl.mechanism` and the other SASL settings. Only the other crates of Headwater use
-    /// it.
+    /// Configures the login from `sasl.mechanism` and the other SASL settings. This method is for Headwater's own
+    /// crates only.
     #[doc(hidden)]
     pub fn with_sasl(
         mut self,
@@ -256,7 +256,7 @@ impl Transport for Security {
     }
 }
 
-/// Reads the text of a `.properties` file, as [`Security::from_properties`].
+/// Parses the text of a `.properties` file, and passes its settings to [`Security::from_properties`].
 impl FromStr for Security {
     type Err = ConfigError;
 
@@ -281,7 +281,8 @@ pub(super) fn refusal_in(error: &io::Error) -> Option<ConnectionError> {
     cause.downcast_ref().filter(|cause| matches!(cause, ConnectionError::Tls { .. })).cloned()
 }
 
-/// Recognises a TLS alert that was read as the length of a frame.
+/// Turns an oversized-frame error into a TLS error if the frame's length bytes are really a TLS alert. That happens
+/// when a plaintext client connects to a TLS listener.
 pub(super) fn detect_tls_alert(error: ConnectionError) -> ConnectionError {
     const ALERT: usize = 0x1503;
     match error {

@@ -200,7 +200,8 @@ impl Settings {
     }
 }
 
-/// Whether a setting that a client does not know is probably meant for another program that reads the same file.
+/// Whether an unknown setting is probably meant for another program that reads the same file. That holds for schema
+/// registry settings, and for names that neither resemble a known setting (`nearest`) nor mention security.
 pub(super) fn may_be_ignored(name: &str, nearest: Option<&str>) -> bool {
     // Check every word of the name, because frameworks put a prefix before Kafka's names, as in
     // `producer.security.protocol`.

@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError, ClientConfig};
 
-/// librdkafka's settings for PEM files, each with the Java setting that takes the file's content.
+/// Maps each librdkafka setting for a PEM file path to the Java client setting that takes the PEM text itself.
 const PEM_FILES: [(&str, &str); 3] = [
     ("ssl.ca.location", "ssl.truststore.certificates"),
     ("ssl.certificate.location", "ssl.keystore.certificate.chain"),
@@ -88,7 +88,7 @@ impl Tls {
         Ok(Self(Arc::new(move || Arc::clone(&config))))
     }
 
-    /// Connects to a broker.
+    /// Connects to a broker and performs the TLS handshake.
     pub(super) async fn connect(
         &self,
         underlying: &dyn Transport,

@@ -44,7 +44,7 @@ impl Consumer {
     /// Subscribes to `topics`. The group divides their partitions among its members.
     ///
     /// # Errors
-    /// [`ConsumerError::NoGroup`]
+    /// [`ConsumerError::NoGroup`] if `group.id` is not set.
     pub fn subscribe(&mut self, now_ms: u64, topics: Topics) -> Result<(), ConsumerError> {
         if self.settings.group.is_none() {
             return Err(ConsumerError::NoGroup);
@@ -315,7 +315,7 @@ impl Consumer {
     /// Pauses or resumes a partition.
     ///
     /// # Errors
-    /// [`ConsumerError::NotAssigned`]
+    /// [`ConsumerError::NotAssigned`] if the partition is not assigned to this consumer.
     pub fn pause(&mut self, partition: &TopicPartition, paused: bool) -> Result<(), ConsumerError> {
         let assigned = self.positions.get_mut(partition);
         assigned.ok_or_else(|| not_assigned(partition))?.paused = paused;
@@ -374,7 +374,7 @@ impl Consumer {
         self.coordinator_error.as_ref()
     }
 
-    /// How often the group has changed the consumer's partitions.
+    /// How many times the group has changed this consumer's assignment.
     pub fn rebalances(&self) -> u64 {
         self.rebalances
     }
@@ -384,8 +384,8 @@ impl Consumer {
     /// no longer assigned, or its position was moved past the record.
     pub fn hold(&mut self, partition: &TopicPartition, offset: i64) -> Option<u64> {
         let assigned = self.positions.get_mut(partition)?;
-        // Ignore a record from before the offset at which reading started after the last assignment or seek. Holding
-        // commits back to that record would rewind offsets that other members have committed since.
+        // Ignore a record below the offset at which reading began after the last assignment or seek. Holding it would
+        // commit its older offset, overwriting later commits by other members.
         assigned.first.filter(|&first| first <= offset)?;
         assigned.held.insert(offset);
         Some(assigned.held_since)

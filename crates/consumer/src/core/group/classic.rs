@@ -54,7 +54,7 @@ pub(crate) struct ClassicMember {
 enum Phase {
     /// The member has not joined, and sends JoinGroup as soon as it can.
     Unjoined,
-    /// An eager member waits until the consumer has revoked all partitions.
+    /// Under the eager rebalance protocol, the member waits for the consumer to revoke all partitions before rejoining.
     Revoking,
     Joining,
     /// This member is the group's leader, and has yet to compute the assignment.
@@ -155,7 +155,8 @@ impl ClassicMember {
 
     fn handle_change(&mut self, change: Option<Change>) {
         match (change, &mut self.phase) {
-            // A returning static leader skips the assignment (KIP-814), but still watches for new partitions.
+            // A static member that rejoins as the group leader computes no new assignment (KIP-814), but still watches
+            // for new partitions.
             (Some(Change::Lead { members, skip_assignment, .. }), _) => {
                 self.on_joined();
                 let members = self.subscriptions(members);
@@ -185,7 +186,8 @@ impl ClassicMember {
         }
     }
 
-    /// Assigns all partitions in the metadata. With `skip_assignment` it only records the partition counts.
+    /// Assigns the partitions of all subscribed topics to the members. With `skip_assignment`, only records the topics'
+    /// partition counts.
     fn perform_assignment(
         &mut self,
         members: &Members,

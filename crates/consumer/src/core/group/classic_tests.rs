@@ -1,4 +1,4 @@
-//! Joining, leading and following in a classic group, step by step.
+//! Tests a classic group member step by step as it joins, both as the group leader and as a follower.
 
 use super::*;
 use headwater_protocol::messages::heartbeat::HeartbeatResponse;
@@ -208,7 +208,7 @@ fn an_eager_member_gives_everything_up_before_it_joins_again() {
     let mut member = with(Assignor::Range, &[0, 1]);
     heartbeat_with(&mut member, ErrorCode::RebalanceInProgress);
     assert_eq!(own(&mut member), set(&[]));
-    // The member keeps sending heartbeats while the application finishes.
+    // The member keeps sending heartbeats until the application has released the revoked partitions.
     heartbeat_at(&mut member, 6_000, ErrorCode::RebalanceInProgress);
     member.set_owned(7_000, &set(&[]));
     joining(&mut member, 7_000);

@@ -74,7 +74,7 @@ fn own(member: &mut ConsumerMember, now_ms: u64) -> BTreeSet<TopicPartition> {
     }
 }
 
-/// A member at epoch 1 that has acknowledged these partitions.
+/// Creates a member at epoch 1 that has acknowledged an assignment of these partitions.
 fn with(partitions: &[i32]) -> ConsumerMember {
     let mut member = member();
     sent(&mut member, 0);

@@ -134,7 +134,7 @@ impl GroupResponse {
 pub struct Farewell {
     /// The group.
     pub group: Str,
-    /// The member.
+    /// The id of the leaving member.
     pub member_id: Str,
 }
 

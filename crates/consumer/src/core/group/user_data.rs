@@ -45,7 +45,8 @@ pub(super) fn encode_subscription(
     encode(&message)
 }
 
-/// Decodes a member's subscription. A message in a newer version is decoded as `VERSION`.
+/// Decodes a member's subscription. If its schema version is newer than `VERSION`, only the fields of `VERSION` are
+/// read.
 pub(super) fn decode_subscription(
     assignor: Assignor,
     metadata: Bytes,

@@ -20,13 +20,13 @@ use std::collections::BTreeSet;
 /// delay then grows by 50 % with each heartbeat.
 const FAST_HEARTBEAT_MS: u64 = 50;
 
-/// Tasks, each as its subtopology and partition.
+/// Sets of Kafka Streams tasks. Each task is a `(subtopology id, partition)` pair.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TaskSet {
     /// The tasks that the member processes.
     pub active: BTreeSet<(Str, i32)>,
-    /// The tasks for which the member keeps a copy of the state.
+    /// The standby tasks: the member keeps a copy of their state, but does not process them.
     pub standby: BTreeSet<(Str, i32)>,
 }
 
@@ -62,7 +62,8 @@ pub struct StreamsMember {
 }
 
 impl StreamsMember {
-    /// Creates a member that uses `join` as the template for its heartbeats. It fills in the epochs and tasks itself.
+    /// Creates a member that uses `join` as the template for its heartbeats. The member fills in the epochs and tasks
+    /// of each heartbeat.
     pub fn new(join: StreamsGroupHeartbeatRequest, backoff: Backoff) -> Self {
         Self {
             join,

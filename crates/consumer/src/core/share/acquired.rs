@@ -37,7 +37,7 @@ pub(super) fn read(source: &TopicPartition, bytes: Bytes, ranges: &[AcquiredReco
             is_cut = true;
             break;
         }
-        // A damaged batch does not keep the next one from being read.
+        // If a batch is corrupt, remember the first error and continue with the next batch.
         if let Err(cause) = reader.read(source, received.bytes().clone(), last.last_offset) {
             first_damage.get_or_insert((reader.next, cause));
         }
@@ -78,7 +78,7 @@ pub(super) fn read(source: &TopicPartition, bytes: Bytes, ranges: &[AcquiredReco
     acquired
 }
 
-/// The ranges in order, without overlaps, and within `0..i64::MAX`.
+/// Sorts the ranges, and trims them so that they do not overlap and lie within `0..i64::MAX`.
 fn disjoint(ranges: &[AcquiredRecords]) -> Vec<AcquiredRecords> {
     let mut ranges = ranges.to_vec();
     ranges.sort_by_key(|range| range.first_offset);
@@ -101,7 +101,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads one batch as far as the offset `last`.
+    /// Decodes one batch until offset `last` has been read, and keeps the records that are in an acquired range.
     fn read(&mut self, source: &TopicPartition, bytes: Bytes, last: i64) -> Result<(), BatchError> {
         let Some((mut fetched, _)) = Fetched::new(source.clone(), 0, self.next, bytes, None)?
         else {

@@ -68,7 +68,7 @@ pub struct Acknowledged {
     pub partition: TopicPartition,
     /// Ranges of offsets, each with one acknowledgement type.
     pub batches: Vec<AcknowledgementBatch>,
-    /// `Ok` if the broker confirmed them. After an error they may or may not have taken effect.
+    /// `Ok` if the broker confirmed the acknowledgements. After an error they may or may not have taken effect.
     pub outcome: Result<(), ConsumerError>,
 }
 

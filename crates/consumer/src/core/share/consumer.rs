@@ -19,9 +19,9 @@ use std::collections::{BTreeMap, VecDeque};
 /// The settings that only share consumers have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// `share.acknowledgement.mode=explicit`
+    /// Whether `share.acknowledgement.mode` is `explicit`.
     pub is_explicit: bool,
-    /// `share.acquire.mode=record_limit`
+    /// Whether `share.acquire.mode` is `record_limit`.
     pub is_strict: bool,
     /// Whether acquisition locks are renewed automatically until their records are acknowledged. If so,
     /// `max.poll.interval.ms` is not enforced.
@@ -201,7 +201,7 @@ impl Consumer {
         }
     }
 
-    /// The next thing to do.
+    /// Returns the next action for the caller to carry out.
     pub fn poll(&mut self, now_ms: u64, cluster: &Cluster) -> Action {
         if let Some(action) = self.out.actions.pop_front() {
             return action;

@@ -198,7 +198,7 @@ impl Session {
         self.wanted.is_empty() && self.epoch == INITIAL_EPOCH && self.in_flight.is_none()
     }
 
-    /// Whether every acknowledgement has its outcome.
+    /// Whether no acknowledgement is queued or in flight.
     pub fn is_settled(&self) -> bool {
         !matches!(self.in_flight, Some(InFlight::Acknowledge { .. }))
             && !self.held.values().any(PartitionLocks::has_acknowledgements)
@@ -249,7 +249,8 @@ impl Session {
         }
     }
 
-    /// Drops expired locks and, if asked, renews the others. Returns when the next renewal is due.
+    /// Drops expired acquisition locks. If `renews` is set, also renews those that are due, and returns the time of the
+    /// next renewal.
     pub fn maintain_locks(&mut self, now_ms: u64, renews: bool, out: &mut Output) -> Option<u64> {
         // Expire no lock while a ShareAcknowledge request is in flight, because it may renew the lock.
         if matches!(self.in_flight, Some(InFlight::Acknowledge { .. })) {

@@ -19,7 +19,7 @@ const LOCK_MS: u64 = 3_000;
 const EXPLICIT: Options = Options { is_explicit: true, is_strict: true, renews: false };
 const WORKER: Options = Options { renews: true, ..EXPLICIT };
 
-/// One topic, whose partitions have these leaders.
+/// Builds cluster metadata with one topic, in which broker `leaders[i]` leads partition `i`.
 fn cluster(leaders: &[i32]) -> Cluster {
     let partition = |(partition_index, &leader_id): (i32, &i32)| MetadataResponsePartition {
         partition_index,
@@ -77,7 +77,7 @@ impl Rig {
         }
     }
 
-    /// A consumer that has taken the offsets 0 to 2 from broker 1.
+    /// Creates a consumer that has acquired offsets 0 to 2 from broker 1, and has not acknowledged them yet.
     fn holding(options: Options, version: i16) -> (Self, Vec<ShareRecord>) {
         let mut rig = Self { version, ..Self::new(options, &[1]) };
         rig.request_records(10);
@@ -126,7 +126,8 @@ impl Rig {
         self.consumer.take(self.now_ms, count).unwrap()
     }
 
-    /// Waits for records, and returns the broker, session epoch and limit of each fetch.
+    /// Polls for `count` records while none are buffered. Returns the broker, session epoch and `max_records` of each
+    /// resulting ShareFetch request.
     fn request_records(&mut self, count: usize) -> Vec<(i32, i32, i32)> {
         assert!(self.take(count).is_empty());
         let fetch = |call: Call| match call {

@@ -36,8 +36,8 @@ pub(super) struct RetryDelay {
 }
 
 impl RetryDelay {
-    /// With these delays, five delivery attempts span an outage of 15 s, and each delay is shorter than Kafka's minimum
-    /// lock duration.
+    /// The default delays are 1, 2, 4 and 8 s, so five delivery attempts outlast a 15 s outage. The maximum is below
+    /// Kafka's minimum lock duration.
     const DEFAULT: Self = Self { first: Duration::from_secs(1), max: Duration::from_secs(10) };
 
     pub fn after(self, delivery_count: u16) -> Duration {

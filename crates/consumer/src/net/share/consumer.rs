@@ -16,10 +16,10 @@ use tracing::Instrument;
 
 /// Reads topics as queues, in a share group (KIP-932). It needs Headwater or Apache Kafka 4.1.
 ///
-/// Any number of members read the same partition. The broker locks each record for one of them, and
-/// delivers it again unless it is accepted or rejected before the lock expires. So a record may come
-/// more than once, and out of order. [`ShareConsumer::work`] runs a handler for each record, and
-/// suits most programs. This is the loop by hand:
+/// Any number of members can read the same partition. The broker locks each record for one member, and redelivers it
+/// unless it is accepted or rejected before the lock expires. So a record may arrive more than once, and out of order.
+/// [`ShareConsumer::work`] runs a handler for each record, and suits most programs. You can also write the poll loop
+/// yourself:
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -92,7 +92,7 @@ impl ShareCommit {
 }
 
 impl ShareConsumer {
-    /// A consumer without a subscription, in the current tokio runtime. Nothing is connected yet.
+    /// Creates a share consumer in the current tokio runtime. It has no subscription and no connections yet.
     ///
     /// # Errors
     /// The settings are invalid, or there is no tokio runtime.
@@ -100,7 +100,7 @@ impl ShareConsumer {
         Self::with_security(config, Security::default())
     }
 
-    /// A consumer with TLS, a login or both.
+    /// Creates a share consumer that uses TLS, SASL or both.
     ///
     /// # Errors
     /// As [`ShareConsumer::new`].

@@ -50,7 +50,7 @@ impl State {
         }
     }
 
-    /// Closes the core and polls it as if every deadline had passed, so that it fails the pending acknowledgements.
+    /// Fails the pending acknowledgements, by closing the consumer core and polling it as if every deadline had passed.
     pub fn flush(&mut self, client: &Client) {
         self.core.close(0);
         while matches!(self.next_action(client, u64::MAX), Action::Learn(_)) {}

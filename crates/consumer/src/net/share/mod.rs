@@ -1,4 +1,4 @@
-//! The tokio shell of the share consumer, and the worker loop on top of it.
+//! The share consumer's async I/O layer, and the worker loop that runs a handler for each record.
 
 mod config;
 mod consumer;

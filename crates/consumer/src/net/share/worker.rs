@@ -115,7 +115,8 @@ impl ShareConsumer {
                     self.finish(&mut running, &mut delayed, joined);
                 }
                 Some(ended) = delayed.join_next() => {
-                    // The task that delays a record's release fails only when the runtime shuts down.
+                    // Ignore an error, because the task that delays a record's release fails only when the runtime
+                    // shuts down.
                     if let Ok(record) = ended {
                         self.acknowledge(&record, Acknowledgement::Release);
                     }
@@ -130,7 +131,7 @@ impl ShareConsumer {
                         }
                     }
                     Err(error) if error.disposition() == Disposition::Fatal => break Err(error),
-                    // The consumer's task has already logged this error.
+                    // Keep polling after a non-fatal error. The consumer's task has already logged it.
                     Err(_) => {}
                 },
             }

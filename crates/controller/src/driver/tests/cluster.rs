@@ -1,5 +1,5 @@
-//! Several controllers in one process, on virtual time and from one seed. The network loses, delays and
-//! repeats encoded messages, links are cut, disks stall, and power fails in the middle of a write.
+//! Simulates a quorum of controllers in one process, with virtual time and seeded randomness. The network loses, delays
+//! and duplicates encoded messages, links are cut, disks stall, and power fails in the middle of a write.
 //!
 //! After every event, `InvariantChecker` checks the invariants. At the end, all nodes must agree.
 
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The length of a tick in ms, as in the shell.
+/// The tick interval in ms, as in the real controller.
 const TICK_MS: u64 = 100;
 
 /// `FAULTS_MS` is how long faults are injected. The cluster then gets `CONVERGE_MS` to converge.
@@ -128,7 +128,7 @@ pub(super) struct Machine {
     pub(super) profile: Profile,
     /// Whether the quorum has yet to admit this metadata directory.
     awaits_admission: bool,
-    /// The disk does nothing before this time.
+    /// The node's simulated disk is stalled until this time.
     pub(super) stalled_until_ms: u64,
 }
 
@@ -159,7 +159,8 @@ pub(super) struct Cluster {
     pub(super) first: VoterSet,
     /// The outcome of the last [`Cluster::command`].
     pub(super) outcome: Option<Result<CommandReply, CommandError>>,
-    /// The number of client requests sent. A request's number serves as its ticket and in its topic's name.
+    /// The number of client requests sent so far. Each request uses this counter as its ticket, and as part of its
+    /// topic name.
     request_count: u64,
     pub(super) acknowledged: BTreeSet<String>,
     pub(super) snapshots_fetched: u64,
@@ -172,7 +173,7 @@ impl Cluster {
         Self::growing(nodes, nodes, seed, fault_rates)
     }
 
-    /// The first `voters` nodes form the quorum, and the others join it.
+    /// Creates a cluster of `nodes` nodes. The first `voters` form the initial quorum, and the others join later.
     pub(super) fn growing(voters: u64, nodes: u64, seed: u64, fault_rates: FaultRates) -> Self {
         let first =
             (1..=voters).map(|id| Voter { node: node_of(id), folder: Uuid([id as u8; 16]) });
@@ -482,7 +483,7 @@ impl Cluster {
         self.machines[&id].driver.as_ref().unwrap()
     }
 
-    /// The report of a node with an empty metadata directory.
+    /// Builds the `Report` with which a node introduces itself when its metadata directory is empty.
     pub(super) fn newcomer(&self, id: u64, dir: Uuid) -> Report {
         let record =
             MetadataDirRecord { folder: dir, cluster_id: "new".into(), stage: Stage::Empty };
@@ -495,7 +496,8 @@ impl Cluster {
         answer
     }
 
-    /// Asks the active controller to admit a machine's metadata directory. Returns whether it is a member.
+    /// Asks the active controller to admit a machine's metadata directory. Returns whether the machine is now a quorum
+    /// member.
     fn try_join(&mut self, id: u64) -> bool {
         let Machine { directory_id: dir, awaits_admission: is_outside, .. } = self.machines[&id];
         let Some(leader) = self.leader().filter(|_| is_outside) else { return !is_outside };
@@ -515,8 +517,8 @@ impl Cluster {
         let mut dir = [0; 16];
         dir[..8].copy_from_slice(&self.random.draw().to_be_bytes());
         let machine = self.machines.get_mut(&id).unwrap();
-        // Only a new, empty disk needs the leader's admission. A reinstalled older disk already belongs to the quorum,
-        // so its node starts at once.
+        // A node with a new, empty disk must wait until the leader admits it to the quorum. A node that gets an old
+        // disk back was already admitted, so it starts at once.
         machine.awaits_admission = older.is_none();
         let (disk, dir) = older.unwrap_or_else(|| {
             let disk = MemoryDisk::new();
@@ -537,7 +539,7 @@ impl Cluster {
         voters == self.machines.keys().map(|id| self.raft_id(*id)).collect()
     }
 
-    /// Power fails, perhaps in the middle of a write.
+    /// Simulates a power loss on machine `id`, possibly in the middle of a write.
     pub(super) fn cut_power(&mut self, id: u64) {
         let (steps, seed) = (self.below(12), self.random.draw());
         let machine = self.machines.get_mut(&id).unwrap();
@@ -647,7 +649,7 @@ impl Cluster {
     }
 }
 
-/// The registration of an incarnation of a broker.
+/// Builds the `RegisterBroker` command for one incarnation of a broker.
 pub(super) fn register(broker: BrokerId, incarnation: u8) -> Command {
     Command::RegisterBroker(RegisterBroker {
         broker,

@@ -1,5 +1,5 @@
-//! Injects a power loss or a failed operation at every step of a controller's run. Acknowledged changes must survive,
-//! and no change may be partial.
+//! Tests crash safety by injecting a power loss or a failed disk operation at every step of a controller's run.
+//! Acknowledged changes must survive, and no change may be partly applied.
 
 use crate::core::{Committed, SnapshotEvery};
 use crate::driver::{ControllerOptions, Driver, DriverEnvironment};
@@ -16,7 +16,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A controller and its responses.
+/// A controller under test, and the environment that collects its responses.
 struct Machine {
     driver: Driver<usize>,
     env: TestEnvironment,
@@ -115,7 +115,7 @@ fn script() -> Vec<Command> {
     ]
 }
 
-/// A disk with a durable, empty log directory.
+/// Returns an in-memory disk with an empty log directory that survives crashes.
 fn disk() -> MemoryDisk {
     let disk = MemoryDisk::new();
     disk.create_folder(Path::new("/data")).unwrap();
@@ -133,7 +133,7 @@ fn expected() -> Vec<BTreeSet<String>> {
     states
 }
 
-/// Runs the script until something fails.
+/// Submits the script's commands until one fails. Returns how many were acknowledged.
 fn run(disk: &MemoryDisk) -> usize {
     let Ok(mut machine) = Machine::open(disk) else { return 0 };
     for (ticket, command) in script().iter().enumerate() {

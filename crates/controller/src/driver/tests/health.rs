@@ -4,7 +4,8 @@ use super::cluster::{Cluster, NO_FAULTS, register};
 use crate::core::{DiskWatch, node_of};
 use std::time::Duration;
 
-/// Three voters and an observer. Each has a broker and watches its disks.
+/// A test cluster of three voters and an observer. Each node has a registered broker, and a `DiskWatch` that monitors
+/// its disk health.
 struct WatchedCluster {
     cluster: Cluster,
     watches: [DiskWatch; 4],
@@ -46,7 +47,8 @@ impl WatchedCluster {
         (1..=4).filter(|id| !image.is_active(node_of(*id))).collect()
     }
 
-    /// The leader's log end offset. Each election and each fencing advances it.
+    /// The end offset of the leader's metadata log. If it has not changed, no election was held and no broker was
+    /// fenced.
     fn log_end(&self) -> i64 {
         self.cluster.driver(self.leader()).metrics().log_end.0
     }

@@ -1,4 +1,4 @@
-//! The invariants that must hold after every event, despite any node or network fault.
+//! Checks the invariants that the test quorum must keep after every event, despite any node or network fault.
 
 use crate::core::{Committed, LogEntry};
 use crate::driver::Driver;
@@ -18,7 +18,7 @@ const SAMPLE: u64 = 7;
 /// Records the state seen on all nodes, and checks the invariants against it.
 #[derive(Default)]
 pub(super) struct InvariantChecker {
-    /// Leaders by term.
+    /// The Raft id of each term's leader.
     leaders: BTreeMap<u64, u64>,
     /// Terms in which a leader has sent a message.
     led: BTreeSet<u64>,
@@ -28,12 +28,12 @@ pub(super) struct InvariantChecker {
     images: BTreeMap<i64, u64>,
     /// The index of the last checked entry of each node.
     last_checked: BTreeMap<u64, u64>,
-    /// The last entry that each node is known to have durably.
+    /// For each node, the last Raft log entry known to be durable on its disk.
     durable: BTreeMap<u64, (u64, u64)>,
 }
 
 impl InvariantChecker {
-    /// Checks a node after an event.
+    /// Checks the invariants on one node after an event.
     pub(super) fn check(&mut self, id: u64, driver: &Driver<u64>, committed: &mut Vec<Committed>) {
         let quorum = driver.quorum();
         let term = quorum.epoch.0 as u64;
@@ -58,7 +58,7 @@ impl InvariantChecker {
         }
     }
 
-    /// Checks an outgoing message. The term, vote or entries that it acknowledges must survive a power loss at this
+    /// Checks that the term, vote and entries that an outgoing message acknowledges would survive a power loss at this
     /// moment.
     pub(super) fn check_durable(
         &mut self,
@@ -81,7 +81,7 @@ impl InvariantChecker {
         // replaced the entry.
         let is_current = driver.quorum().epoch.0 as u64 == term;
         let last = (index, if accepted && is_current { driver.core.term_of(index) } else { 0 });
-        // Opening the storage is slow, so only a sample of the entries is verified.
+        // Check every vote but only a sample of the acknowledged entries, because reopening the storage is slow.
         let is_sample = accepted && index % SAMPLE == 0 && self.durable.get(&from) != Some(&last);
         if vote.is_none() && !is_sample {
             return;
@@ -113,7 +113,7 @@ impl InvariantChecker {
         self.durable.remove(&id);
     }
 
-    /// A hash of the run. Identical runs have the same one.
+    /// A hash of the run's metadata images and leaders, for checking that two runs were identical.
     pub(super) fn fingerprint(&self) -> u64 {
         let images = self.images.iter().map(|(&at, &image)| at as u64 ^ image);
         let leaders = self.leaders.iter().map(|(&term, &leader)| term << 8 ^ leader);

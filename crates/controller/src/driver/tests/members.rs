@@ -1,4 +1,4 @@
-//! Members that join, leave, and switch between voter and observer.
+//! Tests how quorum members join, leave, and switch between voter and observer.
 
 use super::SEEDS;
 use super::cluster::{Cluster, Event, FaultRates, NO_FAULTS};
@@ -269,7 +269,8 @@ fn a_recovered_node_advances_its_counters_and_ignores_the_old_quorum() {
 fn a_survivor_does_not_start_before_its_counters_have_jumped() {
     let cluster = &mut healthy_cluster(3, 3);
     cluster.cut_power(1);
-    // Simulate a recovery that has written the `voter-set` record but no snapshot.
+    // Simulate a quorum recovery that was interrupted after it wrote the `voter-set` file, but before it wrote the
+    // snapshot.
     cluster.first.voters.truncate(1);
     cluster.first.recovered_term = EPOCH_JUMP as u64;
     cluster.after(0, Event::Start(1));
@@ -282,8 +283,8 @@ fn a_voter_restored_from_a_backup_stops() {
     let cluster = &mut healthy_cluster(1, 3);
     let backup = cluster.machines[&3].disk.crash(|_| Fate::Kept);
     cluster.run_for(2_000);
-    // Stop the clients first. A new entry would make the leader notice the restored voter's missing entries and resend
-    // them.
+    // Stop the clients first. Otherwise a new entry would make the leader resend the entries that the restored voter
+    // lacks, hiding the loss that this test expects the voter to detect.
     cluster.stop_requests();
     cluster.run_for(500);
     cluster.replace_disk(3, Some((backup, key(3).directory)));

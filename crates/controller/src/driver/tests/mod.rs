@@ -21,7 +21,8 @@ fn seeds(full: u64) -> std::ops::Range<u64> {
     if std::env::var_os("FULL_SEEDS").is_some() { 0..full } else { 0..1 }
 }
 
-/// Runs a cluster with faults. Returns values that must be the same for the same seed.
+/// Runs a cluster with faults. Returns the event count, the checker's fingerprint and the number of acknowledged
+/// commands, so that a test can check that runs are deterministic.
 fn run_with_faults(nodes: u64, seed: u64) -> (u64, u64, usize) {
     let mut drawn = SplitMix64::new(seed ^ 0x5eed);
     let mut rate = |most: u64| drawn.draw() % most;
@@ -136,7 +137,8 @@ fn partitions_have_leaders_after_a_power_cut_from_which_one_machine_does_not_ret
     }
 }
 
-/// Machines lose their disks in addition to all other faults. Some disks come back later.
+/// Replaces the machines' disks one at a time while the usual faults are injected. A machine first gets an empty disk,
+/// and in a later round gets its old disk back.
 #[test]
 fn new_disks_take_the_place_of_lost_ones() {
     for seed in seeds(SEEDS) {

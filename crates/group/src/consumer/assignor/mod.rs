@@ -31,8 +31,8 @@ pub(crate) type PartitionCounts = BTreeMap<TopicId, i32>;
 pub(crate) enum Assignor {
     /// Balances the partition counts of the members, and moves as few partitions as possible.
     Uniform,
-    /// Gives each member a contiguous range of each topic. Topics of the same size get the same ranges, so one member
-    /// can join co-partitioned topics.
+    /// Gives each member a contiguous range of each topic's partitions. Topics with the same partition count get the
+    /// same ranges, which allows stream joins of co-partitioned topics.
     Range,
 }
 
@@ -48,7 +48,7 @@ impl Assignor {
         }
     }
 
-    /// The assignor of that name.
+    /// Looks up an assignor by name.
     pub(crate) fn by_name(name: &str) -> Option<Assignor> {
         Self::ALL.into_iter().find(|assignor| assignor.name() == name)
     }

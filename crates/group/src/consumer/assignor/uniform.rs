@@ -175,7 +175,8 @@ impl Plan {
     }
 }
 
-/// A topic's subscribers, ordered by their partition count over all topics.
+/// A topic's subscribers as `(load, member)` pairs, least loaded first. A member's load is the number of partitions
+/// assigned to it across all topics.
 fn by_load(subscribers: &[usize], loads: &[usize]) -> BTreeSet<(usize, usize)> {
     let load_of = |member: usize| loads.get(member).copied().unwrap_or(0);
     subscribers.iter().map(|&member| (load_of(member), member)).collect()

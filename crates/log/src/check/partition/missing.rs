@@ -15,10 +15,10 @@ impl PartitionCheck<'_> {
         let gap = match before.map(|(before, _)| self.edits.get(before)) {
             None if self.epochs.as_ref().is_some_and(|epochs| epochs.begins_at(base)) => return,
             None => coverage.first..base,
-            // A running broker has deleted the previous segment since the directory was listed.
+            // The gap is not a loss: a running broker deleted the previous segment after the directory was listed.
             Some(None) => return,
             Some(Some((length, edits))) => {
-                // The previous segment's damaged tail is already reported.
+                // Do not report the gap if the previous segment ends in damage, which is already reported.
                 if edits.last().is_some_and(|edit| edit.head.is_none() && edit.end == *length) {
                     return;
                 }

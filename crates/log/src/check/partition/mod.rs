@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 /// The suffix of the files in which a repair keeps damaged bytes: `….log.damaged-4096`.
 pub(super) const DAMAGED: &str = ".damaged-";
 
-/// How to check.
+/// The options for checking a partition directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CheckOptions {
     /// Whether every record is decoded.
@@ -47,13 +47,13 @@ pub struct PartitionReport {
     pub records: Option<u64>,
     /// Bytes of all segments.
     pub bytes: u64,
-    /// The first offset present.
+    /// The first offset found in the partition's segments.
     pub first: Offset,
     /// The end offset of the last intact batch.
     pub end: EndOffset,
     /// Leader epoch of the last batch, where it has one.
     pub epoch: Option<LeaderEpoch>,
-    /// The largest producer id that the batches and snapshots name.
+    /// The largest producer id found in the batches and producer snapshots.
     pub last_producer: Option<ProducerId>,
     /// The number of offset gaps.
     pub gaps: u64,
@@ -318,7 +318,7 @@ impl<'a> PartitionCheck<'a> {
         };
         self.report.segments += 1;
         self.report.bytes += length;
-        // No gap can be detected before the first segment, because it has no predecessor.
+        // Record any offset gap after the previous segment. `expected` is negative if there is no previous segment.
         if (0..base).contains(&expected) {
             self.record_gap(expected);
         }
@@ -484,7 +484,7 @@ impl<'a> PartitionCheck<'a> {
     }
 }
 
-/// Bytes between two reports of progress.
+/// The check reports its progress each time it has read this many bytes.
 const PROGRESS_BYTES: u64 = 1 << 20;
 
 fn edit(position: u64, end: u64, head: Option<ParsedHeader>) -> Edit {

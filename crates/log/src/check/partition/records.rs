@@ -4,7 +4,7 @@ use crate::batch::{BatchLimits, DECOMPRESSED_BYTES_MAX, ReceivedBatches};
 use crate::log::parts::ParsedHeader;
 use bytes::Bytes;
 
-/// Decodes the records of a batch; the error says what is wrong.
+/// Decodes all records of a batch. Returns their count, or a description of the problem.
 pub(super) fn decode(bytes: Vec<u8>, head: &ParsedHeader) -> Result<u64, String> {
     let mut count = 0u64;
     let received = ReceivedBatches::parse(Bytes::from(bytes), BatchLimits::NONE);

@@ -71,7 +71,8 @@ impl State {
         });
     }
 
-    /// Changes a byte range in all copies of a file, without extending it. `change` receives each byte's position.
+    /// Changes a byte range in a file's current content, its durable content and its pending writes, without extending
+    /// the file. `change` receives each byte and its position.
     fn damage(&mut self, file: u64, range: Range<usize>, change: &dyn Fn(usize, &mut u8)) {
         self.current.alter(file, range.clone(), change);
         self.durable.alter(file, range.clone(), change);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// Whether an unsynced change survives a simulated crash: fully, partly or not at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It reached the disk.
+    /// The whole change reached the disk.
     Kept,
     /// The change did not reach the disk.
     Lost,

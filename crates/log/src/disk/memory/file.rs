@@ -1,4 +1,4 @@
-//! An open file of a disk in memory.
+//! An open file on the in-memory disk.
 
 use super::effect::PendingEffect;
 use super::plan::OperationKind;

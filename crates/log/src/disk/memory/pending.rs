@@ -34,12 +34,12 @@ impl PendingEffects {
         }
     }
 
-    /// Removes and returns the effects that a sync of `file` makes durable, in order.
+    /// Removes and returns the pending changes that an fsync of `file` makes durable, oldest first.
     pub fn take_of_file(&mut self, file: u64) -> impl Iterator<Item = PendingEffect> + use<> {
         self.by_file.remove(&file).into_iter().flatten().map(|(_, effect)| effect)
     }
 
-    /// Removes and returns the effects that a sync of `dir` makes durable, in order.
+    /// Removes and returns the pending changes that an fsync of `dir` makes durable, oldest first.
     pub fn take_of_dir(&mut self, dir: u64) -> Vec<PendingEffect> {
         let numbers = self.by_dir.remove(&dir).unwrap_or_default();
         numbers.into_iter().filter_map(|number| self.take_name(number)).collect()
@@ -58,7 +58,7 @@ impl PendingEffects {
         Some(effect)
     }
 
-    /// The effects on a file's content, in order.
+    /// The unsynced changes to a file's content, oldest first.
     pub fn of_file_mut(&mut self, file: u64) -> impl Iterator<Item = &mut PendingEffect> {
         self.by_file.get_mut(&file).into_iter().flatten().map(|(_, effect)| effect)
     }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 pub enum OperationKind {
     /// Opening or creating a file, or listing or creating a directory.
     Open,
-    /// Reading.
+    /// A read from a file.
     Read,
     /// A write to a file.
     Write,
@@ -19,7 +19,7 @@ pub enum OperationKind {
     SyncFolder,
     /// Renaming.
     Rename,
-    /// Removing.
+    /// Removing a file or directory.
     Remove,
     /// Truncating or extending.
     SetLength,
@@ -56,6 +56,6 @@ pub struct Misdirect {
     /// The file in which the misdirected write lands; `None` for the intended file. If the file does not exist, nothing
     /// is written.
     pub file: Option<PathBuf>,
-    /// The position at which the write lands, in sectors of 512 bytes. Nothing is written beyond the file's end.
+    /// The position at which the misdirected write lands, in 512-byte sectors. The write never extends the file.
     pub sector: u64,
 }

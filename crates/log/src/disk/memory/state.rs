@@ -28,7 +28,7 @@ pub(super) struct State {
     pub lost_power: bool,
     pub failures: FailurePlan,
     pub submitted: VecDeque<(u64, DiskTask)>,
-    /// How many handles a file has.
+    /// The number of open handles for each file.
     handles: BTreeMap<u64, usize>,
     /// The number of directory entries removed since the last garbage collection.
     pub removed_names: usize,

@@ -67,7 +67,7 @@ fn a_kill_keeps_unsynced_writes_pending() {
     assert_eq!(left.pending(), disk.pending());
     assert_eq!(content(&left, &path).unwrap(), b"onetwo");
     assert_eq!(content(&left.crash(|_| Fate::Lost), &path), None);
-    // The next process syncs what the first one wrote.
+    // The restarted process can make the killed process's writes durable, by fsyncing the file and its directory.
     left.open(&path, OpenMode::ReadWrite).unwrap().sync().unwrap();
     left.run(&DiskTask::SyncFolder(dir)).unwrap();
     assert_eq!(content(&left.crash(|_| Fate::Lost), &path).unwrap(), b"onetwo");
@@ -132,7 +132,7 @@ fn a_torn_write_persists_its_length_and_sectors_independently() {
     file.write_at(&[&[1; 600]], 0).unwrap();
     file.sync().unwrap();
     disk.run(&DiskTask::SyncFolder(dir)).unwrap();
-    // Three sectors are touched, the first and the last of them in part.
+    // This write spans three sectors, and covers only part of the first and the last.
     file.write_at(&[&[2; 1000]], 500).unwrap();
     let found = |sectors| content(&disk.crash(|_| Fate::Sectors(sectors)), &path).unwrap();
     let old = [[1; 600].as_slice(), &[0; 900]].concat();
@@ -384,7 +384,7 @@ fn a_removed_file_takes_room_until_it_is_closed() {
     assert_eq!(usable(&left), 100, "the process closed it");
     drop(file);
     assert_eq!(usable(&disk), 100);
-    // Replacing a file frees its space too.
+    // Renaming over an existing file frees the replaced file's space.
     for path in [&path, &other] {
         disk.open(path, OpenMode::Create).unwrap().write_at(&[&[2; 30]], 0).unwrap();
     }

@@ -10,17 +10,17 @@ use std::sync::Arc;
 /// A step of a [`Trace`].
 #[derive(Clone, Debug)]
 pub enum TraceStep {
-    /// Something changed; it stays pending until it is synced.
+    /// A change to a file or directory. It is not durable until it is synced.
     Effect(PendingEffect),
     /// A file was synced.
     FileSynced(u64),
     /// A directory was synced.
     FolderSynced(u64),
-    /// A marker that the program set, see [`MemoryDisk::mark`].
+    /// A point in the trace that the caller labelled with [`MemoryDisk::mark`].
     Mark(u64),
 }
 
-/// The disk's state when recording began, and every step since then.
+/// A recording of a disk: its initial state, and every operation since then.
 #[derive(Clone, Debug, Default)]
 pub struct Trace {
     durable: Image,
@@ -65,7 +65,8 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// Advances by one step.
+    /// Applies one step of the disk trace. A change becomes pending, and an fsync makes the changes that it covers
+    /// durable.
     pub fn advance(&mut self, step: &TraceStep) {
         match step {
             TraceStep::Effect(effect) => self.pending.push(effect.clone()),
@@ -83,7 +84,7 @@ impl Moment {
         }
     }
 
-    /// The effects that a crash now may undo, in order.
+    /// The unsynced disk operations, in order. A crash at this point may undo any of them.
     pub fn pending(&self) -> &[PendingEffect] {
         &self.pending
     }
@@ -134,7 +135,7 @@ impl MemoryDisk {
         state.trace = Some(trace);
     }
 
-    /// Adds a marker to the trace.
+    /// Labels the current point in the disk trace with `number`.
     pub fn mark(&self, number: u64) {
         if let Some(trace) = &mut self.state.lock().trace {
             trace.steps.push(TraceStep::Mark(number));

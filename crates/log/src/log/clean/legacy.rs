@@ -1,7 +1,7 @@
 //! Converts messages from before Kafka 0.11 into v2 record batches during compaction.
 //!
-//! Apache Kafka compacts them in their own format, which Headwater cannot write. A batch can hold all their
-//! information, and takes less space for many messages.
+//! Apache Kafka compacts such messages in the legacy format, which Headwater cannot write. A v2 batch can hold all
+//! their information, and takes less space when there are many messages.
 
 use super::reader::ReadBatch;
 use crate::batch::{BatchError, DECOMPRESSED_BYTES_MAX, ReceivedBatch};

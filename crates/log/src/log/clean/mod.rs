@@ -141,7 +141,7 @@ impl LogLocation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SourceSegment {
     base: i64,
-    /// Its end offset.
+    /// The segment's end offset.
     end: i64,
     size: u64,
     modified_ms: i64,
@@ -397,7 +397,8 @@ impl Cleaning {
         Ok(())
     }
 
-    /// Takes the next segment, if all of it fits into the current output.
+    /// Takes the next source segment if it is the first of its group, or if it fits into the current output even
+    /// uncompacted.
     fn next_of_group(&mut self, copying: &GroupCopy) -> Option<SourceSegment> {
         let next = self.sources.front()?;
         let fits = copying.group.first().is_none_or(|first| {
@@ -406,7 +407,7 @@ impl Cleaning {
         if fits { self.sources.pop_front() } else { None }
     }
 
-    /// Whether a segment and its indexes can hold this many bytes and offsets.
+    /// Whether one segment, including its indexes, can hold `bytes` bytes that span `offsets` offsets.
     fn fits(&self, bytes: u64, offsets: i64) -> bool {
         let config = &self.config;
         let entries_max = bytes / u64::from(config.index_interval_bytes.max(1)) + 1;

@@ -74,7 +74,7 @@ impl Drop for TempFiles {
     fn drop(&mut self) {
         for kind in FileKind::OF_SEGMENT {
             let path = cleaned_path(&file_path(&self.location.dir, self.base, kind));
-            // If this fails, the next startup removes the file.
+            // Ignore errors, because the next startup removes any leftover file.
             let _ = self.location.disk.run(&DiskTask::Unlink(path));
         }
     }
@@ -179,7 +179,7 @@ impl SegmentWriter {
         self.file.push(bytes)
     }
 
-    /// Its size so far.
+    /// The output segment's current size in bytes.
     pub fn size(&self) -> u64 {
         self.segment.size
     }

@@ -14,7 +14,8 @@ use headwater_types::Offset;
 
 /// The default read size, as in Kafka.
 pub(super) const CHUNK_BYTES: usize = 512 * 1024;
-/// A larger batch is read into memory only after its checksum is verified, because its length field may be corrupt.
+/// The largest batch length that is trusted without a check. A larger batch is read into memory only after its checksum
+/// is verified, because its length field may be corrupt.
 const TRUSTED_LENGTH_MAX: usize = 4 << 20;
 
 /// A validated batch and its file position.
@@ -121,7 +122,8 @@ impl Reader {
         }
     }
 
-    /// Checks the fields outside the checksum against the neighbouring batches.
+    /// Checks a batch's offsets and leader epoch against the neighbouring batches, because the CRC does not cover the
+    /// base offset or the epoch.
     fn check_offsets_and_epoch(&mut self, head: &ParsedHeader) -> Result<(), CleanError> {
         if head.base < self.next || head.last >= self.end {
             return Err(self

@@ -98,7 +98,7 @@ struct Candidate {
 pub(super) enum BatchRetention {
     /// The batch is kept byte for byte.
     Retain,
-    /// A rewritten batch replaces it.
+    /// The batch is replaced by this rewritten one.
     Rewrite(ValidBatch),
     Delete,
 }

@@ -46,7 +46,7 @@ pub enum Taken {
     Outdated,
 }
 
-/// The files of a segment besides the records.
+/// A segment's index files, including the checksum file of its transaction index.
 const INDEXES: [FileKind; 4] =
     [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex, FileKind::TxnChecksum];
 
@@ -85,7 +85,8 @@ impl Drop for SwapHandle {
         let mut stage = self.0.stage.lock();
         let is_over = match *stage {
             Stage::Begun => true,
-            // If the rollback fails, the log retries it, or recovery uses the new segment after a crash.
+            // A failed rollback is safe, because the log retries it later. If a crash comes first, recovery uses the
+            // new segment.
             Stage::Committed => self.0.roll_back().is_ok(),
             _ => false,
         };
@@ -118,7 +119,7 @@ impl Swap {
         self.location.disk.run(&DiskTask::SyncFolder(self.location.dir.clone()))
     }
 
-    /// Bases of the new segments.
+    /// The base offsets of the new segments.
     fn bases(&self) -> impl DoubleEndedIterator<Item = i64> {
         self.cleaned.parts.iter().map(|part| part.files.base)
     }
@@ -341,7 +342,7 @@ impl Log {
         Ok(())
     }
 
-    /// Where the log file of a segment is.
+    /// The path of a segment's log file, which may still have the `.swap` suffix.
     pub(in crate::log) fn log_path(&self, base: i64) -> PathBuf {
         let live = self.path(base, FileKind::Log);
         if self.under_swap_name.contains(&base) { swap_path(&live) } else { live }
@@ -358,7 +359,7 @@ fn rename_if_exists(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), DiskE
 /// Durably finishes the swaps that a crash interrupted. Returns whether there were any.
 ///
 /// # Errors
-/// When a file cannot be read or renamed. It can be tried again.
+/// A file cannot be read or renamed. The call is safe to retry.
 pub(crate) fn finish_swaps(
     disk: &dyn Disk,
     dir: &Path,
@@ -405,8 +406,8 @@ struct SwapFiles {
     uncommitted: Vec<i64>,
 }
 
-/// Decides which `.swap` segments are committed. The later parts of a split segment are uncommitted while the preceding
-/// segment overlaps them, because that is still the old, overlong segment.
+/// Decides which `.swap` segments are committed. A later part of a split segment is uncommitted if the preceding
+/// segment overlaps it, because the overlap shows that the original segment has not been replaced yet.
 fn swapped_segments(
     disk: &dyn Disk,
     dir: &Path,
@@ -449,7 +450,7 @@ fn swapped_segments(
     Ok(swapped)
 }
 
-/// Where the offsets of a segment end.
+/// Scans a segment file and returns the offset after its last batch, or `base` if it has no batches.
 fn end_of(disk: &dyn Disk, path: &Path, base: i64, size: u64) -> Result<i64, DiskError> {
     let file = disk.open(path, crate::disk::OpenMode::Read)?;
     let mut scanner = Scanner::new(&*file, 0, size, WINDOW_WHOLE);

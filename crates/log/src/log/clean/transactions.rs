@@ -1,4 +1,4 @@
-//! Tracks which records belong to aborted transactions, and when a marker may be removed.
+//! Tracks which records belong to aborted transactions, and when compaction may remove a commit or abort marker.
 //!
 //! Records of an aborted transaction are removed immediately. An abort or commit marker must stay while any batch of
 //! its transaction exists, and then for another `delete.retention.ms`, because a consumer may have read the records but
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Tracks the state of transactions while compaction reads the log's batches in offset order.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
-    /// The first offset of each aborted transaction, by producer id and marker offset.
+    /// The first offset of each aborted transaction, keyed by producer id and the offset of its abort marker.
     aborted: BTreeMap<(i64, i64), i64>,
     /// The producers for which compaction has read a transactional batch since their last transaction marker.
     with_batches: BTreeSet<i64>,
@@ -47,7 +47,7 @@ impl Transactions {
             )
     }
 
-    /// Records that compaction has read a data batch, so that the marker of its transaction is kept.
+    /// Records that compaction has read a data batch, so that the commit or abort marker of its transaction is kept.
     pub fn on_batch_read(&mut self, head: &ParsedHeader) {
         if head.is_transactional() {
             self.with_batches.insert(head.producer);

@@ -31,7 +31,7 @@ impl BatchMetadata {
 /// A producer's most recent batches, oldest first. Up to [`BATCHES_MAX`] are stored inline, without a heap allocation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecentBatches {
-    /// The newest batch is last, and unused slots are at the front.
+    /// The batches, with the newest last. Unused slots are at the front.
     slots: [BatchMetadata; BATCHES_MAX],
     /// The number of slots in use, at most `BATCHES_MAX`.
     count: usize,
@@ -91,7 +91,7 @@ pub(crate) struct ProducerEntry {
     pub coordinator_epoch: i32,
     /// The timestamp of the last batch or marker, or -1.
     pub last_timestamp: i64,
-    /// Where the open transaction begins.
+    /// The first offset of the producer's open transaction, if it has one.
     pub transaction_first: Option<i64>,
     /// Whether the oldest of `batches` came from a producer snapshot. A snapshot keeps one batch per producer, so up to
     /// four older batches may be in the log but missing here.

@@ -22,15 +22,15 @@ use std::sync::atomic::{AtomicI64, Ordering};
 #[derive(Debug, Default)]
 pub(crate) struct ProducerStateManager {
     by_id: BTreeMap<i64, ProducerEntry>,
-    /// Open transactions: first offset to producer.
+    /// Maps the first offset of each open transaction to its producer id.
     ongoing: BTreeMap<i64, i64>,
     /// Completed transactions whose marker may not be below the high watermark yet. Maps each transaction's first
     /// offset to its marker's offset.
     unreplicated: BTreeMap<i64, i64>,
     /// The highest high watermark seen so far.
     committed: AtomicI64,
-    /// Entries of `unreplicated` that start before this offset have their markers below `committed`, so scans can skip
-    /// them.
+    /// Scans of `unreplicated` can start at this offset. Every transaction that began earlier has its commit or abort
+    /// marker below `committed`.
     committed_front: AtomicI64,
     /// The `(offset, ids_end)` of the last [`ProducerStateManager::forget_before`] call. For producer ids below
     /// `ids_end`, the batches before `offset` were dropped and must not be reloaded from the log.
@@ -94,7 +94,8 @@ impl ProducerStateManager {
         snapshot::to_bytes(&self.by_id)
     }
 
-    /// A snapshot of the producers that have no open transaction, and whose last batch lies before an offset.
+    /// Serializes a snapshot of the producers that have no open transaction and whose last batch ends below offset
+    /// `before`. `None` if there are none.
     pub fn snapshot_of_idle(&self, before: Offset) -> Option<Vec<u8>> {
         let idle = self.by_id.iter().filter(|(_, entry)| {
             entry.transaction_first.is_none()
@@ -265,7 +266,7 @@ impl ProducerStateManager {
         self.unreplicated.range(if is_latest { front } else { i64::MIN }..)
     }
 
-    /// Forgets ended transactions whose marker is committed.
+    /// Forgets completed transactions whose commit or abort marker is below the high watermark.
     pub fn forget_committed(&mut self, high_watermark: EndOffset) {
         self.unreplicated.retain(|_, marker| *marker >= high_watermark.0);
     }

@@ -1,4 +1,4 @@
-//! `.snapshot`: the producers of a log at one offset.
+//! The `.snapshot` file, which holds a log's producer state as of one offset.
 //!
 //! The file holds the version (1), a CRC-32C of the rest, the producer count, and 46 bytes per producer. It stores only
 //! each producer's newest batch.
@@ -29,7 +29,7 @@ pub(crate) struct Line {
     pub transaction_first: i64,
 }
 
-/// Reads a file's bytes; the error says what is wrong.
+/// Parses a producer snapshot file. The error says why the file is invalid.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<Line>, &'static str> {
     let short = "it is too short";
     if i16_at(bytes, 0).ok_or(short)? != VERSION {
@@ -62,7 +62,7 @@ fn parse_line(bytes: &[u8]) -> Option<Line> {
 }
 
 impl Line {
-    /// Converts the entry to producer state.
+    /// Converts this snapshot entry to the producer's in-memory state.
     pub fn entry(&self) -> ProducerEntry {
         let mut batches = RecentBatches::default();
         // A producer may have only a transaction marker, and no batch yet.

@@ -1,4 +1,4 @@
-//! The journal of a log directory: one sync covers many logs, and a power loss loses nothing.
+//! Tests a log directory's journal: one fsync makes many logs durable, and a power loss loses no synced record.
 
 mod closing;
 mod real_disk;
@@ -42,7 +42,7 @@ impl World {
         Self { disk, log_dir, logs, journal_bytes }
     }
 
-    /// Reopens the log directory after a power loss.
+    /// Simulates a crash in which `fate` applies to all unsynced changes, and reopens the log directory and its logs.
     fn after(self, fate: Fate) -> Self {
         let logs = self.logs.len() as i32;
         Self::on(self.disk.crash(|_| fate), logs, self.journal_bytes)
@@ -85,7 +85,7 @@ fn the_syncs_of_a_commit_do_not_grow_with_the_logs() {
     for logs in [2, 100] {
         let mut world = World::new(logs, LogDirOptions::JOURNAL_BYTES);
         world.append_to_all();
-        // The first commit also syncs the journal's directory entry.
+        // The first commit needs two fsyncs, because it also syncs the journal's directory entry.
         assert_eq!(world.commit(), 2, "{logs} logs");
         world.append_to_all();
         assert_eq!(world.commit(), 1, "{logs} logs");
@@ -123,8 +123,8 @@ fn a_single_dirty_log_syncs_its_own_file_unless_the_append_is_small() {
     let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
-    // So far only the journal made this log durable. This commit syncs the partition directory, the log directory and
-    // their small files.
+    // So far this log is durable only through the journal. A first large append also fsyncs its directories and their
+    // small files, so do one now to keep those fsyncs out of the counts below.
     world.append(0, 300 * 1024);
     world.commit();
     for (value_bytes, journaled) in [(140_000, 0..200), (120_000, 120_000..121_000)] {
@@ -204,7 +204,8 @@ fn the_journal_wraps_around_and_stays_within_its_size() {
     for _ in 0..200 {
         world.append_to_all();
         world.commit();
-        // Run the background syncs only sometimes. Otherwise a commit runs them when it must reuse a journal file.
+        // Run the background syncs after only every third commit. This also tests commits that must run pending syncs
+        // themselves before reusing a journal file.
         if world.ends()[0] % 3 == 0 {
             while world.disk.run_submitted().is_some() {}
         }
@@ -389,7 +390,8 @@ fn a_torn_tail_is_truncated_past_the_durable_end_and_is_damage_before_it() {
 
 #[test]
 fn a_replica_never_takes_damage_in_its_last_synced_batch_for_a_torn_end() {
-    // The journal holds a small batch and can restore it. For a large batch it holds only the durable end offset.
+    // A small batch is copied into the journal, so recovery repairs it. For a large batch, the journal holds only the
+    // durable end offset, so the batch is reported as damaged.
     for (value_bytes, syncs, is_damaged) in [(100, 1, false), (300 * 1024, 2, true)] {
         let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
         world.logs[0].set_has_other_replicas(true);
@@ -466,7 +468,7 @@ fn a_partial_write_on_a_full_disk_does_not_come_back() {
     }
 }
 
-/// The files are synced and closed once they have been idle between two calls of `release_idle_files`.
+/// `release_idle_files` syncs and closes the files that have been idle since its previous call.
 #[test]
 fn the_files_of_many_idle_logs_share_one_sync() {
     let mut world = World::new(300, 1 << 20);
@@ -701,7 +703,8 @@ fn a_damaged_journal_does_not_replay_truncated_records_over_newer_ones() {
     assert_eq!(read_all(&world.logs[0], Offset(0)), records);
 }
 
-/// Three commits, each with a new segment of log 1, and the journal's length after each.
+/// Makes three commits, each of which writes to a new segment of log 1. Also returns the journal's length after each
+/// commit.
 fn three_journaled_segments() -> (World, [u64; 3]) {
     let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     let ends = [(); 3].map(|()| {

@@ -1,4 +1,4 @@
-//! The journal on a real file system, where it writes whole blocks and bypasses the page cache.
+//! Tests the journal on a real file system, where the journal writes whole blocks and bypasses the page cache.
 
 use super::*;
 use headwater_log::{DiskOptions, RealDisk};

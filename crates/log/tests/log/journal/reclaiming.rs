@@ -1,12 +1,12 @@
-//! Tests that the log fsyncs needed before a journal file can be reused are spread over time when there are many logs.
+//! Tests that with many logs, the fsyncs that free a journal file for reuse are spread over time.
 
 use super::*;
 
 const LOGS: usize = 300;
 const FILE_BYTES: u64 = 64 * 1024;
 
-/// Commits one append to each log in turn. With `has_threads`, the background tasks run after each commit. Returns the
-/// maximum number of syncs in one commit, and in the tasks after one commit.
+/// Appends to the logs round-robin, and commits after each append. With `has_threads`, the background tasks run after
+/// each commit. Returns the highest fsync count of any one commit, and of the tasks after any one commit.
 fn rounds(world: &mut World, appends: std::ops::Range<usize>, has_threads: bool) -> (u64, u64) {
     let (mut of_commit, mut of_tasks) = (0, 0);
     for append in appends {
@@ -34,9 +34,9 @@ fn the_syncs_of_many_logs_are_spread_and_no_commit_waits_for_them() {
         let (of_commit, of_tasks) = rounds(&mut world, start..start + 700, true);
         // Switching journal files takes two syncs in addition to the commit's own.
         assert!(of_commit <= 3, "{of_commit}");
-        // Only a few background fsyncs may follow one commit. Each new log needs up to four, and they become due in
-        // proportion to how full the journal file is. The bound is 5 % of them, because the preamble alone fills 5 % of
-        // this small file.
+        // Background fsyncs must be spread over many commits. Each new log needs up to four, which become due as the
+        // journal file fills. Allow 5 % of the total after one commit, because the preamble alone fills 5 % of this
+        // small file.
         assert!((1..=4 * LOGS as u64 / 20).contains(&of_tasks), "{of_tasks}");
         assert_a_power_cut_takes_nothing(&world);
     }
@@ -55,7 +55,8 @@ fn a_file_stops_growing_if_the_background_syncs_do_not_run() {
     assert_a_power_cut_takes_nothing(&world);
 }
 
-/// Without switching files, the journal could not record a partition's deletion, and the disk would stay full.
+/// Deleting a partition frees disk space, but must be recorded in the journal. If the journal could not switch files,
+/// the disk would stay full.
 #[test]
 fn the_journal_switches_files_if_the_current_one_cannot_grow_on_a_full_disk() {
     let mut world = World::new(LOGS as i32, FILE_BYTES);

@@ -43,11 +43,12 @@ impl OpenCommand {
         message.encode_to_vec()
     }
 
-    /// Reads a command.
+    /// Decodes a command from its Protobuf encoding.
     ///
     /// # Errors
     ///
-    /// The bytes are not a command. An unknown extension is not an error, but [`OpenCommand::Unreadable`].
+    /// The bytes are not a valid command. An unknown extension is not an error: it decodes to
+    /// [`OpenCommand::Unreadable`].
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let message = message::Command::decode(bytes)?;
         match message.kind {

@@ -1,4 +1,4 @@
-//! Round trips of every command and every reply.
+//! Tests that every command and every reply survives encoding and decoding.
 
 use super::*;
 use crate::command::{

@@ -1,10 +1,10 @@
 //! The table of all configs, with one file per area.
 //!
-//! A row reads: type, name, default, check, importance, how it can change while running, how far
-//! Headwater honours it, and one line of doc. Everything else about configs is derived from here:
-//! validation, DescribeConfigs, warnings about a server file, and `docs/reference/configuration.md`.
+//! Each row lists a config's type, name, default, validator, importance, dynamic update mode, level of support in
+//! Headwater, and a one-line description. Everything else about configs is derived from this table: validation,
+//! DescribeConfigs, warnings about a server properties file, and `docs/reference/configuration.md`.
 
-/// Declares the rows of one file.
+/// Declares one source file's part of the config table, with one row per config.
 macro_rules! configs {
     ($table:ident = $(
         $kind:ident $name:literal = $default:tt, $check:expr, $importance:ident, $update:ident,
@@ -40,7 +40,7 @@ macro_rules! default_value {
     };
 }
 
-/// Whether a row has the given flag.
+/// Expands to `true` if a config table row's optional flag (second argument) is the wanted flag (first argument).
 macro_rules! flag {
     (internal, internal) => {
         true
@@ -90,7 +90,7 @@ static TABLE: LazyLock<ConfigTable> = LazyLock::new(|| ConfigTable {
     client_metrics: by_name(&[client_metrics::ROWS]),
 });
 
-/// The broker's rows in the order of the reference page, each area with its heading.
+/// The broker config definitions, grouped under the headings of the reference page and in its order.
 pub(super) const BROKER_AREAS: &[(&str, &[ConfigSpec])] = &[
     ("Headwater's own", broker_own::ROWS),
     ("Listeners, connections, requests", broker_network::ROWS),

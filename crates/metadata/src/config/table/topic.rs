@@ -1,4 +1,4 @@
-//! Configs of one topic.
+//! The definitions of all topic-level configs.
 
 use crate::config::spec::Check::*;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 const KAFKA_CONFIGS: &str = include_str!("../fixtures/kafka-4.3.1.txt");
 
-/// Where Headwater's defaults differ on purpose.
+/// The settings whose defaults deliberately differ from Kafka's, with Headwater's values.
 const OUR_DEFAULTS: &[(&str, &str)] = &[
     ("listeners", "PLAINTEXT://127.0.0.1:9092"),
     ("log.dir", "./headwater-data"),
@@ -86,7 +86,7 @@ fn every_config_is_explained_in_one_line() {
     }
 }
 
-/// Set `HEADWATER_UPDATE_DOCS` to write the page instead of comparing it.
+/// With the environment variable `HEADWATER_UPDATE_DOCS` set, this test regenerates `docs/reference/configuration.md`.
 #[test]
 fn the_reference_page_is_fresh() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");

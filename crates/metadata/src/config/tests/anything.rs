@@ -6,7 +6,7 @@ use crate::config::{
 };
 use proptest::prelude::*;
 
-/// Random text with many of the tokens that our formats treat specially.
+/// Generates random text that is rich in config syntax, such as escapes, separators and setting names.
 fn text() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         Just("\\".to_owned()),
@@ -24,7 +24,7 @@ fn text() -> impl Strategy<Value = String> {
     proptest::collection::vec(piece, 0..20).prop_map(|pieces| pieces.concat())
 }
 
-/// A plausible config value.
+/// Generates strings that look like real config values.
 fn value() -> impl Strategy<Value = String> {
     prop_oneof![
         any::<i64>().prop_map(|n| n.to_string()),

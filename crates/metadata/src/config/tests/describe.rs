@@ -1,4 +1,4 @@
-//! The output of DescribeConfigs. The expected results come from Apache Kafka 4.3.1.
+//! Tests the output of DescribeConfigs. The expected results come from Apache Kafka 4.3.1.
 
 use super::{Broker, overrides};
 use crate::config::{

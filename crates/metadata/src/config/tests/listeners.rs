@@ -1,4 +1,5 @@
-//! Valid and invalid listeners. Apache Kafka 4.3.1 rejects the same ones, except for ports out of range.
+//! Tests the validation of listeners. Apache Kafka 4.3.1 rejects the same values, except that it accepts out-of-range
+//! ports.
 
 use crate::config::{ServerConfig, ServerConfigError};
 

@@ -1,4 +1,4 @@
-//! Tests of configuration as a whole, against facts read from Apache Kafka 4.3.1.
+//! Tests the whole config module. The expected values come from Apache Kafka 4.3.1.
 
 mod against_kafka;
 mod anything;
@@ -12,18 +12,19 @@ mod server;
 
 use super::{Layers, Overrides, ServerConfig};
 
-/// Overrides from pairs.
+/// Builds config overrides from name-value pairs.
 fn overrides(pairs: &[(&str, &str)]) -> Overrides {
     pairs.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect()
 }
 
-/// A server with these settings on the command line.
+/// Builds a `ServerConfig` as if these settings were given on the command line.
 fn server(pairs: &[(&str, &str)]) -> ServerConfig {
     let builder = pairs.iter().fold(ServerConfig::builder(), |b, (name, value)| b.set(name, value));
     builder.build().unwrap()
 }
 
-/// Owns a broker's three config layers, so that `Layers` can borrow them.
+/// A test fixture that owns a broker's static, cluster-default and per-broker configs, so that `Layers` can borrow
+/// them.
 struct Broker {
     server: ServerConfig,
     cluster_default: Overrides,

@@ -1,4 +1,4 @@
-//! Quorum settings as they appear in Apache Kafka's config files.
+//! Tests the parsing of quorum settings from Apache Kafka's config files.
 
 use crate::config::{ServerConfig, VoterAddress};
 use headwater_types::BrokerId;
@@ -19,7 +19,7 @@ fn build(text: &str) -> Result<ServerConfig, String> {
     builder.build().map_err(|error| error.to_string())
 }
 
-/// Builds `MEMBER` with additional lines, which override earlier ones.
+/// Builds a config from the `MEMBER` properties followed by `lines`, which override them.
 fn member(lines: &str) -> Result<ServerConfig, String> {
     build(&format!("{MEMBER}{lines}\n"))
 }
@@ -126,7 +126,7 @@ fn warnings_depend_on_the_size_of_the_cluster() {
     assert_eq!(told, [""; 0], "one node reports to itself");
 }
 
-/// Three nodes without a controller listener would each start a separate cluster.
+/// The warning is needed because, without a controller listener, each of the three nodes would form its own cluster.
 #[test]
 fn bootstrap_servers_without_a_controller_listener_cause_a_warning() {
     let servers = "controller.quorum.bootstrap.servers=h1:9093,h2:9093,h3:9093";

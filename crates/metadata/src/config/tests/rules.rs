@@ -207,7 +207,7 @@ fn broker_configs_are_validated_as_in_kafka() {
         ("", "leader.replication.throttled.rate", "5"),
         ("1", "max.connections.per.ip.overrides", "127.0.0.1:5"),
         ("1", "log.retention.ms", "-1"),
-        // Kafka takes any negative number as -1.
+        // Kafka treats any negative retention time as -1 (unlimited).
         ("1", "log.retention.ms", "-2"),
         ("", "log.cleaner.dedupe.buffer.size", "1048577"),
     ];

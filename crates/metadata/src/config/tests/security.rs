@@ -1,4 +1,5 @@
-//! The settings of secured nodes: listeners, providers, container image variables, the JAAS file and rejected settings.
+//! Tests the security settings: listeners, config providers, container image variables, the JAAS file, and the settings
+//! that are rejected.
 
 use super::{Broker, overrides};
 use crate::config::{Layers, ServerConfig, TableRules, describe_broker};

@@ -1,4 +1,4 @@
-//! A broker's static config: precedence, warnings, strict mode, and Kafka's own config files.
+//! Tests a broker's static config: precedence, warnings, strict mode, and Kafka's own config files.
 
 use crate::config::{Role, ServerConfig, ServerConfigBuilder, ServerConfigError, Warning};
 use headwater_types::BrokerId;
@@ -257,7 +257,8 @@ fn constraints_across_settings_match_kafkas() {
     }
 }
 
-/// Apache Kafka rejects these. A single node does not use the settings, so they must not prevent its startup.
+/// Apache Kafka rejects these configs. Here they cause only warnings, because a single node does not use the settings
+/// involved.
 #[test]
 fn violated_constraints_on_settings_without_effect_are_warnings() {
     for (text, expected) in [

@@ -20,8 +20,8 @@ use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::SCRAM_ITERATIONS;
 use headwater_types::{ErrorCode, Uuid};
 
-/// The maximum number of filter-to-ACL comparisons in one command. The controller sends no heartbeats while it
-/// compares.
+/// The maximum number of filter-to-ACL comparisons in one command. The limit is needed because the controller sends no
+/// heartbeats while it compares.
 const COMPARISONS_MAX: usize = 10_000_000;
 
 pub(super) fn decide(
@@ -88,7 +88,8 @@ pub(super) fn emit(out: &mut Emitter, record: &Record) -> Result<(), CommandErro
     out.emit(record.wrap())
 }
 
-/// Decides each item on its own. An item that changes nothing has no record.
+/// Accepts or rejects each item of a command separately. No metadata record is written for an item that changes
+/// nothing.
 fn decide_each<T>(
     out: &mut Emitter,
     items: &[T],
@@ -107,7 +108,8 @@ fn decide_each<T>(
     Ok(Reply::Items(results))
 }
 
-/// A record must be no larger than a config value, because snapshots are split by record count and not by size.
+/// Rejects a record that exceeds the size limit of a config value. The limit is needed because snapshots are split by
+/// record count and not by size.
 fn check_record_size(record: Record) -> ItemResult<Record> {
     match record.stored_value().len() {
         ..=CONFIG_VALUE_BYTES_MAX => Ok(record),

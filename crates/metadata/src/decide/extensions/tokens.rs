@@ -21,8 +21,7 @@ pub(super) fn create(out: &mut Emitter, token: DelegationToken) -> Result<Reply,
     Ok(Reply::Token(token))
 }
 
-/// Removes expired tokens. It stops one short of the command's record limit, so that the caller can still emit a
-/// record.
+/// Removes expired tokens, at most `RECORDS_PER_COMMAND_MAX - 1` of them, so that the caller can still emit one record.
 pub(super) fn remove_expired(out: &mut Emitter, now_ms: i64) -> Result<(), CommandError> {
     let image = out.image().clone();
     let expired = image.delegation_tokens().filter(|token| token.expiry_ms < now_ms);

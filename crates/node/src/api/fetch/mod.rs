@@ -1,4 +1,4 @@
-//! Fetch: records of many partitions, at once or after a wait.
+//! Fetch: returns records from many partitions, and waits for new ones if necessary.
 //!
 //! The broker responds at once if there is enough data, if it has an error or a hint to report, or if the consumer does
 //! not want to wait. Otherwise the request is parked, and wakes whenever the high watermark of one of its partitions

@@ -84,7 +84,7 @@ impl PartitionResult {
         Self { partition, result: Err(error.into()), preferred_replica: None, is_remote: false }
     }
 
-    /// The size of the records.
+    /// The size of the records read, in bytes, or 0 if the read failed.
     pub fn bytes(&self) -> usize {
         self.result.as_ref().map_or(0, |read| read.records.bytes)
     }

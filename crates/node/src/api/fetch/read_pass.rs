@@ -53,7 +53,8 @@ impl ConsumerFetch {
     }
 }
 
-/// How a pass over the partitions treats data that was not read since its log was opened.
+/// Whether a pass over the partitions skips or reads cold data, which is data that has not been read since its log was
+/// opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ColdData {
     Skip,
@@ -107,8 +108,8 @@ impl ReadPass {
         self.results.iter().all(|one| one.is_remote)
     }
 
-    /// Returns the results that a parked fetch can cache: local reads without records. Results with records hold files
-    /// open, and tiered storage results can change without the high watermark moving.
+    /// Returns the results that a parked fetch can cache: local reads without records. The others are dropped, because
+    /// results with records hold files open, and tiered storage results can change without the high watermark moving.
     pub fn into_empty(self) -> Vec<Option<PartitionResult>> {
         let is_empty = |one: &PartitionResult| {
             !one.is_remote && one.result.as_ref().is_ok_and(|read| read.records.bytes == 0)

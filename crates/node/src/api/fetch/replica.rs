@@ -1,4 +1,4 @@
-//! A follower's fetch: it reports its log end offsets, and gets the records after them.
+//! Handles a follower's Fetch request: the follower reports its log end offsets, and receives the records after them.
 //!
 //! A client that only claims to be a replica is rejected, and its reported offsets are ignored.
 
@@ -88,8 +88,8 @@ fn sender(call: &Call<'_>, request: &FetchRequest) -> Option<FollowerRun> {
     })
 }
 
-/// Kafka's error for a broker that is not a known replica. A real replica retries, because this broker's metadata may
-/// be behind.
+/// Kafka's error for a fetch from a broker that is not a known replica. The error is retriable, because the sender may
+/// be a new replica that this broker's metadata does not list yet.
 fn not_a_replica(named: &FetchPartition) -> ErrorCode {
     match LeaderEpoch(named.current_leader_epoch) {
         LeaderEpoch::NONE => ErrorCode::NotLeaderOrFollower,
@@ -144,8 +144,8 @@ struct Fetch {
 }
 
 impl Fetch {
-    /// Passes the follower's log offsets to the leader's partition. If that finds an error or a diverging log, adds it
-    /// to the response.
+    /// Reports the follower's log offsets to the partition leader. Any resulting error or log divergence is added to
+    /// the response.
     fn report_position(
         &mut self,
         call: &mut Call<'_>,

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// One partition's offset lookup that must wait for its tiered storage manifest or for a download.
 pub(super) struct Search {
-    /// The positions of its topic and its partition in the response.
+    /// Where the result goes in the response, as indexes into the topic list and that topic's partition list.
     pub position: (usize, usize),
     pub partition: Arc<Partition>,
     pub requested: ListOffsetsPartition,

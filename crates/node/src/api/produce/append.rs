@@ -156,7 +156,8 @@ fn append_in_sequence(
     })
 }
 
-/// Checks a partition's batch and appends it. The order of the checks is the precedence of their errors.
+/// Validates a partition's batch and appends it. The order of the checks matters, because the producer gets only the
+/// first error.
 fn append_batch(
     call: &mut Call<'_>,
     produce: &mut Produce,

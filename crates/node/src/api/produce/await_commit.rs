@@ -35,7 +35,8 @@ pub(super) fn start(
     for topic in &mut wait.results.topics {
         topic.name = Str::from(&*topic.name);
     }
-    // The records have their offsets, so the connection's next Produce requests may start.
+    // The connection's next Produce requests may start now. They cannot overtake these records, whose offsets are
+    // already assigned.
     call.allow_pipelining(ApiKey::Produce);
     call.waits_for_sync =
         wait.results.uncommitted.iter().any(|batch| batch.partition.commits_by_sync());

@@ -113,7 +113,7 @@ impl Produce {
     }
 }
 
-/// Why a stage cannot finish at once.
+/// Why a stage of Produce handling cannot finish immediately.
 enum Blocked {
     On(Wait),
     /// The request cannot wait, for example because too many are parked. Its connection is closed.

@@ -72,7 +72,7 @@ pub(super) fn build(call: &Call<'_>, mut topics: Vec<TopicProduceResponse>) -> P
     ProduceResponse { responses: topics, node_endpoints, ..ProduceResponse::default() }
 }
 
-/// Names the leader of each partition that this broker does not lead. Returns the leaders' addresses.
+/// Sets `current_leader` for each partition that failed with NOT_LEADER_OR_FOLLOWER. Returns those leaders' endpoints.
 fn add_leader_hints(call: &Call<'_>, topics: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
     let image = &call.view.image;
     let mut hints = LeaderHints::default();

@@ -51,7 +51,8 @@ pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<B
     Continue(())
 }
 
-/// Returns whether the schema check of every batch has a result.
+/// Checks the batches' schema ids against the cache, and registers `ticket` to be woken by registry lookups. Returns
+/// true once every batch has a result.
 pub(super) fn poll(
     call: &mut Call<'_>,
     produce: &mut Produce,

@@ -1,5 +1,5 @@
-//! The third stage of a Produce: checks the request as a whole, and has the coordinator confirm the transaction before
-//! its first batch in a partition (KIP-890).
+//! The third stage of handling a Produce request. It runs the request-level checks, and verifies the transaction with
+//! its coordinator before the transaction's first batch in a partition (KIP-890).
 
 use super::bounds::repeats_a_partition;
 use super::request::{BY_ID_FROM, header_of};
@@ -24,7 +24,8 @@ const ABORTABLE_FROM: i16 = 11;
 /// The first version in which Produce implicitly adds its partitions to the transaction (KIP-890).
 const TRANSACTION_V2_FROM: i16 = 12;
 
-/// Verifies the transaction in each partition where it is not open yet.
+/// Starts verifying with the transaction coordinator that the request's partitions belong to the producer's
+/// transaction. Skips partitions in which that transaction is already open.
 pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<Blocked> {
     let checked = check_request(call, produce);
     produce.checks.request_error = checked.err();
@@ -89,7 +90,7 @@ fn check_request(call: &Call<'_>, produce: &Produce) -> Result<Option<Producer>,
     }
 }
 
-/// The producer of a partition's batch, if that is transactional.
+/// The producer id and epoch of a partition's batch, or `None` if the batch is not transactional.
 fn producer_of(data: &PartitionProduceData) -> Option<Producer> {
     let header = header_of(data).filter(|header| header.attributes.is_transactional())?;
     Some(Producer { id: header.producer_id, epoch: header.producer_epoch })

@@ -18,7 +18,7 @@ pub(super) struct Limit {
     /// An idle client may use this many ms of quota in one burst.
     burst_ms: f64,
     sample_ms: f64,
-    /// The cap on recorded usage beyond the burst, as the time in ms that it takes to drain.
+    /// The maximum usage that is recorded beyond the allowed burst, in ms of quota.
     excess_ms_max: f64,
     delay_ms_max: f64,
 }
@@ -100,7 +100,8 @@ impl Bucket {
         self.recent_amount += amount;
     }
 
-    /// The time until the client is within its quota again.
+    /// Returns the throttle time needed to bring the client back within its quota, and records that time for the
+    /// metrics.
     pub fn delay_ms(&mut self) -> u64 {
         let Limit { per_ms, burst_ms, delay_ms_max, .. } = self.limit;
         let delay_ms = (self.level / per_ms - burst_ms).clamp(0.0, delay_ms_max).round();

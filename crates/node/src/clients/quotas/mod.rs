@@ -1,4 +1,4 @@
-//! Client quotas (KIP-13, KIP-124, KIP-219, KIP-599, KIP-612). Each broker measures on its own.
+//! Client quotas (KIP-13, KIP-124, KIP-219, KIP-599, KIP-612). Each broker measures usage independently.
 //!
 //! Clients that share a quota share a [`Meter`], which tracks their usage. Each connection caches its meters in a
 //! [`Throttle`], so a request takes no broker-wide lock. In a cluster without quotas no connection has a throttle.
@@ -47,7 +47,8 @@ pub(crate) struct Meters {
 }
 
 impl Meters {
-    /// A client's meter. `set` is the entity for which the quota is configured, and may be a default.
+    /// Returns the meter that tracks a client's quota usage. `set` is the entity for which the quota is configured,
+    /// which may be a default entity.
     fn get(
         &mut self,
         key: QuotaKey,

@@ -36,8 +36,8 @@ pub(crate) struct Throttle {
     until_ms: u64,
     /// When throttling for the `request_percentage` quota ends. `None` if the latest request is exempt from that quota.
     time_until_ms: Option<u64>,
-    /// Whether the last fetch was throttled. If so, the next fetch is always served. Otherwise other clients that share
-    /// the quota could starve this connection.
+    /// Whether the last fetch was throttled. If so, the next fetch is always served, so that other clients that share
+    /// the quota cannot starve this connection.
     has_fetch_waited: bool,
 }
 
@@ -134,7 +134,7 @@ impl Throttle {
     }
 }
 
-/// A placeholder that is parked while a connection is muted.
+/// A dummy parked request that keeps a throttled connection muted. Resuming it unmutes the connection.
 struct Muted;
 
 impl ParkedReply for Muted {
@@ -188,7 +188,7 @@ impl Call<'_> {
         (delay_ms == 0).then(|| bucket.capacity().ceil() as usize)
     }
 
-    /// Counts the record bytes that a consumer gets.
+    /// Charges fetched record bytes against the client's fetch quota.
     pub(crate) fn charge_fetch(&self, bytes: usize) {
         if let Some(Throttle { fetch: Some(meter), .. }) = self.throttle.as_deref() {
             meter.at(self.now).add(bytes as f64);
@@ -223,7 +223,7 @@ impl Call<'_> {
         Err((ErrorCode::ThrottlingQuotaExceeded, Some(text)))
     }
 
-    /// The partitions that the creation of a topic would add.
+    /// Returns how many partitions creating this topic would add: 0 if it already exists.
     pub(crate) fn partitions_of(&self, topic: &NewTopic) -> usize {
         let requested = if topic.partitions == -1 {
             self.view.settings.num_partitions

@@ -1,8 +1,8 @@
 //! The cached results of schema registry lookups, and the pending lookups.
 //!
-//! A schema id that was found stays valid until the registry says otherwise, so known ids pass while the registry is
-//! down. A "not found" result applies only to requests that arrived before the lookup began, because the id may have
-//! been registered since.
+//! A registered schema id stays valid until a later lookup reports it missing, so cached ids are accepted while the
+//! registry is down. A "not found" result applies only to requests that arrived before the lookup began, because the id
+//! may have been registered since.
 
 use super::SchemaQuery;
 use crate::outbox::Outbox;
@@ -95,7 +95,7 @@ impl SchemaCache {
         LookupSequence(self.lookups.load(Relaxed))
     }
 
-    /// Checks an id against the cache, and queues a lookup if needed.
+    /// Checks in the cache whether a schema id is registered, and queues a schema registry lookup if needed.
     pub(crate) fn check(
         &self,
         query: &SchemaQuery,

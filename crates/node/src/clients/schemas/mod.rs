@@ -1,9 +1,9 @@
-//! Schema validation: a topic may accept only records that name a schema of its subjects.
+//! Schema validation: a topic can require each record's schema id to be registered under one of the topic's subjects.
 //!
-//! `api/produce/validate_schemas.rs` reads the ids of a request before anything is appended, and checks them in
-//! [`SchemaCache`]. If an id is unknown, the request waits, and the node schedules [`Timer::SchemaLookups`](crate::Timer).
-//! The shell then takes the lookups, queries the registry, and returns the results. The broker parses no schema and no
-//! payload.
+//! Before anything is appended, `api/produce/validate_schemas.rs` reads the request's schema ids and looks them up in
+//! [`SchemaCache`]. If an id is unknown, the request waits, and the node schedules
+//! [`Timer::SchemaLookups`](crate::Timer). The shell then takes the pending lookups, queries the schema registry, and
+//! returns the results. The broker parses neither schemas nor payloads.
 
 mod cache;
 mod rejections;
@@ -88,7 +88,7 @@ pub struct Subjects {
 }
 
 impl Subjects {
-    /// The subjects for the keys and for the values, if they are validated.
+    /// Returns the subjects for the topic's keys and for its values. Each is `None` if its schema validation is off.
     pub(crate) fn of(topic: &Arc<str>, config: &TopicConfig) -> [Option<Self>; 2] {
         [
             (config.key_schema_validation, "key", config.key_subject_name_strategy),
@@ -120,7 +120,7 @@ pub struct SchemaQuery {
     pub subjects: Subjects,
 }
 
-/// Whether a topic validates its keys or values.
+/// Whether schema validation is enabled for a topic's keys or values.
 pub(crate) fn is_validated(config: &TopicConfig) -> bool {
     config.key_schema_validation || config.value_schema_validation
 }

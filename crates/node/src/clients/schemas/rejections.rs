@@ -17,7 +17,7 @@ pub enum RejectionReason {
     Unavailable,
 }
 
-/// The rejections of a topic for one reason.
+/// A topic's schema validation failures that have the same reason.
 #[derive(Clone, Debug)]
 pub struct Rejection {
     /// The topic.
@@ -30,7 +30,7 @@ pub struct Rejection {
     pub unlogged: u64,
     /// The client that sent the most recently rejected batch.
     pub client: String,
-    /// The error message that this producer got.
+    /// The error message that was returned to `client`.
     pub message: String,
     next_log_ms: u64,
 }
@@ -67,7 +67,8 @@ impl Rejections {
         self.0.lock().values().cloned().collect()
     }
 
-    /// The rejections that are due for a log line. Pass `u64::MAX` as the time to get all unlogged ones.
+    /// Returns the rejections that are due to be logged, and marks them as logged. Pass `u64::MAX` as `now_ms` to get
+    /// all unlogged ones.
     pub fn take_due(&self, now_ms: u64) -> Vec<Rejection> {
         let mut all = self.0.lock();
         let due = all.values_mut().filter(|one| one.unlogged > 0 && one.next_log_ms <= now_ms);

@@ -26,14 +26,15 @@ use std::sync::Arc;
 /// of the two brokers has not seen yet.
 const BACKOFF_MIN_MS: u64 = 20;
 
-/// How long a leader must be unreachable before that is logged, in ms. A clean restart causes shorter failures.
+/// How long a leader must be unreachable before the outage is logged, in ms. This keeps the brief outage of a clean
+/// restart out of the log.
 const OUTAGE_LOGGED_MS: u64 = 1_000;
 
 /// The minimum number of fetches that an idle follower sends per broker session timeout, so that its leader does not
 /// remove it from the ISR for being silent.
 const FETCHES_PER_SESSION_MIN: u64 = 3;
 
-/// A partition's backoff while another thread uses it, in ms.
+/// How long the fetcher waits before retrying a partition that another thread is using, in ms.
 const BUSY_MS: u64 = 2;
 
 /// A partition's backoff while the throttle allows no bytes, in ms.
@@ -68,7 +69,7 @@ impl Backoff {
     }
 }
 
-/// Whether the leader answers.
+/// Tracks whether the leader is responding to fetches.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Reachability {
     #[default]
@@ -85,18 +86,18 @@ struct FollowedPartition {
     backoff: Backoff,
     /// Whether this partition has not been part of any fetch yet.
     is_new: bool,
-    /// Whether the response to its last fetch counts against the throttle.
+    /// Whether the records from this partition's last fetch count against the replication throttle.
     is_throttled: bool,
 }
 
 /// The positions that were sent to the leader and have no response yet.
 type Positions = BTreeMap<TopicPartition, FollowerFetch>;
 
-/// The follower's side of its session.
+/// The follower's state of its fetch session with the leader.
 #[derive(Default)]
 struct Session {
     id: i32,
-    /// The epoch of the next fetch.
+    /// The fetch session epoch of the next request.
     epoch: i32,
     outstanding: Positions,
     /// Partitions to remove from the leader's session.
@@ -129,11 +130,12 @@ pub(crate) struct Fetcher {
     records: RequestState,
     /// When the last fetch for records was sent.
     sent_ms: u64,
-    /// Whether the last fetch replaced one that was in flight. Such a fetch is never replaced itself, so that responses
-    /// arrive even if partitions are added all the time.
+    /// Whether the last fetch replaced one that was in flight. A replacement is never replaced in turn; otherwise
+    /// constantly adding partitions could keep any fetch from completing.
     has_replaced: bool,
     reports: RequestState,
-    /// The positions in the in-flight report, a fetch that only sends this follower's positions.
+    /// The positions sent in the in-flight report. A report is a Fetch request that only tells the leader this
+    /// follower's positions.
     reported: Positions,
     last_number: u64,
     /// Partitions whose log position has changed for a reason other than a fetch response, usually because an fsync
@@ -166,7 +168,7 @@ impl Fetcher {
     /// as needed after a metadata change.
     pub fn add(&mut self, id: TopicPartition, partition: &PartitionRef) {
         if self.followed.is_empty() && self.reachability != Reachability::Lost {
-            // Forget earlier connection failures. They date from the last time that this broker followed that leader.
+            // The fetcher had no partitions, so its recorded connection failures are out of date. Forget them.
             self.reachability = Reachability::Good;
         }
         let is_new = !self.session.outstanding.contains_key(&id);
@@ -268,7 +270,8 @@ impl Fetcher {
         self.records = self.send(leader, PeerConnection::Records, request, out);
     }
 
-    /// Collects the due partitions that can be fetched now. Also returns the earliest time at which another one can.
+    /// Collects the due partitions that can be fetched now. Also returns the earliest time at which a skipped partition
+    /// can be fetched.
     fn collect_due(
         &mut self,
         settings: &BrokerConfig,
@@ -314,9 +317,9 @@ impl Fetcher {
         (topics, resume_ms)
     }
 
-    /// Whether the request that reports this follower's log positions has been in flight for as long as a whole fetch.
-    /// Its connection is often idle, and may have died silently. The next fetch then repeats those positions, because
-    /// producers wait for them.
+    /// Whether the separate request that reports this follower's log positions has been in flight for as long as a
+    /// whole fetch. Its connection is often idle, and may have died silently. If the report is late, the next fetch
+    /// repeats those positions, because producers wait for them.
     fn is_report_late(&self, now: Now) -> bool {
         let was_held = now.monotonic_ms.saturating_sub(self.sent_ms) >= IN_FLIGHT_MS_MIN;
         matches!(self.reports, RequestState::InFlight(number) if was_held || number < self.last_number)

@@ -75,7 +75,7 @@ impl Fetchers {
         out.run_task(Pool::Background, task);
     }
 
-    /// Gives each partition that a new image has changed to the fetcher of its leader.
+    /// Applies a metadata update by assigning each new or changed partition to the fetcher for its leader.
     pub fn apply_metadata(&self, me: BrokerId, view: &View, delta: &Delta, out: &mut Outbox) {
         let created = delta.topics_created.iter().flat_map(|topic| {
             topic.partitions().map(|(partition, image)| (topic.id, partition, image))
@@ -122,8 +122,8 @@ impl Fetchers {
 }
 
 impl Node {
-    /// Sends the next fetch to the leader of partitions that this broker follows, unless one is in flight.
-    /// [`Timer::Replication`] requests this call.
+    /// Sends the next replica fetch to `leader`, unless one is already in flight. Call this when [`Timer::Replication`]
+    /// fires.
     pub fn replicate(&self, leader: BrokerId, now: Now, out: &mut Outbox) {
         let view = self.view();
         let Some(me) = LocalIdentity::of(&view.image, self.me(), self.incarnation()) else {

@@ -11,19 +11,19 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 /// The length of an audit period, in ms. Repeats of a decision are counted during the period, and logged together at
 /// its end.
 const PERIOD_MS: u64 = 60_000;
-/// How many entries per period include the resource name. Later ones do not, so a client that tries many names cannot
-/// hide the denials of others.
+/// How many entries per period include the resource name. Later entries omit it, so that a client that tries many names
+/// cannot use up all entries and hide other clients' denials.
 const NAMED_MAX: usize = 1_000;
 /// The maximum number of entries per period. Further decisions count only in the total.
 const ENTRIES_MAX: usize = 2 * NAMED_MAX;
-/// The maximum number of characters of each text in an entry.
+/// The maximum length of each string in an audit entry, in characters.
 const TEXT_CHARS_MAX: usize = 512;
 
 /// Identical authorization decisions, merged into one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AuditEntry {
-    /// `TYPE:NAME`.
+    /// The client's principal as `TYPE:NAME`, such as `User:alice`.
     pub principal: String,
     /// The client's address.
     pub address: IpAddr,
@@ -31,7 +31,7 @@ pub struct AuditEntry {
     pub operation: Operation,
     /// The type of the resource.
     pub resource_type: ResourceType,
-    /// The name of the resource. `None` if the entry stands for any number of names.
+    /// The name of the resource. `None` if the entry aggregates decisions regardless of the resource's name.
     pub name: Option<String>,
     /// The deciding ACL or setting.
     pub reason: String,

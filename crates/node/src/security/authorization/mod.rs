@@ -144,7 +144,8 @@ impl Authorizer for Check<'_> {
 }
 
 impl Call<'_> {
-    /// Whether the sender may do `operation` to `resource`. The verdict goes into the audit log.
+    /// Whether the request's principal is authorized for `operation` on `resource`. Records the decision in the audit
+    /// log.
     pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.check(AuditMode::Both).allows(self.context, operation, resource)
     }

@@ -30,7 +30,8 @@ use throttle::are_behind;
 
 /// The upper limit for `log.cleaner.threads`.
 pub const CLEANERS_MAX: usize = 16;
-/// The approximate number of bytes that one task reads. A larger batch is read whole.
+/// The approximate number of bytes that one compaction task reads. A batch that exceeds this size is still read in
+/// full.
 const STEP_BYTES: u64 = 8 << 20;
 /// How long a requested compaction is retried while nothing in the log is cleanable, in ms. This gives the latest
 /// writes time to become durable. The request is then dropped, because whatever still blocks it may do so forever.
@@ -42,7 +43,7 @@ pub enum CompactError {
     /// No topic has that name.
     #[error("there is no such topic")]
     UnknownTopic,
-    /// Its `cleanup.policy` does not include `compact`.
+    /// The topic's `cleanup.policy` does not include `compact`.
     #[error("the topic's cleanup.policy is not to compact it")]
     NotCompacted,
     /// `log.cleaner.enable` is false.
@@ -68,7 +69,7 @@ struct State {
     throttle: Throttle,
     /// The number of cleaners that are compacting or waiting for the throttle.
     working: usize,
-    /// Cleaners that wait for the throttle.
+    /// The cleaners that are paused by the I/O throttle.
     waiting: Vec<Cleaner>,
     /// The directories of the logs that are being compacted.
     in_progress: BTreeSet<PathBuf>,
@@ -84,7 +85,7 @@ struct State {
     last: VecDeque<CleaningResult>,
 }
 
-/// The result of one cleaning.
+/// The duration and statistics of one log compaction.
 #[derive(Clone, Copy)]
 struct CleaningResult {
     took_ms: u64,
@@ -187,7 +188,7 @@ impl CleanerManager {
         }
     }
 
-    /// Starts the backoff, because no log is due.
+    /// Starts the `log.cleaner.backoff.ms` pause. Called when no log needs compaction.
     fn back_off(&self, view: &View, now: Now) {
         let backoff_ms = view.settings.log_cleaner_backoff_ms;
         let mut state = self.state.lock();
@@ -209,7 +210,7 @@ impl CleanerManager {
         state.last.truncate(threads(&view.settings).max(1));
     }
 
-    /// Claims the most urgent log and begins its cleaning.
+    /// Claims the log that most needs compaction, and starts compacting it.
     fn next_job(self: &Arc<Self>, view: &View, now: Now) -> Option<Job> {
         let _turn = self.choosing.lock();
         let in_hand = self.state.lock().in_progress.clone();
@@ -240,7 +241,7 @@ impl CleanerManager {
     }
 }
 
-/// One cleaner. It carries its state from task to task.
+/// A log cleaner. It runs as a series of background tasks, and this state is passed from each task to the next.
 struct Cleaner {
     manager: Arc<CleanerManager>,
     /// The dedupe buffer and its settings. It is reused for the next log unless the settings have changed.
@@ -373,7 +374,7 @@ impl Drop for Cleaner {
     }
 }
 
-/// How many cleaners there may be.
+/// The maximum number of concurrent log cleaners, or 0 if the cleaner is disabled.
 fn threads(settings: &BrokerConfig) -> usize {
     match settings.log_cleaner_enable {
         true => settings.log_cleaner_threads.min(CLEANERS_MAX),

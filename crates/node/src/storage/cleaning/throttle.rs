@@ -26,7 +26,7 @@ impl Throttle {
         (self.left_bytes > 0.0).then_some(self.left_bytes as u64)
     }
 
-    /// Charges bytes that were read or written.
+    /// Deducts read or written bytes from the throttle's budget, which may become negative.
     pub fn take(&mut self, bytes: u64) {
         self.left_bytes -= bytes as f64;
     }

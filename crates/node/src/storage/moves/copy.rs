@@ -72,7 +72,8 @@ impl FutureReplica {
         }
     }
 
-    /// Appends a chunk, or truncates the copy to match the replica. `create` makes the log with the given start offset.
+    /// Appends a chunk to the future replica, or truncates the future replica to match the source. If its log does not
+    /// exist yet, `create` creates it with the given start offset.
     pub fn apply_chunk(
         &mut self,
         Chunk { response, read, producers, config, source }: Chunk,
@@ -116,7 +117,7 @@ impl FutureReplica {
         Ok(log)
     }
 
-    /// Takes the log out, to promote or discard it.
+    /// Removes and returns the future replica's log, so that the caller can promote or discard it.
     pub fn take(&mut self) -> Option<FutureLog> {
         self.0.take()
     }

@@ -1,4 +1,4 @@
-//! Records that are rejected or reach the delivery limit.
+//! Tests the dead-letter handling of records that are rejected or reach the delivery count limit.
 
 use super::*;
 use crate::{fetch_request, partitions};
@@ -7,7 +7,8 @@ use headwater_protocol::wire::Records;
 
 const CONSENT: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
 
-/// A group with the dead letter topic `dlq.t`, and a member that holds these records.
+/// Sets the group's dead letter topic to `dlq.t`, produces `values`, and returns a member that has acquired all of
+/// those records.
 fn holding(broker: &mut Broker, values: &[&str]) -> Member {
     configure(broker, "errors.deadletterqueue.topic.name", "dlq.t");
     append(broker, values);

@@ -1,4 +1,4 @@
-//! The records that a fetch gets, and when.
+//! Tests which records a ShareFetch returns, and when.
 
 use super::*;
 use crate::support::produce;

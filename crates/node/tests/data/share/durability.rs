@@ -1,4 +1,5 @@
-//! Responses wait for the share coordinator, and its state is authoritative after a restart or a reset.
+//! Tests which responses wait for the share coordinator to persist state, and that the persisted state is the one used
+//! after a restart or an offset reset.
 
 use super::*;
 use crate::create_on;
@@ -49,7 +50,7 @@ fn a_leader_with_followers_delivers_only_after_a_write() {
     broker.delete_topic("t");
     create_on(&mut broker, "t", &[1, 2], &[("min.insync.replicas", "1")]);
     reset(&mut broker, 0, 1, 0);
-    // The follower never fetches, and leaves the in-sync set.
+    // Produce a record that the follower never fetches, and advance time until the follower drops out of the ISR.
     broker.request(9, &produce_request(1, vec![(0, batch(&broker, &["0"], None))]));
     for _ in 0..90 {
         broker.advance_time(1_000);

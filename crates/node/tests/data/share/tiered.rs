@@ -1,4 +1,5 @@
-//! A share group on a tiered topic. Offsets 0 and 1 are only in the store, and offset 2 is on disk.
+//! Tests a share group on a tiered topic. Offsets 0 and 1 are only in remote storage, and offset 2 is on the local
+//! disk.
 
 use super::*;
 use crate::tiering::fake::{Fake, Mode};
@@ -39,7 +40,8 @@ fn an_outage_of_the_store_skips_no_record() {
 fn a_start_by_duration_is_found_in_the_store() {
     let (mut broker, fake, mut a) = tiered();
     configure(&mut broker, "share.auto.offset.reset", "by_duration:PT2S");
-    // Offset 1 is now 1,995 ms old, and offset 0 is 10 ms older.
+    // Advance until the record at offset 1 is 1,995 ms old. Offset 0 is 10 ms older, so it falls just outside the 2 s
+    // duration.
     broker.advance_time(994);
     fake.set(&mut broker, Mode::Pending);
     a.wait(&mut broker, 1);

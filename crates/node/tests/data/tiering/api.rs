@@ -1,4 +1,5 @@
-//! The Tier API: the node hands a request to the shell, and filters the response.
+//! Tests the Tier API. The node passes a request to the shell (its I/O layer), and filters the response by the user's
+//! ACLs.
 
 use super::fake::start;
 use crate::support::Options;

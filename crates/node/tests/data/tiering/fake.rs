@@ -28,7 +28,7 @@ const SETTINGS: [(&str, &str); 3] = [
     ("remote.log.manager.task.interval.ms", "100"),
 ];
 
-/// How each lookup ends.
+/// The outcome that the fake remote tier returns for every lookup.
 #[derive(Clone, Copy, Default)]
 pub enum Mode {
     #[default]
@@ -50,7 +50,7 @@ pub struct Fake {
 }
 
 impl Fake {
-    /// Changes the mode, and wakes the requests that wait.
+    /// Sets how the fake store responds to lookups, and wakes the requests that are waiting for one.
     pub fn set(&self, broker: &mut Broker, mode: Mode) {
         *self.mode.lock() = mode;
         let tickets = std::mem::take(&mut *self.tickets.lock());
@@ -125,7 +125,7 @@ impl RemoteTier for Fake {
     }
 }
 
-/// A broker with two log directories, which allows tiered topics.
+/// Starts a broker with two log directories and tiered storage enabled, backed by a fake remote tier.
 pub fn start(more: &[(&'static str, &'static str)]) -> (Broker, Arc<Fake>) {
     let server = SETTINGS.iter().fold(ServerConfig::builder(), |all, one| all.set(one.0, one.1));
     let rules = TableRules::of(server.build().expect("a sound configuration"));

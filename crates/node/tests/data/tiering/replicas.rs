@@ -1,4 +1,4 @@
-//! Replicas of a tiered partition know only its local part.
+//! Tests the replication of a tiered partition, whose replicas know only the local part of the log.
 
 use super::fake::{Fake, Mode, TIERED, lead, mark_uploaded, partition, record, start, upload};
 use super::{OK, fetch, write};
@@ -13,7 +13,8 @@ use headwater_protocol::messages::fetch::PartitionData;
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, ProducerId, Uuid};
 use std::sync::Arc;
 
-/// Brokers 1 and 2 have a replica, and the first of `replicas` leads.
+/// Starts a broker with a tiered topic `t` that has replicas on brokers 1 and 2. The first entry of `replicas` is the
+/// leader.
 fn replicated(replicas: [i32; 2]) -> (Broker, Arc<Fake>) {
     let (mut broker, fake) = start(&nearest::BY_RACK);
     broker.register(LEADER, vec![Uuid([200; 16])]);
@@ -109,6 +110,6 @@ fn a_moved_replica_keeps_its_manifest_and_the_producers_of_uploaded_records() {
     // A later truncation needs the producer snapshot at the local start offset, so the move must copy it.
     let first = format!("{to}/t-0/{:020}.snapshot", 2);
     let bytes = headwater_log::read_whole(&broker.disk, first.as_ref(), 1_000).expect("readable");
-    // Ten bytes of header, and then the first producer's id.
+    // The snapshot must list producer 7. The first producer id follows the 10-byte header.
     assert_eq!(bytes.expect("a snapshot")[10..18], 7i64.to_be_bytes());
 }

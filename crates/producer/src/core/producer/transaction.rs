@@ -33,7 +33,8 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    /// Called when a partition opens a batch. Returns whether the coordinator has to add the partition first.
+    /// Adds a partition to the transaction when a batch is opened for it. Returns whether this queued the partition for
+    /// AddPartitionsToTxn.
     pub fn add_partition(&mut self, slot: PartitionSlot) -> bool {
         let is_unadded =
             self.partitions.insert(slot) && self.protocol == TransactionProtocol::First;
@@ -57,7 +58,7 @@ impl<T: Clone> Producer<T> {
         producer
     }
 
-    /// Begins the next transaction. The caller has ended the last one, and [`Producer::is_quiet`] holds.
+    /// Begins the next transaction. The previous one must have ended, and [`Producer::is_quiet`] must be true.
     pub fn begin_transaction(
         &mut self,
         identity: ProducerIdAndEpoch,
@@ -80,7 +81,8 @@ impl<T: Clone> Producer<T> {
         self.transaction.as_ref().is_some_and(|open| !open.partitions.is_empty())
     }
 
-    /// Whether batches wait for [`Producer::partitions_added`].
+    /// Whether any partitions must still be added to the transaction. Their batches are held until
+    /// [`Producer::partitions_added`].
     pub fn has_partitions_to_add(&self) -> bool {
         self.transaction
             .as_ref()

@@ -20,7 +20,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode, ProducerEpoch, ProducerId, Uuid};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The topic of most tests.
+/// The topic that most tests produce to.
 pub const TOPIC: &str = "orders";
 
 /// The Produce version that the tests use.
@@ -36,7 +36,7 @@ struct ProducerState {
     last: VecDeque<(i32, i32, i64)>,
 }
 
-/// A fake partition log. Each record is stored as the number in its value.
+/// A fake partition log. Each test record's value contains a number, and only that number is stored.
 #[derive(Debug, Default)]
 pub struct Log {
     pub records: Vec<u64>,
@@ -171,13 +171,13 @@ pub struct Harness {
     pub responses: BTreeMap<i32, VecDeque<(Dispatch, ProduceResponse)>>,
     /// The outcome reported for each record, by token and index.
     pub outcomes: BTreeMap<(u64, u32), Result<Written, ProduceError>>,
-    /// For each record, the index of the first record that was acknowledged together with it. A record's offset is the
-    /// base offset plus its distance from that index.
+    /// Maps each record's (token, index) to the index of the first record in the same acknowledgement. A record's
+    /// offset is `base offset + index - first index`.
     pub firsts: BTreeMap<(u64, u32), u32>,
     pub next_token: u64,
     pub next_ms: u64,
     next_id: i64,
-    /// Whether metadata and producer id requests get a response at once.
+    /// Whether the harness responds to Metadata and InitProducerId requests automatically and at once.
     pub auto_respond: bool,
 }
 
@@ -283,7 +283,7 @@ impl Harness {
         Ok((token, index))
     }
 
-    /// A broker reads its oldest request and answers it.
+    /// Makes `broker` handle its oldest request, and queues the response. Returns false if it has no request.
     pub fn read(&mut self, broker: i32) -> bool {
         let Some(mut dispatch) = self.sent.get_mut(&broker).and_then(VecDeque::pop_front) else {
             return false;
@@ -361,7 +361,7 @@ impl Harness {
         panic!("it does not come to an end");
     }
 
-    /// The offset that was reported for a record.
+    /// The offset that the producer reported for a record, or `None` if the record has failed or is still pending.
     pub fn offset(&self, name: (u64, u32)) -> Option<usize> {
         let written = self.outcomes.get(&name)?.as_ref().ok()?;
         let metadata = written.metadata(name.1 - self.firsts[&name], 0);

@@ -1,6 +1,6 @@
-//! Random histories: records, requests, responses, disconnects, leader changes and errors in any order. After all
-//! faults are cleared, each record must have exactly one outcome, acknowledged records must be at their reported
-//! offsets, and no record may be duplicated or reordered.
+//! Tests the producer with random interleavings of sends, requests, responses, disconnects, leader changes and errors.
+//! After all faults are cleared, each record must have exactly one outcome, acknowledged records must be at their
+//! reported offsets, and no record may be duplicated or reordered.
 
 use super::brokers::{Harness, config};
 use crate::core::ProducerConfig;

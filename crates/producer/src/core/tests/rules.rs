@@ -1,4 +1,4 @@
-//! Each test checks one rule of the core.
+//! Tests the producer's core logic against fake brokers, one rule per test.
 
 use super::brokers::{Harness, TOPIC, broken, config};
 use crate::core::{Acks, Opening, ProduceError, ProduceOutcome, ProducerConfig, Record, Refused};
@@ -66,7 +66,7 @@ fn at_most_five_requests_are_in_flight() {
     }
     assert_eq!(harness.sent[&1].len(), 5);
     assert!(harness.read(1) && harness.deliver_response(1));
-    // The three records that had to wait share the next request.
+    // Five requests are in flight again, because the three waiting records were sent together in the freed slot.
     assert_eq!(harness.sent[&1].len(), 5);
     harness.heal();
     assert_eq!(numbers(&harness, 0), (0..10).collect::<Vec<_>>());
@@ -123,7 +123,8 @@ fn a_rejected_batch_does_not_block_later_batches() {
     harness.heal();
     harness.brokers.errors.push_back(ErrorCode::InvalidTimestamp);
     let names: Vec<_> = (1..5).map(|number| harness.push(0, number).unwrap()).collect();
-    // The broker rejects the later batches as out of order, so the partition resets its sequence numbers.
+    // After the failed batch, the broker rejects the later ones as out of order. The producer then resets the
+    // partition's sequence numbers and resends them.
     while harness.read(1) {}
     harness.heal();
     assert_eq!(numbers(&harness, 0), [0, 2, 3, 4]);
@@ -165,7 +166,7 @@ fn a_producer_that_the_broker_forgot_resets_its_sequence() {
         harness.push(0, 1).unwrap();
         assert!(harness.read(1) && harness.deliver_response(1));
         assert!(harness.outcomes.len() == 1, "it is sent again");
-        // Check that the broker has returned the injected error, because `heal` would clear it.
+        // Check that the broker has returned the injected error. Do so before `heal`, which discards unused errors.
         assert!(harness.brokers.errors.is_empty());
         harness.heal();
         assert_eq!(numbers(&harness, 0), [0, 1], "{error}");
@@ -210,7 +211,7 @@ fn buffer_memory_is_bounded_and_freed_on_acknowledgement() {
     }
     assert_eq!(taken, 5);
     assert_eq!(harness.push_padded(0, 9, 500), Err(Refused::Full));
-    // A sender is waiting for memory, so the batch does not linger.
+    // The last push was rejected for lack of buffer memory, so the batch is sent without waiting for `linger.ms`.
     harness.poll();
     assert!(harness.read(1) && harness.deliver_response(1));
     assert_eq!(harness.producer.used_bytes(), 0);
@@ -424,7 +425,7 @@ fn a_lagging_partition_gets_no_keyless_records_while_another_is_available() {
         assert!(harness.read(2) && harness.deliver_response(2), "only broker 1 is silent");
         harness.wait(silent_ms);
         for number in 1..50 {
-            // Each record fills a batch, so the sticky partitioner may switch after each.
+            // Each record fills a whole batch, so the sticky partitioner may switch partitions after every record.
             let value = format!("{number:250}");
             let opening = || Opening { token: 100 + number, now_ms: harness.now_ms };
             harness.producer.push(&Record::to(TOPIC).value(&value), 5, opening).unwrap();

@@ -18,7 +18,7 @@ pub struct OwnedTransaction {
 }
 
 impl TransactionalProducer {
-    /// Begins a transaction that owns the producer.
+    /// Begins a transaction, and moves the producer into the returned value. Aborts any transaction that is still open.
     pub fn begin_owned(mut self) -> OwnedTransaction {
         self.abort_open();
         OwnedTransaction { producer: self, is_ready: false }
@@ -76,7 +76,7 @@ impl OwnedTransaction {
     /// See [`Transaction::abort`]. If the future is dropped after its first poll, the abort goes on.
     ///
     /// # Errors
-    /// As `Transaction::abort`.
+    /// Returns the same errors as `Transaction::abort`.
     pub async fn abort(&mut self) -> Result<(), ProduceError> {
         self.end()?.abort().await
     }

@@ -10,10 +10,10 @@ use headwater_protocol::records::{ReceivedBatches, Record};
 use std::io;
 use std::time::Duration;
 
-/// The last version of Fetch that names topics.
+/// The last Fetch version that identifies topics by name instead of by id.
 const FETCH_VERSION: i16 = 12;
 
-/// Every record of a partition, in order, once there are `count` at least.
+/// Waits until a partition has at least `count` records, and returns them all in order.
 pub async fn records(bootstrap: &str, topic: &str, partition: i32, count: usize) -> Vec<Record> {
     let client = Client::new(ClientConfig::new(parse_bootstrap(bootstrap).unwrap()));
     let leader = Destination::Leader { topic: topic.to_owned(), partition };
@@ -57,7 +57,7 @@ pub async fn records(bootstrap: &str, topic: &str, partition: i32, count: usize)
     }
 }
 
-/// The values of a partition's records, as texts.
+/// Fetches a partition's records, and returns their values as UTF-8 strings.
 pub async fn values(bootstrap: &str, topic: &str, partition: i32, count: usize) -> Vec<String> {
     let text = |record: Record| String::from_utf8(record.value.unwrap().to_vec()).unwrap();
     records(bootstrap, topic, partition, count).await.into_iter().map(text).collect()

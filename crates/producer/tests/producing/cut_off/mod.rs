@@ -1,6 +1,6 @@
-//! Tests clients whose broker 1 is isolated from the other nodes but still reachable. It reports itself as leader,
-//! controller and coordinator, and fails each request that needs another node. The brokers are fakes, and the clock is
-//! paused.
+//! Tests clients against a cluster in which broker 1 is cut off from the other nodes, but not from the clients. That
+//! broker still claims to be leader, controller and coordinator, and fails each request that needs another node. The
+//! brokers are fakes, and the clock is paused.
 
 #[path = "../../../../client/tests/fake/mod.rs"]
 mod fake;
@@ -100,7 +100,7 @@ fn answer(id: i32, received: &ReceivedRequest, error_code: i16) -> Reply {
     }
 }
 
-/// Writes one record and returns its offset. At most one request may time out.
+/// Produces one record and returns its offset. Asserts that this takes little more than one request timeout, at worst.
 async fn write(bootstrap: &str, brokers: Box<MemoryTransport>) -> i64 {
     let (config, began) = (ProducerConfig::new(bootstrap), Instant::now());
     let patience = config.request_timeout + Duration::from_secs(5);
@@ -155,7 +155,8 @@ async fn an_admin_client_reaches_the_controller_through_another_broker() {
                     admin.create_topics(CreateTopics { topics, ..Default::default() }).await;
                 created.into_values().next().unwrap().map(drop).map_err(|error| error.error_code())
             };
-            // The client does not retry a change after the broker returns REQUEST_TIMED_OUT.
+            // The client does not retry CreateTopics after REQUEST_TIMED_OUT, so the first call returns that error. A
+            // second call succeeds.
             assert_eq!(create().await, code.map_or(Ok(()), |code| Err(Some(code))));
             assert_eq!(create().await, Ok(()));
         }

@@ -21,10 +21,11 @@ struct Transfer {
     outcome: TransferOutcome,
 }
 
-/// Checks that a transaction has the same outcome in all its partitions and offsets (invariant I9).
+/// Checks that each transaction is atomic: its records in all partitions and its consumer offsets are committed or
+/// aborted together (invariant I9).
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// Indexed by transfer number.
+    /// All transfers, indexed by transfer number.
     transfers: Vec<Transfer>,
     /// Identifies each teller (transactional producer) that is still running.
     tellers: BTreeSet<u32>,
@@ -33,7 +34,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Records whether a teller is still running.
+    /// Records whether a teller, one of the bank workload's transactional producers, is still running.
     pub(super) fn record_teller(&mut self, number: u32, works: bool) {
         match works {
             true => self.tellers.insert(number),
@@ -70,7 +71,8 @@ impl Ledger {
         self.transfers.len() - 1
     }
 
-    /// Records that a commit was sent or confirmed.
+    /// Records that a transfer's commit was sent, or that it succeeded if `is_confirmed` is set. An unconfirmed commit
+    /// has an unknown outcome.
     pub(super) fn record_commit(&mut self, number: usize, is_confirmed: bool) {
         if let Some(transfer) =
             self.transfers.get_mut(number).filter(|one| one.outcome != TransferOutcome::Committed)
@@ -114,8 +116,8 @@ impl Ledger {
         Some(format!("the rest of transfer {number}: {one:?}"))
     }
 
-    /// Returns the expected committed offset of the group named `id`. Each transfer commits its own number as the
-    /// offset, so this is the number of the last transfer of `id` that was read.
+    /// Returns the expected committed offset of the group `id`, or -1. Each transfer commits its own number as the
+    /// offset, so this is the number of the group's latest transfer whose records were read.
     pub(super) fn offset_of(&self, id: &str) -> i64 {
         let last = self.transfers.iter().rposition(|one| one.id == id && !one.read.is_empty());
         last.and_then(|number| i64::try_from(number).ok()).unwrap_or(-1)

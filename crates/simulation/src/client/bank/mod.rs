@@ -31,10 +31,10 @@ use headwater_protocol::wire::Records;
 const TOPIC: &str = "bank";
 const PARTITIONS: i32 = 3;
 
-/// The transactional ids. Each has a group of the same name.
+/// The transactional ids. Each is also the id of the consumer group whose offsets its transactions commit.
 const IDS: [&str; 2] = ["teller-alone", "teller-shared"];
 
-/// `transaction.timeout.ms`.
+/// The `transaction.timeout.ms` of the tellers, which are this workload's transactional producers.
 const TRANSACTION_TIMEOUT_MS: u64 = 4_000;
 
 /// How far record timestamps lie in the past, in ms, as in a program that processes old events. This exceeds
@@ -45,7 +45,7 @@ const EVENT_AGE_MS: i64 = 2 * 24 * 60 * 60 * 1_000;
 /// non-transactional offset that expires during the transaction.
 const OFFSET_PARTITIONS: [i32; 2] = [0, 1];
 
-/// Pause after an error, in ms.
+/// The retry backoff after an error, in ms.
 const RETRY_MS: u64 = 100;
 
 /// The key types of FindCoordinator.
@@ -57,7 +57,7 @@ fn route_to_leader(partition: i32, context: &mut WorkloadContext<'_>) -> bool {
     context.route_to_leader_of(TOPIC, partition).is_some()
 }
 
-/// A request that writes one record with a transfer's number.
+/// Builds a Produce request for partition `index`, with one record whose value is the transfer number.
 fn one_record(
     index: i32,
     options: BatchOptions,
@@ -84,7 +84,8 @@ pub(super) fn coordinator_in(response: &FindCoordinatorResponse) -> Option<Machi
     Some(MachineId::of_host(&coordinator.host).unwrap_or(MachineId(0)))
 }
 
-/// Builds an OffsetFetch request (version 7) for the stable offsets of a transactional id's group.
+/// Builds an OffsetFetch request (version 7) with `require_stable`, for the group that is named after the transactional
+/// id `id`.
 fn offset_fetch_request(id: &str) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopic {
         name: TOPIC.into(),

@@ -1,4 +1,4 @@
-//! A producer that writes only once. The partition must then expire its producer state.
+//! A producer that writes only once, to test that the partition expires the state of an idle producer.
 
 use super::{RETRY_MS, TOPIC, one_record, route_to_leader};
 use crate::client::workload::{Role, Workload, WorkloadContext};
@@ -108,7 +108,7 @@ impl Workload for OneShotProducer {
         context.wake_after_ms(PAUSE_MS);
     }
 
-    /// Gives up an unfinished write, because the topic may not exist.
+    /// Abandons the write if it has not succeeded yet. The topic may not exist, and the retries would then never end.
     fn wind_down(&mut self) {
         if self.stage == Stage::Writing {
             self.stage = Stage::Done;

@@ -50,19 +50,20 @@ const FENCED_PAUSE_MAX_MS: u64 = 5_000;
 /// How many consecutive attempts may find no connection to a coordinator before the teller looks it up again.
 const MISSES_MAX: u32 = 3;
 
-/// How long the writing of a transaction's markers may delay the next transaction in the absence of faults.
+/// How long writing a transaction's commit or abort markers may delay the next transaction when there are no faults.
 const MARKERS_MAX: Micros = 3 * crate::agenda::SECOND;
 
-/// The last epoch of a producer id in which a transaction can begin.
+/// The highest producer epoch in which a transaction can begin. After it, the producer needs a new id.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
-/// One request of a teller.
+/// One step of a teller (a transactional producer in the bank workload). Most steps send one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Create,
     FindCoordinator(i8),
     Init,
-    /// After a stall, requests a bump of the teller's current epoch. This must still work after a transaction timeout.
+    /// After a stall, sends InitProducerId to bump the teller's producer epoch. This must succeed even if its
+    /// transaction has timed out.
     Resume,
     Add(i32),
     Write(i32),
@@ -70,19 +71,20 @@ enum Step {
     WriteWithoutId(i32),
     /// A late duplicate of the transfer's batch, sent after EndTxn in protocol V2.
     WriteLate(i32),
-    /// A late marker of the previous transaction, sent after a write in protocol V2. It must not end the current
-    /// transaction.
+    /// A delayed commit or abort marker of the previous transaction, sent after a write in transaction protocol V2. It
+    /// must not end the current transaction.
     LateMarker(i32),
     /// A late EndTxn of the previous transaction. It must not end the current transaction (KAFKA-17754).
     EndLate,
-    /// Commits a non-transactional offset that expires at once. Its expiry must not delete the transaction's offset.
+    /// Commits a non-transactional offset that expires at once. Its expiry must not delete the offset that the
+    /// transaction commits.
     CommitExpiringOffset,
     AddOffsets,
     CommitOffset,
     End {
         commit: bool,
     },
-    /// Fetches the group's offset after a commit. The coordinator must not return an older offset.
+    /// Fetches the group's offset after a commit. The result must not be older than the offset just committed.
     FetchOffset,
     /// Sends no request, and lets the transaction time out.
     Stall,
@@ -99,7 +101,7 @@ pub struct Teller {
     is_in_flight: bool,
     not_before: Micros,
     misses: u32,
-    /// The coordinator for each key type.
+    /// The known group and transaction coordinators, by FindCoordinator key type.
     coordinators: BTreeMap<i8, MachineId>,
     producer: (i64, i16),
     is_v2: bool,
@@ -110,7 +112,7 @@ pub struct Teller {
     /// When the teller sent its last request.
     sent_at: Micros,
     transfer: usize,
-    /// When the current transfer began. `None` if the teller may legitimately be fenced during it.
+    /// When the current transfer began. `None` if being fenced during this transfer would not indicate a broker bug.
     valid_since: Option<Micros>,
     /// When the coordinator began to respond with `CONCURRENT_TRANSACTIONS`.
     blocked_since: Option<Micros>,
@@ -118,7 +120,8 @@ pub struct Teller {
 }
 
 impl Teller {
-    /// Teller 0 has its own transactional id, and all others share one. Pauses are multiplied by `slowdown`.
+    /// Creates a teller whose pauses are multiplied by `slowdown`. Teller 0 has its own transactional id, and all
+    /// others share one.
     pub fn new(number: u32, hazard: Option<Hazard>, slowdown: u64) -> Self {
         Self {
             number,
@@ -158,7 +161,7 @@ impl Teller {
         let partitions: BTreeSet<i32> = (0..PARTITIONS).map(&mut draw).collect();
         let adds = !self.is_v2;
         let first = partitions.first().copied().unwrap_or(0);
-        // Sometimes add a partition to the transaction whether or not a record is then written to it.
+        // Sometimes add an extra partition, so that a transaction may include a partition that it never writes to.
         self.steps
             .extend((adds && context.random.per_mille(100)).then_some(Step::Add(PARTITIONS - 1)));
         for partition in &partitions {
@@ -183,9 +186,9 @@ impl Teller {
         self.valid_since = (self.number == 0).then_some(context.now());
     }
 
-    /// Randomly chooses how the transfer ends. `partition` is one that it writes to.
+    /// Randomly chooses how the transfer's transaction ends. `partition` is one of the partitions in that transaction.
     fn plan_end(&mut self, partition: i32, context: &mut WorkloadContext<'_>) {
-        // Make the rare ways to end a transaction more likely just before the producer epoch overflows.
+        // Just before the producer epoch overflows, make rare endings such as a stall more likely.
         let weight = if self.producer.1 == LAST_EPOCH { 6 } else { 1 };
         if context.random.per_mille(30 * weight) {
             self.steps.push_back(Step::Stall);
@@ -249,7 +252,8 @@ impl Teller {
     /// Sends the request for `step`, and returns whether it is in flight.
     fn send(&mut self, step: Step, context: &mut WorkloadContext<'_>) -> Option<bool> {
         let (transactional_id, (producer_id, producer_epoch)) = (self.id().into(), self.producer);
-        // The last API version of transaction protocol V1, or the first of V2.
+        // Picks a request's API version. The argument is the last version of transaction protocol V1, and V2 uses the
+        // next one.
         let version = |last_of_first: i16| last_of_first + i16::from(self.is_v2);
         match step {
             Step::Create | Step::FindCoordinator(_) | Step::Stall => context.route_to_default(),
@@ -386,7 +390,7 @@ impl Teller {
         Some(ProduceRequest { transactional_id: Some(self.id().into()), ..request })
     }
 
-    /// Builds an abort marker for the previous transaction.
+    /// Builds a WriteTxnMarkers request that imitates a late abort marker for the previous transaction.
     fn late_marker(&self, partition: i32) -> WriteTxnMarkersRequest {
         let partition_indexes = vec![partition];
         let topic =
@@ -486,13 +490,14 @@ impl Teller {
                 }
                 0
             }
-            // Both results are valid: before the transaction marker the late batch is a duplicate, and after it the
-            // batch's epoch is stale.
+            // Accept both success and INVALID_PRODUCER_EPOCH. The late batch is a duplicate if it arrives before the
+            // transaction marker, and has a stale epoch if it arrives after.
             Step::WriteLate(_) => match code_of(&context.read(answer)?)? {
                 code if code == ErrorCode::InvalidProducerEpoch.code() => 0,
                 code => code,
             },
-            // Ignore these responses. A later step or the auditor detects any harm.
+            // Ignore these responses. If one of these requests corrupts a transaction, a later step or the auditor
+            // detects that.
             Step::LateMarker(_) | Step::EndLate | Step::CommitExpiringOffset => 0,
             Step::AddOffsets => context.read::<AddOffsetsToTxnResponse>(answer)?.error_code,
             Step::CommitOffset => {
@@ -552,7 +557,7 @@ impl Teller {
         Some(found.error_code)
     }
 
-    /// Whether neither a fault nor another teller has affected the transfer.
+    /// Whether the current transfer has been unaffected by faults and by other tellers (transactional producers).
     fn is_undisturbed(&self, context: &WorkloadContext<'_>) -> bool {
         self.valid_since.is_some_and(|since| {
             context.oracle.is_calm_for(context.now() - since)
@@ -569,7 +574,8 @@ impl Teller {
         self.sequences.clear();
     }
 
-    /// Abandons the transfer, like a program that restarts.
+    /// Abandons the current transfer and starts over with FindCoordinator and InitProducerId, as a restarted
+    /// application would.
     fn restart(&mut self) {
         self.steps = [Step::FindCoordinator(TRANSACTION), Step::Init].into();
     }
@@ -587,8 +593,9 @@ impl Teller {
         let told = format!("{}: {step:?} of transfer {}: {error:?}", self.name(), self.transfer);
         let is_replaced = context.oracle.ledger().has_replaced(self.id(), self.producer.0);
         match error {
-            // This error is valid once the transactional id has a newer producer id. A coordinator remembers only the
-            // last two, and the tellers may have seen only one of those.
+            // This error is legitimate once the transactional id has a newer producer id. The coordinator remembers
+            // only the last two producer ids, and the tellers may have seen just one of them, so this teller's id may
+            // already be forgotten.
             Some(ErrorCode::InvalidProducerIdMapping) if is_replaced => self.restart(),
             // This error is also valid from a deposed coordinator, which does not know the producer ids that its
             // successor has allocated.
@@ -607,8 +614,8 @@ impl Teller {
                 }
             }
             Some(error) if error.is_retriable() => {}
-            // These errors are valid if a fault or another teller affected the transfer. `InvalidTxnState` and
-            // `TransactionAbortable` come from a deposed coordinator, or follow a transaction timeout.
+            // These errors are expected if a fault or another teller interfered with the transfer. `InvalidTxnState`
+            // and `TransactionAbortable` come from a former coordinator, or follow a transaction timeout.
             Some(
                 ErrorCode::ProducerFenced
                 | ErrorCode::InvalidProducerEpoch
@@ -618,8 +625,9 @@ impl Teller {
                 self.restart();
                 return self.pause(FENCED_PAUSE_MAX_MS, context);
             }
-            // Expect this fencing if the coordinator has moved. As in Apache Kafka, the transaction log does not store
-            // the epoch from before a timeout, so the new coordinator cannot recognize it.
+            // `PRODUCER_FENCED` is expected if the coordinator has moved. As in Apache Kafka, the transaction log does
+            // not store the producer epoch from before a transaction timeout, so the new coordinator does not recognize
+            // that epoch.
             Some(ErrorCode::ProducerFenced)
                 if step == Step::Resume
                     && self.valid_since.is_some_and(|since| {

@@ -1,5 +1,5 @@
-//! Replaces the shells' sockets with the simulated network. There is one connection for each broker and purpose. It is
-//! opened on demand, and reopened with backoff after a failure.
+//! Connects the client libraries to the simulated network instead of real sockets. There is one connection for each
+//! broker and `Purpose`. It is opened on demand, and reopened with backoff after a failure.
 
 use super::super::{NetworkAction, bytes_of, check_disconnect};
 use crate::agenda::{MS, Micros};
@@ -61,8 +61,8 @@ struct Slot {
     state: State,
     backoff: Backoff,
     not_before_ms: u64,
-    /// The number of failed connection attempts; `last_error` has the latest error. If an attempt fails while a caller
-    /// waits for it, the caller need not make another one.
+    /// The number of failed connection attempts. If it rises while a caller waits, the caller can return `last_error`
+    /// instead of making its own attempt.
     failures: u64,
     last_error: Option<CallError>,
 }
@@ -83,7 +83,7 @@ struct OpenConnection {
 }
 
 impl ConnectionPool {
-    /// A client without connections.
+    /// Creates an empty connection pool for one client.
     pub fn new(config: ClientConfig, seed: u64, now: Micros) -> Self {
         let shared = Shared {
             now,
@@ -99,12 +99,13 @@ impl ConnectionPool {
         Self { purpose: 0, config: Arc::new(config), seed, shared }
     }
 
-    /// The same client, using the connections of another purpose.
+    /// Returns a handle to the same pool that uses the separate connections reserved for `purpose`.
     pub fn for_purpose(&self, purpose: Purpose) -> Self {
         Self { purpose, ..self.clone() }
     }
 
-    /// Sets the time, and clears the wake-up timer. Futures that still wait set it again.
+    /// Sets the simulated time, and clears the wake-up timer. Futures that are still pending rearm the timer when they
+    /// are polled.
     pub fn set_now(&self, now: Micros) {
         let mut shared = self.shared.lock();
         shared.now = now;
@@ -287,7 +288,7 @@ impl Slot {
         self.last_error = Some(error);
     }
 
-    /// Handles the end of the slot's connection.
+    /// Updates the slot after its connection has closed. A close during version negotiation counts as a failed attempt.
     fn handle_close(&mut self, now_ms: u64, pipe: PipeId, cause: ConnectionError) {
         match &self.state {
             State::Ready { pipe: current, .. } if *current == pipe => self.state = State::Idle,

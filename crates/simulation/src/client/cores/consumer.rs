@@ -1,5 +1,5 @@
-//! A program that reads with `headwater-consumer`, by assignment or in a group. It processes records, commits manually
-//! or automatically, holds some records longer than others, exceeds the poll interval, closes and crashes.
+//! A simulated application that uses `headwater-consumer`, with manual assignment or in a group. It commits manually or
+//! automatically, and its processing time varies. At times it exceeds the poll interval, closes or crashes.
 
 mod rules;
 
@@ -29,7 +29,8 @@ use std::task::{Context, Poll, Waker};
 /// How long an operation may take in the absence of faults. It is long because a client may have several connections to
 /// a machine that vanished silently, and detects each dead one only when it uses it.
 const OPERATION_TIME_MAX: Micros = 12 * SECOND;
-/// A commit or a close that takes longer than this is a violation. The client itself stops retrying each after 30 s.
+/// A commit or close that takes longer than this violates an invariant. The client itself gives up on either after 30
+/// s.
 const COMMIT_TIME_MAX: Micros = 80 * SECOND;
 /// The maximum number of manually assigned partitions.
 const ASSIGNED_MAX: usize = 6;
@@ -54,11 +55,11 @@ pub struct ConsumerPlan {
     pub machines: usize,
     /// How the consumer gets its partitions assigned.
     pub membership: Membership,
-    /// As `auto.commit.interval.ms`, or `None` if the program commits manually.
+    /// The consumer's `auto.commit.interval.ms`, or `None` if the program commits manually.
     pub auto_commit_ms: Option<u64>,
-    /// As `max.poll.records`.
+    /// The consumer's `max.poll.records`.
     pub records_max: usize,
-    /// As `max.poll.interval.ms`.
+    /// The consumer's `max.poll.interval.ms`.
     pub poll_interval_max_ms: u64,
     /// The mean time to process the records of one poll.
     pub work: Micros,
@@ -75,7 +76,7 @@ enum Activity {
     Polling { operation: OperationId, since: Micros, until: Micros, rebalanced: Vec<Key> },
     /// Processes the polled records until `until`.
     Processing { until: Micros },
-    /// Waits for a commit.
+    /// Waits for an offset commit to complete.
     Committing { id: CommitId, since: Micros },
     /// Waits for the consumer to be closed.
     Closing { since: Micros },
@@ -133,7 +134,7 @@ impl ConsumerProgram {
             core: Consumer::new(settings(&plan, seed), 0),
             connections,
             in_flight: InFlightCalls::default(),
-            // Start by waiting until there is something to read.
+            // Delay the first poll, to give the producers time to write some records.
             activity: Activity::Processing { until: 2 * SECOND },
             polled: Vec::new(),
             held: Vec::new(),
@@ -254,13 +255,14 @@ impl ConsumerProgram {
         let chance = if self.winding_down { 1_000 } else { context.random.below(1_000) };
         match chance {
             0..5 => {
-                // Crash. The records in progress stay unprocessed until a consumer polls them again.
+                // Simulate a crash by restarting the consumer without closing it. The records in progress stay
+                // unprocessed until a consumer polls them again.
                 self.start(context);
                 self.poll(context);
             }
             5..12 => self.close(context),
             12..20 => {
-                // Stall for about the poll interval, so that the group may reassign the partitions.
+                // Stall for up to twice `max.poll.interval.ms`, so that the group sometimes reassigns the partitions.
                 let time = context.random.between(1, 2 * self.plan.poll_interval_max_ms);
                 self.activity = Activity::Processing { until: context.now + time * MS };
             }
@@ -319,7 +321,7 @@ impl ConsumerProgram {
                 false
             }
             Next::Records(broker, mut fetched) => {
-                // Take larger batches while winding down, to catch up.
+                // While winding down, read more records at a time to catch up.
                 let most = if self.winding_down { 500 } else { self.plan.records_max };
                 let (taken, source) = (fetched.take(most), fetched.source().clone());
                 match taken {
@@ -367,7 +369,7 @@ impl ConsumerProgram {
                 rebalanced.push(place.key);
             }
             if !matches!(change, Rebalance::Assigned(_)) {
-                // The next owner reads the uncommitted records again.
+                // Drop the unfinished records of a revoked or lost partition, because its next owner reads them again.
                 self.unfinished.remove(&place.key);
                 self.held.retain(|held| held.key != place.key);
             }
@@ -455,7 +457,7 @@ impl ConsumerProgram {
         }
     }
 
-    /// Whether all records that are known to be committed were read.
+    /// Whether this consumer, or its group, has consumed all records that the oracle knows to be committed.
     fn has_read_all(&self, context: &mut ProgramContext<'_>) -> bool {
         match self.group() {
             Some(group) => {
@@ -484,8 +486,8 @@ impl ConsumerProgram {
         context.oracle.violated(rule, format!("{}: {error}", self.name()));
     }
 
-    /// Acts as the shell, and carries out the core's actions. Returns whether it made progress, and when to poll the
-    /// core again.
+    /// Performs the consumer core's actions, in place of the real I/O layer. Returns whether it made progress, and when
+    /// to poll the core again.
     fn run_actions(&mut self, context: &mut ProgramContext<'_>) -> (bool, u64) {
         let group_id = self.group().map(Arc::from);
         for step in 0.. {
@@ -561,7 +563,7 @@ fn settings(plan: &ConsumerPlan, seed: u64) -> Settings {
         poll_records_max: plan.records_max,
         poll_interval_max_ms: plan.poll_interval_max_ms,
         metadata_age_max_ms: 10_000,
-        // Choose one of four racks. No broker is in `rack-3`.
+        // Choose one of four racks. `rack-3` has no broker, which tests a consumer without a replica in its rack.
         rack: (plan.machines > 1).then(|| format!("rack-{}", seed % 4)),
         seed,
         ..Settings::default()

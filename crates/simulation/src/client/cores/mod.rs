@@ -34,7 +34,7 @@ pub struct ProgramContext<'a> {
 
 /// An application together with its client library.
 pub trait Program {
-    /// A short name.
+    /// The program's short name.
     fn name(&self) -> String;
 
     /// Describes the unfinished work, or returns `None` when all is done.

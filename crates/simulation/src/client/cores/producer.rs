@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use super::connections::PooledConnection;
 
-/// The record timestamp at the start of a simulation.
+/// The wall-clock time at the start of a simulation, in ms. Record timestamps are based on it.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 /// The tolerance for an outcome that is reported after its deadline. It is needed because the clients measure time in
 /// whole milliseconds.
@@ -36,25 +36,25 @@ const OPERATION_TIME_MAX: Micros = 12 * SECOND;
 /// The settings of a producer program.
 #[derive(Clone, Debug)]
 pub struct ProgramPlan {
-    /// The program's process id in the history.
+    /// Identifies this program in the recorded history of client operations.
     pub process: Process,
-    /// How many machines there are.
+    /// The number of machines in the simulated cluster.
     pub machines: usize,
     /// As `enable.idempotence`.
     pub idempotent: bool,
-    /// As `acks`.
+    /// The producer's `acks` setting.
     pub acks: Acks,
     /// As `linger.ms`.
     pub linger_ms: u64,
     /// As `batch.size`.
     pub batch_bytes: usize,
-    /// As `buffer.memory`.
+    /// The producer's `buffer.memory`.
     pub buffer_bytes: usize,
     /// As `max.in.flight.requests.per.connection`.
     pub in_flight_max: usize,
-    /// As `delivery.timeout.ms`.
+    /// The producer's `delivery.timeout.ms`.
     pub delivery_ms: u64,
-    /// As `request.timeout.ms`.
+    /// The producer's `request.timeout.ms`.
     pub request_ms: u64,
     /// As `compression.type`.
     pub compression: Compression,
@@ -120,9 +120,9 @@ struct PendingRecord {
 enum Activity {
     /// The program sends records from time to time.
     Sending,
-    /// Waits for `flush`.
+    /// The program waits for its `flush` call to complete.
     Flushing { end: u64, since: Micros },
-    /// Waits for `close`, at most until `until`.
+    /// The program waits for the producer to close. `until` is the deadline.
     Closing { since: Micros, until: Micros },
 }
 
@@ -152,7 +152,7 @@ pub struct ProducerProgram {
 }
 
 impl ProducerProgram {
-    /// A program that has not begun.
+    /// Creates a producer program that has not sent anything yet.
     pub fn new(plan: ProgramPlan, seed: u64) -> Self {
         Self {
             connections: ConnectionPool::new(
@@ -223,7 +223,8 @@ impl ProducerProgram {
         }
     }
 
-    /// Checks that a flush or close ends within the delivery timeout, because each record that it waits for does.
+    /// Checks that a flush or close ends within the delivery timeout. Both only wait for records, and each record must
+    /// succeed or fail within that timeout.
     fn check_ends_in_time(
         &mut self,
         rule: &'static str,
@@ -275,7 +276,7 @@ impl ProducerProgram {
         true
     }
 
-    /// Passes a record to the producer, or keeps it until there is buffer space. Returns false if it was kept.
+    /// Passes a record to the producer. If its buffer is full, saves the record for a later attempt and returns false.
     fn push(&mut self, blocked: BlockedRecord, context: &mut ProgramContext<'_>) -> bool {
         let BlockedRecord { value, partition, since } = &blocked;
         let key = (value % RECORD_KEYS).to_be_bytes();
@@ -304,8 +305,8 @@ impl ProducerProgram {
                 true
             }
             Err(Refused::Full | Refused::NotKnown { .. }) => {
-                // Check that the record does not wait too long. Buffer memory must be freed at the latest when the
-                // oldest buffered records time out.
+                // Check that the send is not blocked for too long. Buffer memory must become free no later than the
+                // oldest buffered records' delivery timeout.
                 let time = (self.plan.delivery_ms + self.plan.request_ms) * MS + OPERATION_TIME_MAX;
                 if context.now > since + time && context.oracle.is_calm_for(OPERATION_TIME_MAX) {
                     let what = format!("{}: since {since} us, {}", self.name(), partition.topic);
@@ -475,7 +476,8 @@ impl ProducerProgram {
         context.oracle.complete(operation, Outcome::ok(vec![Seen::Sent(offset)]));
     }
 
-    /// Checks the guarantees that hold even during faults.
+    /// Checks the producer guarantees that hold even during faults: no busy polling, an outcome for each record within
+    /// the delivery timeout, and no leaked buffer memory.
     fn check(&mut self, next_ms: u64, context: &mut ProgramContext<'_>) {
         let now_ms = context.now / MS;
         if next_ms <= now_ms {
@@ -495,8 +497,8 @@ impl ProducerProgram {
     }
 }
 
-/// Chooses a partition to write to. It skips topics that are deleted and recreated, because a name does not distinguish
-/// their incarnations.
+/// Chooses a partition to write to. Skips topics that the run deletes and recreates, because a topic's name does not
+/// tell the old topic from the new one.
 fn choose_partition(context: &mut ProgramContext<'_>) -> Option<Partition> {
     let stays = |partition: &&Partition| partition.kind != TopicKind::Passing;
     let known: Vec<&Partition> = context.oracle.partitions().filter(stays).collect();

@@ -16,12 +16,13 @@ const RENEW: i8 = 4;
 /// An upper bound on valid offsets: no simulation run writes this many records to a partition.
 const RANGE_MAX: i64 = 1 << 20;
 
-/// Every worker releases jobs whose number is a multiple of this, so those jobs reach the delivery limit.
+/// A job whose number is a multiple of this is a poison message. Every worker releases it, so it reaches the delivery
+/// limit.
 const POISON_EVERY: u64 = 37;
 /// Every worker rejects jobs whose number is a multiple of this.
 const INVALID_EVERY: u64 = 41;
 
-/// An acquired offset.
+/// An acquisition lock on one offset.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lock {
     pub offset: i64,
@@ -30,7 +31,7 @@ pub(super) struct Lock {
     pub job: Option<Value>,
 }
 
-/// The locks in one partition's response, in offset order.
+/// Returns one `Lock` for each offset acquired in a partition's ShareFetch response, in offset order.
 pub(super) fn locks_in(data: PartitionData) -> Result<Vec<Lock>, String> {
     let mut jobs = BTreeMap::new();
     for record in records_in(data.records)? {
@@ -53,7 +54,8 @@ pub(super) fn locks_in(data: PartitionData) -> Result<Vec<Lock>, String> {
 pub(super) struct Acks(pub BTreeMap<i32, Vec<(i64, i8)>>);
 
 impl Acks {
-    /// Chooses an acknowledgement type for each lock, or renews all of them.
+    /// Chooses an acknowledgement type for each acquired record. If `renews` is set, renews every record's lock
+    /// instead.
     pub fn draw(locks: &BTreeMap<i32, Vec<Lock>>, renews: bool, random: &mut Random) -> Self {
         let mut decide = |job: Option<Value>| match job {
             None => GAP,
@@ -116,7 +118,8 @@ impl Acks {
     }
 }
 
-/// The meaning of an acknowledgement's error code. `None` if the outcome is unknown.
+/// Classifies an acknowledgement as confirmed or refused by its error code. Returns `None` if the code leaves the
+/// outcome unknown.
 pub(super) fn status_of(code: i16, context: &mut WorkloadContext<'_>) -> Option<AckStatus> {
     use ErrorCode::{InvalidRecordState, InvalidRequest};
     use ErrorCode::{InvalidShareSessionEpoch, ShareSessionNotFound};

@@ -13,7 +13,7 @@ use headwater_protocol::messages::share_group_heartbeat::{
 use headwater_types::{ErrorCode, TopicId};
 use std::collections::BTreeSet;
 
-/// The epoch with which a member leaves.
+/// The member epoch that a heartbeat carries to leave the group.
 const LEAVING: i32 = -1;
 
 /// The state of one share group member.

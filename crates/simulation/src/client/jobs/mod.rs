@@ -1,8 +1,8 @@
 //! A job queue that a share group processes with raw requests.
 //!
-//! The [`Submitter`] sets the group up, and writes jobs with and without transactions. The [`Worker`]s are the group's
-//! members. The [`Monitor`] reads the dead letters and the lag, and ends the work. `headwater-history` checks their
-//! events.
+//! The [`Submitter`] sets up the group, and produces jobs with and without transactions. The [`Worker`]s are the
+//! group's members. The [`Monitor`] reads the dead-letter queue and the group's lag, and ends the workload.
+//! `headwater-history` checks the events that all three record.
 
 mod locks;
 mod membership;
@@ -68,7 +68,7 @@ pub struct Jobs {
     history: ShareHistory,
     /// Whether the submitter has ended its last transaction.
     is_submitted: bool,
-    /// Whether the monitor has found all jobs done.
+    /// Whether the monitoring client has seen that all jobs are finished.
     is_drained: bool,
 }
 
@@ -121,7 +121,7 @@ fn records_in(records: Records) -> Result<Vec<Record>, String> {
     Ok(all)
 }
 
-/// The job in a record.
+/// Decodes the job from a record's value.
 fn job_in(record: &Record) -> Result<Value, String> {
     let value = record.value.as_deref().and_then(value_of);
     value.map(Value).ok_or_else(|| format!("offset {} holds no job", record.offset))

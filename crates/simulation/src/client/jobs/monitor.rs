@@ -1,4 +1,5 @@
-//! Reads the dead letters and the lag, until the group has finished every job.
+//! A simulated client that reads the dead-letter topic and the share group's lag, until the group has finished every
+//! job.
 
 use super::{
     DEAD_LETTER_PARTITIONS, DEAD_LETTER_TOPIC, GROUP_ID, JobsPlan, TOPIC, job_in, key_of,
@@ -29,7 +30,7 @@ const PAUSE_MS: u64 = 250;
 enum Task {
     DeadLetters(i32),
     FindCoordinator,
-    /// A lag request. The flag says whether all jobs were submitted before it was sent.
+    /// A request for the share group's lag. The flag is true if all jobs had been submitted when the request was sent.
     Lag(bool),
 }
 
@@ -39,14 +40,14 @@ pub struct Monitor {
     plan: JobsPlan,
     turn: i32,
     in_flight: Option<Task>,
-    /// The next offset in each partition of the dead letter topic.
+    /// The next offset to fetch from each partition of the dead letter topic.
     positions: BTreeMap<i32, i64>,
     coordinator: Option<MachineId>,
     missing: Option<String>,
 }
 
 impl Monitor {
-    /// A monitor that has read nothing yet.
+    /// Creates a monitor that has not read any dead letters yet.
     pub fn new(plan: JobsPlan) -> Self {
         let missing = Some("the lag after the last job".to_owned());
         let positions = BTreeMap::new();

@@ -88,7 +88,7 @@ pub struct Submitter {
 }
 
 impl Submitter {
-    /// A submitter whose pauses are multiplied by `slowdown`.
+    /// Creates the client that produces the jobs. Its pauses between batches are multiplied by `slowdown`.
     pub fn new(plan: JobsPlan, slowdown: u64) -> Self {
         let steps = [
             Step::CreateDeadLetterTopic,

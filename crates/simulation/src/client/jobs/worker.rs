@@ -1,6 +1,7 @@
 //! A member of the share group. It has at most one request in flight, and holds the records of one fetch.
 //!
-//! It looks up leaders only after an error or at random, so it also fetches from deposed leaders.
+//! It refreshes its partition leaders only after an error or at random, so that fetches from former leaders get tested
+//! too.
 
 use super::locks::{Acks, Lock, locks_in, status_of};
 use super::membership::Membership;
@@ -70,7 +71,7 @@ struct InFlightRequest {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// A fetch, with its record limit if the limit is strict.
+    /// A ShareFetch request. Holds the maximum record count if the broker must enforce it strictly.
     Fetch(Option<i32>),
     Acknowledge,
     Renew,
@@ -101,7 +102,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// A worker that has not joined yet.
+    /// Creates a worker that has not joined the share group yet.
     pub fn new(number: u32, plan: JobsPlan) -> Self {
         Self {
             process: Process(number),
@@ -288,8 +289,8 @@ impl Worker {
         let InFlightRequest { machine, kind, sent_at, .. } = *sent;
         check_code(code, &[], "a request of a share session", context);
         let held = self.held.take();
-        // The locks are only certain to be valid with a single broker, because in a cluster any new leader epoch ends
-        // them.
+        // Require the acquisition locks to be still valid only in a single-broker run. In a cluster, any leader epoch
+        // change releases them early.
         let is_in_time = held.as_ref().is_some_and(|held| {
             let age = context.now() - held.locked_at;
             age < self.plan.lock * 9 / 10
@@ -389,7 +390,7 @@ impl Worker {
 }
 
 impl Workload for Worker {
-    /// The name is also the member id.
+    /// The worker's name, which it also uses as its share group member id.
     fn name(&self) -> String {
         format!("worker-{}", self.process.0)
     }

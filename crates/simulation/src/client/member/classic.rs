@@ -27,7 +27,7 @@ const PROTOCOL: Str = Str::from_static("by turns");
 impl Member {
     pub(super) fn join(&mut self, context: &mut WorkloadContext<'_>) {
         self.revoke_all(context);
-        // If the request is not sent or gets no response, the member must join again.
+        // Set the phase first, so that the member retries the join if the request is not sent or gets no response.
         self.phase = Phase::Joining;
         self.subscribed = Self::topics(context);
         let topics = self.subscribed.iter().map(|(name, _)| Str::from(name.as_str()));

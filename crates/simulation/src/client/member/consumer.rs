@@ -14,7 +14,7 @@ use headwater_types::{ErrorCode, Uuid};
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 
-/// Matches all stable topics.
+/// A subscription pattern that matches every topic of kind `TopicKind::Stable`.
 const PATTERN: Str = Str::from_static("stable.*");
 
 impl Member {
@@ -32,8 +32,8 @@ impl Member {
         self.send_consumer_heartbeat(context);
     }
 
-    /// Sends a heartbeat. It has all fields after an error and occasionally at random, and otherwise only the changed
-    /// ones.
+    /// Sends a heartbeat, normally with only the changed fields. All fields are sent when joining, after an error, and
+    /// occasionally at random.
     pub(super) fn send_consumer_heartbeat(&mut self, context: &mut WorkloadContext<'_>) {
         let tells_all = self.needs_full_heartbeat || context.random.per_mille(200);
         let topics = Self::topics(context);
@@ -99,7 +99,8 @@ impl Member {
         self.assigned = assignment.topic_partitions;
         let mut keys = Vec::new();
         for topic in self.assigned.clone() {
-            // Skip a topic that the oracle does not know yet. The member owns its partitions, but they are not checked.
+            // Skip a topic that the oracle does not know yet. The member still owns that topic's assigned partitions,
+            // but their ownership is not checked.
             let known = context.oracle.topics().find(|known| known.id == topic.topic_id).cloned();
             let Some(known) = known else { continue };
             keys.extend(topic.partitions.iter().filter_map(|it| self.claim(&known, *it, context)));

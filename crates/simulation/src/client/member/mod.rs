@@ -1,5 +1,5 @@
-//! Group members that share partitions, resume from committed offsets, stall and leave. Some use the classic protocol
-//! and some the consumer protocol (KIP-848), even within one group.
+//! Simulates consumer group members, which divide partitions among themselves, resume from committed offsets, stall and
+//! leave. Some use the classic protocol and some the consumer protocol (KIP-848), even within one group.
 
 mod classic;
 mod consumer;
@@ -43,30 +43,30 @@ const SILENT_PER_MILLE: u64 = 25;
 const LEAVES_PER_MILLE: u64 = 15;
 /// How many consecutive attempts may find no connection to the coordinator before the member looks it up again.
 const MISSES_MAX: u32 = 3;
-/// The newest API versions that identify topics by name.
+/// The newest versions of OffsetCommit and OffsetFetch that identify topics by name.
 const COMMIT_BY_NAME: i16 = 9;
 const FETCH_BY_NAME: i16 = 9;
 
 /// A member's group protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// JoinGroup, SyncGroup and Heartbeat.
+    /// The classic protocol, which uses JoinGroup, SyncGroup and Heartbeat.
     Classic,
-    /// ConsumerGroupHeartbeat.
+    /// The consumer protocol (KIP-848), which uses ConsumerGroupHeartbeat.
     Consumer,
 }
 
-/// The settings of a member.
+/// The settings of a simulated consumer group member.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberPlan {
-    /// The number of the member's group.
+    /// The number that identifies the member's group.
     pub group: u32,
     /// The member's number within the group.
     pub number: u32,
     /// The member's group protocol.
     pub protocol: Protocol,
-    /// Whether other members of the group use the other protocol. In that case generations restart after the group was
-    /// empty, as in Kafka.
+    /// Whether the group has members of both the classic and the consumer protocol. If so, its generation numbers
+    /// restart after it has been empty, as in Kafka.
     pub is_mixed: bool,
     /// The mean pause between two steps, in ms. It is less than half the session timeout.
     pub every_ms: u64,
@@ -88,8 +88,8 @@ pub struct Member {
     misses: u32,
     /// The owned partitions, with their positions.
     owned: BTreeMap<Key, OwnedPartition>,
-    /// For each partition, the offset known to be committed when the OffsetFetch was sent. The response must not be
-    /// lower.
+    /// For each partition, the offset known to be committed when the OffsetFetch was sent. The response must not return
+    /// a lower offset.
     floors: BTreeMap<Key, i64>,
     /// The subscribed topics, with their partition counts at the time of subscribing.
     subscribed: Vec<(String, i32)>,
@@ -105,7 +105,8 @@ pub struct Member {
     /// The send time of the last heartbeat whose response required no revocation. The coordinator removes a member that
     /// does not revoke within the rebalance timeout, even if it keeps sending heartbeats.
     reconciled_at: Micros,
-    /// The time until which the membership is certain, according to the coordinator's last confirmation.
+    /// The earliest time at which the coordinator could expire this member, based on the last response that confirmed
+    /// its membership.
     member_until: Micros,
     /// The member sends no requests until this time.
     silent_until: Micros,
@@ -121,15 +122,15 @@ struct OwnedPartition {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Looks up the coordinator.
+    /// The member is looking up its group coordinator.
     FindingCoordinator,
     /// Must join or rejoin the group.
     Joining,
-    /// Has joined a generation, and waits for the leader's assignment.
+    /// The member has joined a generation, and waits for its assignment in the SyncGroup response.
     Syncing,
-    /// Fetches the committed offsets.
+    /// Is fetching the committed offsets of its assigned partitions.
     FetchingOffsets,
-    /// Works on its assigned partitions.
+    /// The member has its assignment, and sends heartbeats and offset commits.
     Stable,
 }
 
@@ -236,7 +237,7 @@ impl Member {
         }
     }
 
-    /// The stable topics that the oracle knows, with their partition counts.
+    /// The name and partition count of each `TopicKind::Stable` topic that the oracle knows.
     fn topics(context: &WorkloadContext<'_>) -> Vec<(String, i32)> {
         let stable = context.oracle.topics().filter(|topic| topic.kind == TopicKind::Stable);
         stable.map(|topic| (topic.name.clone(), topic.partitions)).collect()
@@ -259,7 +260,7 @@ impl Member {
         }
     }
 
-    /// Takes ownership of an assigned partition, and returns its key.
+    /// Takes ownership of an assigned partition, and returns the `Key` that identifies the partition in the history.
     fn claim(
         &mut self,
         topic: &Topic,
@@ -278,8 +279,8 @@ impl Member {
             context.oracle.observe(&Observation::Assigned { group, generation, key, member });
         }
         let told = self.ownership(key, context);
-        // Check for a second owner only if the current coordinator responded, because a deposed one repeats an
-        // assignment that its successor may have changed.
+        // Check for a conflicting owner only if the assignment came from the current coordinator. A deposed coordinator
+        // may repeat an assignment that its successor has since changed.
         if context.oracle.coordinates(self.coordinator, &self.group)
             && let Some(wrong) = context.oracle.claims().contradicts(&told)
         {
@@ -379,7 +380,7 @@ impl Member {
     fn heartbeat(&mut self, context: &mut WorkloadContext<'_>) {
         match self.plan.protocol {
             Protocol::Consumer => self.send_consumer_heartbeat(context),
-            // The topics have changed, so rejoin to make the leader reassign.
+            // The subscription has changed, so rejoin to make the group leader compute a new assignment.
             Protocol::Classic if self.subscribed != Self::topics(context) => self.join(context),
             Protocol::Classic => self.send_classic_heartbeat(context),
         }
@@ -398,13 +399,14 @@ impl Member {
             }
             Protocol::Consumer => self.leave_consumer_group(context),
         }
-        // If the request was not sent, the member stays and keeps its partitions.
+        // Revoke the partitions only if the leave request was sent. Otherwise the member is still in the group.
         if self.is_in_flight {
             self.revoke_all(context);
         }
     }
 
-    /// Advances and commits the positions. The coordinator does not check whether the records exist.
+    /// Advances each position by a random amount and commits it. No records need to exist at these offsets, because the
+    /// coordinator does not check.
     fn commit(&mut self, context: &mut WorkloadContext<'_>) {
         let topics = self.owned.values_mut().map(|owned| {
             owned.position += i64::try_from(context.random.between(1, 10)).unwrap_or(1);
@@ -503,7 +505,7 @@ impl Workload for Member {
             TOKEN_FETCH => self.handle_offset_fetch(response, context),
             TOKEN_COMMIT => self.handle_commit(response, context),
             TOKEN_LEAVE => {
-                // Regardless of the result, the client is not a member now.
+                // The member considers itself out of the group even if the leave request failed.
                 match self.plan.protocol {
                     Protocol::Classic => drop(context.read::<LeaveGroupResponse>(response)),
                     Protocol::Consumer => {

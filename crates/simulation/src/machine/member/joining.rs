@@ -1,5 +1,5 @@
-//! A broker joins its cluster, and reports log directories that are lost or have failed. The steps are those of the
-//! broker's shell.
+//! Simulates how a broker joins its cluster and reports lost or failed log directories, with the same steps as a real
+//! broker.
 
 use super::{Member, MemberContext, Stage};
 use crate::machine::controller::Waiter;
@@ -20,7 +20,7 @@ pub(super) enum JoinState {
     CatchingUp(EndOffset),
     Registering,
     Registered,
-    /// The broker has reported its empty log directories to the controller.
+    /// The broker has sent the controller a report of its lost log directories, and waits for the response.
     ReportingLostLogDirs,
     LostLogDirsReported,
     Serving,
@@ -135,7 +135,7 @@ impl Member {
     }
 }
 
-/// Whether a retry may succeed a little later.
+/// Whether this controller error is retriable.
 fn is_temporary(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -5,7 +5,7 @@ use super::{Member, Stage};
 use headwater_node::quorum::{QuorumSource, QuorumStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The only quorum state that a simulated node sees: whether it has fallen behind.
+/// Whether a simulated node has fallen behind the metadata log. The node sees no other quorum state.
 #[derive(Debug, Default)]
 pub(crate) struct MetadataLag(AtomicBool);
 

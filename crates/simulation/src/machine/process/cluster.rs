@@ -25,8 +25,8 @@ impl Process {
         endpoints: Vec<Endpoint>,
         context: &mut MemberContext<'_>,
     ) -> Result<Member, String> {
-        // Choose the initial `headwater.version` at random. A cluster that starts at `version::FIRST` raises it when it
-        // records its quorum members.
+        // Choose the initial `headwater.version` at random. A cluster that starts at `version::FIRST` upgrades this
+        // feature when it records its quorum members.
         let level = context.random.pick(&[version::FIRST, version::MEMBERS]).copied();
         let own = options.initialize.features.iter_mut().find(|(name, _)| name == version::FEATURE);
         if let Some(((_, own), level)) = own.zip(level) {
@@ -51,7 +51,7 @@ impl Process {
         Member::open(start, context)
     }
 
-    /// Whether the broker has joined its cluster. The shell starts its timers only then.
+    /// Whether the broker has joined its cluster. The real broker starts its timers only after that.
     pub fn serves(&self) -> bool {
         match &self.controller {
             Controller::Alone(_) => true,

@@ -1,4 +1,4 @@
-//! Turns the node's effects into delayed work of its process.
+//! Implements the node's `Shell` in the simulation, by scheduling each effect as delayed work of the simulated process.
 
 use super::{Process, Step};
 use crate::agenda::{MS, Micros};

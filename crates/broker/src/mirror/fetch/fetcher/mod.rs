@@ -387,8 +387,8 @@ impl Fetcher {
         (!epochs.is_empty()).then_some(MirrorChange::RaiseEpochs(epochs))
     }
 
-    /// Clears a pending failure once the local metadata records it. Recording a failure unassigns the partition, so a
-    /// partition that is still assigned here has already been resumed.
+    /// Clears a pending mirroring failure once it is stored in the local cluster's metadata. Storing it removes the
+    /// partition from this fetcher, so a partition that is still here has since been resumed.
     pub fn failure_stored(&mut self, key: TopicPartition) {
         if let Some(state) = self.partitions.get_mut(&key) {
             (state.failure, state.leader) = (None, None);

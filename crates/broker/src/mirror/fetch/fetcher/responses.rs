@@ -156,7 +156,7 @@ impl Fetcher {
                 Some(end) => {
                     one.state.is_validated = true;
                     let (epoch, end) = (LeaderEpoch(end.leader_epoch), EndOffset(end.end_offset));
-                    // An undefined epoch or end offset proves no divergence.
+                    // If the response's epoch or end offset is undefined (-1), do not treat the logs as diverged.
                     let is_defined = epoch.0 >= 0 && end.0 >= 0;
                     if is_defined && (end < one.at.log_end || epoch < one.at.latest_epoch) {
                         one.handle_divergence(end);
@@ -317,7 +317,8 @@ impl<L: Logs> PartitionHandler<'_, L> {
     }
 }
 
-/// Describes records that only this cluster has. The source may have lost them, or in a reverse mirror never had them.
+/// Builds the error message for records that this cluster has but the source lacks. The source may have lost them or,
+/// in a reverse mirror, never had them.
 fn local_only_message(from: EndOffset, log_end: EndOffset) -> String {
     format!(
         "the source lacks the records that this cluster has from offset {from} to its end at {log_end}"

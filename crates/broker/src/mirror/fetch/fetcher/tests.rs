@@ -1,4 +1,5 @@
-//! Tests with scripted responses and in-memory logs. Each byte of records stands for one offset.
+//! Tests the mirror fetcher with scripted responses and in-memory logs. In these tests, each byte of record data
+//! represents one offset.
 
 use super::*;
 use bytes::Bytes;

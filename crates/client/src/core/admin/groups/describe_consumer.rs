@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: groups whose coordinator computes the assignment (KIP-848).
+//! The ConsumerGroupDescribe call, for groups that use the consumer protocol (KIP-848).
 
 use super::{GroupDescription, GroupMember, GroupState, GroupType};
 use crate::core::admin::{PartitionKey, text};

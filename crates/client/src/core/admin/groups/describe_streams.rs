@@ -9,7 +9,8 @@ use headwater_protocol::messages::streams_group_describe::{
     Subtopology,
 };
 
-/// Describes streams groups, and returns the protocol's own types. Other groups get GROUP_ID_NOT_FOUND.
+/// Describes streams groups, and returns the wire protocol's structs unconverted. A group of another type gets
+/// GROUP_ID_NOT_FOUND.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeStreamsGroups {
     /// The groups to describe.

@@ -26,7 +26,7 @@ impl GroupType {
         known.into_iter().find(same).unwrap_or_else(|| Self::Other(name.to_owned()))
     }
 
-    /// Kafka's name for it.
+    /// The group type's name in Kafka.
     pub fn name(&self) -> &str {
         match self {
             Self::Classic => "classic",
@@ -81,7 +81,7 @@ impl GroupState {
         known.into_iter().find(same).unwrap_or_else(|| Self::Other(name.to_owned()))
     }
 
-    /// Kafka's name for it.
+    /// The group state's name in Kafka.
     pub fn name(&self) -> &str {
         match self {
             Self::Empty => "Empty",
@@ -110,9 +110,9 @@ impl fmt::Display for GroupState {
 /// A group with its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its id.
+    /// The group id.
     pub group: String,
-    /// Which protocol it follows.
+    /// The group's type, which determines its rebalance protocol.
     pub kind: GroupType,
     /// The protocol type, e.g. `consumer` or `connect`. Empty for a group that only has offsets.
     pub protocol_type: String,
@@ -145,7 +145,7 @@ pub struct GroupMember {
     pub epoch: Option<i32>,
     /// The names of its subscribed topics.
     pub topics: Vec<String>,
-    /// The regular expression that it subscribed with, if any.
+    /// The regular expression of the member's subscription, if any.
     pub topic_regex: Option<String>,
     /// Its current assignment, sorted.
     pub assignment: Vec<PartitionKey>,

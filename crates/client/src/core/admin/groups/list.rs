@@ -7,7 +7,7 @@ use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use headwater_types::BrokerId;
 
-/// Lists the groups that some brokers coordinate.
+/// Lists the groups that the given brokers coordinate.
 #[derive(Clone, Debug, Default)]
 pub struct ListGroups {
     /// Which brokers to ask.
@@ -27,7 +27,7 @@ pub struct GroupListing {
     pub protocol_type: String,
     /// Its state. Brokers before Kafka 2.6 yield [`GroupState::Other`] with an empty name.
     pub state: GroupState,
-    /// Its type. Brokers before Kafka 3.8 yield [`GroupType::Other`] with an empty name.
+    /// The group's type. For brokers before Kafka 3.8, this is [`GroupType::Other`] with an empty name.
     pub kind: GroupType,
 }
 

@@ -39,7 +39,7 @@ pub type GroupOffsets = BTreeMap<PartitionKey, CommittedOffset>;
 pub struct ListGroupOffsets {
     /// The groups to query.
     pub groups: Vec<String>,
-    /// Whether to wait for transactions that are about to commit offsets (KIP-447).
+    /// Whether to wait until pending transactional offset commits have completed (KIP-447).
     pub require_stable: bool,
 }
 
@@ -54,8 +54,8 @@ impl Operation for ListGroupOffsets {
         VERSION_BY_NAME
     }
 
-    /// One group per request, because brokers before Kafka 3.0 accept no more. This costs little, because requests are
-    /// pipelined.
+    /// Sends one group per request, because brokers before Kafka 3.0 accept only one. The extra requests are cheap,
+    /// because they are pipelined.
     fn keys_per_request_max(&self) -> usize {
         1
     }
@@ -68,7 +68,7 @@ impl Operation for ListGroupOffsets {
             return Err("reading all offsets of a group");
         }
         let mut request = OffsetFetchRequest {
-            // Before version 7, a broker cannot wait for pending transactional offsets.
+            // OffsetFetch supports `require_stable` only from version 7.
             require_stable: self.require_stable && version >= 7,
             ..Default::default()
         };

@@ -1,4 +1,5 @@
-//! LeaveGroup on behalf of members, so that the group need not wait for a member that is permanently gone.
+//! Removes members from a group by sending LeaveGroup on their behalf, so that the group need not wait for a member
+//! that is permanently gone.
 
 use crate::core::admin::text;
 use crate::core::operation::{Answers, Operation, key_result};
@@ -24,7 +25,7 @@ pub struct RemoveGroupMembers {
     pub group: String,
     /// The members to remove.
     pub members: Vec<MemberToRemove>,
-    /// The reason, for the broker's log. Only 255 characters are useful.
+    /// The reason for the removal, which the broker logs. It should not exceed 255 characters.
     pub reason: String,
 }
 

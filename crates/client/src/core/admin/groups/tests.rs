@@ -1,4 +1,4 @@
-//! Tests that every call encodes in every version that can express it, and how responses are interpreted.
+//! Tests the admin calls for groups: which request versions can encode each call, and how responses are interpreted.
 
 use super::*;
 use crate::core::admin::PartitionKey;
@@ -74,7 +74,8 @@ fn versioned<M: Message>(version: i16, message: &M) -> Bytes {
         let Segment::Memory(part) = segment else { panic!("no files here") };
         bytes.extend_from_slice(&part);
     }
-    // Remove the 4-byte length prefix that `finish_frame` added, because member data has none.
+    // Remove the 4-byte length prefix that `finish_frame` added. An encoded subscription or assignment has no such
+    // prefix.
     bytes.drain(2..6);
     bytes.into()
 }

@@ -83,7 +83,7 @@ impl Assignor {
 /// The partition count of each topic, by name.
 pub(crate) type Topics = BTreeMap<Arc<str>, i32>;
 
-/// Members by their ids.
+/// Each member's subscription, by member id.
 pub(crate) type Members = BTreeMap<Str, Subscription>;
 
 /// The partitions assigned to each member.

@@ -73,7 +73,7 @@ pub(super) fn decide(
     Ok(Reply::Items(Vec::new()))
 }
 
-/// Rejects a change to a read-only mirrored topic. Only the source cluster may make it.
+/// Rejects a change to a read-only mirrored topic. Such a topic can be changed only in the source cluster.
 pub(in crate::decide) fn check_not_mirrored(image: &Image, topic: &str) -> ItemResult<()> {
     let Some(entry) = image.mirror_topic(topic).filter(|entry| entry.is_read_only()) else {
         return Ok(());
@@ -97,8 +97,8 @@ fn put_topic(out: &mut Emitter, topic: MirrorTopic) -> Result<(), CommandError> 
     emit(out, &check_record_size(Record::MirrorTopic(topic))?)
 }
 
-/// Returns the topic if it belongs to this mirror and has not stopped. A delayed command may name a topic for which
-/// that is not true.
+/// Returns the topic if it belongs to this mirror and its mirroring has not stopped. Either may have changed by the
+/// time a delayed command arrives.
 fn read_only(image: &Image, mirror: &Mirror, id: TopicId) -> Option<MirrorTopic> {
     image
         .mirror_topic_by_id(id)

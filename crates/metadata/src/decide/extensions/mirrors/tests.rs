@@ -1,4 +1,5 @@
-//! These tests encode and decode each change, and round-trip each image through a snapshot.
+//! Tests the controller's handling of mirror changes. Each change is also encoded and decoded, and each image is
+//! round-tripped through a snapshot.
 
 use super::*;
 use crate::command::{

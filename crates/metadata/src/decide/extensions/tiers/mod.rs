@@ -17,7 +17,7 @@ use crate::version;
 use headwater_types::{ErrorCode, PartitionIndex, TopicId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of records needed to delete a tiered topic.
+/// The number of metadata records that deleting a tiered topic emits.
 const DELETION_RECORDS: usize = 3;
 
 pub(super) fn decide(
@@ -58,12 +58,12 @@ pub(super) fn decide(
     Ok(Reply::Items(vec![Ok(())]))
 }
 
-/// Rejects the configs of a tiered topic while any node is too old for tiered storage.
+/// Fails if `configs` enable tiered storage while any node's version is too old to support it.
 pub(in crate::decide) fn check_level(image: &Image, configs: &Configs) -> ItemResult<()> {
     if is_tiered(configs) { check_nodes_support(image, version::TIERS) } else { Ok(()) }
 }
 
-/// Begins or ends the tiering of a topic, if its configs say so.
+/// Starts or stops tiering a topic to match its configs. Stopping also schedules the deletion of its remote data.
 pub(in crate::decide) fn handle_config_change(
     out: &mut Emitter,
     name: &str,
@@ -93,7 +93,7 @@ pub(in crate::decide) fn delete_data(out: &mut Emitter, topic: &TopicImage) -> I
     keep_data(out, topic.id)
 }
 
-/// Ends the tiering of a topic. Its data stays in the store.
+/// Turns off tiered storage for a topic, without deleting its data from the object store.
 pub(super) fn keep_data(out: &mut Emitter, topic: TopicId) -> ItemResult<()> {
     if out.image().tier_topic(topic).is_none() {
         return Ok(());

@@ -1,4 +1,5 @@
-//! These tests encode and decode each command, and round-trip each image through a snapshot.
+//! Tests the tiered storage commands. Each command is also encoded and decoded, and each image is round-tripped through
+//! a snapshot.
 
 use super::*;
 use crate::command::{
