@@ -217,7 +217,7 @@ impl RunningBroker {
         // static settings.
         reload::refresh(&shared);
         crate::mirror::start(&shared);
-        shared.tier.start(&shared, &cluster_id);
+        shared.tier.start(&shared.node, &cluster_id);
         for index in 0..shared.mailboxes.len() {
             let index = u16::try_from(index).unwrap_or(u16::MAX);
             let shared = Arc::clone(&shared);

@@ -98,7 +98,6 @@ mod shared;
 mod socket;
 mod start;
 pub mod testing;
-mod throttle;
 mod tier;
 mod timers;
 mod trust;

@@ -89,7 +89,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     schemas::render(&mut page, shared);
     shares::render(&mut page, shared);
     crate::mirror::render_metrics(&mut page, shared);
-    crate::tier::render_metrics(&mut page, shared);
+    shared.tier.render_metrics(&mut page, &shared.node);
     cleaning(&mut page, shared);
     let mut out = Outbox::new();
     let (of_groups, outside) = shared.node.group_statuses_with_ranges(shared.clock.now(), &mut out);

@@ -18,7 +18,7 @@ use crate::peers::Peers;
 use crate::schemas::{self, Lookups};
 use crate::security::Certificates;
 use crate::shared::Shared;
-use crate::tier::{Bucket, Tier};
+use crate::tier::{Bucket, Threads, Tier};
 use crate::timers::Timers;
 use crate::trust::PeerSecurity;
 use crate::warning_limiter::WarningLimiter;
@@ -205,7 +205,12 @@ pub(crate) fn prepare(
     });
     let settings = Arc::clone(&node.view().settings);
     let shared = Arc::new_cyclic(|shared| Shared {
-        tier: Tier::new(shared.clone(), clock.clone(), settings, bucket),
+        tier: Tier::new(
+            Weak::<Shared>::clone(shared),
+            Arc::new(Threads(clock.clone())),
+            settings,
+            bucket,
+        ),
         node: Arc::new(node),
         clock,
         faults: Arc::clone(&options.faults),

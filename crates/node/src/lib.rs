@@ -152,6 +152,7 @@ mod share_state;
 mod shell;
 pub mod start;
 mod storage;
+mod throttle;
 pub mod topic_name;
 mod transactions;
 mod waiting;
@@ -222,4 +223,5 @@ pub mod internal {
     pub use crate::share_state::{ShareLag, ShareStateMetrics};
     pub use crate::shell::Shell;
     pub use crate::storage::remote_tier::{RemoteLookup, RemoteRead, RemoteTier};
+    pub use crate::throttle::Throttle;
 }

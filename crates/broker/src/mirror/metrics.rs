@@ -3,28 +3,15 @@
 use crate::shared::Shared;
 use headwater_client::internal::Page;
 use headwater_metadata::extension::MirrorState;
-use headwater_node::internal::MirrorProgress;
+use headwater_mirror::internal::lag;
 use headwater_types::TopicPartition;
 use std::collections::BTreeMap;
-
-/// The statistics of one mirror's fetch task.
-#[derive(Clone, Copy, Default)]
-pub(super) struct FetchStats {
-    pub bytes: u64,
-    /// The oldest of the partitions' last successful fetch times. `None` while there is nothing to fetch.
-    pub oldest_fetch_ms: Option<u64>,
-}
-
-/// How many offsets the source is ahead of our high watermark.
-pub(super) fn lag(progress: &MirrorProgress) -> Option<i64> {
-    Some(progress.source_end?.0.saturating_sub(progress.position.high_watermark.0).max(0))
-}
 
 pub(crate) fn render(page: &mut Page, shared: &Shared) {
     let (view, board, me) = (shared.node.view(), shared.node.mirror_state(), shared.node.me());
     for mirror in view.image.mirrors() {
         let name = mirror.name.as_str();
-        let stats = shared.mirrors.stats.lock().get(name).copied().unwrap_or_default();
+        let stats = shared.mirrors.status.fetch_stats(name);
         let now_ms = shared.clock.monotonic_ms();
         let silence_ms = stats.oldest_fetch_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms));
         let labels = [("mirror", name)];

@@ -1,0 +1,83 @@
+//! Gives `headwater-tiering` the broker's threads, clock and controller.
+
+use crate::clock::Clock;
+use crate::options::BrokerOptions;
+use crate::shared::Shared;
+use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_node::{Node, Now, Outbox};
+use headwater_tiering::internal::{Host, Runtime};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) use headwater_tiering::internal::{Bucket, Tier};
+
+/// Validates the object store's settings as startup does, without contacting the store.
+///
+/// # Errors
+/// The error with which a start would fail.
+pub fn check_store_settings(options: &BrokerOptions) -> Result<(), String> {
+    Bucket::open(&options.server, options.open_cloud_store).map(drop)
+}
+
+impl Host for Shared {
+    fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    fn deliver(self: Arc<Self>, out: &mut Outbox) {
+        self.deliver_on(None, out);
+    }
+
+    fn submit(self: Arc<Self>, command: OpenCommand, reply: Box<dyn FnOnce(OpenOutcome) + Send>) {
+        let Some(controller) = self.controller.get() else { return };
+        let weak = Arc::downgrade(&self);
+        let reply = move |outcome: OpenOutcome| {
+            if let Some(shared) = weak.upgrade() {
+                shared.applier.then(move || reply(outcome));
+            }
+        };
+        controller.submit_open_to_leader(command, Box::new(reply));
+    }
+
+    fn should_log(&self, kind: &str) -> bool {
+        self.warning_limiter.should_log(kind, self.clock.monotonic_ms())
+    }
+
+    fn set_fatal_error(&self, why: &'static str) {
+        Shared::set_fatal_error(self, why);
+    }
+}
+
+/// Runs the jobs of tiered storage on threads of their own.
+pub(crate) struct Threads(pub Clock);
+
+impl Runtime for Threads {
+    fn now(&self) -> Now {
+        self.0.now()
+    }
+
+    fn monotonic_ms(&self) -> u64 {
+        self.0.monotonic_ms()
+    }
+
+    fn seed(&self) -> u64 {
+        headwater_client::environment::seed()
+    }
+
+    fn has_threads(&self) -> bool {
+        true
+    }
+
+    fn spawn(&self, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+        std::thread::Builder::new().name("headwater-tier".to_owned()).spawn(work).map(drop)
+    }
+
+    fn sleep(&self, time: Duration) {
+        std::thread::park_timeout(time);
+    }
+
+    fn wait(&self, timeout: Duration, poll: &mut dyn FnMut(Duration) -> bool) {
+        poll(timeout);
+    }
+}

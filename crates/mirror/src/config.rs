@@ -1,0 +1,263 @@
+//! Parses a mirror's settings, and builds the client for its source cluster.
+
+use crate::shared::Shared;
+use headwater_client::{AdminClient, ClientConfig, ConfigError, Security, parse_bootstrap};
+use headwater_metadata::decide::INTERNAL_TOPICS;
+use headwater_metadata::extension::MirrorSettings;
+use regex::Regex;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const BOOTSTRAP: &str = "bootstrap.servers";
+const THROTTLE: &str = "mirror.replication.throttled.rate";
+const REPLICATION_FACTOR: &str = "mirror.replication.factor";
+const INTERVAL: &str = "mirror.sync.interval.ms";
+const ACLS: &str = "mirror.sync.acls";
+const QUOTAS: &str = "mirror.sync.quotas";
+
+/// The settings that the mirror itself interprets. All others configure the client for the source cluster.
+const OWN_SETTINGS: [&str; 10] = [
+    "topics.include",
+    "topics.exclude",
+    "groups.include",
+    "groups.exclude",
+    THROTTLE,
+    REPLICATION_FACTOR,
+    INTERVAL,
+    ACLS,
+    QUOTAS,
+    MirrorSettings::REVERSE,
+];
+
+/// Topics with these prefixes are not mirrored, because they describe the source cluster's own brokers.
+const BROKER_TOPICS: [&str; 6] = [
+    "__cluster_metadata",
+    "__remote_log_metadata",
+    "_confluent-balancer",
+    "_confluent_balancer",
+    "_confluent-metrics",
+    "_confluent-telemetry",
+];
+
+const INTERVAL_MS: u32 = 5_000;
+const INTERVAL_MS_MIN: u32 = 50;
+/// The timeout of each request that a mirror's admin clients send. The caller retries a failed request, and reports the
+/// error until it succeeds.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const BOOTSTRAP_ATTEMPTS_MAX: u32 = 3;
+const CLIENT_ID: &str = "headwater-mirror";
+
+/// A mirror's parsed settings, without those that configure the client for the source cluster.
+#[derive(Clone)]
+pub(super) struct Config {
+    /// The rate limit for copying records from the source, in bytes per second. It applies to each broker separately.
+    pub throttle: Option<u64>,
+    /// The replication factor of mirror topics, or -1 for this cluster's default.
+    pub replication_factor: i16,
+    pub interval: Duration,
+    pub copies_acls: bool,
+    pub copies_quotas: bool,
+    topics: Filter,
+    groups: Filter,
+}
+
+impl Config {
+    /// Parses the settings that control mirroring. [`connect`] checks those that configure the client for the source
+    /// cluster.
+    pub fn parse(settings: &MirrorSettings) -> Result<Self, String> {
+        if value(settings, BOOTSTRAP).is_none() {
+            return Err(format!("{BOOTSTRAP} must name the source"));
+        }
+        let flag =
+            |name: &str| read(settings, name, "true or false", |text| text.parse::<bool>().ok());
+        flag(MirrorSettings::REVERSE)?;
+        let throttle = read(settings, THROTTLE, "a positive number of bytes a second", |text| {
+            text.parse::<u64>().ok().filter(|rate| *rate > 0)
+        })?;
+        let factor = read(settings, REPLICATION_FACTOR, "-1 or a positive number", |text| {
+            text.parse::<i16>().ok().filter(|factor| *factor == -1 || *factor > 0)
+        })?;
+        let interval = read(settings, INTERVAL, &format!("at least {INTERVAL_MS_MIN}"), |text| {
+            text.parse::<u32>().ok().filter(|ms| *ms >= INTERVAL_MS_MIN)
+        })?;
+        Ok(Self {
+            throttle,
+            replication_factor: factor.unwrap_or(-1),
+            interval: Duration::from_millis(u64::from(interval.unwrap_or(INTERVAL_MS))),
+            copies_acls: flag(ACLS)?.unwrap_or(true),
+            copies_quotas: flag(QUOTAS)?.unwrap_or(true),
+            topics: Filter::parse(settings, "topics")?,
+            groups: Filter::parse(settings, "groups")?,
+        })
+    }
+
+    pub fn includes_topic(&self, name: &str) -> bool {
+        !INTERNAL_TOPICS.contains(&name)
+            && !BROKER_TOPICS.iter().any(|prefix| name.starts_with(prefix))
+            && self.topics.includes(name)
+    }
+
+    pub fn includes_group(&self, name: &str) -> bool {
+        self.groups.includes(name)
+    }
+}
+
+/// Returns a setting's value. An empty value counts as unset.
+fn value<'a>(settings: &'a MirrorSettings, name: &str) -> Option<&'a str> {
+    settings.get(name).filter(|text| !text.is_empty())
+}
+
+fn read<T>(
+    settings: &MirrorSettings,
+    name: &str,
+    expected: &str,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Result<Option<T>, String> {
+    let Some(text) = value(settings, name) else { return Ok(None) };
+    parse(text).map(Some).ok_or_else(|| format!("{name} must be {expected}"))
+}
+
+#[derive(Clone)]
+struct Filter {
+    /// An empty list includes all names.
+    include: Vec<Regex>,
+    exclude: Vec<Regex>,
+}
+
+impl Filter {
+    fn parse(settings: &MirrorSettings, kind: &str) -> Result<Self, String> {
+        let patterns = |name: String| -> Result<Vec<Regex>, String> {
+            let compile = |pattern: &str| {
+                // Compile the bare pattern first, so that `a)|(b` cannot escape the anchors.
+                let whole =
+                    Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
+                whole.map_err(|_| format!("{name}: '{pattern}' is not a regular expression"))
+            };
+            split(settings.get(&name).unwrap_or_default()).into_iter().map(compile).collect()
+        };
+        Ok(Self {
+            include: patterns(format!("{kind}.include"))?,
+            exclude: patterns(format!("{kind}.exclude"))?,
+        })
+    }
+
+    fn includes(&self, name: &str) -> bool {
+        let matches = |patterns: &[Regex]| patterns.iter().any(|pattern| pattern.is_match(name));
+        (self.include.is_empty() || matches(&self.include)) && !matches(&self.exclude)
+    }
+}
+
+/// Splits at each comma that is neither escaped nor inside braces or brackets.
+fn split(list: &str) -> Vec<&str> {
+    let (mut patterns, mut start, mut depth, mut is_escaped) =
+        (Vec::<&str>::new(), 0, 0_usize, false);
+    for (at, letter) in list.char_indices() {
+        match letter {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '{' | '[' => depth += 1,
+            '}' | ']' => depth = depth.saturating_sub(1),
+            ',' if depth == 0 => {
+                patterns.extend(list.get(start..at));
+                start = at + 1;
+            }
+            _ => {}
+        }
+    }
+    patterns.extend(list.get(start..));
+    patterns.into_iter().map(str::trim).filter(|pattern| !pattern.is_empty()).collect()
+}
+
+/// Builds a new client for the source cluster. The error contains no secret.
+pub(super) fn connect(shared: &Shared, settings: &MirrorSettings) -> Result<AdminClient, String> {
+    let mut given = settings.0.clone();
+    given.retain(|name, _| !OWN_SETTINGS.contains(&name.as_str()));
+    shared.host.source_client(given)
+}
+
+/// Builds a client for the source cluster from settings whose config references are resolved.
+///
+/// # Errors
+/// A setting is unknown or invalid. The error may quote a secret.
+pub fn client(mut settings: BTreeMap<String, String>) -> Result<AdminClient, ConfigError> {
+    let has_timeout = ["default.api.timeout.ms", "request.timeout.ms"]
+        .into_iter()
+        .any(|name| settings.contains_key(name));
+    let bootstrap = settings.remove(BOOTSTRAP).unwrap_or_default();
+    settings.entry("client.id".to_owned()).or_insert_with(|| CLIENT_ID.to_owned());
+    let (security, others) = Security::split(settings)?;
+    let mut config = ClientConfig::from_properties(others).map_err(|error| match error {
+        ConfigError::Unknown { name, nearest: None } => ConfigError::unknown(&name, OWN_SETTINGS),
+        other => other,
+    })?;
+    config.bootstrap = parse_bootstrap(&security.without_scheme(&bootstrap))?;
+    config.bootstrap_attempts_max = BOOTSTRAP_ATTEMPTS_MAX;
+    if !has_timeout {
+        config.call_timeout = CALL_TIMEOUT;
+    }
+    Ok(AdminClient::with_security(config, security))
+}
+
+/// Returns an admin client for the local cluster, which authenticates with the inter-broker credentials.
+pub(super) fn connect_locally(shared: &Shared) -> Result<AdminClient, String> {
+    let address = shared.node.address_of(shared.node.me());
+    let (host, port) = address.ok_or("this broker has no address for other brokers")?;
+    let config = ClientConfig::new(vec![headwater_client::Address { host, port }]);
+    let config = config.client_id(CLIENT_ID).call_timeout(CALL_TIMEOUT);
+    Ok(AdminClient::with_security(config, shared.host.local_security()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(pairs: &[(&str, &str)]) -> MirrorSettings {
+        let all = [(BOOTSTRAP, "127.0.0.1:9")].into_iter().chain(pairs.iter().copied());
+        MirrorSettings(all.map(|(name, text)| (name.to_owned(), text.to_owned())).collect())
+    }
+
+    #[test]
+    fn by_default_everything_but_the_brokers_own_topics_is_copied() {
+        let config = Config::parse(&settings(&[])).unwrap();
+        assert_eq!((config.throttle, config.replication_factor), (None, -1));
+        assert!(config.copies_acls && config.copies_quotas && config.includes_group("any"));
+        for name in ["orders", "_schemas", "_confluent-ksql-default__command_topic"] {
+            assert!(config.includes_topic(name), "{name}");
+        }
+        for name in ["__consumer_offsets", "__transaction_state", "_confluent-metrics"] {
+            assert!(!config.includes_topic(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn patterns_match_whole_names_and_an_exclusion_wins() {
+        let given = [("topics.include", "a{1,2}, b.*"), ("topics.exclude", "bad")];
+        let config = Config::parse(&settings(&given)).unwrap();
+        let included = ["a", "aa", "aaa", "bad", "badge", "cb"].map(|it| config.includes_topic(it));
+        assert_eq!(included, [true, true, false, false, true, false]);
+        assert_eq!(split(r"[a,b],c\,d,,e"), ["[a,b]", r"c\,d", "e"]);
+    }
+
+    #[test]
+    fn the_error_for_a_bad_value_names_the_setting() {
+        for (name, text) in [
+            (BOOTSTRAP, ""),
+            (THROTTLE, "0"),
+            (REPLICATION_FACTOR, "0"),
+            (INTERVAL, "49"),
+            (ACLS, "yes"),
+            (MirrorSettings::REVERSE, "TRUE"),
+            ("groups.exclude", "a)|(b"),
+        ] {
+            let error = Config::parse(&settings(&[(name, text)])).err().unwrap();
+            assert!(error.starts_with(name), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_error_for_an_unknown_setting_hides_its_value() {
+        let error = client(settings(&[("passwort", "open-sesame")]).0).unwrap_err().to_string();
+        assert!(error.starts_with("there is no setting passwort"), "{error}");
+        assert!(!error.contains("open-sesame"), "{error}");
+    }
+}

@@ -1,0 +1,253 @@
+//! Copies everything but records: topics, configs, offsets, ACLs and quotas. It also finishes a cut-over.
+//!
+//! One broker does this for a mirror, in passes. Each pass compares both clusters from scratch, so another broker can
+//! take over at any time. A failed step records a finding, and the other steps continue.
+
+mod configs;
+mod cutover;
+mod ends;
+mod fence;
+mod findings;
+mod offsets;
+mod probe;
+mod security;
+mod shares;
+mod topics;
+
+pub(super) use probe::probe;
+
+use super::config::{Config, connect, connect_locally};
+use crate::shared::Shared;
+use cutover::Cutover;
+use ends::{Positions, SourceActivity, StrayProducers};
+use findings::Findings;
+use headwater_client::admin::DescribeCluster;
+use headwater_client::{AdminClient, AdminError, Outcomes};
+use headwater_metadata::extension::{Mirror, MirrorSettings, MirrorState, MirrorTopic};
+use headwater_metadata::image::Image;
+use headwater_protocol::extension::mirror::finding;
+use headwater_types::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use topics::Listing;
+
+/// The interval between two sync passes while a cut-over is in progress.
+const CUTOVER_INTERVAL: Duration = Duration::from_millis(100);
+/// The minimum interval at which a cut-over compares configs, ACLs, quotas and users with those of the source cluster.
+const SETTINGS_INTERVAL_MS: u64 = 1_000;
+/// The time between two passes while the mirror's settings are not known.
+const FALLBACK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs one mirror's sync passes until the future is dropped. `images` signals each change of the local metadata.
+pub(super) async fn run(shared: Arc<Shared>, mirror: String, mut images: watch::Receiver<()>) {
+    let mut task = Task::default();
+    loop {
+        let image = Arc::clone(&shared.node.view().image);
+        let before = states(&image, &mirror);
+        let mut wait = FALLBACK_INTERVAL;
+        if let Some(current) = image.mirror(&mirror) {
+            let began_ms = shared.host.now().monotonic_ms;
+            let mut findings = task.pass(&shared, current).await;
+            fence::report_local(&shared.node.view().image, current, &mut findings);
+            findings.log_new(&mirror, &mut task.logged);
+            shared.node.mirror_state().set_diagnostics(&mirror, findings.finish(), began_ms);
+            if let Some((_, config)) = &task.config {
+                wait = config.interval;
+            }
+            if cutover::is_in_progress(&image, current) {
+                wait = wait.min(CUTOVER_INTERVAL);
+            }
+        }
+        drop(image);
+        let due = Instant::now() + wait;
+        while states(&shared.node.view().image, &mirror) == before {
+            match tokio::time::timeout_at(due, images.changed()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(_)) => return,
+                Err(_) => break,
+            }
+        }
+    }
+}
+
+/// Returns the mirror's definition and its topics' states. When any of them changes, the next sync pass starts at once.
+fn states(image: &Image, name: &str) -> (Option<Mirror>, Vec<(TopicId, MirrorState)>) {
+    let topics = image.topics_of_mirror(name).map(|topic| (topic.id, topic.state));
+    (image.mirror(name).cloned(), topics.collect())
+}
+
+/// The context of one sync pass, which compares the two clusters and copies everything except records.
+struct Pass<'a> {
+    shared: &'a Arc<Shared>,
+    mirror: &'a Mirror,
+    config: &'a Config,
+    source: &'a AdminClient,
+    local: &'a AdminClient,
+}
+
+impl Pass<'_> {
+    /// Returns the local cluster's newest metadata image.
+    fn image(&self) -> Arc<Image> {
+        Arc::clone(&self.shared.node.view().image)
+    }
+
+    /// Whether the topic is still being copied. If not, its group offsets must not be overwritten, because after a
+    /// forced stop they belong to this cluster's consumers.
+    fn is_copying(&self, topic: &str) -> bool {
+        self.image().mirror_topic(topic).is_some_and(|it| it.state.is_copying())
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.shared.host.elapsed_ms()
+    }
+
+    /// Copies the configs of these topics, the ACLs and the quotas, and reports the source's SCRAM users that are
+    /// missing locally.
+    async fn copy_settings(&self, topics: &[MirrorTopic], findings: &mut Findings) {
+        configs::copy(self, topics, findings).await;
+        if self.mirror.state.is_copying() {
+            security::copy(self, findings).await;
+            security::check_users(self, findings).await;
+        }
+    }
+}
+
+/// The state that a mirror's sync task keeps between passes. It can be rebuilt, so losing it only costs time.
+#[derive(Default)]
+struct Task {
+    config: Option<(MirrorSettings, Config)>,
+    /// The admin clients for the source and for our own cluster.
+    clients: Option<(AdminClient, AdminClient)>,
+    source_activity: SourceActivity,
+    stray_producers: StrayProducers,
+    cutover: Cutover,
+    /// The topic name conflicts from the last read of the source, so that a failover can report them.
+    conflicts: Vec<String>,
+    /// The findings from the last copy of configs, ACLs and quotas, kept because a pass may skip that step.
+    /// `settings_ms` is when the step last ran.
+    settings_findings: Findings,
+    settings_ms: Option<u64>,
+    logged: BTreeSet<(&'static str, String)>,
+}
+
+impl Task {
+    async fn pass(&mut self, shared: &Arc<Shared>, mirror: &Mirror) -> Findings {
+        let mut findings = Findings::default();
+        let has_stopped = mirror.state == MirrorState::Stopped;
+        if has_stopped {
+            let view = shared.node.view();
+            if !view.image.topics_of_mirror(&mirror.name).any(ends::is_watched) {
+                return findings;
+            }
+        }
+        if let Err(problem) = self.try_pass(shared, mirror, &mut findings).await {
+            self.cutover = Cutover::default();
+            // Do not report an unreadable source once the mirror has stopped, because the source is then expected to
+            // shut down.
+            if !has_stopped {
+                findings.block(
+                    finding::SOURCE,
+                    "",
+                    format!("The source cannot be read: {problem}"),
+                );
+                let view = shared.node.view();
+                for name in
+                    self.conflicts.iter().filter(|name| view.image.topic_named(name).is_some())
+                {
+                    findings.block(finding::CONFLICT, name, topics::conflict(name));
+                }
+            }
+        }
+        findings
+    }
+
+    async fn try_pass(
+        &mut self,
+        shared: &Arc<Shared>,
+        mirror: &Mirror,
+        findings: &mut Findings,
+    ) -> Result<(), String> {
+        let config = match self.config.take() {
+            Some((settings, config)) if settings == mirror.settings => config,
+            _ => {
+                self.clients = None;
+                Config::parse(&mirror.settings)?
+            }
+        };
+        self.config = Some((mirror.settings.clone(), config.clone()));
+        let (source, local) = match self.clients.take() {
+            Some(clients) => clients,
+            None => (connect(shared, &mirror.settings)?, connect_locally(shared)?),
+        };
+        let found = cluster_id(&source).await;
+        // Keep the clients if the source is the expected cluster or is unreachable. Otherwise the next pass builds new
+        // ones, which rereads the secrets.
+        if found
+            .as_ref()
+            .map_or_else(AdminError::is_unreachable, |id| *id == mirror.source_cluster_id)
+        {
+            self.clients = Some((source.clone(), local.clone()));
+        }
+        let found = found.map_err(|error| error.to_string())?;
+        if found != mirror.source_cluster_id {
+            let expected = &mirror.source_cluster_id;
+            return Err(format!("its address leads to cluster {found}, not to {expected}"));
+        }
+        let listing = topics::list(&source).await.map_err(|error| error.to_string())?;
+        let pass = Pass { shared, mirror, config: &config, source: &source, local: &local };
+        self.copy(&pass, &listing, findings).await;
+        Ok(())
+    }
+
+    async fn copy(&mut self, pass: &Pass<'_>, listing: &Listing, findings: &mut Findings) {
+        let has_all_topics = topics::add(pass, listing, findings).await;
+        self.conflicts = topics::conflicts(pass, listing);
+        let image = pass.image();
+        let copying = topics::copying(&image, &pass.mirror.name, listing);
+        let is_stopping = cutover::is_in_progress(&image, pass.mirror);
+
+        let age_ms = self.settings_ms.map(|at_ms| pass.now_ms().saturating_sub(at_ms));
+        if !is_stopping || age_ms.is_none_or(|age_ms| age_ms >= SETTINGS_INTERVAL_MS) {
+            self.settings_findings = Findings::default();
+            pass.copy_settings(&copying, &mut self.settings_findings).await;
+            self.stray_producers.check(pass, listing, &mut self.settings_findings).await;
+            self.settings_ms = Some(pass.now_ms());
+        }
+        findings.extend(&self.settings_findings);
+
+        let is_fenced = self.cutover.fence(pass, &image, findings).await;
+        let positions = Positions::read(pass, &copying, listing, findings).await;
+        self.source_activity.check(&positions.source, pass.now_ms(), findings);
+        let groups = offsets::copy(pass, &copying, &positions.local, false, findings).await;
+        let has_topics = has_all_topics || pass.mirror.state != MirrorState::Stopping;
+        if is_stopping && is_fenced && has_topics {
+            let inputs =
+                cutover::CutoverInputs { image: &image, listing, positions: &positions, groups };
+            self.cutover.advance(pass, &inputs, findings).await;
+        } else {
+            self.cutover.restart_quiet_period();
+        }
+    }
+}
+
+async fn cluster_id(source: &AdminClient) -> Result<String, AdminError> {
+    let cluster = source.describe_cluster(DescribeCluster::default()).await?;
+    Ok(cluster.cluster_id.unwrap_or_default())
+}
+
+/// Splits a call's outcomes into the successful values and the first error.
+fn split_outcomes<K: Ord, V>(outcomes: Outcomes<K, V>) -> (BTreeMap<K, V>, Option<AdminError>) {
+    let (mut values, mut first) = (BTreeMap::new(), None);
+    for (key, outcome) in outcomes {
+        match outcome {
+            Ok(value) => {
+                values.insert(key, value);
+            }
+            Err(error) => first = first.or(Some(error)),
+        }
+    }
+    (values, first)
+}

@@ -1,0 +1,44 @@
+//! The I/O shell of tiered storage: it connects a node's partitions with the object store.
+//!
+//! One timer thread schedules the work, and never calls the store. All other threads start on demand.
+//!
+//! A store may hang. So a thread holds no reference to the node while it calls the store, except for a Tier API
+//! request, and the broker's shutdown does not wait for the call.
+//!
+//! The simulation runs this code unchanged, and runs other jobs while one waits. So threads, clocks and waits come only
+//! from the `Runtime`, and a job holds no lock while it waits or calls the store. Start reading at `tier.rs`. The items
+//! are only for Headwater's own crates.
+//!
+//! ```
+//! use headwater_metadata::config::ServerConfig;
+//! use headwater_tiering::internal::Bucket;
+//!
+//! let server = ServerConfig::embedded().build()?;
+//! assert!(Bucket::open(&server, None).is_ok());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod admin;
+mod cache;
+mod deletions;
+mod growth;
+mod host;
+mod local_log;
+mod metrics;
+mod pool;
+mod reader;
+mod replica_starts;
+mod schedule;
+mod store;
+mod tier;
+mod uploads;
+
+use tier::{Tier, backoff_ms, needs_store, stopping};
+
+/// Items for Headwater's own crates. Any release may change them.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::host::{Host, Runtime};
+    pub use crate::store::Bucket;
+    pub use crate::tier::Tier;
+}
