@@ -21,9 +21,19 @@ struct Task {
     /// The mirror's definition when the task started.
     mirror: Mirror,
     handle: tokio::task::JoinHandle<()>,
+    /// Signals each change of the metadata. Tasks share no channel, because tokio would wake them in a random order.
+    images: watch::Sender<()>,
 }
 
 impl Task {
+    fn spawn<F: Future<Output = ()> + 'static>(
+        mirror: &Mirror,
+        work: impl FnOnce(watch::Receiver<()>) -> F,
+    ) -> Self {
+        let (images, receiver) = watch::channel(());
+        Self { mirror: mirror.clone(), handle: spawn_local(work(receiver)), images }
+    }
+
     fn is_current(&self, image: &Image) -> bool {
         let Mirror { name, source_cluster_id, settings, .. } = &self.mirror;
         !self.handle.is_finished()
@@ -43,7 +53,6 @@ impl Drop for Task {
 pub async fn supervise(node: Arc<Node>, host: Box<dyn Host>, status: Arc<Status>) {
     let shared = Arc::new(Shared { node, host, status });
     let board = shared.node.mirror_state();
-    let (images, _) = watch::channel(());
     let (mut fetchers, mut syncers) = (BTreeMap::new(), BTreeMap::new());
     loop {
         for probe in board.take_probes() {
@@ -71,21 +80,23 @@ pub async fn supervise(node: Arc<Node>, host: Box<dyn Host>, status: Arc<Status>
             board.clear_diagnostics(&name);
         }
         for mirror in image.mirrors() {
-            let (name, task) = (&mirror.name, |handle| Task { mirror: mirror.clone(), handle });
+            let name = &mirror.name;
             if fetches && !fetchers.contains_key(name) {
-                let work = fetch::run(Arc::clone(&shared), mirror.clone(), images.subscribe());
-                fetchers.insert(name.clone(), task(spawn_local(work)));
+                let work = |images| fetch::run(Arc::clone(&shared), mirror.clone(), images);
+                fetchers.insert(name.clone(), Task::spawn(mirror, work));
             }
             if syncs && !syncers.contains_key(name) {
-                let work = sync::run(Arc::clone(&shared), name.clone(), images.subscribe());
-                syncers.insert(name.clone(), task(spawn_local(work)));
+                let work = |images| sync::run(Arc::clone(&shared), name.clone(), images);
+                syncers.insert(name.clone(), Task::spawn(mirror, work));
             }
         }
         board.retain_progress(|key| leads_copy(&image, me, key));
         shared.status.stats.lock().retain(|name, _| image.mirror(name).is_some());
         drop(image);
         if tokio::time::timeout(RESTART_AFTER, shared.status.changed.notified()).await.is_ok() {
-            images.send_replace(());
+            for task in fetchers.values().chain(syncers.values()) {
+                task.images.send_replace(());
+            }
         }
     }
 }
