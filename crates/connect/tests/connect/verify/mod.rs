@@ -16,6 +16,22 @@ const SOURCE: &str = "connector.class=Database topic.creation.default.partitions
 /// Two such decimals round to the same floating-point number.
 const LARGE: [&str; 2] = ["123456789012345678.01", "123456789012345678.02"];
 
+async fn start_with_registry(
+    registry: &headwater_registry::testing::TestRegistry,
+    directory: &tempfile::TempDir,
+    database: &Database,
+) -> RunningWorker {
+    let settings = format!(
+        "bootstrap.servers={} schema.registry.url={} offset.storage.file.filename={}
+        listeners=http://127.0.0.1:0 offset.flush.interval.ms=20 request.timeout.ms=60000",
+        registry.bootstrap(),
+        registry.url(),
+        directory.path().join("offsets").display()
+    );
+    let config = headwater_connect::WorkerConfig::from_properties(properties(&settings)).unwrap();
+    headwater_connect::Worker::new(config).with(database.clone()).start().await.unwrap()
+}
+
 /// The last line of the answer.
 async fn verify(worker: &RunningWorker, name: &str, body: Json) -> Json {
     let (status, answer) = call(worker, &format!("POST /connectors/{name}/verify"), body).await;
@@ -43,17 +59,8 @@ async fn summary(worker: &RunningWorker, name: &str) -> String {
 async fn differences_are_named_with_each_converter_while_rows_change() {
     let registry = headwater_registry::testing::start().await.unwrap();
     let directory = tempfile::tempdir().unwrap();
-    let settings = format!(
-        "bootstrap.servers={} schema.registry.url={} offset.storage.file.filename={}
-        listeners=http://127.0.0.1:0 offset.flush.interval.ms=20 request.timeout.ms=60000",
-        registry.bootstrap(),
-        registry.url(),
-        directory.path().join("offsets").display()
-    );
-    let config = headwater_connect::WorkerConfig::from_properties(properties(&settings)).unwrap();
     let database = Database::default();
-    let worker =
-        headwater_connect::Worker::new(config).with(database.clone()).start().await.unwrap();
+    let worker = start_with_registry(&registry, &directory, &database).await;
     {
         let mut state = database.0.lock();
         (10..20).for_each(|id| state.apply(write("a", id, "truncated", "1.00")));
@@ -111,19 +118,11 @@ async fn differences_are_named_with_each_converter_while_rows_change() {
 async fn a_replaced_null_is_a_difference() {
     let registry = headwater_registry::testing::start().await.unwrap();
     let directory = tempfile::tempdir().unwrap();
-    let settings = format!(
-        "bootstrap.servers={} schema.registry.url={} offset.storage.file.filename={}
-        listeners=http://127.0.0.1:0 offset.flush.interval.ms=20 request.timeout.ms=60000",
-        registry.bootstrap(),
-        registry.url(),
-        directory.path().join("offsets").display()
-    );
-    let config = headwater_connect::WorkerConfig::from_properties(properties(&settings)).unwrap();
     let database = Database::default();
     for (id, text) in [(1, NULL), (2, "none"), (3, "")] {
         database.0.lock().apply(write("a", id, text, "1.00"));
     }
-    let worker = headwater_connect::Worker::new(config).with(database).start().await.unwrap();
+    let worker = start_with_registry(&registry, &directory, &database).await;
     let unwrap = "transforms=u transforms.u.type=ExtractNewRecordState
         transforms.u.delete.tombstone.handling.mode=rewrite";
     let cases = [
