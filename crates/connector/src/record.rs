@@ -62,6 +62,10 @@ pub struct Record {
     /// A record that has one must be sent with `SourceContext::send_with_templates`.
     #[doc(hidden)]
     pub template: Option<Arc<Template>>,
+    /// A source's key under its earlier schemas, from the oldest on. The first chooses the partition, and a tombstone is
+    /// repeated for each.
+    #[doc(hidden)]
+    pub former_keys: Vec<Data>,
 }
 
 impl Data {
@@ -119,6 +123,7 @@ impl Record {
             headers: Vec::new(),
             origin: None,
             template: None,
+            former_keys: Vec::new(),
         }
     }
 }

@@ -91,6 +91,18 @@ pub trait SourceContext: Send + Sync {
     /// what lies before that offset.
     fn committed(&self, partition: &Json) -> Option<Json>;
 
+    /// Sends an offset without records, and waits until no later record can be committed without it.
+    #[doc(hidden)]
+    async fn store_offset(&self, _partition: Json, _offset: Json) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// The earliest timestamp among the first records of a topic's partitions. An empty or missing topic has none.
+    #[doc(hidden)]
+    async fn first_timestamp(&self, _topic: &str) -> Result<Option<i64>, Error> {
+        Ok(None)
+    }
+
     /// The next record of a topic for signals, if one has arrived. It does not wait, and is cheap enough for a loop.
     ///
     /// `position` is that of the last record, or the stored one at the task's start. A task reads only one topic.

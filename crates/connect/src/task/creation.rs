@@ -5,7 +5,7 @@ use super::environment::below;
 use super::guard::{Guard, Requirement};
 use super::positions::refresh;
 use crate::connector_config::GROUPS;
-use headwater_client::admin::{CreateTopics, NewTopic};
+use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
 use headwater_client::{AdminClient, ErrorCode, MetadataRequestFor};
 use headwater_connector::pattern::Pattern;
 use headwater_connector::{Error, Finding, Settings};
@@ -117,6 +117,25 @@ async fn missing(admin: &AdminClient, mut topics: Vec<String>) -> Result<Vec<Str
     let unknown = Some(ErrorCode::UnknownTopicOrPartition.code());
     topics.retain(|topic| cluster.topic_error(topic) == unknown);
     Ok(topics)
+}
+
+/// The earliest timestamp among the first records of a topic's partitions.
+pub(super) async fn first_timestamp(
+    admin: &AdminClient,
+    topic: &str,
+) -> Result<Option<i64>, Error> {
+    if !missing(admin, vec![topic.to_owned()]).await?.is_empty() {
+        return Ok(None);
+    }
+    let cluster = admin.client().cluster();
+    let known = cluster.topic(topic).ok_or_else(|| Error::transient("it cannot be described"))?;
+    let first = |index: &i32| (PartitionKey::new(topic, *index), OffsetSpec::Timestamp(0));
+    let partitions = known.partitions.keys().map(first).collect();
+    let mut timestamps = Vec::new();
+    for (_, listed) in admin.list_offsets(ListOffsets { partitions, ..Default::default() }).await {
+        timestamps.extend(listed.map_err(|error| admin_error(&error))?.timestamp);
+    }
+    Ok(timestamps.into_iter().min())
 }
 
 /// Creates those of the topics that do not exist. `rule` gets a topic and the number of brokers. An existing topic needs

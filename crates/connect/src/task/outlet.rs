@@ -10,14 +10,14 @@ use super::supervisor::Usage;
 use super::tolerance::{Retries, Tolerance};
 use futures_util::future::try_join_all;
 use headwater_client::{AdminClient, Refusal, Subject};
-use headwater_connector::{ByteString, Error, Record};
-use headwater_producer::{Delivery, ProduceError, Producer, Transaction};
+use headwater_connector::{ByteString, Data, Error, Record};
+use headwater_producer::{Delivery, ProduceError, Producer, Transaction, murmur2};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// A record counts for so many bytes more, for its frame and its delivery.
 const RECORD_OVERHEAD_BYTES: usize = 96;
@@ -27,6 +27,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The pause before a record is offered again to a producer that is full.
 const FULL_PAUSE: Duration = Duration::from_millis(10);
+
+/// The outlet asks so often for a topic's number of partitions. In a transaction that costs a request.
+const COUNT_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Records that wait for Kafka, with their share of the budget.
 pub(super) struct Flight<'a> {
@@ -132,22 +135,15 @@ impl Way<'_> {
     }
 
     /// Waits until the producer knows the topic. The brokers create it if their settings allow that.
-    async fn introduce(self, topic: &str) -> Result<(), ProduceError> {
-        match self {
-            Self::Plain(producer) => producer.partitions(topic).await.map(drop),
-            // A transaction has no such call. It rejects this record as soon as it knows the topic.
-            Self::Transaction(transaction) => {
-                let probe = headwater_producer::Record::to(topic);
-                match transaction
-                    .send(headwater_producer::Record { partition: Some(-1), ..probe })
-                    .await
-                {
-                    Err(ProduceError::UnknownPartition { .. } | ProduceError::Full { .. }) => {
-                        Ok(())
-                    }
-                    sent => sent.map(drop),
-                }
-            }
+    async fn partitions(self, topic: &str) -> Result<usize, ProduceError> {
+        if let Self::Plain(producer) = self {
+            return producer.partitions(topic).await;
+        }
+        // A transaction has no such call. It rejects this record as soon as it knows the topic.
+        let probe = headwater_producer::Record::to(topic);
+        match self.send(headwater_producer::Record { partition: Some(-1), ..probe }).await {
+            Err(ProduceError::UnknownPartition { partitions, .. }) => Ok(partitions),
+            sent => sent.map(|_| 1),
         }
     }
 }
@@ -160,6 +156,8 @@ pub(super) struct Outlet<'a> {
     usage: Usage,
     /// The topics that the producer has seen.
     known: BTreeSet<ByteString>,
+    /// The number of partitions of each topic with former keys, and the time of that answer.
+    counts: BTreeMap<ByteString, (i32, Instant)>,
     oversized: &'a Oversized,
     ledger: &'a Mutex<Ledger>,
     share: &'a Share<'a>,
@@ -175,7 +173,7 @@ impl<'a> Outlet<'a> {
         flights: mpsc::UnboundedSender<Flight<'a>>,
     ) -> Self {
         let (admin, usage) = (tolerance.config.clients.admin(), Usage::new());
-        let (encoded, known) = Default::default();
+        let (encoded, known, counts) = Default::default();
         Self {
             tolerance,
             pipeline,
@@ -183,6 +181,7 @@ impl<'a> Outlet<'a> {
             admin,
             usage,
             known,
+            counts,
             oversized,
             ledger,
             share,
@@ -193,8 +192,11 @@ impl<'a> Outlet<'a> {
     /// After `Ok` the ledger knows all these records.
     pub async fn send(&mut self, records: Vec<Record>, way: Way<'_>) -> Result<(), Error> {
         self.tolerance.task.status.read.fetch_add(records.len() as u64, Ordering::Relaxed);
-        let records = self.transform(records)?;
+        let mut records = self.transform(records)?;
         self.introduce_topics(&records, way).await?;
+        if records.iter().any(|it| !it.former_keys.is_empty()) {
+            records = Box::pin(self.follow_former_keys(records, way)).await?;
+        }
         let (mut credit, mut used, mut deliveries) = (None::<Credit<'a>>, 0, Vec::new());
         for mut record in records {
             if self.pipeline.encode_template(&record, &mut self.encoded).is_none() {
@@ -238,12 +240,78 @@ impl<'a> Outlet<'a> {
         if !self.pipeline.has_transforms() {
             return Ok(records);
         }
-        let transform = |record: Record| {
-            let topic = record.topic.clone();
+        let transform = |mut record: Record| {
+            let former = std::mem::take(&mut record.former_keys).into_iter().filter_map(|key| {
+                let mut former = record.clone();
+                former.key = key;
+                Some(self.pipeline.transform(former).ok()??.key)
+            });
+            let (former_keys, topic) = (former.collect(), record.topic.clone());
             let judge = |fault| self.tolerance.judge(&fault, &topic).map(|()| None);
-            self.pipeline.transform(record).or_else(judge).transpose()
+            let transformed = self.pipeline.transform(record).or_else(judge).transpose()?;
+            Some(transformed.map(|mut record| {
+                record.former_keys = former_keys;
+                record
+            }))
         };
         records.into_iter().filter_map(transform).collect()
+    }
+
+    /// Keeps each row in the partition of its first key. Compaction compares bytes, so each former key gets a tombstone too.
+    async fn follow_former_keys(
+        &mut self,
+        records: Vec<Record>,
+        way: Way<'_>,
+    ) -> Result<Vec<Record>, Error> {
+        let mut placed = Vec::with_capacity(records.len());
+        for mut record in records {
+            let (mut seen, mut tombstones) = (Vec::new(), Vec::new());
+            let (keys, is_tombstone) =
+                (std::mem::take(&mut record.former_keys), record.value.value.is_null());
+            if is_tombstone && !keys.is_empty() {
+                seen.extend(self.key_bytes(&record.topic, &record.key).await?);
+            }
+            for key in keys {
+                let Some(bytes) = self.key_bytes(&record.topic, &key).await? else { continue };
+                if record.partition.is_none() {
+                    let count = self.partitions(&record.topic, way).await?;
+                    record.partition = (murmur2(&bytes) & i32::MAX).checked_rem(count);
+                }
+                if is_tombstone && !seen.contains(&bytes) {
+                    seen.push(bytes);
+                    let mut tombstone = record.clone();
+                    tombstone.key = key;
+                    tombstones.push(tombstone);
+                }
+            }
+            placed.push(record);
+            placed.append(&mut tombstones);
+        }
+        Ok(placed)
+    }
+
+    async fn partitions(&mut self, topic: &ByteString, way: Way<'_>) -> Result<i32, Error> {
+        if let Some((count, _)) = self.counts.get(topic).filter(|it| it.1.elapsed() < COUNT_AGE_MAX)
+        {
+            return Ok(*count);
+        }
+        let count = way.partitions(topic).await.map_err(|error| produce_error(&error))?;
+        let count = i32::try_from(count).unwrap_or(i32::MAX);
+        self.counts.insert(topic.clone(), (count, Instant::now()));
+        Ok(count)
+    }
+
+    /// A key that the converter rejects has no bytes, so the topic has no record with it.
+    async fn key_bytes(&mut self, topic: &str, key: &Data) -> Result<Option<Vec<u8>>, Error> {
+        let mut retries = Retries::default();
+        loop {
+            match self.pipeline.encode_key(topic, key).await {
+                Err(fault) if fault.is_transient => {
+                    self.tolerance.retry(&fault, &mut retries).await?
+                }
+                bytes => return Ok(bytes.unwrap_or_default()),
+            }
+        }
     }
 
     /// Prepares all new topics of a batch together. One at a time, each would cost a round trip and the producer's
@@ -271,7 +339,7 @@ impl<'a> Outlet<'a> {
             let rule = |topic: &str, _| config.creation.rule(topic).cloned();
             Box::pin(create_missing(&self.admin, new.clone(), rule)).await?;
         }
-        let introductions: Vec<_> = new.iter().map(|topic| way.introduce(topic)).collect();
+        let introductions: Vec<_> = new.iter().map(|topic| way.partitions(topic)).collect();
         try_join_all(introductions).await.map(drop).map_err(|error| produce_error(&error))
     }
 

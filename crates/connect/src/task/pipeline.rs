@@ -6,7 +6,7 @@ use super::registry;
 use crate::connector_config::Checked;
 use crate::convert::{ConvertError, Converter, HeaderConverter, Part, for_reading};
 use bytes::Bytes;
-use headwater_connector::{ByteString, Finding, Header, Origin, Properties, Record};
+use headwater_connector::{ByteString, Data, Finding, Header, Origin, Properties, Record};
 use headwater_formats::internal::lossy_utf8;
 use headwater_transforms::Chain;
 use std::sync::Arc;
@@ -226,6 +226,17 @@ impl Pipeline {
         Ok(())
     }
 
+    /// A null key has no bytes.
+    pub(super) async fn encode_key(
+        &mut self,
+        topic: &str,
+        key: &Data,
+    ) -> Result<Option<Vec<u8>>, Fault> {
+        let mut bytes = Vec::new();
+        let encoded = self.key.converter.encode(topic, key, &mut bytes).await;
+        Ok(encoded.map_err(|error| self.key.fault(&error))?.then_some(bytes))
+    }
+
     /// The record has no template.
     pub(super) async fn encode(&mut self, record: &Record, out: &mut Encoded) -> Result<(), Fault> {
         self.encode_headers(&record.topic, &record.headers, out)?;
@@ -281,7 +292,6 @@ impl Pipeline {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_connector::Data;
     use headwater_connector::internal::Template;
     use headwater_formats::{Schema, SchemaBuilder, Type, Value};
 

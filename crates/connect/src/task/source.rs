@@ -1,5 +1,6 @@
 //! One run of a source task. The connector reads while the outlet sends, and offsets follow the acknowledgements.
 
+use super::creation::first_timestamp;
 use super::ledger::Ledger;
 use super::outlet::{Outlet, Oversized, Way, acknowledge};
 use super::pipeline::Pipeline;
@@ -14,8 +15,12 @@ use headwater_connector::{SignalRecord, SignalTopic};
 use parking_lot::Mutex;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::sync::mpsc;
+use std::time::Duration;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
+
+/// The time between two looks at an offset that a connector waits for.
+const STORED_POLL: Duration = Duration::from_millis(20);
 
 /// The state that the parts of a run share.
 pub(super) struct Run<'a> {
@@ -29,6 +34,8 @@ pub(super) struct Run<'a> {
     /// A transaction of this run is committed.
     pub has_committed: &'a AtomicBool,
     ledger: Mutex<Ledger>,
+    /// The connector waits until an offset is stored.
+    is_awaited: Notify,
 }
 
 struct Context<'a> {
@@ -71,6 +78,22 @@ impl SourceContext for Context<'_> {
     fn committed(&self, partition: &Json) -> Option<Json> {
         let committed = self.run.committed.lock();
         committed.get(&Partition::new(partition)).filter(|it| !it.is_null()).cloned()
+    }
+
+    async fn store_offset(&self, partition: Json, offset: Json) -> Result<(), Error> {
+        self.send(Batch::default().offset(partition.clone(), offset.clone())).await?;
+        // A transaction commits the offset with the next records.
+        while !self.run.task.shared.worker.is_exactly_once
+            && self.committed(&partition).as_ref() != Some(&offset)
+        {
+            self.run.is_awaited.notify_one();
+            sleep(STORED_POLL).await;
+        }
+        Ok(())
+    }
+
+    async fn first_timestamp(&self, topic: &str) -> Result<Option<i64>, Error> {
+        first_timestamp(&self.run.config.clients.admin(), topic).await
     }
 
     fn poll_signal(
@@ -129,6 +152,7 @@ async fn run_once(
         oversized,
         has_committed,
         ledger: Mutex::default(),
+        is_awaited: Notify::new(),
     };
     let share = task.shared.budget.share();
     let ((sender, mut batches), (flights, landings)) =
@@ -207,7 +231,8 @@ impl Run<'_> {
 
     async fn store_regularly(&self) -> Error {
         loop {
-            sleep(self.task.shared.worker.flush_interval).await;
+            let _ =
+                timeout(self.task.shared.worker.flush_interval, self.is_awaited.notified()).await;
             if let Err(error) = self.store().await {
                 return error;
             }

@@ -46,6 +46,9 @@ pub struct Recorded {
     pub is_waiting: bool,
     /// Kafka stores nothing.
     pub withholds_commits: bool,
+    /// The timestamp of each topic's first record.
+    #[doc(hidden)]
+    pub first_timestamp: Option<i64>,
     /// The keys and values in the topic for signals.
     signals: Vec<(String, String)>,
 }
@@ -162,6 +165,10 @@ impl SourceContext for Recorder {
     fn committed(&self, _: &Json) -> Option<Json> {
         let state = self.state.lock();
         state.offset.clone().filter(|_| !state.withholds_commits)
+    }
+
+    async fn first_timestamp(&self, _: &str) -> Result<Option<i64>, Error> {
+        Ok(self.state.lock().first_timestamp)
     }
 
     fn poll_signal(

@@ -224,6 +224,7 @@ impl Event<'_, '_> {
         let has_tombstone = operation == "d" && emitter.common.has_tombstones && key.is_some();
         let value = Data::new(table.envelope.clone(), Value::Struct(fields));
         let mut record = Record::new(table.topic.clone(), key.unwrap_or(Data::NULL), value);
+        record.former_keys = table.former_keys(&record.key);
         match *template {
             Some(template) => record.template = Some(Arc::clone(template)),
             None => record.headers = emitter.headers.to_vec(),
@@ -235,6 +236,7 @@ impl Event<'_, '_> {
             let mut tombstone = Record::new(table.topic.clone(), record.key.clone(), Data::NULL);
             tombstone.headers.clone_from(&record.headers);
             tombstone.template.clone_from(&record.template);
+            tombstone.former_keys.clone_from(&record.former_keys);
             tombstone
         });
         emitter.records.push(record);
@@ -265,7 +267,8 @@ mod tests {
         let schema = source_schema("test").unwrap().build().unwrap();
         assert_eq!(schema.field("snapshot").unwrap().index(), MARK_PLACE);
         assert!(matches!(source(Value::Null), Value::Struct(it) if it.len() == OWN_PLACE));
-        let table = Table::new(&common, ["a", "b"], &columns, &[0], &schema).unwrap();
+        let table = Table::new((&common, &Default::default()), ["a", "b"], &columns, &[0], &schema)
+            .unwrap();
         let row = |id: i32| Image {
             key: Some(table.key(&[id.into()])),
             value: table.value(vec![id.into()]),

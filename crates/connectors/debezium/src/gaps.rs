@@ -4,9 +4,9 @@
 //! A snapshot sends no deletes, so a topic that may keep removed rows must be recreated first.
 
 use headwater_connector::{Error, Json, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The offset's field. It is JSON in a text: the version, and then `[cause, table, whether a snapshot has started]`.
+/// The offset's field. It is JSON in a text: the version, and then `[cause, table, has_started, time_ms]`.
 const FIELD: &str = "headwater_gaps";
 const VERSION: u64 = 1;
 /// The status and the offset name no more tables for one cause. The log has the others.
@@ -98,8 +98,15 @@ impl Cause {
 
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
-    /// For each table, whether a snapshot has started since the gap.
-    by_cause: BTreeMap<Cause, BTreeMap<String, bool>>,
+    by_cause: BTreeMap<Cause, BTreeMap<String, Gap>>,
+}
+
+#[derive(Debug, PartialEq)]
+struct Gap {
+    /// A snapshot has started since the gap.
+    has_started: bool,
+    /// The time at which the source last noted it.
+    time_ms: i64,
 }
 
 impl Gaps {
@@ -107,10 +114,13 @@ impl Gaps {
         let parse = |text: &str| {
             let (list, mut gaps) = (text.parse::<Json>().ok()?, Self::default());
             for entry in list.as_array()?.split_first().filter(|it| *it.0 == VERSION)?.1 {
-                let [cause, table, has_started] = entry.as_array()?.as_slice() else { return None };
+                let [cause, table, has_started, time_ms] = entry.as_array()?.as_slice() else {
+                    return None;
+                };
                 let (cause, _) = CAUSES.into_iter().find(|it| *cause == it.1)?;
                 let tables = gaps.by_cause.entry(cause).or_default();
-                tables.insert(table.as_str()?.to_owned(), has_started.as_bool()?);
+                let gap = Gap { has_started: has_started.as_bool()?, time_ms: time_ms.as_i64()? };
+                tables.insert(table.as_str()?.to_owned(), gap);
             }
             Some(gaps)
         };
@@ -121,7 +131,9 @@ impl Gaps {
         let mut list = Vec::new();
         for (cause, name) in CAUSES {
             let tables = self.by_cause.get(&cause).into_iter().flatten();
-            list.extend(tables.map(|(table, has_started)| json!([name, table, has_started])));
+            list.extend(
+                tables.map(|(table, gap)| json!([name, table, gap.has_started, gap.time_ms])),
+            );
         }
         if let Some(fields) = offset.as_object_mut().filter(|_| !list.is_empty()) {
             list.insert(0, VERSION.into());
@@ -130,42 +142,57 @@ impl Gaps {
     }
 
     /// Returns whether the warnings have changed.
-    pub(crate) fn insert(&mut self, table: &str, cause: Cause) -> bool {
-        let tables = self.by_cause.entry(cause).or_default();
-        if let Some(has_started) = tables.get_mut(table) {
-            *has_started = false;
+    pub(crate) fn insert(&mut self, table: &str, cause: Cause, time_ms: i64) -> bool {
+        let (tables, new) =
+            (self.by_cause.entry(cause).or_default(), Gap { has_started: false, time_ms });
+        if let Some(gap) = tables.get_mut(table) {
+            *gap = new;
             return false;
         }
-        tables.len() < TABLES_MAX && tables.insert(table.to_owned(), false).is_none()
+        tables.len() < TABLES_MAX && tables.insert(table.to_owned(), new).is_none()
+    }
+
+    pub(crate) fn tables(&self, cause: Cause) -> impl Iterator<Item = &String> {
+        self.by_cause.get(&cause).into_iter().flat_map(BTreeMap::keys)
+    }
+
+    /// The time of the table's last gap that needs a new topic.
+    pub(crate) fn outdated_until_ms(&self, table: &str) -> Option<i64> {
+        let lasting = self.by_cause.iter().filter(|it| !it.0.ends_with_snapshot());
+        lasting.filter_map(|it| it.1.get(table)).map(|gap| gap.time_ms).max()
     }
 
     pub(crate) fn start_repairs(&mut self, is_read: impl Fn(&str) -> bool) {
         let repaired = self.by_cause.iter_mut().filter(|it| it.0.ends_with_snapshot());
-        for (table, has_started) in repaired.flat_map(|it| it.1) {
-            *has_started |= is_read(table);
+        for (table, gap) in repaired.flat_map(|it| it.1) {
+            gap.has_started |= is_read(table);
         }
     }
 
     /// The table's topic is new, so it lacks only a snapshot.
-    pub(crate) fn recreate(&mut self, table: &str) {
+    pub(crate) fn recreate(&mut self, table: &str, time_ms: i64) {
         self.retain(|own, _| own != table);
-        self.insert(table, Cause::Recreated);
+        self.insert(table, Cause::Recreated, time_ms);
     }
 
     /// `keeps` gets a table, and whether a snapshot has started since its gap.
     pub(crate) fn retain(&mut self, keeps: impl Fn(&str, bool) -> bool) {
         self.by_cause.retain(|_, tables| {
-            tables.retain(|table, has_started| keeps(table, *has_started));
+            tables.retain(|table, gap| keeps(table, gap.has_started));
             !tables.is_empty()
         });
     }
 
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
-        self.by_cause.iter().map(|(cause, tables)| {
-            let names = Vec::from_iter(tables.keys().map(String::as_str)).join(", ");
+    /// A snapshot is about to send the values of the tables in `repaired`.
+    pub(crate) fn warnings(&self, repaired: &BTreeSet<String>) -> Vec<String> {
+        let warnings = self.by_cause.iter().filter_map(|(cause, tables)| {
+            let named =
+                tables.keys().filter(|it| *cause != Cause::Values || !repaired.contains(*it));
+            let names = Vec::from_iter(named.map(String::as_str)).join(", ");
             let more = if tables.len() < TABLES_MAX { "" } else { " (the log may name more)" };
-            cause.warning(&format!("{names}{more}"))
-        })
+            (!names.is_empty()).then(|| cause.warning(&format!("{names}{more}")))
+        });
+        warnings.collect()
     }
 }
 
@@ -185,8 +212,9 @@ pub fn load_field<T>(
     })
 }
 
-/// Checks the gaps in an offset that a person wants to store.
+/// Checks the gaps and the keys' schemas in an offset that a person wants to store.
 pub fn check_offset(offset: &Json) -> Result<(), Error> {
+    crate::keys::check_offset(offset)?;
     Gaps::load(Some(offset)).map(drop)
 }
 
@@ -199,13 +227,13 @@ mod tests {
         let (mut gaps, mut offset) = (Gaps::default(), json!({}));
         gaps.store(&mut offset);
         assert_eq!(offset, json!({}));
-        gaps.insert("s.a", Cause::Values);
+        gaps.insert("s.a", Cause::Values, 7);
         gaps.start_repairs(|it| it == "s.a");
-        gaps.insert("s.a", Cause::Key);
+        gaps.insert("s.a", Cause::Key, 7);
         gaps.store(&mut offset);
-        assert_eq!(offset[FIELD], r#"[1,["key","s.a",false],["values","s.a",true]]"#);
+        assert_eq!(offset[FIELD], r#"[1,["key","s.a",false,7],["values","s.a",true,7]]"#);
         assert_eq!(Gaps::load(Some(&offset)).unwrap().by_cause, gaps.by_cause);
-        for text in ["[2]", "{}", r#"[1,["new","s.a",true]]"#, r#"[1,["key","s.a"]]"#] {
+        for text in ["[2]", "{}", r#"[1,["new","s.a",true,7]]"#, r#"[1,["key","s.a"]]"#] {
             assert!(check_offset(&json!({FIELD: text})).is_err(), "{text}");
         }
     }
@@ -213,11 +241,11 @@ mod tests {
     #[test]
     fn a_change_during_a_snapshot_needs_another_one() {
         let mut gaps = Gaps::default();
-        assert!(gaps.insert("s.a", Cause::Values));
+        assert!(gaps.insert("s.a", Cause::Values, 7));
         gaps.start_repairs(|it| it == "s.a");
-        assert!(!gaps.insert("s.a", Cause::Values));
+        assert!(!gaps.insert("s.a", Cause::Values, 7));
         gaps.retain(|_, has_started| !has_started);
-        assert_eq!(gaps.warnings().count(), 1);
+        assert_eq!(gaps.warnings(&[].into()).len(), 1);
     }
 
     #[test]
@@ -225,15 +253,15 @@ mod tests {
         let snapshot = |gaps: &mut Gaps| {
             gaps.start_repairs(|_| true);
             gaps.retain(|_, has_started| !has_started);
-            gaps.warnings().collect::<Vec<_>>()
+            gaps.warnings(&[].into())
         };
         for (cause, name) in CAUSES {
             let mut gaps = Gaps::default();
-            gaps.insert("s.a", cause);
+            gaps.insert("s.a", cause, 7);
             let asks_for_refill = cause.warning("s.a").contains(REFILL);
             assert_eq!(snapshot(&mut gaps).len(), usize::from(asks_for_refill), "{name}");
-            gaps.recreate("s.a");
-            assert_eq!(gaps.warnings().collect::<Vec<_>>(), [Cause::Recreated.warning("s.a")]);
+            gaps.recreate("s.a", 8);
+            assert_eq!(gaps.warnings(&[].into()), [Cause::Recreated.warning("s.a")]);
             assert_eq!(snapshot(&mut gaps), [""; 0]);
         }
     }
@@ -241,10 +269,10 @@ mod tests {
     #[test]
     fn a_cause_with_many_tables_hides_no_other_cause() {
         let mut gaps = Gaps::default();
-        let is_new = |it: &usize| gaps.insert(&format!("s.t{it}"), Cause::Cascade);
+        let is_new = |it: &usize| gaps.insert(&format!("s.t{it}"), Cause::Cascade, 7);
         assert_eq!((0..=TABLES_MAX).filter(is_new).count(), TABLES_MAX);
-        gaps.insert("s.last", Cause::Truncate);
-        let warnings: Vec<_> = gaps.warnings().collect();
+        gaps.insert("s.last", Cause::Truncate, 7);
+        let warnings = gaps.warnings(&[].into());
         assert!(warnings[0].contains("may name more") && warnings[1].contains("s.last"));
     }
 }

@@ -23,7 +23,8 @@
 //! - It stores its position in the database's log before its first record, in Kafka or in a replication slot.
 //! - It never skips a gap by starting at "now".
 //! - A row of a snapshot never follows a newer change of that row.
-//! - It names each table that has a change which no record can show.
+//! - A row stays in its partition when the schema of its key changes.
+//! - It names each table that has a change which no record can show, unless a snapshot is about to repair it.
 //! - It does not know the worker.
 
 #[doc(hidden)]
@@ -34,6 +35,8 @@ pub mod filter;
 pub mod gaps;
 #[doc(hidden)]
 pub mod incremental;
+#[doc(hidden)]
+pub mod keys;
 #[doc(hidden)]
 pub mod mask;
 #[doc(hidden)]

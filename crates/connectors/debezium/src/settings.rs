@@ -54,6 +54,16 @@ const KEY_COLUMNS: Setting = Setting::text(
     "message.key.columns",
     "Keys other than the primary key, as in `public.orders:shop,number;public.logs:id`.",
 );
+const KEEPS_PARTITIONS: Setting = Setting::flag(
+    "partition.by.first.key.schema",
+    "A row stays in its partition when the schema of its key changes, as from `int` to `bigint`.",
+)
+.or("true");
+const SNAPSHOTS_AFTER_DDL: Setting = Setting::flag(
+    "snapshot.after.ddl",
+    "An incremental snapshot sends a table again after DDL has filled or converted a column. With the outbox transform the default is `false`.",
+)
+.or("true");
 const SNAPSHOT_TABLES: Setting = Setting::list(
     "snapshot.include.collection.list",
     "Regular expressions for the captured tables that a snapshot reads. The default is all.",
@@ -161,6 +171,8 @@ pub const COMMON: &[Setting] = &[
     HASH,
     TRUNCATE,
     KEY_COLUMNS,
+    KEEPS_PARTITIONS,
+    SNAPSHOTS_AFTER_DDL,
     SNAPSHOT_TABLES,
     OVERRIDDEN,
     OVERRIDE,
@@ -221,6 +233,8 @@ pub struct Common {
     pub columns: Filter,
     pub masks: Masks,
     keys: Vec<(Patterns, Vec<Patterns>)>,
+    pub(crate) keeps_partitions: bool,
+    snapshots_after_ddl: bool,
     snapshot_tables: Patterns,
     overrides: Vec<(String, String)>,
     skipped: Vec<String>,
@@ -273,6 +287,13 @@ impl Common {
         crate::incremental::check_channels(settings)?;
         let millis = |setting| Duration::from_millis(settings.number(setting).unsigned_abs());
         let heartbeat = millis(HEARTBEAT);
+        let has_transform = |class: &str| {
+            let mut given = settings.given().iter();
+            given.any(|(name, it)| name.ends_with(".type") && it.trim().ends_with(class))
+        };
+        // A snapshot would publish the events in an outbox again.
+        let spares_outbox = has_transform("EventRouter")
+            && !settings.given().contains_key(SNAPSHOTS_AFTER_DDL.name);
         Ok(Self {
             prefix: prefix.into(),
             delimiter: delimiter.to_owned(),
@@ -280,6 +301,9 @@ impl Common {
             columns: Filter::new(settings, COLUMN_INCLUDE, COLUMN_EXCLUDE)?,
             masks: Masks::new(settings)?,
             keys: keys(settings.text(KEY_COLUMNS))?,
+            // That transform ignores the former keys, so a new type needs the warning.
+            keeps_partitions: settings.flag(KEEPS_PARTITIONS) && !has_transform("ValueToKey"),
+            snapshots_after_ddl: settings.flag(SNAPSHOTS_AFTER_DDL) && !spares_outbox,
             snapshot_tables: Patterns::parse(SNAPSHOT_TABLES.name, settings.text(SNAPSHOT_TABLES))?,
             overrides: overrides(settings)?,
             skipped,
@@ -317,6 +341,11 @@ impl Common {
 
     pub fn is_in_snapshot(&self, table: &str) -> bool {
         self.snapshot_tables.is_empty() || self.snapshot_tables.matches(table)
+    }
+
+    /// Whether the source sends a table again after DDL has changed its values, if its mode has snapshots.
+    pub fn snapshots_after_ddl(&self, table: &str) -> bool {
+        self.snapshots_after_ddl && self.is_in_snapshot(table)
     }
 
     /// The person's own query for the snapshot of a table.

@@ -1,5 +1,6 @@
 //! A table's topic and schemas, and the key and value of a row.
 
+use crate::keys::{self, KeySchemas};
 use crate::mask::Mask;
 use crate::settings::Common;
 use crate::{optional, required, transaction};
@@ -28,6 +29,8 @@ pub struct Table {
     pub topic: ByteString,
     pub envelope: Schema,
     key: Option<(Schema, Vec<usize>)>,
+    /// The earlier schemas of the key, from the oldest on.
+    former_keys: Vec<Schema>,
     /// `None` if the value has each column as it is.
     fields: Option<Vec<Field>>,
     placeholder: ByteString,
@@ -36,7 +39,7 @@ pub struct Table {
 impl Table {
     /// `key` holds places in `columns`. `source` is the schema of the database's own block in the envelope.
     pub fn new(
-        common: &Common,
+        (common, keys): (&Common, &KeySchemas),
         parts: [&str; 2],
         columns: &[Column<'_>],
         key: &[usize],
@@ -76,9 +79,12 @@ impl Table {
             .field("ts_us", optional(Type::Int64)?)
             .field("ts_ns", optional(Type::Int64)?)
             .build()?;
+        let key = if key.is_empty() { None } else { Some((key_schema.build()?, key.to_vec())) };
+        let former_keys = key.as_ref().map(|(schema, _)| keys.note(&name, schema)).transpose()?;
         Ok(Self {
             name: name.into(),
-            key: if key.is_empty() { None } else { Some((key_schema.build()?, key.to_vec())) },
+            key,
+            former_keys: former_keys.unwrap_or_default(),
             topic,
             envelope,
             fields: fields.iter().any(|it| !matches!(it, Field::Plain)).then_some(fields),
@@ -91,6 +97,11 @@ impl Table {
         let Some((schema, places)) = &self.key else { return Data::NULL };
         let values = places.iter().filter_map(|place| row.get(*place).cloned());
         Data::new(schema.clone(), Value::Struct(values.collect()))
+    }
+
+    /// The key under each earlier schema that can hold it.
+    pub(crate) fn former_keys(&self, key: &Data) -> Vec<Data> {
+        self.former_keys.iter().filter_map(|it| keys::convert(&key.value, it)).collect()
     }
 
     /// The row as `before` or `after`.

@@ -1,7 +1,8 @@
 //! The size of a task's batches, and its warnings about tables.
 
+use crate::envelope::now_nanos;
 use crate::gaps::{Cause, Gaps};
-use crate::incremental::Signal;
+use crate::incremental::{Incremental, Signal};
 use crate::settings::Common;
 use headwater_connector::{Error, Json, SourceContext};
 use parking_lot::Mutex;
@@ -24,6 +25,8 @@ pub struct Warnings<'a> {
 struct Shown {
     current: Vec<String>,
     gaps: Gaps,
+    /// The tables with outdated values that a snapshot is about to send. They need no warning.
+    repaired: BTreeSet<String>,
     added: BTreeSet<String>,
     /// The records with a placeholder since the task's start.
     placeholders: u64,
@@ -77,7 +80,7 @@ impl<'a> Warnings<'a> {
     /// Logs and counts a change that no record shows. The warning stays until the topic is repaired.
     pub fn note_gap(&self, table: &str, cause: Cause) {
         let (mut shown, progress) = (self.shown.lock(), self.context.progress());
-        let is_new = shown.gaps.insert(table, cause);
+        let is_new = shown.gaps.insert(table, cause, now_ms());
         match cause {
             Cause::Cascade => {}
             Cause::Placeholder => {
@@ -94,14 +97,58 @@ impl<'a> Warnings<'a> {
         }
     }
 
-    /// Notes the topics that a signal calls recreated. `captured` has the full names of the captured tables.
-    pub fn note_signal(&self, signal: &Signal, captured: &[String]) {
+    /// DDL has changed the values of a table, so a snapshot sends it again. The warning comes only if that fails.
+    pub fn repair_values<R>(&self, table: &str, snapshots: &mut Incremental<R>) {
+        if !snapshots.add(table) {
+            return self.note_gap(table, Cause::Values);
+        }
+        let connector = self.context.name();
+        tracing::info!(
+            connector,
+            table,
+            "DDL has changed values, so a snapshot sends the table again"
+        );
+        self.shown.lock().gaps.insert(table, Cause::Values, now_ms());
+        self.follow(snapshots);
+    }
+
+    /// The source calls it after each change of its snapshots.
+    pub fn follow<R>(&self, snapshots: &Incremental<R>) {
         let mut shown = self.shown.lock();
-        captured
-            .iter()
-            .filter(|it| signal.has_recreated(it))
-            .for_each(|it| shown.gaps.recreate(it));
-        self.show(&shown);
+        let (repaired, left): (BTreeSet<_>, _) =
+            shown.gaps.tables(Cause::Values).cloned().partition(|it| snapshots.will_send(it));
+        for table in left.intersection(&shown.repaired) {
+            tracing::warn!(connector = self.context.name(), "{}", Cause::Values.warning(table));
+            self.context
+                .progress()
+                .count_dropped(1, format_args!("no record shows a change of {table}"));
+        }
+        if repaired != shown.repaired {
+            shown.repaired = repaired;
+            self.show(&shown);
+        }
+    }
+
+    /// Checks the topics that a signal calls recreated. `captured` has the full names of the captured tables.
+    pub async fn note_signal(&self, common: &Common, signal: &Signal, captured: &[String]) {
+        for table in captured.iter().filter(|it| signal.has_recreated(it)) {
+            let topic = common.topic(&Vec::from_iter(table.splitn(2, '.')));
+            let start = format!("topics-recreated does not count for {table}, because the topic");
+            let until_ms = self.shown.lock().gaps.outdated_until_ms(table);
+            let first_ms = match until_ms {
+                Some(_) => self.context.first_timestamp(&topic).await,
+                None => Ok(None),
+            };
+            self.shown.lock().added.retain(|it| !it.starts_with(&start));
+            match first_ms {
+                Ok(first_ms @ Some(_)) if first_ms <= until_ms => self.add(format!(
+                    "{start} {topic} has records that are older than the warning: recreate it, and send the signal again"
+                )),
+                Ok(_) => self.shown.lock().gaps.recreate(table, now_ms()),
+                Err(error) => self.add(format!("{start} {topic} could not be checked: {error}")),
+            }
+        }
+        self.show(&self.shown.lock());
     }
 
     /// A snapshot of all rows of some tables starts.
@@ -143,9 +190,14 @@ impl<'a> Warnings<'a> {
         Ok(())
     }
 
-    fn show(&self, Shown { current, gaps, added, .. }: &Shown) {
-        let all = current.iter().cloned().chain(gaps.warnings()).chain(added.iter().cloned());
+    fn show(&self, Shown { current, gaps, repaired, added, .. }: &Shown) {
+        let all =
+            current.iter().cloned().chain(gaps.warnings(repaired)).chain(added.iter().cloned());
         let all: Vec<_> = all.collect();
         self.context.progress().set("table_warnings", (!all.is_empty()).then_some(all));
     }
+}
+
+fn now_ms() -> i64 {
+    now_nanos() / 1_000_000
 }

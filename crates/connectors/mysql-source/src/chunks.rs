@@ -68,7 +68,7 @@ impl Chunks {
     async fn obey(&mut self, task: &Task<'_>, signal: Signal) -> Result<(), Error> {
         let tables = catalog::tables(self.spare.get(task).await?, task.config).await?;
         let names = Vec::from_iter(tables.iter().map(|it| it.name.to_string()));
-        task.warnings.note_signal(&signal, &names);
+        task.warnings.note_signal(&task.config.common, &signal, &names).await;
         self.incremental.apply(signal, &names);
         Ok(())
     }

@@ -5,11 +5,13 @@ use crate::column::{Definition, Kind};
 use crate::name::Name;
 use crate::schema::Alteration;
 use crate::session::Spare;
+use crate::settings::SnapshotMode;
 use crate::sql::{Clause, Ddl, Dialect, Parser};
 use crate::tables::Tables;
 use crate::task::Task;
 use headwater_connector::{Error, Json};
 use headwater_debezium::gaps::{Cause, load_field};
+use headwater_debezium::keys::is_convertible;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The offset's member. It is JSON in a text: the version, and then the dropped names.
@@ -31,6 +33,8 @@ pub(crate) struct Gaps {
     dropped: Vec<String>,
     /// The tables that were created in this run, and have had no row.
     empty: BTreeSet<Name>,
+    /// The full names of the tables whose values the last statement has changed. The stream sends them again.
+    pub outdated: Vec<String>,
 }
 
 impl Gaps {
@@ -41,12 +45,13 @@ impl Gaps {
             names.iter().map(|it| it.as_str().map(str::to_owned)).collect::<Option<Vec<_>>>()
         };
         let dropped = load_field(offset, MEMBER, parse)?.unwrap_or_default();
-        Ok(Self { dropped, empty: BTreeSet::new() })
+        Ok(Self { dropped, ..Self::default() })
     }
 
-    /// Adds the task's gaps and the dropped names to an offset.
+    /// Adds the task's gaps, its keys' schemas and the dropped names to an offset.
     pub(crate) fn store(&self, task: &Task<'_>, offset: &mut Json) {
         task.warnings.store_gaps(offset);
+        task.keys.store(offset);
         if let Some(members) = offset.as_object_mut().filter(|_| !self.dropped.is_empty()) {
             let names = self.dropped.iter().map(|it| Json::from(it.as_str()));
             let list = Json::from_iter([VERSION.into()].into_iter().chain(names));
@@ -154,8 +159,13 @@ impl Gaps {
         let schema = |kind: &Kind| kind.schema(task.config).ok()?.build().ok();
         let has_same_names =
             old_key.iter().map(|it| &it.name).eq(new_key.iter().map(|it| &it.name));
-        let has_new_type =
-            old_key.iter().zip(&new_key).any(|(old, new)| schema(&old.kind) != schema(&new.kind));
+        let keeps_partitions = task.keys.has(&name.to_string());
+        let has_new_type = old_key.iter().zip(&new_key).any(|(old, new)| {
+            match (schema(&old.kind), schema(&new.kind)) {
+                (Some(old), Some(new)) if keeps_partitions => !is_convertible(&old, &new),
+                (old, new) => old != new,
+            }
+        });
         // A row that was deleted under the new key has left the old one in the topic.
         if !has_same_names && (!old_key.is_empty() || has_rows(task, spare, name).await?) {
             self.note(task, name, Cause::Key);
@@ -166,7 +176,13 @@ impl Gaps {
         if changed.into_iter().any(|it| common.columns.allows(&full(it)))
             && has_rows(task, spare, name).await?
         {
-            self.note(task, name, Cause::Values);
+            use SnapshotMode::{Always, Initial, WhenNeeded};
+            match matches!(task.config.snapshot, Always | Initial | WhenNeeded) {
+                true if common.snapshots_after_ddl(&name.to_string()) => {
+                    self.outdated.push(name.to_string())
+                }
+                _ => self.note(task, name, Cause::Values),
+            }
         }
         alteration.dropped_columns().for_each(|it| self.remember(full(it)));
         Ok(())

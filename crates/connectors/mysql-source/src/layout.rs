@@ -152,5 +152,5 @@ fn describe(task: &Task<'_>, name: &Name, used: &[Used], key: &[usize]) -> Resul
         });
     }
     let parts = [name.database.as_str(), name.table.as_str()];
-    Table::new(&task.config.common, parts, &columns, key, &task.source_schema)
+    Table::new((&task.config.common, &task.keys), parts, &columns, key, &task.source_schema)
 }

@@ -4,6 +4,7 @@ use crate::catalog::{self, Listed};
 use crate::cell::Cell;
 use crate::chunks::Chunks;
 use crate::gaps::Gaps;
+use crate::layout::Layout;
 use crate::name::Name;
 use crate::position::{FILE_START, Place, Position};
 use crate::settings::{Config, SnapshotMode};
@@ -54,6 +55,8 @@ pub(crate) async fn run(config: &Config, context: &dyn SourceContext) -> Result<
     }
     let gaps = Gaps::load(offset.as_ref())?;
     task.warnings.load_gaps(offset.as_ref())?;
+    task.warnings.follow(&incremental);
+    task.keys.load(&config.common, offset.as_ref())?;
     task.warnings.retain_gaps(|table| {
         let split = |(place, _)| Some(Name::new(table.get(..place)?, table.get(place + 1..)?));
         table.match_indices('.').filter_map(split).any(|it| config.captures(&it))
@@ -64,6 +67,7 @@ pub(crate) async fn run(config: &Config, context: &dyn SourceContext) -> Result<
             Ok(resumed) => {
                 log = Some(resumed);
                 tables.complete(task, &mut session, position, &listed).await?;
+                note_keys(task, &tables, &listed);
                 if position.server.is_none() {
                     warn_of_booleans(task, &tables, &listed);
                 }
@@ -141,6 +145,7 @@ impl Start<'_> {
             Some(position) => position,
             None => task.stamp(view.position.clone()).await?,
         };
+        note_keys(task, &self.tables, listed);
         let unfinished = Position { is_in_snapshot: true, ..position.clone() };
         let unfinished = self.offset(&unfinished).await?;
         task.store_start(unfinished.clone()).await?;
@@ -181,6 +186,7 @@ impl Start<'_> {
             }
         };
         let listed = catalog::tables(session, task.config).await?;
+        note_keys(task, &self.tables, &listed);
         cascades::note(task, &cascades::find(task, session, &listed).await?);
         task.store_start(self.offset(&position).await?).await?;
         Ok(position)
@@ -192,6 +198,14 @@ impl Start<'_> {
         self.gaps.store(self.task, &mut offset);
         self.tables.attach(self.task, &mut offset, Carry::Little).await?;
         Ok(offset)
+    }
+}
+
+/// Notes the schema of each table's key, because DDL may change it before the table's next record.
+fn note_keys(task: &Task<'_>, tables: &Tables, listed: &[Listed]) {
+    for Listed { name, .. } in listed.iter().filter(|_| task.keys.is_new()) {
+        // The table's first record reports an error.
+        drop(tables.definition(task, name).map(|it| Layout::new(task, name, &it)));
     }
 }
 

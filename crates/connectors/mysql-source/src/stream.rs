@@ -230,6 +230,9 @@ impl Stream<'_> {
         self.tables.apply(task, &mut self.spare, ddl, &self.changes.event_end).await?;
         self.gaps.ddl(task, &mut self.spare, (&query.sql, ddl), (&before, &self.tables)).await?;
         names.iter().for_each(|it| self.chunks.forget(it));
+        for table in self.gaps.outdated.drain(..) {
+            task.warnings.repair_values(&table, &mut self.chunks.incremental);
+        }
         if names.iter().any(|it| !it.table.is_empty() && config.captures(it)) {
             task.note_table();
         }
@@ -366,6 +369,7 @@ impl Stream<'_> {
             "lag_ms",
             if self.is_idle { 0 } else { (now_nanos() / 1_000_000 - micros / 1000).max(0) },
         );
+        self.task.warnings.follow(&self.chunks.incremental);
         progress.set(incremental::STATUS, self.chunks.incremental.status());
         let records = std::mem::take(&mut self.changes.emitter.records);
         if records.is_empty()

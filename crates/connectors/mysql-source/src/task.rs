@@ -9,6 +9,7 @@ use crate::server::Server;
 use crate::settings::Config;
 use headwater_connector::{Batch, Error, Json, Record, SourceContext};
 use headwater_debezium::envelope::{OWN_PLACE, now_nanos, source_block, source_schema};
+use headwater_debezium::keys::KeySchemas;
 use headwater_debezium::task::Warnings;
 use headwater_debezium::{optional, required};
 use headwater_formats::{Schema, Type, Value};
@@ -28,6 +29,7 @@ pub(crate) struct Task<'a> {
     pub charsets: Charsets,
     pub source_schema: Schema,
     pub warnings: Warnings<'a>,
+    pub keys: KeySchemas,
 }
 
 /// The facts of an event or a snapshot that each of its records has.
@@ -65,7 +67,15 @@ impl<'a> Task<'a> {
             .build()?;
         let (server, charsets) = (Server::read(session).await?, Charsets::read(session).await?);
         let warnings = Warnings::new(context);
-        Ok(Self { config, context, server, charsets, source_schema, warnings })
+        Ok(Self {
+            config,
+            context,
+            server,
+            charsets,
+            source_schema,
+            warnings,
+            keys: KeySchemas::default(),
+        })
     }
 
     pub(crate) async fn connect(&self) -> Result<Session, Fault> {

@@ -75,7 +75,10 @@ pub(crate) struct Leaf {
 /// A change that leaves a gap in the topic, if the table had rows.
 pub(crate) enum Suspect<'a> {
     Key,
-    KeyType,
+    /// The key has another type. Its values may mean the same under both.
+    KeyType {
+        is_convertible: bool,
+    },
     /// The column has other values in the rows that are not newer than these transactions.
     Values(&'a Column, Vec<u32>),
     RemovedLeaf,
@@ -172,12 +175,15 @@ impl Fingerprint {
     fn compare<'a>(&self, now: &'a Structure) -> Vec<Suspect<'a>> {
         let mut suspects =
             Vec::from_iter((hash(&now.key.join("\0")) != self.key).then_some(Suspect::Key));
-        let has_new_type = |(column, old): (&Column, &u32)| {
+        let has_new_type = |(column, old): &(&Column, &u32)| {
+            let old = **old;
             let stays_text = old & FAMILY == TEXT && column.word() & FAMILY == TEXT;
             now.key.contains(&column.name) && (old ^ column.word()) & KIND != 0 && !stays_text
         };
-        if suspects.is_empty() && now.columns.iter().zip(&self.columns).any(has_new_type) {
-            suspects.push(Suspect::KeyType);
+        let retyped: Vec<_> = now.columns.iter().zip(&self.columns).filter(has_new_type).collect();
+        if suspects.is_empty() && !retyped.is_empty() {
+            let is_convertible = retyped.iter().all(|(column, old)| converts(**old, column.word()));
+            suspects.push(Suspect::KeyType { is_convertible });
         }
         let (kept, added): (Vec<_>, Vec<_>) =
             now.leaves.iter().partition(|it| self.files.contains_key(&it.oid));
@@ -206,9 +212,10 @@ impl Fingerprint {
             let (new, is_in_rewrite) = (column.word(), rewrite == Some(column.xid));
             match self.columns.get(place) {
                 None => {
+                    // A rewrite clears `has_missing`, and a second one hides which transaction has done that.
                     let is_filled = column.has_missing
                         || column.is_generated
-                        || (is_in_rewrite && column.has_default_or_not_null);
+                        || (rewrite.is_some() && column.has_default_or_not_null);
                     let has_used_name = self.columns.iter().any(|old| (old ^ new) & NAME == 0);
                     changed.extend((is_filled || has_used_name).then_some(column));
                 }
@@ -248,6 +255,17 @@ impl Column {
         let kind = hash(&format!("{} {}", self.type_oid, self.modifier)) & TYPE;
         (hash(&self.name) & NAME) | family | (digits.min(DIGITS >> 8) << 8) | missing | kind
     }
+}
+
+/// Both are integers, or decimals with the same scale.
+fn converts(old: u32, new: u32) -> bool {
+    let is_integer = |word: u32| {
+        let integer = |type_oid| Column { type_oid, modifier: -1, ..Column::default() }.word();
+        [20, 21, 23].into_iter().any(|it| (integer(it) ^ word) & KIND == 0)
+    };
+    old & FAMILY == EXACT
+        && (old ^ new) & (FAMILY | DIGITS) == 0
+        && is_integer(old) == is_integer(new)
 }
 
 fn widens(old: u32, new: u32) -> bool {

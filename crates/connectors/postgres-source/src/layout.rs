@@ -304,5 +304,5 @@ fn table(
         });
     }
     let names = [relation.schema.as_str(), relation.name.as_str()];
-    Table::new(&task.config.common, names, &columns, key, &task.source_schema)
+    Table::new((&task.config.common, &task.keys), names, &columns, key, &task.source_schema)
 }

@@ -251,6 +251,24 @@ async fn lock(wire: &mut Wire, table: &Listed) -> Result<bool, Error> {
     Ok(is_unchanged)
 }
 
+/// Notes the schema of each table's key, because DDL may change it before the table's next record.
+pub(crate) async fn note_keys(task: &Task<'_>, wire: &mut Wire) -> Result<(), Error> {
+    for group in partitions::streamed(wire, task.config).await?.chunks(GROUP_TABLES_MAX) {
+        let oids: Vec<_> = group.iter().map(|table| table.oid).collect();
+        let (definitions, types) = define(task, wire, &oids).await?;
+        for (table, mut definition) in group.iter().zip(definitions) {
+            let name = table.full_name();
+            definition.columns.retain(|it| {
+                it.key_place.is_some()
+                    || !task.config.common.custom_key(&name, &[&it.attribute.name]).is_empty()
+            });
+            // The table's first record reports an error.
+            drop(layout(task, table, definition, &types));
+        }
+    }
+    Ok(())
+}
+
 /// The definitions of tables, and the types of their columns.
 async fn define(
     task: &Task<'_>,

@@ -4,7 +4,7 @@
 
 use crate::catalog::{self, Listed, Streamed, named, oid_array};
 use crate::fingerprint::{Column, Leaf, Structure, Suspect};
-use crate::settings::Config;
+use crate::settings::{Config, SnapshotMode};
 use crate::task::Task;
 use crate::wire::Wire;
 use headwater_connector::Error;
@@ -168,6 +168,11 @@ impl Structures {
             let Some(now) = self.by_oid.get(&table.oid) else { continue };
             let suspects = task.fingerprints.lock().compare(table.oid, now);
             for suspect in suspects {
+                if matches!(suspect, Suspect::KeyType { is_convertible: true })
+                    && task.keys.has(&table.full_name())
+                {
+                    continue;
+                }
                 // One statement may attach many partitions or add many columns.
                 let gap = (table.full_name(), cause(&suspect));
                 if !gaps.contains(&gap) && confirm(wire, task.config, table, suspect).await? {
@@ -179,7 +184,14 @@ impl Structures {
         let names: BTreeSet<_> = tables.iter().map(|it| it.full_name()).collect();
         task.warnings.retain_gaps(|table| names.contains(table));
         for (table, cause) in gaps {
-            task.warnings.note_gap(&table, cause);
+            if cause == Cause::Values
+                && task.config.snapshot != SnapshotMode::NoData
+                && task.config.common.snapshots_after_ddl(&table)
+            {
+                task.warnings.repair_values(&table, &mut task.incremental.lock());
+            } else {
+                task.warnings.note_gap(&table, cause);
+            }
         }
         Ok(())
     }
@@ -188,7 +200,7 @@ impl Structures {
 fn cause(suspect: &Suspect<'_>) -> Cause {
     match suspect {
         Suspect::Key => Cause::Key,
-        Suspect::KeyType => Cause::KeyType,
+        Suspect::KeyType { .. } => Cause::KeyType,
         Suspect::Values(..) => Cause::Values,
         Suspect::RemovedLeaf | Suspect::AttachedLeaf(..) | Suspect::RewrittenLeaf(_) => {
             Cause::Partition
@@ -212,7 +224,7 @@ async fn confirm(
     };
     let test = match &suspect {
         // A row that was deleted under a new key has left the old one in the topic.
-        Suspect::Key | Suspect::KeyType => {
+        Suspect::Key | Suspect::KeyType { .. } => {
             format!(
                 "pg_relation_size({}) > 0 or exists (select from {})",
                 table.oid,

@@ -15,6 +15,7 @@ use crate::{audit, publication, rights, slot, snapshot, stream};
 use headwater_connector::{Batch, Error, Json, Record, SourceContext};
 use headwater_debezium::envelope::{now_nanos, source_block, source_schema};
 use headwater_debezium::incremental::{Incremental, MARK};
+use headwater_debezium::keys::KeySchemas;
 use headwater_debezium::task::Warnings;
 use headwater_debezium::{optional, required};
 use headwater_formats::{Schema, Type, Value};
@@ -37,6 +38,8 @@ pub(crate) struct Task<'a> {
     pub hidden: Mutex<Hidden>,
     /// Each offset has them.
     pub fingerprints: Mutex<Fingerprints>,
+    /// Each offset has them.
+    pub keys: KeySchemas,
     /// Each offset has it, once the start of the stream is known.
     pub last_commit: Mutex<Option<LastCommit>>,
     /// A task without a stream has none.
@@ -83,6 +86,7 @@ impl<'a> Task<'a> {
             coverage: Mutex::new(Coverage::load(offset)?),
             hidden: Mutex::new(Hidden::load(offset)?),
             fingerprints: Mutex::new(Fingerprints::load(offset)?),
+            keys: KeySchemas::default(),
             last_commit: Mutex::default(),
             stamper: tokio::sync::Mutex::default(),
             newest_lsn: AtomicU64::new(0),
@@ -110,9 +114,17 @@ impl<'a> Task<'a> {
             return snapshot::run(self, &mut wire, Position::at(now)).await;
         }
         self.warnings.load_gaps(offset)?;
+        self.warnings.follow(&self.incremental.lock());
+        self.keys.load(&config.common, offset)?;
         let (mut wire, position, takes_snapshot) = self.start(stored, offset).await?;
         if takes_snapshot {
             let work = async {
+                // After a crash, DDL could hide from the next task which keys this one has sent.
+                if self.keys.is_new() {
+                    let first = position.snapshot_offset(now_nanos() / 1000);
+                    let first = self.complete(position, first).await?;
+                    self.context.store_offset(config.partition(), first).await?;
+                }
                 snapshot::run(self, &mut wire, position).await?;
                 sleep(config.common.streaming_delay).await;
                 Ok::<_, Error>(())
@@ -214,6 +226,9 @@ impl<'a> Task<'a> {
         // The publication must be older than the slot, because the server reads it as it was at each change.
         publication::prepare(&mut admin, config).await?;
         audit::run(self, &mut admin).await?;
+        if self.keys.is_new() {
+            snapshot::note_keys(self, &mut admin).await?;
+        }
         self.give_back(admin);
         if plan.takes_snapshot {
             wire.query(snapshot::BEGIN).await?;
@@ -272,9 +287,16 @@ impl<'a> Task<'a> {
         &self,
         records: Vec<Record>,
         position: Position,
-        mut offset: Json,
+        offset: Json,
     ) -> Result<(), Error> {
+        let offset = self.complete(position, offset).await?;
+        self.context.send(Batch::new(records).offset(self.config.partition(), offset)).await
+    }
+
+    /// Adds the task's state to an offset.
+    async fn complete(&self, position: Position, mut offset: Json) -> Result<Json, Error> {
         self.incremental.lock().store(&mut offset);
+        self.keys.store(&mut offset);
         self.warnings.store_gaps(&mut offset);
         if let (Some(stamper), Some(fields)) =
             (&mut *self.stamper.lock().await, offset.as_object_mut())
@@ -297,7 +319,7 @@ impl<'a> Task<'a> {
                 fields.insert(hidden::FIELD.to_owned(), columns.into());
             }
         }
-        self.context.send(Batch::new(records).offset(self.config.partition(), offset)).await
+        Ok(offset)
     }
 
     /// Logs a warning once, and shows it in the status.

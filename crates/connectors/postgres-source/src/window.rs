@@ -74,7 +74,7 @@ impl<'a> Window<'a> {
             let captured = partitions::streamed(&mut wire, task.config).await?;
             task.give_back(wire);
             let names: Vec<_> = captured.iter().map(catalog::Listed::full_name).collect();
-            task.warnings.note_signal(&signal, &names);
+            task.warnings.note_signal(&task.config.common, &signal, &names).await;
             task.incremental.lock().apply(signal, &names);
             self.delay = None;
         }
@@ -215,6 +215,7 @@ impl<'a> Window<'a> {
     }
 
     fn show(&self) {
+        self.task.warnings.follow(&self.task.incremental.lock());
         let mut status = self.task.incremental.lock().status();
         if let (Json::Object(facts), Some((reason, _))) = (&mut status, &self.delay) {
             facts.insert("waiting".to_owned(), reason.as_str().into());

@@ -25,6 +25,7 @@ const OWN_POSITIONS: Setting = Setting::new("own.positions", Kind::Boolean, "").
 const USES_KEYS: Setting = Setting::flag("uses.keys", "");
 const TOPICS: Setting = Setting::new("first.topics", Kind::Long, "").or("0");
 const TEMPLATES: Setting = Setting::new("first.templates", Kind::Boolean, "").or("false");
+const WIDENS: Setting = Setting::flag("first.widens", "");
 
 pub fn partition() -> Json {
     json!({"a": 1, "b": 2})
@@ -51,6 +52,22 @@ fn rows_with_templates() -> Vec<Record> {
     records
 }
 
+/// Twenty rows for the topic `rows`, and their tombstones after the key has grown.
+fn rows_with_a_wider_key() -> Vec<Record> {
+    let key = |kind, id: Value| {
+        let id_schema = SchemaBuilder::new(kind).build().unwrap();
+        let schema = SchemaBuilder::new(Type::Struct).field("id", id_schema).build().unwrap();
+        Data::new(schema, Value::Struct(vec![id]))
+    };
+    let row = |id: i32| {
+        let old = Record::new("rows", key(Type::Int32, id.into()), Data::schemaless(id));
+        let mut new = Record::new("rows", key(Type::Int64, i64::from(id).into()), Data::NULL);
+        new.former_keys.push(old.key.clone());
+        [old, new]
+    };
+    (0..20).flat_map(row).collect()
+}
+
 /// Sends the numbers from 0, one in each batch.
 pub struct Numbers {
     /// It fails once before each of these.
@@ -73,7 +90,7 @@ impl Connector for Numbers {
     }
 
     fn settings(&self) -> &'static [Setting] {
-        &[COUNT, STRIDE, KEY_BYTES, HUGE_AT, PANIC_AT, TOPIC, TOPICS, TEMPLATES, LOGIN]
+        &[COUNT, STRIDE, KEY_BYTES, HUGE_AT, PANIC_AT, TOPIC, TOPICS, TEMPLATES, WIDENS, LOGIN]
     }
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
@@ -92,6 +109,12 @@ impl Source for Numbers {
         }
         if settings.flag(TEMPLATES) {
             context.send_with_templates(Batch::new(rows_with_templates())).await?;
+        }
+        if settings.flag(WIDENS) {
+            context.store_offset(partition(), json!({"next": 0})).await?;
+            let first = context.first_timestamp("rows").await?;
+            context.progress().set("first", json!([first, context.first_timestamp("none").await?]));
+            context.send(Batch::new(rows_with_a_wider_key())).await?;
         }
         let stored = context.offset(&partition()).await?;
         for number in stored.map_or(0, |it| it["next"].as_i64().unwrap())..settings.number(COUNT) {

@@ -214,3 +214,28 @@ async fn each_record_gets_the_block_and_the_headers_of_its_template() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_stays_in_the_partition_of_its_first_key() {
+    let config = "connector.class=Numbers first.widens=true key.converter=Json
+        transforms=a transforms.a.type=ExtractField$Key transforms.a.field=id";
+    for (has_schemas, records_per_row) in [(true, 3), (false, 2)] {
+        let rig = Rig::new("offset.flush.interval.ms=3600000").await;
+        rig.numbers.limit.send_replace(0);
+        create(&rig.broker, "rows", 3, "").await;
+        let config = format!("{config} key.converter.schemas.enable={has_schemas}");
+        let task = rig.spawn(0, &config);
+        task.until("records", |it| *it == 20 * records_per_row).await;
+        assert_eq!(task.handle.details()["first"].to_string(), "[null,null]");
+        assert_eq!(rig.offsets(&config).await.len(), 1, "the offset does not wait for a flush");
+        let records = rig.read("rows").await;
+        for row in records.chunks(records_per_row) {
+            let (first, last) = (&row[0], &row[records_per_row - 1]);
+            assert!(row.iter().all(|it| it.partition() == first.partition()));
+            assert!(first.value().is_some() && row[1..].iter().all(|it| it.value().is_none()));
+            assert_eq!((first.key(), first.key() != row[1].key()), (last.key(), has_schemas));
+        }
+        let oldest = records.iter().map(|it| it.timestamp()).min();
+        rig.spawn(1, &config).until("first", |it| it[0].as_i64() == oldest).await;
+    }
+}

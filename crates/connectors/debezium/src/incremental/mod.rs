@@ -61,7 +61,7 @@ pub use signal::{SETTINGS, Signal, Signals};
 pub(crate) use topic::check_channels;
 
 use headwater_connector::{Error, Json, SourceContext, json};
-use plan::Plan;
+use plan::{Plan, Wanted};
 use signal::Action;
 use std::fmt::Display;
 use topic::Channel;
@@ -224,6 +224,18 @@ impl<R> Incremental<R> {
             Action::Resume => self.plan.is_paused = false,
         }
         self.plan.is_paused &= self.table().is_some();
+    }
+
+    /// Adds a snapshot of all rows of a table, which starts after this call. Returns false if too many tables wait.
+    pub(crate) fn add(&mut self, table: &str) -> bool {
+        self.discard(table);
+        self.plan.add(vec![Wanted { table: table.to_owned(), condition: None }]).is_ok()
+    }
+
+    /// Whether a snapshot of all rows of the table runs or waits, and is not paused.
+    pub(crate) fn will_send(&self, table: &str) -> bool {
+        let is_it = |it: &Wanted| it.table == table && it.condition.is_none();
+        !self.plan.is_paused && self.plan.tables.iter().any(is_it)
     }
 
     /// The next chunk, unless one is held, the snapshots are paused, or none is left.

@@ -143,7 +143,7 @@ impl<'a> Envelopes<'a> {
 
     async fn obey(&mut self, server: &Server, signal: Signal) -> Result<(), Fault> {
         let captured: Vec<_> = self.config.captured(server).await?.iter().map(Name::full).collect();
-        self.warnings.note_signal(&signal, &captured);
+        self.warnings.note_signal(&self.config.common, &signal, &captured).await;
         self.incremental.apply(signal, &captured);
         Ok(())
     }

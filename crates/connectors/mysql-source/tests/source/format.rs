@@ -114,8 +114,11 @@ async fn compare_with_debezium(kind: &'static str, metadata: &str, names: &[&str
         serde_json::from_str(include_str!("debezium/configs.json")).unwrap();
     let workers = names.iter().map(|name| {
         let prefix = format!("{kind}_{name}");
-        let mut worker =
-            database.worker(&[("topic.prefix", &prefix), ("include.schema.changes", "")]);
+        let mut worker = database.worker(&[
+            ("topic.prefix", &prefix),
+            ("include.schema.changes", ""),
+            ("snapshot.after.ddl", "false"),
+        ]);
         let own = configs[*name].iter().filter(|it| kind == "mysql" || it.0 != "include.query");
         worker.set(&own.map(|it| (it.0.as_str(), it.1.as_str())).collect::<Vec<_>>());
         worker
@@ -170,7 +173,7 @@ async fn an_older_change_keeps_its_older_columns() {
         let database = Database::take(kind).await;
         database.run(&format!("set global binlog_row_metadata = {metadata}")).await;
         database.run("create table t (id int primary key, a int unsigned, e enum('x', 'y'))").await;
-        let worker = database.worker(&[]);
+        let worker = database.worker(&[("snapshot.after.ddl", "false")]);
         worker.drain(&database).await;
         database
             .run(

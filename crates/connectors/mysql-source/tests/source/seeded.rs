@@ -95,6 +95,8 @@ async fn run_seed(seed: u64, primary: &Database, replica: &Database) {
         ("table.include.list", r"shop.t\d"),
         ("column.exclude.list", ".*secret"),
         ("decimal.handling.mode", "string"),
+        // The test knows a row's values only after a write.
+        ("snapshot.after.ddl", "false"),
         ("snapshot.locking.mode", if seed % 2 == 1 { "none" } else { "minimal" }),
     ]);
     worker.drain(primary).await;

@@ -55,7 +55,8 @@ const MIGRATIONS: &[(&str, &str)] = &[
     ),
     ("alter table @ drop primary key, add primary key (id, n)", KEY),
     ("alter table @ rename column id to code", KEY),
-    ("alter table @ modify id bigint", "new type"),
+    ("alter table @ modify id bigint", ""),
+    ("alter table @ modify id decimal(12)", "new type"),
     ("alter table @ add c int default 1", VALUES),
     ("alter table @ add c int not null", VALUES),
     ("alter table @ add c int default (1 + 2)", VALUES),
@@ -115,7 +116,8 @@ async fn only_ddl_that_changes_rows_gives_a_warning() {
             database.run(&TABLE.replace('@', table)).await;
         }
         let lists = [("table.include.list", r"shop.t\d.*"), ("column.exclude.list", ".*secret")];
-        let worker = database.worker(&[BY_TOPIC, lists[0], lists[1]]);
+        let worker =
+            database.worker(&[BY_TOPIC, ("snapshot.after.ddl", "false"), lists[0], lists[1]]);
         worker.drain(&database).await;
         assert_eq!(warnings(&worker), [""; 0]);
         for (table, (script, _)) in &cases {
@@ -186,5 +188,23 @@ async fn a_cascade_gives_a_warning_in_advance_to_a_user_who_may_only_read() {
             Vec::from_iter(values),
             [Value::Null, Value::Int32(1), Value::Null, Value::Null]
         );
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs MySQL and MariaDB"]
+async fn a_snapshot_follows_a_new_default_and_knows_the_former_key() {
+    for kind in BOTH {
+        let database = Database::take(kind).await;
+        database.run("create table t (id int primary key); insert into t values (1)").await;
+        let worker = database.worker(&[]);
+        worker.drain(&database).await;
+        let first_key = worker.recorder.take().remove(0).key;
+        database.run("alter table t modify id bigint; alter table t add c int default 7").await;
+        let has_record = async || !worker.recorder.state.lock().records.is_empty();
+        worker.during(until("the snapshot", has_record)).await;
+        assert_eq!(worker.recorder.state.lock().records[0].former_keys, [first_key]);
+        assert_eq!(worker.take_changes(), json!([["r", {"id": 1, "c": 7}]]));
+        assert_eq!(warnings(&worker), [""; 0]);
     }
 }

@@ -80,9 +80,9 @@ async fn the_records_are_those_of_debezium() {
         serde_json::from_str(include_str!("debezium/configs.json")).unwrap();
     let workers = configs.iter().map(|(name, config)| {
         let own = config.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        database.worker(
-            &own.chain([("topic.prefix", &**name), ("slot.name", name)]).collect::<Vec<_>>(),
-        )
+        let more =
+            [("topic.prefix", &**name), ("slot.name", name), ("snapshot.after.ddl", "false")];
+        database.worker(&own.chain(more).collect::<Vec<_>>())
     });
     let workers: Vec<_> = workers.collect();
     let catch_up = || join_all(workers.iter().map(|worker| worker.catch_up()));
@@ -114,7 +114,7 @@ async fn the_records_are_those_of_debezium() {
 async fn an_older_change_keeps_its_older_columns() {
     let database = Database::start(&[]).await;
     database.run("create table t (id int primary key, a int, b text); create table gone (id int primary key)").await;
-    let worker = database.worker(&[]);
+    let worker = database.worker(&[("snapshot.after.ddl", "false")]);
     worker.drain().await;
     for sql in [
         "insert into t values (1, 7, null); insert into gone values (9); drop table gone; delete from t",
@@ -142,7 +142,9 @@ async fn keys_defaults_and_masks_follow_a_column_that_was_renamed_since() {
             create table users (id int primary key, pw text)",
         )
         .await;
-    let hiding = |columns| database.worker(&[("column.exclude.list", columns)]);
+    let hiding = |columns| {
+        database.worker(&[("column.exclude.list", columns), ("snapshot.after.ddl", "false")])
+    };
     let worker = hiding("public.users.password");
     worker.drain().await;
     for sql in [

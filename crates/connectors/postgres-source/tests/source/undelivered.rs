@@ -1,11 +1,12 @@
 //! The status names each table that has a change without a complete record, and no other table.
 
-use crate::harness::{Database, Worker, assert_says, until};
+use crate::harness::{Database, Worker, assert_says, json, until};
 use crate::signals::snapshot_by_topic;
 use headwater_connector::json;
 use headwater_formats::Value;
 
 const BY_TOPIC: (&str, &str) = ("signal.enabled.channels", "kafka");
+const ONLY_WARNS: (&str, &str) = ("snapshot.after.ddl", "false");
 const PLAIN: &str = "create table @ (id int primary key, n int, price numeric(6, 2), note varchar(9), at timestamp(3))";
 const ROWS: &str = "insert into @ select id, id, 1.25, 'a', now() from generate_series(1, 3) id";
 const PARTS: &str = "partition by list (id); create table @_a partition of @ for values in (1); \
@@ -23,9 +24,10 @@ const MIGRATIONS: &[(&str, &str)] = &[
         "alter table @ add c int; alter table @ alter c set default 1; update @ set c = 2; alter table @ alter c set not null",
         "",
     ),
+    // After a rewrite, the catalog does not tell this from a column that was added with its default.
     (
         "alter table @ add c int; alter table @ alter c set default 1; alter table @ alter n type bigint",
-        "",
+        VALUES,
     ),
     ("alter table @ rename n to m; alter table @ alter price set not null; vacuum full @", ""),
     (
@@ -46,7 +48,9 @@ const MIGRATIONS: &[(&str, &str)] = &[
     ("truncate @", "TRUNCATE"),
     ("alter table @ drop constraint @_pkey, add primary key (id, n)", KEY),
     ("alter table @ rename id to code", KEY),
-    ("alter table @ alter id type bigint", "new type"),
+    ("alter table @ alter id type bigint", ""),
+    ("alter table @ alter id type numeric(12)", "new type"),
+    ("alter table @ add c int default 1; alter table @ alter n type bigint; vacuum full @", VALUES),
     ("alter table @ add c int not null default 1; alter table @ alter c drop default", VALUES),
     ("alter table @ add c int default 1; alter table @ alter n type bigint", VALUES),
     ("alter table @ add c float default random()", VALUES),
@@ -95,6 +99,7 @@ async fn only_ddl_that_changes_rows_gives_a_warning() {
     }
     let worker = database.worker(&[
         BY_TOPIC,
+        ONLY_WARNS,
         ("table.include.list", r"public.t\d+"),
         ("column.exclude.list", ".*secret"),
         ("publish.via.partition.root", "true"),
@@ -133,7 +138,8 @@ async fn a_user_who_may_only_read_gets_the_warnings_while_the_task_runs() {
     let grants = "create role cdc login replication password 'secret'; grant select on @ to cdc; \
         create publication dbz_publication for table @";
     run_each(&database, &format!("{PLAIN}; {ROWS}; {grants}"), "t").await;
-    let worker = database.worker(&[("database.user", "cdc"), ("database.password", "secret")]);
+    let worker =
+        database.worker(&[ONLY_WARNS, ("database.user", "cdc"), ("database.password", "secret")]);
     worker
         .during(async {
             worker.catch_up().await;
@@ -155,7 +161,7 @@ async fn a_user_who_may_only_read_gets_the_warnings_while_the_task_runs() {
 async fn a_locked_table_does_not_hold_up_the_audit() {
     let database = Database::start(&[]).await;
     run_each(&database, &format!("{PLAIN}; {ROWS}"), "t").await;
-    let worker = database.worker(&[]);
+    let worker = database.worker(&[ONLY_WARNS]);
     worker.drain().await;
     database.run("alter table t add c int default 7").await;
     let holder = database.server.client().await;
@@ -230,6 +236,21 @@ async fn a_snapshot_into_the_old_topic_ends_no_warning_about_removed_rows() {
     assert_says(&worker.warnings(), &["TRUNCATE has removed from public.t:"]);
     worker.during(snapshot_by_topic(&worker, "public.t")).await;
     assert_says(&worker.warnings(), &["TRUNCATE has removed from public.t:", "topics-recreated"]);
+
+    let data = json!({"data-collections": ["public.t"], "topics-recreated": true});
+    let signal = json!({"type": "execute-snapshot", "data": data});
+    worker.state.lock().first_timestamp = Some(1);
+    worker
+        .during(async {
+            worker.signal("shop", &signal);
+            until("the refusal", async || worker.warnings().contains("shop.public.t has records"))
+                .await;
+            assert_says(&worker.warnings(), &["TRUNCATE has removed from public.t:"]);
+            worker.state.lock().first_timestamp = Some(i64::MAX);
+            worker.signal("shop", &signal);
+            until("the warnings end", async || worker.warnings().is_empty()).await;
+        })
+        .await;
 }
 
 #[tokio::test]
@@ -245,4 +266,27 @@ async fn a_truncate_that_is_sent_gives_no_warning() {
         (worker.take_operations().concat(), worker.warnings()),
         ("tnull".to_owned(), String::new())
     );
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_snapshot_follows_a_new_default_and_knows_the_former_key() {
+    let database = Database::start(&[]).await;
+    let keyless = "create table bare (n int); insert into bare values (1)";
+    let rows = "create table t (id serial primary key); insert into t values (1)";
+    database.run(&format!("{rows}; {keyless}; alter table bare replica identity full")).await;
+    let worker = database.worker(&[]);
+    worker.drain().await;
+    let first_key = worker.take().into_iter().find(|it| it.topic == "shop.public.t").unwrap().key;
+    let script = "alter table t alter id type bigint, alter id drop default; \
+        alter table t add c int default 7; alter table bare add c int default 7";
+    run_each(&database, script, "").await;
+    worker.during(until("the record", async || !worker.state.lock().records.is_empty())).await;
+    let record = worker.take().remove(0);
+    assert_eq!(json(&record.value, false)["after"], json!({"id": 1, "c": 7}));
+    assert_eq!(record.key.value, Value::Struct(vec![Value::Int64(1)]));
+    assert_eq!(record.former_keys, [first_key]);
+    // A table without a key can have no incremental snapshot.
+    assert_eq!(worker.warnings().lines().count(), 1);
+    assert_says(&worker.warnings(), &["outdated values of public.bare,"]);
 }
