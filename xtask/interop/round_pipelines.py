@@ -23,6 +23,7 @@ from pipelines.process import Platform
 # So many seeds share a platform and its kills. Each may need two of PostgreSQL's ten slots.
 BATCH_SEEDS = 5
 STEP_LETTERS_MAX = 300
+OPEN_TRANSACTION_WAIT_S = 15
 AT_END = ExitStack()
 
 
@@ -36,6 +37,16 @@ def server(engine: str) -> Server:
     started = AT_END.enter_context(Server(engine, *ENGINES[engine].DEFAULTS))
     started.start()
     return started
+
+
+def await_open_transaction(pipelines: list[Pipeline]) -> None:
+    """The kill should abort records of SQL. A seed is valid without that, so the wait has a limit."""
+    end = time.monotonic() + OPEN_TRANSACTION_WAIT_S
+    while not any(it.has_open_transaction() for it in pipelines):
+        if time.monotonic() > end:
+            say("no transaction is open")
+            return
+        time.sleep(0.2)
 
 
 @cache
@@ -62,9 +73,11 @@ def play(batch: tuple[int, ...]) -> dict[int, Pipeline]:
             status = platform.status(time.monotonic())
             each(lambda it, status=status: it.checker.collect(status))
             pause_s = random.Random(f"{batch} {life}").choice([0, 0.02, 0.05, 0.1])
-            for changes in zip(*(it.plan.lives[life].last for it in pipelines)):
+            for place, changes in enumerate(zip(*(it.plan.lives[life].last for it in pipelines))):
                 for pipeline, change in zip(pipelines, changes):
                     pipeline.play([change])
+                if place == 0:
+                    await_open_transaction(pipelines)
                 time.sleep(pause_s)
             say(f"killing the platform of the seeds {batch}")
             cpu_s += platform.cpu_s()
@@ -85,7 +98,7 @@ def add_case(seed: int, batch: tuple[int, ...]) -> None:
     def run() -> None:
         pipeline = play(batch)[seed]
         checker = pipeline.checker
-        print(f"{pipeline.plan.describe()}; {len(checker.targets)} results, and a warning excuses {len(checker.excused)}")
+        print(f"{pipeline.plan.describe()}; {len(checker.targets)} results, of which {len(checker.excused)} differ after an undeliverable change")
         if checker.failures:
             for step in pipeline.history:
                 print(f"  {step if len(seeds()) == 1 else step[:STEP_LETTERS_MAX]}")

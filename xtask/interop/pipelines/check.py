@@ -2,11 +2,13 @@
 import os
 import time
 from collections import Counter
+from decimal import ROUND_HALF_UP
 from typing import Any, NamedTuple
 
 from connectors.process import PATIENCE_S, say
 from pipelines.compare import differences, from_json
 from pipelines.databases import Database, Row
+from pipelines.migrations import Loss
 from pipelines.plan import Plan
 from pipelines.process import Platform, Status
 from pipelines.reports import Report
@@ -42,6 +44,11 @@ def complaints_of(connector: dict[str, Any] | None) -> list[str]:
     return found
 
 
+def is_overflow(text: str) -> bool:
+    """Whether it says that a result is NULL, and names the CAST that helps."""
+    return "is NULL" in text and "CAST(" in text
+
+
 class Checker:
     def __init__(self, plan: Plan, platform: Platform, shop: Database, copy: Database) -> None:
         self.plan, self.platform, self.shop, self.copy = plan, platform, shop, copy
@@ -50,11 +57,18 @@ class Checker:
         self.failures: dict[str, list[str]] = {}
         # Counts and errors do not survive a kill, so they are collected before it. They go by a target's or source's name.
         self.complaints: dict[str, list[str]] = {}
-        # The targets that only a warning has excused.
+        # The undeliverable change, once it has happened, and the keys of its rows.
+        self.loss: Loss | None = None
+        self.lost_keys: set[int] = set()
+        # The targets that have differed only as far as the warning about that change says.
         self.excused: set[str] = set()
 
     def fail(self, name: str, lines: list[str]) -> None:
         self.failures.setdefault(name, lines)
+
+    def expect(self, loss: Loss) -> None:
+        """The change is about to happen."""
+        self.loss, self.lost_keys = loss, {row["id"] for row in self.shop.rows(loss.keys)}
 
     def check(self) -> None:
         """The sources have sent all changes. Equality is final if two looks in a row find it, with the same counts and no lag."""
@@ -90,54 +104,68 @@ class Checker:
 
     def faults(self, target: Target, wanted: list[Row], status: Status) -> list[str]:
         """The reasons why a target is not yet right."""
-        lost = self.lost(target, status)
-        if lost and (target.report or None in lost):
+        report, loss, query = target.report, self.named_loss(target, status), status.queries.get(target.name, {})
+        if report and (query.get("state") != "RUNNING" or query["progress"]["lag"] != 0):
+            return [f"the query is {query.get('state')}, with {query.get('progress')} and the errors {query.get('queryErrors')}"]
+        if loss and loss.changes_key and not report:
             self.excused.add(target.name)
             return []
-        wanted = [{name: value for name, value in row.items() if name not in lost} for row in wanted]
-        query, lines, may_be_null = status.queries.get(target.name, {}), [], set()
-        if target.report:
-            if query.get("state") != "RUNNING" or query["progress"]["lag"] != 0:
-                return [f"the query is {query.get('state')}, with {query.get('progress')} and the errors {query.get('queryErrors')}"]
-            may_be_null = target.report.overflows if any("CAST" in it for it in query.get("warnings", [])) else set()
-        found = {}
-        if target.sink:
-            tasks = status.connectors.get(target.sink, {}).get("tasks")
-            if not tasks or any(it["state"] != "RUNNING" or it.get("details", {}).get("lag") for it in tasks):
-                return [f"the sink has not caught up: {tasks}"]
-            found["the sink"] = self.copy.table(target.name)
+        tasks = status.connectors.get(target.sink, {}).get("tasks")
+        if target.sink and (not tasks or any(it["state"] != "RUNNING" or it.get("details", {}).get("lag") for it in tasks)):
+            return [f"the sink has not caught up: {tasks}"]
+        copied = self.copy.table(target.name) if target.sink else []
+        if not report:
+            lines = differences(copied, wanted, target.keys, {})
+            if lines and loss:
+                self.excused.add(target.name)
+                lines = differences(self.without_loss(copied, loss), self.without_loss(wanted, loss), target.keys, {})
+            return lines
         try:
-            if target.report:
-                found["the pull query"] = [{name: from_json(it) for name, it in row.items()} for row in self.platform.sql.table(target.name)]
+            pulled = [{name: from_json(it) for name, it in row.items()} for row in self.platform.sql.table(target.name)]
         except AssertionError as error:
             return [str(error)]
-        if target.report and target.report.is_stream:
+        lines = []
+        if report.is_stream:
             # A source repeats records after a kill. The sink must have each committed record of SQL once.
-            counts = {place: Counter(row["id"] for row in rows) for place, rows in found.items()}
-            lines += [f"the sink has {counts['the sink'][key]} rows with id={key}, and the stream {count}"
-                      for key, count in counts["the pull query"].items() if counts["the sink"][key] != count]
-            found = {place: list({row["id"]: row for row in rows}.values()) for place, rows in found.items()}
-        return lines + [f"{place}: {it}" for place, rows in found.items() for it in differences(rows, wanted, target.keys, may_be_null)]
+            in_sink, in_stream = (Counter(row["id"] for row in rows) for rows in (copied, pulled))
+            lines = [f"the sink has {in_sink[key]} rows with id={key}, and the stream {count}" for key, count in in_stream.items() if in_sink[key] != count]
+            copied, pulled = (list({row["id"]: row for row in rows}.values()) for rows in (copied, pulled))
+        overflows = report.overflows if any(map(is_overflow, query.get("warnings", []))) else {}
+        if wrong := differences(pulled, wanted, target.keys, overflows):
+            if not loss:
+                return [f"the pull query: {it}" for it in wrong]
+            # The warning says that SQL's input is wrong. The sink must still have SQL's result.
+            self.excused.add(target.name)
+            wanted = pulled
+        if name := report.rounded:
+            wanted = [row | {name: row[name] and row[name].to_integral_value(ROUND_HALF_UP)} for row in wanted]
+        return lines + [f"the sink: {it}" for it in differences(copied, wanted, target.keys, overflows) if target.sink]
 
-    def lost(self, target: Target, status: Status) -> set[str | None]:
-        """The target's columns with an undeliverable change, if its source names the table. None stands for all columns."""
-        source = self.sources[-1 if target.report else 0]
-        warnings = complaints_of(status.connectors.get(source))
-        losses = [it for it in self.plan.losses if (it.table, None) in target.reads and any(map(it.is_named_in, warnings))]
-        return {it.column for it in losses if not target.report or ((it.table, it.column) in target.reads and not it.is_only_of_copy)}
+    def named_loss(self, target: Target, status: Status) -> Loss | None:
+        """The undeliverable change, if the target reads its table or column and its source has named it."""
+        loss, source = self.loss, status.connectors.get(self.sources[-1 if target.report else 0])
+        is_read = loss and ("orders", loss.column if target.report else None) in target.reads
+        return loss if loss and is_read and any(map(loss.is_named_in, complaints_of(source))) else None
+
+    def without_loss(self, rows: list[Row], loss: Loss) -> list[Row]:
+        if loss.column:
+            return [row | {loss.column: None} if row["id"] in self.lost_keys else row for row in rows]
+        return [row for row in rows if row["id"] not in self.lost_keys]
 
     def collect(self, status: Status) -> None:
         """Notes all complaints that neither an overflow nor an undeliverable change explains."""
         found: dict[str, list[str]] = {}
         for source in self.sources:
             texts = complaints_of(status.connectors.get(source))
-            named = [text for text in texts if any(it.is_named_in(text) for it in self.plan.losses)]
-            # A source counts an undeliverable change as dropped.
-            found[source] = [it for it in texts if it not in named and not (named and it.startswith("dropped")) and not self.plan.expects_rejection(it)]
+            # Some warnings come in advance. A source counts the change itself as dropped.
+            named = [it for it in texts if self.plan.loss and self.plan.loss.is_named_in(it)]
+            named += [it for it in texts if named and self.loss and it.startswith("dropped")]
+            found[source] = [it for it in texts if it not in named and not self.plan.expects_rejection(it)]
         for target in self.targets:
-            query = status.queries.get(target.name, {})
-            lines = found[target.name] = complaints_of(status.connectors.get(target.sink))
-            lines += [it for it in query.get("warnings", []) if not (target.report.overflows and "CAST" in it)]
+            query, may_overflow = status.queries.get(target.name, {}), target.report and target.report.overflows
+            may_stop = self.loss and self.loss.changes_key and not target.report and ("orders", None) in target.reads
+            lines = found[target.name] = [it for it in complaints_of(status.connectors.get(target.sink)) if not (may_stop and "key" in it)]
+            lines += [it for it in query.get("warnings", []) if not (may_overflow and is_overflow(it))]
             lines += [f"the query has {name} rows" for name in ("skipped", "late", "missed") if (query.get("progress") or {}).get(name)]
         for name, lines in found.items():
             self.complaints[name] = list(dict.fromkeys([*self.complaints.get(name, []), *lines]))
@@ -145,11 +173,10 @@ class Checker:
     def finish(self, log: list[Row]) -> None:
         """Judges the complaints, and the entries of the processing log."""
         for target in self.targets:
-            if target.name not in self.excused:
-                is_read = target.report and not target.report.overflows
-                entries = [str(it["message"]) for it in log if is_read and f"_{target.name.upper()}_" in it["logger"]]
-                if lines := self.complaints.get(target.name, []) + entries[:1]:
-                    self.fail(target.name, [*self.statements(target), *lines])
+            entries = [str(it["message"]) for it in log if f"_{target.name.upper()}_" in it["logger"]]
+            entries = [it for it in entries if not (target.report and target.report.overflows and "too large" in it)]
+            if lines := self.complaints.get(target.name, []) + entries[:1]:
+                self.fail(target.name, [*self.statements(target), *lines])
         for source in self.sources:
             if lines := self.complaints.get(source):
                 self.fail(source, lines)

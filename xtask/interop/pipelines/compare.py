@@ -42,8 +42,14 @@ def show(row: Row, names: list[str]) -> str:
     return "(" + ", ".join(f"{name}={text(row.get(name))}" for name in names) + ")"
 
 
-def differences(found: list[Row], wanted: list[Row], keys: list[str], may_be_null: set[str]) -> list[str]:
-    """One line for each row that differs. Further columns in `found` do not count, because a sink drops none."""
+def differences(found: list[Row], wanted: list[Row], keys: list[str], overflows: dict[str, int]) -> list[str]:
+    """One line for each row that differs. Further columns in `found` do not count, because a sink drops none.
+
+    A column in `overflows` may be NULL if the right value has at least that magnitude.
+    """
+    def is_right(name: str, found: Any, wanted: Any) -> bool:
+        return is_same(found, wanted) or (name in overflows and found is None and abs(wanted) >= overflows[name])
+
     def key(row: Row) -> tuple[Any, ...]:
         return tuple(plain(row.get(it)) for it in keys)
 
@@ -52,7 +58,7 @@ def differences(found: list[Row], wanted: list[Row], keys: list[str], may_be_nul
         if (partner := left.pop(key(row), None)) is None:
             lines.append(f"extra {show(row, list(row))}")
             continue
-        names = [it for it in partner if not is_same(row.get(it), partner[it]) and not (it in may_be_null and row.get(it) is None)]
+        names = [it for it in partner if not is_right(it, row.get(it), partner[it])]
         if names:
             lines.append(f"at {show(row, keys)} found {show(row, names)}, wanted {show(partner, names)}")
     return sorted(lines + [f"missing {show(row, list(row))}" for row in left.values()])

@@ -1,22 +1,26 @@
 """Draws migrations, and the changes that a source may be unable to deliver."""
 import re
+from collections.abc import Callable
 from typing import NamedTuple
 
 from pipelines.tables import KINDS, Column, Shop, Table
 
 
 class Loss(NamedTuple):
-    """The source must deliver the changes of this table or column, or else name the table in a warning."""
+    """A change of the orders that a source may be unable to deliver. If it does not, a warning must name the table."""
 
-    table: str
     # The warning has these words.
     cause: str
+    # Before the change, this query gives the keys of the rows that may then differ.
+    keys: str = "SELECT id FROM orders"
+    # Only this column may differ.
     column: str | None = None
-    # SQL must be right in spite of it.
-    is_only_of_copy: bool = False
+    # The copy cannot take the records with the new key.
+    changes_key: bool = False
 
     def is_named_in(self, warning: str) -> bool:
-        return self.cause in warning and re.search(rf"\.{self.table}\b", warning) is not None
+        """A warning that names another table too is no excuse."""
+        return self.cause in warning and set(re.findall(r"(?:public|_shop)\.(\w+)", warning)) == {"orders"}
 
 
 class Migration(NamedTuple):
@@ -27,10 +31,14 @@ class Migration(NamedTuple):
     is_incompatible: bool = False
 
 
-def migration(shop: Shop) -> Migration:
+Kind = Callable[[Shop, Table], Migration | None]
+
+
+def migration(shop: Shop, wanted: Kind | None = None) -> Migration:
+    kinds: list[Kind] = [add, add_with_default, drop, rename, relax, tighten, widen, widen, widen_key]
     while True:
-        table = shop.chance.choice(shop.changing)
-        if found := shop.chance.choice([add, add_with_default, drop, rename, relax, tighten, widen, widen, widen_key, widen_key])(shop, table):
+        kind, wanted = wanted or shop.chance.choice(kinds), None
+        if found := kind(shop, shop.chance.choice(shop.changing)):
             return found._replace(statements=found.statements + [shop.first_row(it) for it in shop.changing])
 
 
@@ -55,10 +63,10 @@ def add(shop: Shop, table: Table) -> Migration:
 def add_with_default(shop: Shop, table: Table) -> Migration:
     """The old rows get the default, but the log has no change for them."""
     column = shop.column(shop.chance.choice([it for it in KINDS if it != "text"]))
-    column.default, column.is_complete = column.literal(shop.chance), False
+    column.default = column.literal(shop.chance)
     table.columns.append(column)
     statement = f"ALTER TABLE {table.name} ADD {column.definition(shop.is_postgres)}"
-    return Migration("add a column with a default", [statement], Loss(table.name, "DDL has filled", column.name))
+    return Migration("add a column with a default", [statement])
 
 
 def drop(shop: Shop, table: Table) -> Migration | None:
@@ -113,7 +121,7 @@ def widen(shop: Shop, table: Table) -> Migration | None:
 def widen_key(shop: Shop, table: Table) -> Migration | None:
     """The foreign keys follow. MySQL changes neither side while a constraint joins them.
 
-    A key with a schema gets other bytes, and so another partition. A sink cannot order the records of two partitions.
+    A key with a schema gets other bytes. If it got another partition too, a sink could read the older record last.
     """
     if table.columns[0].kind == "bigint":
         return None
@@ -126,7 +134,7 @@ def widen_key(shop: Shop, table: Table) -> Migration | None:
     if not any(it.is_read for it in shop.changing):
         table.columns[0].limit = 2**33
     statements += [shop.constraint(child, key) for child, key in bound]
-    return Migration("widen a key", [*statements, shop.update(table, "MOD(id, 2) = 0")], Loss(table.name, "new type", is_only_of_copy=True))
+    return Migration("widen a key", [*statements, shop.update(table, "MOD(id, 3) > 0"), shop.delete(table, shop.key(table))])
 
 
 class Undeliverable(NamedTuple):
@@ -141,18 +149,24 @@ def undeliverable(shop: Shop) -> Undeliverable:
     """Call it before the tables are created."""
     match title := shop.chance.choice(["truncate", "extend the key", *(["TOAST", "shift keys"] if shop.is_postgres else ["cascade"] * 2)]):
         case "truncate":
-            return Undeliverable(Migration(title, ["TRUNCATE orders"], Loss("orders", "TRUNCATE")))
+            return Undeliverable(Migration(title, ["TRUNCATE orders"], Loss("TRUNCATE")))
         case "extend the key":
             old = "CONSTRAINT orders_pkey" if shop.is_postgres else "PRIMARY KEY"
             statement = f"ALTER TABLE orders DROP {old}, ADD PRIMARY KEY (id, revision)"
-            return Undeliverable(Migration(title, [statement], Loss("orders", "former key"), is_incompatible=True))
+            return Undeliverable(Migration(title, [statement], Loss("former key", changes_key=True), is_incompatible=True))
         case "TOAST":
             shop.tables["orders"].columns.append(Column("body", "text", is_used=True))
             statements = ["UPDATE orders SET body = (SELECT string_agg(md5(n::text), '') FROM generate_series(1, 300) n) WHERE MOD(id, 5) = 0",
                           "UPDATE orders SET revision = revision + 1", "UPDATE orders SET id = id + 500 WHERE MOD(id, 10) = 0 AND id < 500"]
-            return Undeliverable(Migration(title, statements, Loss("orders", "large value", "body")))
+            keys = "SELECT id + n AS id FROM orders, (VALUES (0), (500)) moved (n) WHERE MOD(id, 5) = 0"
+            return Undeliverable(Migration(title, statements, Loss("large value", keys, "body")))
         case "shift keys":
-            change = Migration(title, ["UPDATE orders SET id = id + 1"], Loss("orders", "key of another"))
+            change = Migration(title, ["UPDATE orders SET id = id + 1"], Loss("key of another", "SELECT id + 1 AS id FROM orders"))
             return Undeliverable(change, ("ALTER TABLE orders REPLICA IDENTITY FULL",), " DEFERRABLE")
+    # The key exists only for one statement, so that no other change cascades.
     shop.actions["product_id"] = shop.chance.choice(["CASCADE", "SET NULL"])
-    return Undeliverable(Migration(title, ["DELETE FROM products WHERE MOD(id, 2) = 0"], Loss("orders", "CASCADE")))
+    key = shop.constraint(shop.tables["orders"], Column("product_id", "int", parent="products"))
+    shop.actions["product_id"] = None
+    statements = ["SET foreign_key_checks = 0", key, "SET foreign_key_checks = 1", "DELETE FROM products WHERE MOD(id, 2) = 0",
+                  "ALTER TABLE orders DROP FOREIGN KEY product_id_fk"]
+    return Undeliverable(Migration(title, statements, Loss("CASCADE", "SELECT id FROM orders WHERE MOD(product_id, 2) = 0")))

@@ -64,7 +64,9 @@ class Pipeline:
 
     def take(self, step: Step) -> None:
         match step:
-            case Change(title, statements, end):
+            case Change(title, statements, end, loss):
+                if loss:
+                    self.checker.expect(loss)
                 self.history.append(f"{title}: {'; '.join(['BEGIN', *statements, end] if end else statements)}")
                 self.shop.change(statements, end)
             case StartSources():
@@ -77,6 +79,11 @@ class Pipeline:
                 self.history.append("check")
                 self.await_sources()
                 self.checker.check()
+
+    def has_open_transaction(self) -> bool:
+        """Whether the stream's topic has records that a kill would abort."""
+        topics = [it.name.upper() for it in self.checker.targets if it.report and it.report.is_stream]
+        return any(self.platform.has_open_transaction(it, self.plan.partitions) for it in topics)
 
     def put(self, name: str, config: dict[str, object]) -> None:
         config = {key: str(value) for key, value in config.items()}
@@ -109,11 +116,28 @@ class Pipeline:
             if complaints := self.platform.sql.complaints(statement):
                 self.checker.fail(report.name, [statement, *complaints])
                 return
-        if report.has_sink:
-            mode = {} if report.is_stream else UPSERT | {"primary.key.fields": ",".join(report.keys or [KEY_OF_TOTALS]).upper()}
-            self.put(report.name, self.copy.sink() | sink | AVRO | mode | {"topics": report.name.upper(), "table.name.format": report.name})
+        keys = ",".join(report.keys or [KEY_OF_TOTALS]).upper()
+        config = self.copy.sink() | sink | AVRO | {"topics": report.name.upper(), "table.name.format": report.name}
+        if report.rounded:
+            self.copy.rows(f"CREATE TABLE {report.name} (id bigint PRIMARY KEY, {report.rounded} bigint)")
+            config["schema.evolution"] = "none"
+        if report.is_windowed:
+            self.start_sink_of_windows(report.name, config | {"insert.mode": "upsert"}, keys)
+        elif report.has_sink:
+            self.put(report.name, config | ({} if report.is_stream else UPSERT | {"primary.key.fields": keys}))
         sink_name = report.name if report.has_sink else None
         self.checker.targets.append(Target(report.name, sink_name, report.query, report.keys, report.reads, report))
+
+    def start_sink_of_windows(self, name: str, config: dict[str, object], keys: str) -> None:
+        """Tries the record's key first. If the sink refuses the window in it, this follows the error's advice."""
+        def refuses_window() -> bool:
+            tasks = self.platform.call(self.platform.connect, f"GET /connectors/{name}/status")["tasks"]
+            assert any(it["state"] == "FAILED" or it.get("details", {}).get("records") for it in tasks), f"{name} has read nothing"
+            return any("pk.mode=record_value" in it.get("trace", "") for it in tasks)
+
+        self.put(name, config | {"pk.mode": "record_key", "pk.fields": "PAGE"})
+        if until(refuses_window):
+            self.put(name, config | {"pk.mode": "record_value", "pk.fields": keys, "key.converter": "ByteArrayConverter"})
 
     def await_sources(self) -> None:
         """Inserts a mark, and waits until each source has sent it. A snapshot may send the first mark before other tables."""

@@ -7,6 +7,9 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
+from confluent_kafka import IsolationLevel, KafkaException, TopicPartition
+from confluent_kafka.admin import AdminClient, OffsetSpec
+
 from brokers import FIRST_PORT
 from connectors.process import PATIENCE_S, Program, send, until
 from sql.process import Server
@@ -57,6 +60,7 @@ class Platform(Program):
 
     def serving(self) -> Self:
         self.call(self.registry, "GET /subjects")
+        self.admin = AdminClient({"bootstrap.servers": self.at, "log_level": 0})
         self.call(self.connect, "GET /connectors")
         self.call(self.sql.port, "POST /ksql", {"ksql": "LIST QUERIES;"})
         return self
@@ -68,6 +72,15 @@ class Platform(Program):
             return send(port, request, body)
 
         return until(attempt)
+
+    def has_open_transaction(self, topic: str, partitions: int) -> bool:
+        wanted = {TopicPartition(topic, it): OffsetSpec.latest() for it in range(partitions)}
+        try:
+            written, stable = (sum(it.result().offset for it in self.admin.list_offsets(wanted, isolation_level=level).values())
+                               for level in (IsolationLevel.READ_UNCOMMITTED, IsolationLevel.READ_COMMITTED))
+        except KafkaException:
+            return False
+        return bool(stable < written)
 
     def status(self, not_before: float) -> Status:
         with self.lock:

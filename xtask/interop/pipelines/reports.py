@@ -2,14 +2,16 @@
 from dataclasses import dataclass, field
 
 from pipelines.semantics import Dialect, Text, both, listed
-from pipelines.tables import Column, Shop, Table
+from pipelines.tables import HOUR_MS, Column, Shop, Table
 
 NUMBERS, INTEGERS, TIMESTAMPS = ("int", "bigint", "decimal", "double"), ("int", "bigint"), ("timestamp", "instant")
 ORDERED = (*NUMBERS, *TIMESTAMPS, "text", "date", "time")
-# Each step names an alias, its table, and the earlier column that refers to it.
+EARLIEST = "SET 'auto.offset.reset' = 'earliest'; "
+# An alias, its table, and the earlier column that refers to it.
+Join = tuple[str, str, str | None]
 CUSTOMER, PRODUCT = ("c", "customers", "o.customer_id"), ("p", "products", "o.product_id")
 REFERRER = ("r", "customers", "c.referrer_id")
-SOURCES = [
+SOURCES: list[list[Join]] = [
     [("o", "orders", None)],
     [("o", "orders", None)],
     [("c", "customers", None)],
@@ -18,7 +20,7 @@ SOURCES = [
     [("o", "orders", None), PRODUCT],
     [("c", "customers", None), ("p", "products", "c.id")],
 ]
-FURTHER_SOURCES = [
+FURTHER_SOURCES: list[list[Join]] = [
     [("o", "orders", None), CUSTOMER, PRODUCT],
     [("o", "orders", None), PRODUCT, CUSTOMER, REFERRER],
     [("o", "orders", None), CUSTOMER, REFERRER],
@@ -35,20 +37,23 @@ class Report:
     has_sink: bool = True
     # The tables and columns that it reads. A whole table has the column None.
     reads: set[tuple[str, str | None]] = field(default_factory=set)
-    # The results that may leave their type.
-    overflows: set[str] = field(default_factory=set)
+    is_windowed: bool = False
+    # For each result that may leave its type, the least magnitude that does.
+    overflows: dict[str, int] = field(default_factory=dict)
+    # The sink's table exists, and has an integer column for this decimal.
+    rounded: str | None = None
     # The statements for our server, and the query for the database.
     statements: list[str] = field(default_factory=list)
     query: str = ""
 
 
 class Reports:
-    def __init__(self, shop: Shop, prefix: str, is_avro: bool, has_struct_keys: bool) -> None:
+    def __init__(self, shop: Shop, prefix: str, is_avro: bool, has_struct_keys: bool, infers_columns: bool) -> None:
         self.shop, self.chance = shop, shop.chance
-        self.dialect = Dialect(shop.is_postgres, infers_columns=is_avro and shop.chance.random() < 0.5)
+        self.dialect = Dialect(shop.is_postgres, infers_columns)
         self.prefix, self.is_avro, self.has_struct_keys = prefix, is_avro, has_struct_keys
         # The name in SQL of each version of a table.
-        self.declared: dict[tuple[str, str], str] = {}
+        self.declared: dict[tuple[str, ...], str] = {}
         self.aliases: dict[str, Table] = {}
         self.report = Report("")
         # Such a report uses only what ksqlDB has too.
@@ -61,7 +66,7 @@ class Reports:
 
     def draw(self) -> Report:
         report, chance = self.begin(), self.chance
-        source = self.source()
+        source = self.source(chance.choice(SOURCES + ([] if self.is_basic else FURTHER_SOURCES)), ["JOIN", "LEFT JOIN"])
         conditions = [self.condition()] if chance.random() < 0.4 else []
         shape = chance.choice(["rows", "rows", "groups", "groups", "groups", *([] if self.is_basic else ["total"])])
         tail = both("")
@@ -86,46 +91,79 @@ class Reports:
                 if chance.random() < 0.2:
                     tail = both("{} HAVING COUNT(*) > 1", tail)
         named = [*zip(report.keys, keys), *((f"v{place}", it) for place, it in enumerate(values))]
-        if large := self.column(("int", "decimal"), overflows=True):
-            report.overflows.add("large")
-            named.append(("large", self.dialect.product(large, 1000) if shape == "rows" else both("SUM({})", large)))
+        named += self.large(is_grouped=shape != "rows")
         where = both(" WHERE {}", listed(conditions, " AND ")) if conditions else both("")
         self.finish("TABLE", both("SELECT {} FROM {}{}{}", listed([both("{} AS " + name, it) for name, it in named]), source, where, tail))
         return report
 
+    def large(self, is_grouped: bool) -> list[tuple[str, Text]]:
+        """A result that may leave its type, if the tables have a column for that."""
+        if not (found := self.find(("int", "decimal"), overflows=True)):
+            return []
+        value, column = found
+        self.report.overflows["large"] = 2**31 if column.kind == "int" else 10**(column.size - column.scale)
+        return [("large", both("SUM({})", value) if is_grouped else self.dialect.product(value, 1000))]
+
+    def inner_join(self) -> Report:
+        """No filter or group hides a row that the join should have removed."""
+        report = self.begin()
+        report.keys, self.is_basic = ["id"], True
+        source = self.source([("o", "orders", None), CUSTOMER], ["JOIN"])
+        named = [("id", self.primary_key("o")), ("v0", both("o.revision")), ("v1", self.expression()), *self.large(is_grouped=False)]
+        self.finish("TABLE", both("SELECT {} FROM {}", listed([both("{} AS " + name, it) for name, it in named]), source))
+        return report
+
+    def fractions(self) -> Report:
+        report = self.begin()
+        source = self.source([("p", "products", None)], [])
+        report.keys, report.rounded = ["id"], "v0"
+        value = self.column(("decimal",)) or both("(p.revision * 0.5)")
+        self.finish("TABLE", both("SELECT {} AS id, {} AS v0 FROM {}", self.primary_key("p"), value, source))
+        return report
+
+    def windows(self) -> Report:
+        """A source repeats records after a kill, which changes neither MIN nor MAX."""
+        report = self.begin()
+        report.keys, report.is_windowed = ["g0", "since"], True
+        name, values = self.declare(self.shop.tables["visits"], "STREAM", ", timestamp='seen_ms'"), "MIN(id) AS v0, MAX(seen_ms) AS v1"
+        ours = f"page, AS_VALUE(page) AS g0, WINDOWSTART AS since, {values} FROM {name} WINDOW TUMBLING (SIZE 1 HOUR, GRACE PERIOD 1 DAY) GROUP BY page"
+        theirs = f"page AS g0, seen_ms - MOD(seen_ms, {HOUR_MS}) AS since, {values} FROM visits GROUP BY g0, since"
+        self.finish("TABLE", both("SELECT {}", Text(ours, theirs)), EARLIEST)
+        return report
+
     def stream(self) -> Report:
-        """Each visit becomes a row of the sink."""
+        """Each visit becomes a row of the sink. Its transactions are so long that a kill aborts one."""
         report, visits = self.begin(), self.shop.tables["visits"]
         report.keys, report.is_stream, self.aliases = ["id"], True, {"v": visits}
         name, columns = self.declare(visits, "STREAM"), listed([both(f"{{}} AS v{it}", self.expression()) for it in range(3)])
-        self.finish("STREAM", both("SELECT {}, {} FROM {} v", Text("v.rowkey, v.id", "v.id"), columns, Text(name, "visits")))
+        self.finish("STREAM", both("SELECT {}, {} FROM {} v", Text("v.rowkey, v.id", "v.id"), columns, Text(name, "visits")),
+                    f"{EARLIEST}SET 'commit.interval.ms' = '2000'; ")
         return report
 
     def is_extended(self, probability: float) -> bool:
         return not self.is_basic and self.chance.random() < probability
 
-    def finish(self, kind: str, select: Text) -> None:
+    def finish(self, kind: str, select: Text, start: str = "") -> None:
         """The JDBC sink needs schemas, so the results are in Avro."""
-        start = "SET 'auto.offset.reset' = 'earliest'; " if kind == "STREAM" else ""
         self.report.statements.append(f"{start}CREATE {kind} {self.report.name} WITH (format='avro') AS {select.ours};")
         self.report.query = select.theirs
 
-    def declare(self, table: Table, kind: str = "TABLE") -> str:
+    def declare(self, table: Table, kind: str = "TABLE", more: str = "") -> str:
         """After a migration, new reports read the topic under a new name. `{topic}` stands for the start of its name."""
         table.is_read = True
         self.report.reads.add((table.name, None))
         columns = ", ".join(f"{it.name} {self.dialect.type(it)}" for it in table.columns if it.is_complete)
-        if (table.name, columns) not in self.declared:
-            name = self.declared[table.name, columns] = f"{self.prefix}_{table.name}_{next(self.shop.numbers)}"
+        if (table.name, columns, more) not in self.declared:
+            name = self.declared[table.name, columns, more] = f"{self.prefix}_{table.name}_{next(self.shop.numbers)}"
             key = self.dialect.type(table.columns[0])
             key = f"rowkey {f'STRUCT<id {key}>' if self.has_struct_keys else key} {'PRIMARY KEY' if kind == 'TABLE' else 'KEY'}"
             layout, form = "" if self.dialect.infers_columns else f" ({key}, {columns})", "avro" if self.is_avro else "json"
-            self.report.statements.append(f"CREATE {kind} {name}{layout} WITH (kafka_topic='{{topic}}{table.name}', format='{form}');")
-        return self.declared[table.name, columns]
+            self.report.statements.append(f"CREATE {kind} {name}{layout} WITH (kafka_topic='{{topic}}{table.name}', format='{form}'{more});")
+        return self.declared[table.name, columns, more]
 
-    def source(self) -> Text:
+    def source(self, steps: list[Join], kinds: list[str]) -> Text:
         text = both("")
-        for alias, name, reference in self.chance.choice(SOURCES + ([] if self.is_basic else FURTHER_SOURCES)):
+        for alias, name, reference in steps:
             table = self.aliases[alias] = self.shop.tables[name]
             named = Text(f"{self.declare(table)} {alias}", f"{name} {alias}")
             if not reference:
@@ -140,7 +178,7 @@ class Reports:
                     right = Text(f"{alias}.rowkey->id", right.theirs)
             elif self.has_struct_keys and table.columns[0].kind != self.aliases["c"].columns[0].kind:
                 left, right = (Text(f"{it.ours}->id", it.theirs) for it in (left, right))
-            text = both(f"{{}} {self.chance.choice(['JOIN', 'LEFT JOIN'])} {{}} ON {{}} = {{}}", text, named, left, right)
+            text = both(f"{{}} {self.chance.choice(kinds)} {{}} ON {{}} = {{}}", text, named, left, right)
         return text
 
     def primary_key(self, alias: str) -> Text:

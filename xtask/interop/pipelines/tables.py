@@ -1,6 +1,7 @@
 """Draws a shop's tables, and the statements that change their rows."""
 import itertools
 import random
+import time
 from dataclasses import dataclass, field
 
 # The letters with a case are ASCII, because PostgreSQL's locale is C.
@@ -8,6 +9,7 @@ TEXTS = ["ada", "Ada", "bo", "BO", "", "o''hara", "a b", "€5", "日本"]
 DAYS = ["1969-12-31", "1999-12-31", "2024-02-29", "2024-03-01", "2024-03-31", "2031-07-04"]
 CLOCKS = ["00:00:00", "09:30:15", "09:59:59", "23:59:59"]
 FRACTIONS = ["", ".5", ".123", ".999", ".000001", ".123456", ".999999"]
+HOUR_MS = 3_600_000
 # An instant has a time zone.
 KINDS = ["int", "bigint", "decimal", "double", "boolean", "text", "date", "time", "timestamp", "instant"]
 
@@ -27,6 +29,8 @@ class Column:
     digits: int = 0
     # Its values are so large that their sum or product leaves the type.
     overflows: bool = False
+    # Its whole numbers lie around this one.
+    base: int = 0
     # The table that a foreign key refers to.
     parent: str | None = None
     # A report reads it, so it must keep its name.
@@ -77,7 +81,7 @@ class Column:
             case "instant":
                 # MySQL has none before 1970.
                 return f"'{chance.choice(DAYS[1:])} {clock}'"
-        return str(whole)
+        return str(self.base + whole)
 
 
 @dataclass
@@ -109,6 +113,10 @@ class Shop:
         self.add_table("products", 6, {})
         self.add_table("orders", 24, {"customer_id": "customers", "product_id": "products"})
         self.add_table("visits", 3, {})
+        # The time of a visit becomes a record's timestamp, so it must be within the topic's retention.
+        yesterday_ms = (int(time.time()) // 3600 - 24) * HOUR_MS
+        self.tables["visits"].columns += [Column("page", "int", is_nullable=False, limit=2),
+                                          Column("seen_ms", "bigint", is_nullable=False, limit=5 * HOUR_MS, base=yesterday_ms)]
         self.changing = [self.tables[name] for name in ("customers", "products", "orders")]
         # The action of each foreign key that has a constraint. MySQL's binlog lacks what other actions change.
         actions = [None, None, "RESTRICT", *(["CASCADE", "SET NULL"] if is_postgres else [])]
@@ -181,8 +189,11 @@ class Shop:
 
     def first_row(self, table: Table) -> str:
         """An insert that no constraint rejects. It brings the table's current schema to the topic."""
-        values = ", ".join("NULL" if it.parent else self.value(it) for it in table.columns[2:])
         table.keys.append(key := 1000 * next(self.numbers))
+        return self.insert_without_parents(table, key)
+
+    def insert_without_parents(self, table: Table, key: int) -> str:
+        values = ", ".join("NULL" if it.parent else self.value(it) for it in table.columns[2:])
         return f"INSERT INTO {table.name} VALUES ({key}, 0, {values})"
 
     def update(self, table: Table, where: str, *settings: str) -> str:
@@ -195,6 +206,15 @@ class Shop:
 
     def changes(self, count: int) -> list[str]:
         return [statement for _ in range(count) for statement in self.change()]
+
+    def orphans(self) -> list[str]:
+        """Orders lose their customer in three ways, and change again while a join still waits for the first answer."""
+        customers, orders = self.tables["customers"], self.tables["orders"]
+        customer, order, some = self.key(customers), self.key(orders), f"MOD(id, 6) = {self.chance.randrange(6)}"
+        again = "UPDATE orders SET revision = revision + 1 WHERE "
+        return [self.delete(customers, customer), f"{again}customer_id = {customer}",
+                self.update(orders, some, "customer_id = NULL"), again + some,
+                f"DELETE FROM orders WHERE id = {order}", self.insert_without_parents(orders, order)]
 
     def change(self) -> list[str]:
         """One change, or a few that are in flight together."""
