@@ -23,7 +23,9 @@ pub(super) fn register(functions: &mut Functions) {
             .define("SUM_LIST", group, "Adds the items of all arrays.")
             .aggregate(&format!("(numbers ARRAY<{ty}>) -> {ty}"), |call| sum(call, Terms::Items));
     }
-    let mean = |zero: Value| -> Prepared { Ok(Box::new(Mean { zero, of_none: 0.0.into() })) };
+    let mean = |zero: Value| -> Prepared {
+        Ok(Box::new(Counted { zero, result: Total::Mean { of_none: 0.0.into() } }))
+    };
     functions
         .define("AVG", group, "Gives the mean of the numbers.")
         .aggregate("(number DECIMAL) -> DOUBLE", move |_| mean(Decimal::from(0).into()))
@@ -70,7 +72,7 @@ impl Sum {
 
     fn combine(&self, op: ArithmeticOp, sum: &Value, term: &Value) -> Result<Value, EvalError> {
         if !matches!(self.ty, SqlType::Integer | SqlType::BigInt) {
-            return arithmetic(op, 0, sum, term);
+            return arithmetic(op, 0, false, sum, term);
         }
         let (sum, term) = (whole(sum)?, whole(term)?);
         let exact = if op == ArithmeticOp::Add {
@@ -157,7 +159,8 @@ impl Aggregate for Sum {
     }
 
     fn standard(&self) -> Option<Box<dyn Aggregate>> {
-        (self.terms == Terms::Argument).then(|| Box::new(StandardSum(self.clone())) as _)
+        let counted = || Counted { zero: self.init(), result: Total::Sum(self.clone()) };
+        (self.terms == Terms::Argument).then(|| Box::new(counted()) as _)
     }
 }
 
@@ -167,69 +170,22 @@ fn parts(state: &Value) -> Result<(&Value, i64), EvalError> {
     if let [sum, Value::Int64(count)] = &fields[..] { Ok((sum, *count)) } else { Err(damaged()) }
 }
 
-fn parts_mut(state: &mut Value) -> Result<(&mut Value, &mut i64), EvalError> {
-    let Value::Struct(fields) = state else { return Err(damaged()) };
-    if let [sum, Value::Int64(count)] = &mut fields[..] { Ok((sum, count)) } else { Err(damaged()) }
-}
-
-/// A sum that is NULL without numbers. The state is a struct of the [`Sum`] and the count.
-struct StandardSum(Sum);
-
-impl StandardSum {
-    fn change(
-        &self,
-        state: &mut Value,
-        op: ArithmeticOp,
-        term: &Value,
-        rows: i64,
-    ) -> Result<(), EvalError> {
-        let (sum, count) = parts_mut(state)?;
-        let rest = count.saturating_add(rows);
-        // A sum of doubles would keep the rounding errors of the rows that have left.
-        (*sum, *count) =
-            (if rest == 0 { self.0.init() } else { self.0.combine(op, sum, term)? }, rest);
-        Ok(())
-    }
-}
-
-impl Aggregate for StandardSum {
-    fn init(&self) -> Value {
-        Value::Struct(vec![self.0.init(), Value::Int64(0)])
-    }
-
-    fn add(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
-        self.change(state, ArithmeticOp::Add, args.get(0), 1)
-    }
-
-    fn merge(&self, state: &mut Value, later: Value) -> Result<(), EvalError> {
-        let (sum, count) = parts(&later)?;
-        self.change(state, ArithmeticOp::Add, sum, count)
-    }
-
-    fn result(&self, state: &Value) -> Result<Value, EvalError> {
-        let (sum, count) = parts(state)?;
-        if count == 0 { Ok(Value::Null) } else { self.0.result(sum) }
-    }
-
-    fn can_undo(&self) -> bool {
-        true
-    }
-
-    fn undo(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
-        self.change(state, ArithmeticOp::Subtract, args.get(0), -1)
-    }
-}
-
-/// The state is a struct of the sum and the count. The sum is a decimal if the numbers are exact, or if
-/// it has been too large for a double.
-struct Mean {
+/// `AVG`, and a `SUM` that is NULL without numbers. The state is a struct of the sum and the count.
+struct Counted {
     /// The sum of no numbers.
     zero: Value,
-    /// The result for no numbers.
-    of_none: Value,
+    result: Total,
 }
 
-impl Mean {
+enum Total {
+    Sum(Sum),
+    /// The sum is a decimal if the numbers are exact, or if it has been too large for a double.
+    Mean {
+        of_none: Value,
+    },
+}
+
+impl Counted {
     fn change(
         &self,
         state: &mut Value,
@@ -237,17 +193,23 @@ impl Mean {
         term: &Value,
         rows: i64,
     ) -> Result<(), EvalError> {
-        let (sum, count) = parts_mut(state)?;
+        let Value::Struct(fields) = state else { return Err(damaged()) };
+        let [sum, Value::Int64(count)] = &mut fields[..] else { return Err(damaged()) };
         let rest = count.saturating_add(rows);
-        (*sum, *count) =
-            (if rest == 0 { self.zero.clone() } else { widening(op, sum, term)? }, rest);
+        *sum = match &self.result {
+            // A sum of doubles would keep the rounding errors of the rows that have left.
+            _ if rest == 0 => self.zero.clone(),
+            Total::Sum(plain) => plain.combine(op, sum, term)?,
+            Total::Mean { .. } => widening(op, sum, term)?,
+        };
+        *count = rest;
         Ok(())
     }
 }
 
 /// Calculates with decimals if doubles would overflow, or if only one operand is a double.
 fn widening(op: ArithmeticOp, a: &Value, b: &Value) -> Result<Value, EvalError> {
-    match arithmetic(op, 0, a, b) {
+    match arithmetic(op, 0, false, a, b) {
         Ok(Value::Float64(sum)) if sum.is_infinite() => {}
         Ok(sum) => return Ok(sum),
         Err(_) => {}
@@ -258,10 +220,21 @@ fn widening(op: ArithmeticOp, a: &Value, b: &Value) -> Result<Value, EvalError> 
     };
     let near = |number: &Value| as_double(number).map(Value::Float64);
     let (a, b) = exact(a).zip(exact(b)).or_else(|| near(a).zip(near(b))).ok_or_else(damaged)?;
-    arithmetic(op, 0, &a, &b)
+    arithmetic(op, 0, false, &a, &b)
 }
 
-impl Aggregate for Mean {
+fn mean(sum: &Value, count: i64) -> Result<f64, EvalError> {
+    Ok(match (sum, as_double(sum).ok_or_else(damaged)?) {
+        // The factor exceeds each count, so the smaller sum fits a double if the mean does.
+        (Value::Decimal(sum), near) if near.is_infinite() => {
+            let smaller = decimal::multiply(sum, &Decimal::new(1, 20)?)?;
+            decimal::to_f64(&smaller) / count as f64 * 1e20
+        }
+        (_, near) => near / count as f64,
+    })
+}
+
+impl Aggregate for Counted {
     fn init(&self) -> Value {
         Value::Struct(vec![self.zero.clone(), Value::Int64(0)])
     }
@@ -276,16 +249,12 @@ impl Aggregate for Mean {
     }
 
     fn result(&self, state: &Value) -> Result<Value, EvalError> {
-        let (sum, count) = parts(state)?;
-        Ok(match (sum, as_double(sum).ok_or_else(damaged)?) {
-            _ if count == 0 => self.of_none.clone(),
-            // The factor exceeds each count, so the smaller sum fits a double if the mean does.
-            (Value::Decimal(sum), near) if near.is_infinite() => {
-                let smaller = decimal::multiply(sum, &Decimal::new(1, 20)?)?;
-                (decimal::to_f64(&smaller) / count as f64 * 1e20).into()
-            }
-            (_, near) => (near / count as f64).into(),
-        })
+        match (&self.result, parts(state)?) {
+            (Total::Sum(_), (_, 0)) => Ok(Value::Null),
+            (Total::Sum(plain), (sum, _)) => plain.result(sum),
+            (Total::Mean { of_none }, (_, 0)) => Ok(of_none.clone()),
+            (Total::Mean { .. }, (sum, count)) => mean(sum, count).map(Value::from),
+        }
     }
 
     fn can_undo(&self) -> bool {
@@ -297,6 +266,8 @@ impl Aggregate for Mean {
     }
 
     fn standard(&self) -> Option<Box<dyn Aggregate>> {
-        Some(Box::new(Self { zero: self.zero.clone(), of_none: Value::Null }))
+        let Total::Mean { .. } = self.result else { return None };
+        let result = Total::Mean { of_none: Value::Null };
+        Some(Box::new(Self { zero: self.zero.clone(), result }))
     }
 }

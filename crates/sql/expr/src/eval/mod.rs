@@ -15,7 +15,7 @@ use headwater_formats::Value;
 use headwater_sql_syntax::{ArithmeticOp, CompareOp, SqlType};
 
 pub(crate) use lambda::Lambda;
-pub(crate) use operators::{arithmetic, checked_arithmetic};
+pub(crate) use operators::arithmetic;
 
 use crate::cast::cast_with;
 use crate::clock::{FAR_TIME, is_far};

@@ -36,58 +36,37 @@ pub(super) fn calculate<'a>(
     if left.is_null() || right.is_null() {
         return on_null(env);
     }
-    env.built(match wraps {
-        true => arithmetic(op, scale, &left, &right),
-        false => checked_arithmetic(op, scale, &left, &right),
-    }?)
+    env.built(arithmetic(op, scale, wraps, &left, &right)?)
 }
 
-/// As [`arithmetic`], but an overflow is an error.
-pub(crate) fn checked_arithmetic(
-    op: ArithmeticOp,
-    quotient_scale: i32,
-    left: &Value,
-    right: &Value,
-) -> Result<Value, EvalError> {
-    let whole = |a: i64, b: i64| match op {
-        ArithmeticOp::Add => a.checked_add(b),
-        ArithmeticOp::Subtract => a.checked_sub(b),
-        ArithmeticOp::Multiply => a.checked_mul(b),
-        ArithmeticOp::Divide => a.checked_div(b),
-        // A remainder always fits.
-        ArithmeticOp::Modulo => Some(a.wrapping_rem(b)),
-    };
-    match (left, right) {
-        (&Value::Int32(a), &Value::Int32(b)) if b != 0 => whole(a.into(), b.into())
-            .and_then(|result| result.try_into().ok())
-            .map(Value::Int32)
-            .ok_or_else(|| EvalError::overflow(&SqlType::Integer)),
-        (&Value::Int64(a), &Value::Int64(b)) if b != 0 => {
-            whole(a, b).map(Value::Int64).ok_or_else(|| EvalError::overflow(&SqlType::BigInt))
-        }
-        _ => arithmetic(op, quotient_scale, left, right),
-    }
-}
-
-/// Calculates with two values of one kind. Whole numbers wrap around, as in Java.
+/// Calculates with two values of one kind. With `wraps`, whole numbers wrap around, as in Java.
 pub(crate) fn arithmetic(
     op: ArithmeticOp,
     quotient_scale: i32,
+    wraps: bool,
     left: &Value,
     right: &Value,
 ) -> Result<Value, EvalError> {
     use ArithmeticOp::*;
+    // The low bits of the result, and whether it has overflowed.
     let whole = |a: i64, b: i64| match op {
         Divide | Modulo if b == 0 => Err("division by zero"),
-        Add => Ok(a.wrapping_add(b)),
-        Subtract => Ok(a.wrapping_sub(b)),
-        Multiply => Ok(a.wrapping_mul(b)),
-        Divide => Ok(a.wrapping_div(b)),
-        Modulo => Ok(a.wrapping_rem(b)),
+        Add => Ok(a.overflowing_add(b)),
+        Subtract => Ok(a.overflowing_sub(b)),
+        Multiply => Ok(a.overflowing_mul(b)),
+        Divide => Ok(a.overflowing_div(b)),
+        // A remainder always fits.
+        Modulo => Ok((a.wrapping_rem(b), false)),
     };
     Ok(match (left, right) {
-        (Value::Int32(a), Value::Int32(b)) => Value::Int32(whole((*a).into(), (*b).into())? as i32),
-        (Value::Int64(a), Value::Int64(b)) => Value::Int64(whole(*a, *b)?),
+        (&Value::Int32(a), &Value::Int32(b)) => match whole(a.into(), b.into())?.0 {
+            exact if wraps || i32::try_from(exact).is_ok() => Value::Int32(exact as i32),
+            _ => return Err(EvalError::overflow(&SqlType::Integer)),
+        },
+        (&Value::Int64(a), &Value::Int64(b)) => match whole(a, b)? {
+            (_, true) if !wraps => return Err(EvalError::overflow(&SqlType::BigInt)),
+            (result, _) => Value::Int64(result),
+        },
         (Value::Float64(a), Value::Float64(b)) => Value::Float64(match op {
             Add => a + b,
             Subtract => a - b,
