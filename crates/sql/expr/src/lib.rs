@@ -44,7 +44,9 @@ mod text;
 mod types;
 
 #[doc(hidden)]
-pub use aggregate::{Aggregate, BoundAggregate, LIMIT_WARNING, Multiset, bind_aggregate};
+pub use aggregate::{
+    Aggregate, BoundAggregate, LIMIT_WARNING, Multiset, NoMultiset, bind_aggregate,
+};
 #[doc(hidden)]
 pub use bind::{Bound, Scope, bind, bind_condition};
 #[doc(hidden)]

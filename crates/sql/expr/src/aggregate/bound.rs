@@ -15,7 +15,7 @@ use super::multiset::{self, Multiset, sort_key};
 use super::{Aggregate, sums};
 use crate::bind::bind_call;
 use crate::bounds::WORK_MAX;
-use crate::eval::{Arguments, Run};
+use crate::eval::{Arguments, Node, Run};
 use crate::functions::Body;
 use crate::{Args, Bound, EvalError, Functions, Scope, bind_condition, equal};
 
@@ -113,6 +113,13 @@ impl BoundAggregate {
         &self.ty
     }
 
+    /// Whether the call leaves out a row whose calculation overflows, and counts it.
+    pub fn counts_overflows(&self) -> bool {
+        let is_calculated = |(node, _): &(Node, _)| !matches!(node, Node::Column(_));
+        !self.skips_overflows
+            && (self.filter.is_some() || self.arguments.nodes.iter().any(is_calculated))
+    }
+
     /// Whether [`undo`](Self::undo) works. A query on a table needs it.
     pub fn can_undo(&self) -> bool {
         match self.values {
@@ -129,12 +136,12 @@ impl BoundAggregate {
 
     /// Adds a row.
     pub fn add(&self, state: &mut Value, row: &[Value]) -> Result<(), EvalError> {
-        self.add_with(state, row, &mut multiset::Absent)
+        self.add_with(state, row, &mut multiset::NoMultiset)
     }
 
     /// Takes back a row that was added before.
     pub fn undo(&self, state: &mut Value, row: &[Value]) -> Result<(), EvalError> {
-        self.undo_with(state, row, &mut multiset::Absent)
+        self.undo_with(state, row, &mut multiset::NoMultiset)
     }
 
     /// As [`add`](Self::add), with the values of this call in the row's group.
@@ -175,6 +182,22 @@ impl BoundAggregate {
             }
             Ok(())
         })
+    }
+
+    /// As [`undo_with`](Self::undo_with), for a row that may have entered while numbers wrapped around.
+    pub fn undo_unchecked(
+        &self,
+        state: &mut Value,
+        row: &[Value],
+        values: &mut dyn Multiset,
+    ) -> Result<(), EvalError> {
+        // The count belongs to other rows. Without it, an overflow of this row gives -1.
+        let overflows = take_overflows(state);
+        let outcome = self.undo_with(state, row, values);
+        if !matches!(state, Value::Map(_)) {
+            put_overflows(state, overflows);
+        }
+        outcome
     }
 
     /// Adds the state of a later session.

@@ -27,9 +27,9 @@ pub trait Multiset {
 }
 
 /// The multiset of a call that uses none.
-pub(super) struct Absent;
+pub struct NoMultiset;
 
-impl Multiset for Absent {
+impl Multiset for NoMultiset {
     fn insert(&mut self, _: &[u8], _: &Value) -> bool {
         true
     }

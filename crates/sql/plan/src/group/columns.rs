@@ -62,7 +62,11 @@ impl Columns {
         let (is_standard, is_table) =
             (cx.has_standard_aggregates()?, input.kind == SourceKind::Table);
         let deletes_empty_groups = is_standard && is_table && constant_key.is_none();
-        let mut aggregates = Aggregates { calls: Vec::new(), deletes_empty_groups };
+        let mut aggregates = Aggregates {
+            calls: Vec::new(),
+            deletes_empty_groups,
+            arguments_count: arguments.fields.len(),
+        };
         for call in &calls {
             let mut bound = bind_aggregate(call, &arguments, &cx.binder.functions)?;
             if is_standard {

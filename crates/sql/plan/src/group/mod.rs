@@ -21,6 +21,7 @@ use self::window::Shape;
 use crate::data::{Key, Row, Rows, encode_key};
 use crate::relation::{Context, Relation, Stored};
 use crate::{Item, Source};
+use headwater_formats::Value;
 use headwater_sql_syntax::{Emit, Expr, Query, SourceKind, SqlError, SqlType};
 use headwater_streams::typed::Deserialize;
 use headwater_streams::{
@@ -172,11 +173,12 @@ impl Builder<'_> {
     fn of_table(&self, rows: &Rows, grouping: Grouping) -> Result<Rows, SqlError> {
         // The store keeps each row's group. A second calculation could name another, as RANDOM() would.
         let keys_count = grouping.keys_count();
+        let mark = self.results.aggregates.marks_rows().then_some(Value::Null);
         let members = rows.flat_map_raw("KSTREAM-MAPVALUES", move |key, row, is_skipped| {
             let member = row.map(|row| grouping.split(Key::default(), row));
             *is_skipped = matches!(member, Some(None));
             let row = member.flatten().map(|(group, mut row)| {
-                row.0.extend(group);
+                row.0.extend(mark.clone().into_iter().chain(group));
                 row
             });
             [(key, row)]

@@ -9,7 +9,7 @@ use crate::Calculation;
 use crate::binder::{Reporter, RowSize};
 use crate::data::{Key, Row};
 use headwater_formats::Value;
-use headwater_sql_expr::{BoundAggregate, EvalError, LIMIT_WARNING, weight};
+use headwater_sql_expr::{BoundAggregate, EvalError, LIMIT_WARNING, Multiset, NoMultiset, weight};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,6 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(super) struct Aggregates {
     pub calls: Vec<Call>,
     pub deletes_empty_groups: bool,
+    /// The fields of a row that the calls read.
+    pub arguments_count: usize,
 }
 
 pub(super) struct Call {
@@ -29,32 +31,6 @@ pub(super) struct Call {
 impl Call {
     pub fn new(bound: BoundAggregate, reporter: Reporter) -> Self {
         Self { bound, reporter, has_hit_limit: AtomicBool::new(false) }
-    }
-
-    fn add(&self, index: usize, state: &mut Value, row: &Row, values: Option<&mut Values<'_, '_>>) {
-        self.report(
-            &row.0,
-            match values {
-                Some(values) => self.bound.add_with(state, &row.0, values.of(index)),
-                None => self.bound.add(state, &row.0),
-            },
-        );
-    }
-
-    fn undo(
-        &self,
-        index: usize,
-        state: &mut Value,
-        row: &Row,
-        values: Option<&mut Values<'_, '_>>,
-    ) {
-        self.report(
-            &row.0,
-            match values {
-                Some(values) => self.bound.undo_with(state, &row.0, values.of(index)),
-                None => self.bound.undo(state, &row.0),
-            },
-        );
     }
 
     fn report(&self, row: &[Value], outcome: Result<(), EvalError>) {
@@ -78,8 +54,17 @@ impl Aggregates {
     }
 
     /// Adds a row of a stream.
-    pub fn add(&self, state: Row, row: &Row, mut values: Option<&mut Values<'_, '_>>) -> Row {
-        self.change(state, |index, call, state| call.add(index, state, row, values.as_deref_mut()))
+    pub fn add(&self, state: Row, row: &Row, values: Option<&mut Values<'_, '_>>) -> Row {
+        self.change(state, values, |call, state, values| {
+            call.report(&row.0, call.bound.add_with(state, &row.0, values));
+        })
+    }
+
+    /// Whether the rows of a table need a mark: one more field behind the arguments.
+    ///
+    /// A stored row without it may have entered its group while numbers wrapped around.
+    pub fn marks_rows(&self) -> bool {
+        self.calls.iter().any(|call| call.bound.counts_overflows())
     }
 
     /// Replaces a row of a table. `None` stands for a row, or a group, that does not exist.
@@ -87,21 +72,25 @@ impl Aggregates {
         &self,
         state: Option<Row>,
         [old, new]: [Option<Row>; 2],
-        mut values: Option<&mut Values<'_, '_>>,
+        values: Option<&mut Values<'_, '_>>,
     ) -> Option<Row> {
         let old = old.filter(|_| state.is_some());
         let state = state.or_else(|| new.is_some().then(|| self.init()))?;
-        let mut state = self.change(state, |index, call, state| {
+        let mut state = self.change(state, values, |call, state, values| {
             // A maximum that grows then needs no search for a successor.
-            let adds_first = call.bound.uses_multiset();
-            if let Some(new) = new.as_ref().filter(|_| adds_first) {
-                call.add(index, state, new, values.as_deref_mut());
+            let (bound, adds_first) = (&call.bound, call.bound.uses_multiset());
+            if let Some(Row(new)) = new.as_ref().filter(|_| adds_first) {
+                call.report(new, bound.add_with(state, new, values));
             }
-            if let Some(old) = &old {
-                call.undo(index, state, old, values.as_deref_mut());
+            if let Some(Row(old)) = &old {
+                let outcome = match old.len() > self.arguments_count {
+                    true => bound.undo_with(state, old, values),
+                    false => bound.undo_unchecked(state, old, values),
+                };
+                call.report(old, outcome);
             }
-            if let Some(new) = new.as_ref().filter(|_| !adds_first) {
-                call.add(index, state, new, values.as_deref_mut());
+            if let Some(Row(new)) = new.as_ref().filter(|_| !adds_first) {
+                call.report(new, bound.add_with(state, new, values));
             }
         });
         if let Some(Value::Int64(rows_count)) = state.0.get_mut(self.calls.len()) {
@@ -116,15 +105,23 @@ impl Aggregates {
     /// Combines two sessions.
     pub fn merge(&self, state: Row, later: Row) -> Row {
         let mut later = later.0.into_iter();
-        self.change(state, |_, call, state| {
+        self.change(state, None, |call, state, _| {
             call.report(&[], later.next().map_or(Ok(()), |later| call.bound.merge(state, later)));
         })
     }
 
-    fn change(&self, mut state: Row, mut change: impl FnMut(usize, &Call, &mut Value)) -> Row {
+    fn change(
+        &self,
+        mut state: Row,
+        mut values: Option<&mut Values<'_, '_>>,
+        mut change: impl FnMut(&Call, &mut Value, &mut dyn Multiset),
+    ) -> Row {
         let mut size = RowSize::default();
         for (index, (call, state)) in self.calls.iter().zip(&mut state.0).enumerate() {
-            change(index, call, state);
+            match &mut values {
+                Some(values) => change(call, state, values.of(index)),
+                None => change(call, state, &mut NoMultiset),
+            }
             if !size.add(weight(state), &call.reporter) {
                 break;
             }

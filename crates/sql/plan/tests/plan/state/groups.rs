@@ -198,6 +198,25 @@ fn a_sum_of_integers_is_null_while_it_does_not_fit_unless_it_may_wrap() {
 }
 
 #[test]
+fn a_row_that_has_wrapped_around_does_not_cancel_a_later_overflow() {
+    let mut planned = plan_all(&table("city, COUNT(*), SUM(n * n) FROM shops GROUP BY city"));
+    let checked = planned.query.topology("q", &planned.runtime).unwrap();
+    planned.query.settings.set("ksql.query.overflow.wraps", "true");
+    let mut driver = planned.driver();
+    planned
+        .play(&mut driver, "r a=ulm,65537 @1 -> ulm=1,131073 @1\nr b=ulm,2 @2 -> ulm=2,131077 @2");
+    driver.upgrade(&checked).unwrap();
+    let script = "r c=ulm,65537 @3 -> ulm=3, @3
+                  r c=~ @4 -> ulm=2,131077 @4
+                  r c=ulm,65537 @5 -> ulm=3, @5
+                  r b=~ @6 -> ulm=2, @6
+                  r a=~ @7 -> ulm=1, @7
+                  r c=ulm,3 @8 -> ulm=1, @8";
+    planned.play(&mut driver, script);
+    assert!(warnings(&planned).last().unwrap().contains("RESET QUERY"));
+}
+
+#[test]
 fn a_row_leaves_the_group_that_it_entered_even_if_the_key_is_random() {
     let planned = plan_all(&table("UUID(), COUNT(*) FROM shops GROUP BY UUID()"));
     let mut driver = planned.driver();
