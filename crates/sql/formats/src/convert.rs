@@ -5,7 +5,7 @@
 
 use crate::infer::scalar_type;
 use crate::json::parse_time;
-use crate::logical::Encoding;
+use crate::logical::{Encoding, has_submillis};
 use crate::scalar::{self, Outcome, mismatch};
 use headwater_formats::{Decimal, FormatError, Logical, Schema, Type, Value};
 use headwater_sql_syntax::SqlType;
@@ -114,6 +114,9 @@ impl Conversion {
     pub fn rounds(&self, value: &Value) -> bool {
         match (self, value) {
             (Self::Time([from, to], _), value) => from.rounds(value, *to),
+            (Self::Scalar(SqlType::Time | SqlType::Timestamp, _), Value::String(text)) => {
+                has_submillis(text)
+            }
             (Self::Array(item), Value::Array(items)) => items.iter().any(|it| item.rounds(it)),
             (Self::Struct(fields), Value::Struct(values)) => (fields.iter().flatten())
                 .any(|(_, at, inner)| values.get(*at).is_some_and(|it| inner.rounds(it))),

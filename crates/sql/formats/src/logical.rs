@@ -88,6 +88,12 @@ impl Times {
     }
 }
 
+/// Whether the text of a time has digits that SQL's milliseconds lack.
+pub(crate) fn has_submillis(text: &str) -> bool {
+    let fraction = text.split_once('.').map_or("", |it| it.1);
+    fraction.bytes().take_while(u8::is_ascii_digit).skip(3).any(|it| it != b'0')
+}
+
 /// The way in which a value holds a time.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Encoding {
@@ -141,9 +147,7 @@ impl Encoding {
     /// Whether a time is too precise for the encoding `to`.
     pub fn rounds(self, value: &Value, to: Self) -> bool {
         if let Some(text) = value.as_str() {
-            // `convert` keeps only the milliseconds of a text.
-            let fraction = text.split_once('.').map_or("", |it| it.1);
-            return fraction.bytes().take_while(u8::is_ascii_digit).skip(3).any(|it| it != b'0');
+            return has_submillis(text);
         }
         let [from, to] = [self, to].map(|it| i128::from(it.unit_nanos.unwrap_or(1)));
         scalar::integer_of(value).is_some_and(|count| i128::from(count) * from % to != 0)

@@ -6,6 +6,7 @@
 use super::{Dialect, time};
 use crate::Watch;
 use crate::convert::{Conversion, variable_decimal, without_repeated_keys};
+use crate::logical::has_submillis;
 use crate::scalar::{self, Outcome, mismatch};
 use crate::watch::{Bits, Presence, WATCHED_MAX};
 use bytes::Bytes;
@@ -429,6 +430,8 @@ impl<'a> Reading<'a> {
             }
             (_, Token::String) => {
                 let text = self.scanner.string()?;
+                self.presence.is_rounded |=
+                    matches!(ty, SqlType::Time | SqlType::Timestamp) && has_submillis(&text);
                 self.text_as(text, ty)
             }
             (SqlType::Boolean, Token::Boolean) => self.scanner.boolean().map(Value::Boolean),
