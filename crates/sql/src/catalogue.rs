@@ -141,20 +141,18 @@ impl Progress {
     }
 }
 
-/// The warnings of a run.
+/// The warnings of a run. They outlive `CREATE OR REPLACE`, as its results do.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Warnings {
     version: u32,
     application: String,
-    /// The sequence number at which `CREATE OR REPLACE` last cleared them, or 0.
-    pub cleared_at: u64,
     pub texts: Vec<String>,
 }
 
 impl Warnings {
-    pub fn new(application: &str, cleared_at: u64) -> Self {
+    pub fn new(application: &str) -> Self {
         let application = application.to_owned();
-        Self { version: WARNINGS_VERSION, application, cleared_at, texts: Vec::new() }
+        Self { version: WARNINGS_VERSION, application, texts: Vec::new() }
     }
 
     pub fn record(&self, query: &str) -> Outcome<Change> {

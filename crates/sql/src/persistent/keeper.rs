@@ -70,7 +70,8 @@ pub(crate) fn streams_config(shared: &Shared, query: &Query) -> StreamsConfig {
         .require_sinks()
 }
 
-fn partition_of(key: &[u8], partitions: i32) -> i32 {
+/// The partition that Java's producer gives a key.
+pub(crate) fn partition_of(key: &[u8], partitions: i32) -> i32 {
     (murmur2(key) & i32::MAX).checked_rem(partitions).unwrap_or(0)
 }
 

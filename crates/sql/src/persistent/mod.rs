@@ -17,7 +17,7 @@ mod writers;
 
 pub(crate) use cleanup::{clean_up, remove_ended};
 pub use folder::check_state_dir;
-pub(crate) use keeper::streams_config;
+pub(crate) use keeper::{partition_of, streams_config};
 pub(crate) use progress::{check as check_progress, check_sink, renew_paused};
 
 use crate::catalogue::{Content, Run};
@@ -59,8 +59,6 @@ pub(crate) struct Wanted {
     /// `None` if its record is damaged.
     run: Option<Run>,
     pub store: OnceLock<Arc<TableStore>>,
-    /// The query restarts when its warnings are cleared, so that it gives each one again if the cause lasts.
-    cleared_at: u64,
     /// The warnings that the query has given on this server.
     warnings: watch::Sender<Vec<String>>,
 }
@@ -132,14 +130,10 @@ impl Queries {
                 slot
             });
             let run = content.runs.get(id);
-            let cleared_at = content.warnings(id).map_or(0, |it| it.cleared_at);
-            let is_same = |it: Arc<Wanted>| {
-                it.query == *query && it.run.as_ref() == run && it.cleared_at == cleared_at
-            };
-            if !slot.wanted().is_some_and(is_same) {
+            if !slot.wanted().is_some_and(|it| it.query == *query && it.run.as_ref() == run) {
                 let (query, run, (store, warnings)) =
                     (query.clone(), run.cloned(), Default::default());
-                let wanted = Wanted { query, run, store, cleared_at, warnings };
+                let wanted = Wanted { query, run, store, warnings };
                 slot.wanted.send_replace(Some(Arc::new(wanted)));
             }
         }

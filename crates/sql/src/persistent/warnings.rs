@@ -7,8 +7,7 @@ use crate::catalogue::{Content, Warnings};
 use crate::limits::{QUERY_WARNINGS_MAX, RENEWAL_TIME_MAX, RESTART_PAUSE_MIN};
 use crate::refusal::{Outcome, Refusal};
 use crate::shared::Shared;
-use headwater_sql_plan::{Log, Problem, Query};
-use headwater_sql_syntax::Name;
+use headwater_sql_plan::{Log, Problem};
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::sync::{Arc, mpsc};
@@ -82,18 +81,13 @@ pub(super) async fn store(shared: &Shared, wanted: &Wanted) -> Outcome {
     Err(Refusal::unavailable("another server writes to the catalog"))
 }
 
-/// Gives `None` if nothing is new, or if a statement has cleared the warnings of this form of the query.
+/// Gives `None` if nothing is new, or if the run has ended.
 fn extended(content: &Content, wanted: &Wanted) -> Option<Warnings> {
-    let (Wanted { query, cleared_at, .. }, run) = (wanted, wanted.run.as_ref()?);
-    let now = content.catalog.query(&Name::new(&query.id)).ok()?;
-    let stored = content.warnings(&query.id).cloned();
-    let mut new = stored.unwrap_or_else(|| Warnings::new(&run.application, 0));
+    let (id, application) = (&wanted.query.id, &wanted.run.as_ref()?.application);
+    content.runs.get(id).filter(|now| now.application == *application)?;
+    let mut new = content.warnings(id).cloned().unwrap_or_else(|| Warnings::new(application));
     let added = wanted.warnings.borrow().iter().filter(|it| add(&mut new.texts, it)).count();
-    (added > 0
-        && new.cleared_at == *cleared_at
-        && content.runs.get(&query.id)?.application == run.application
-        && *now == Query { paused: now.paused, ..query.clone() })
-    .then_some(new)
+    (added > 0).then_some(new)
 }
 
 /// Gives whether the list has changed.

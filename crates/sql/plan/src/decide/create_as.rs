@@ -9,7 +9,7 @@ use crate::query::build_into;
 use crate::relation::Context;
 use crate::runtime::refusal;
 use crate::select::{Select, drops_key};
-use crate::settings::{TOPIC_PREFIX, WRAP_SINGLE_VALUES};
+use crate::settings::{CONVERTS_TIMES, TOPIC_PREFIX, WRAP_SINGLE_VALUES};
 use crate::source::noun;
 use crate::{Catalog, Change, Query, QueryKind, Settings, Source};
 use headwater_sql_formats::{Error, Format, FormatSpec, Part, TimesByName, infer_with_times};
@@ -83,18 +83,25 @@ impl Planner<'_> {
                 if replace::keeps_source_rows(running)? {
                     query.sources.clone_from(&running.sources);
                 }
+                // Only a query that has ignored the units so far must go on with that.
+                if query.keys_depend_on_units() && !running.keys_depend_on_units() {
+                    query.settings.set(CONVERTS_TIMES, "true");
+                }
             }
             None => self.check_free(&query.id)?,
         }
         let topic = self.sink_to_create(create, &query)?;
+        let mut sampled = None;
         if running.is_none() {
             self.decide_partitioning(&mut query, topic.as_ref()).map_err(at_name)?;
+            sampled = self.sampled_plan(&query)?;
         }
         let verb = if old.is_some() { "Replaced" } else { "Created" };
         let note = running.map(|it| replace::note_on_partitioning(it, environment.settings));
         let decision = Decision {
             create_topics: Vec::from_iter(topic),
             changes: vec![Change::source(&query.sink)?],
+            sampled,
             stop: Vec::from_iter(running.map(|running| running.id.clone())),
             ..Decision::nothing(format!(
                 "{verb} {} with the query {}.{}",
@@ -240,7 +247,10 @@ impl Planner<'_> {
         let cx = Context::persistent(&runtime, &query.settings);
         build_into(&cx, inputs, sink, &mut Topology::new("plan"))?;
         self.decide_partitioning(&mut query, None).map_err(at_target)?;
-        let decision = Decision::nothing(format!("Started the query {}.", query.id));
+        let decision = Decision {
+            sampled: self.sampled_plan(&query)?,
+            ..Decision::nothing(format!("Started the query {}.", query.id))
+        };
         self.start_writer(&query, decision).map_err(at_target)
     }
 

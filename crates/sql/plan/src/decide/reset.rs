@@ -2,9 +2,11 @@
 
 use super::replace::changed_partitioning;
 use super::{Decision, NewTopic, Planner};
+use crate::runtime::refusal;
 use crate::settings::REPARTITION_SOURCES;
-use crate::{Catalog, Query, QueryKind};
-use headwater_sql_syntax::{Name, SourceKind, SqlError, Statement, Types, parse_statement};
+use crate::{Catalog, Query, QueryKind, Source};
+use headwater_sql_formats::{Error, Part, infer_with_times};
+use headwater_sql_syntax::{Name, Role, SourceKind, SqlError, Statement, Types, parse_statement};
 
 impl Planner<'_> {
     pub(super) fn reset(&self, id: &Name) -> Result<Decision, SqlError> {
@@ -12,7 +14,8 @@ impl Planner<'_> {
         for name in changed_partitioning(&query, self.environment.settings) {
             query.settings.copy(self.environment.settings, name);
         }
-        for source in &query.sources {
+        for source in &mut query.sources {
+            self.refresh_times(source)?;
             let count = self.environment.topic_of(source, id)?.partitions;
             // The old and the new records of a key now lie in different partitions.
             if query.partitions.insert(source.topic.clone(), count) != Some(count) {
@@ -28,6 +31,32 @@ impl Planner<'_> {
         }
         self.decide_partitioning(&mut query, decision.create_topics.first())?;
         self.start(&query, decision)
+    }
+
+    /// Gives the columns of a source the logical types that they have now. Release 0.1.2 stored none.
+    fn refresh_times(&self, source: &mut Source) -> Result<(), SqlError> {
+        let Ok(now) = self.catalog.source(&Name::new(&source.name)) else { return Ok(()) };
+        let statement = parse_statement(&now.sql, &Types::new());
+        for (part, role) in [(Part::Key, Role::Key), (Part::Value, Role::Value)] {
+            let (mut columns, mut times) = (now.part(part), now.format(part).times.clone());
+            let is_inferred = matches!(&statement, Ok(Statement::Create(create))
+                if create.columns.iter().all(|it| it.role != role));
+            if is_inferred && times.is_empty() && !columns.is_empty() {
+                let registry = &*self.environment.registry;
+                (columns, times) =
+                    match infer_with_times(registry, &now.topic, part, now.format(part)) {
+                        Err(error @ Error::Registry(_)) => return Err(refusal(error)),
+                        found => found.ok().flatten().unwrap_or_default(),
+                    };
+            }
+            columns.retain(|column| source.columns.contains(column));
+            times.retain(|name, _| columns.iter().any(|it| it.name == *name));
+            match part {
+                Part::Key => source.key_format.times.extend(times),
+                Part::Value => source.value_format.times.extend(times),
+            }
+        }
+        Ok(())
     }
 
     /// A deleted sink comes back as the query's statement describes it.

@@ -4,6 +4,7 @@ use crate::service::*;
 use headwater_sql_formats::{ParsedSchema, SchemaType};
 use headwater_sql_plan::Query;
 use headwater_streams::TestDriver;
+use serde_json::json;
 
 const ORDERS: &str = "CREATE STREAM s (k STRING KEY, total INT, note STRING, at TIMESTAMP) \
     WITH (kafka_topic='s', value_format='json', partitions=1)";
@@ -141,6 +142,23 @@ fn ordinary_json_causes_no_warning() {
         &[&envelope(sparse), &envelope(full), &envelope(sparse), &envelope(full)],
     ] {
         assert_eq!(warnings_of(records), "", "{records:?}");
+    }
+}
+
+#[test]
+fn a_steady_field_that_stays_away_warns_without_a_schema() {
+    let (full, sparse) = (r#"{"total":1,"note":"a"}"#, r#"{"note":"a"}"#);
+    for (series, warns) in [
+        (&[(full, 16), (sparse, 16)][..], true),
+        (&[(full, 300), (sparse, 300)], true),
+        (&[(full, 15), (sparse, 300)], false),
+        (&[(full, 300), (sparse, 15), (full, 300), (sparse, 300)], false),
+        (&[(sparse, 1), (full, 300), (sparse, 300)], false),
+    ] {
+        let records = series.iter().flat_map(|(record, count)| vec![*record; *count]);
+        let warning = warnings_of(&Vec::from_iter(records));
+        let found = (warning.contains("no field for TOTAL,"), warning.lines().count());
+        assert_eq!(found, (warns, warns.into()), "{series:?}");
     }
 }
 
@@ -305,6 +323,47 @@ fn a_stored_query_keeps_the_times_in_its_keys_until_a_reset() {
 }
 
 #[test]
+fn a_reset_finds_the_units_of_inferred_columns() {
+    let (mut service, id) = with_micros("");
+    let new = service.query(
+        "CREATE STREAM o WITH (value_format='delimited') AS SELECT k, FROM_UNIXTIME(at) FROM s",
+    );
+    // Release 0.1.2 stored no units, neither with the stream nor with the query.
+    let mut old = new.clone();
+    old.sources[0].value_format.times.clear();
+    for (key, object) in
+        [("source/S".to_owned(), json!(old.sources[0])), (format!("query/{}", old.id), json!(old))]
+    {
+        let record = json!({"version": 1, "object": object}).to_string();
+        service.catalog.apply(&key, Some(record.as_bytes()));
+    }
+    assert!(service.catalog.sources().all(|it| it.value_format.times.is_empty()));
+    let mut driver = service.start(&format!("RESET QUERY {}", old.id));
+    send_avro(&mut driver, id, &[MICROS, 1]);
+    assert_eq!(lines(&mut driver, "O"), [format!("a {}", MICROS / 1000)]);
+}
+
+#[test]
+fn a_replaced_query_converts_its_first_time_column() {
+    let mut service = Service::with(&[]);
+    let id = register(&service, &["n", "at:io.debezium.time.MicroTimestamp"]);
+    service.run(
+        "CREATE STREAM s (n BIGINT) WITH (kafka_topic='s', value_format='avro', partitions=1)",
+    );
+    let select = |more| {
+        format!(
+            "CREATE OR REPLACE STREAM o WITH (format='delimited') AS \
+             SELECT FROM_UNIXTIME(n) AS t, n{more} FROM s PARTITION BY FROM_UNIXTIME(n)"
+        )
+    };
+    service.run(&select(""));
+    service.run("ALTER STREAM s ADD COLUMN at TIMESTAMP");
+    let mut driver = service.start(&select(", at"));
+    send_avro(&mut driver, id, &[7, MICROS]);
+    assert_eq!(lines(&mut driver, "O"), [format!("7 7,{}", MICROS / 1000)]);
+}
+
+#[test]
 fn a_rounded_time_in_the_key_of_a_table_warns() {
     let field = r#"[{"field":"at","type":"int64","name":"io.debezium.time.MicroTimestamp"}]"#;
     for format in ["avro", "json"] {
@@ -329,15 +388,18 @@ fn a_rounded_time_in_the_key_of_a_table_warns() {
 #[test]
 fn a_rounded_text_in_the_key_of_a_table_warns() {
     let field = r#"[{"field":"at","type":"string","name":"io.debezium.time.ZonedTimestamp"}]"#;
-    let mut service = Service::with(&[]);
-    service.run(
-        "CREATE TABLE s (k STRUCT<at TIMESTAMP> PRIMARY KEY, n INT) \
-         WITH (kafka_topic='s', format='json', partitions=1)",
-    );
-    let mut driver = service.start("CREATE TABLE o AS SELECT * FROM s");
-    for (fraction, warns) in [("", false), (".123000", false), (".123001", true)] {
-        let key = envelope(&format!(r#"{{"at":"2026-01-31T10:00:00{fraction}Z"}}"#));
-        driver.send("s", key.replace("[]", field), r#"{"n":1}"#, 1).unwrap();
-        assert_eq!(warnings(&service).concat().contains("as STRING"), warns, "{fraction}");
+    for has_schema in [true, false] {
+        let mut service = Service::with(&[]);
+        service.run(
+            "CREATE TABLE s (k STRUCT<at TIMESTAMP> PRIMARY KEY, n INT) \
+             WITH (kafka_topic='s', format='json', partitions=1)",
+        );
+        let mut driver = service.start("CREATE TABLE o AS SELECT * FROM s");
+        for (fraction, warns) in [("", false), (".123000", false), (".123001", true)] {
+            let key = format!(r#"{{"at":"2026-01-31T10:00:00{fraction}Z"}}"#);
+            let key = if has_schema { envelope(&key).replace("[]", field) } else { key };
+            driver.send("s", key, r#"{"n":1}"#, 1).unwrap();
+            assert_eq!(warnings(&service).concat().contains("as STRING"), warns, "{fraction}");
+        }
     }
 }
