@@ -1,15 +1,19 @@
-"""Measures the SQL server: CPU beside Kafka Streams, MAX in a large group, the memory of many queries, and the time of pull queries. It judges no figure.
+"""Measures the SQL server: CPU beside Kafka Streams, its plans, MAX in a large group, the memory of many queries, and the time of pull queries. It judges no figure.
 
 Both sides run exactly once, on one thread, with their defaults. RECORDS in the environment shortens a run.
+HEADWATER_BASELINE may name another build of the server, with which the plans are compared.
 """
 import asyncio
 import json
 import os
 import re
+import statistics
 import time
 import zlib
 from functools import partial
 from pathlib import Path
+
+from confluent_kafka import Producer
 
 from brokers import kcat
 from folders import command_line
@@ -23,9 +27,8 @@ RECORDS = int(os.environ.get("RECORDS", "3000000"))
 KEYS = 1_000_000
 QUERIES = 200
 PULLS_A_SECOND, PULL_SECONDS, CONNECTIONS = 5_000, 10, 16
+RUNS = int(os.environ.get("RUNS", "3"))
 
-# Java relies on the partitions of the keys. Our default repartitions them.
-PLANS = {"in-place": "SET 'ksql.query.repartition.sources' = 'false';", "default": ""}
 INPUT = """SET 'auto.offset.reset' = 'earliest';
 CREATE STREAM input (k STRING KEY, id BIGINT, city STRING, cents BIGINT, note STRING) WITH (kafka_topic='input', value_format='json');"""
 # Workloads.java has the twins.
@@ -33,6 +36,25 @@ WORKLOADS = {
     "json-filter": "CREATE STREAM output WITH (kafka_topic='output') AS SELECT k, id, city FROM input WHERE cents >= 100;",
     "json-count": "CREATE TABLE output WITH (kafka_topic='output') AS SELECT k, COUNT(*) AS n FROM input GROUP BY k;",
 }
+TABLE_SUM = """CREATE TABLE rows (k STRING PRIMARY KEY, city STRING, cents BIGINT) WITH (kafka_topic='input', value_format='json');
+CREATE TABLE output WITH (kafka_topic='output') AS SELECT city, SUM(cents) AS cents FROM rows GROUP BY city;"""
+IN_PLACE = "SET 'ksql.query.repartition.sources' = 'false';"
+# Each query, and the setting for the plan that it would have without a sample of its keys.
+PLANNED = {
+    "json-filter": (WORKLOADS["json-filter"], "SET 'ksql.query.repartition.results' = 'true';"),
+    "json-count": (WORKLOADS["json-count"], "SET 'ksql.query.repartition.results' = 'false';"),
+    "table-sum": (TABLE_SUM, None),
+}
+
+
+def load(site, records: int, keys: int, note_bytes: int, first: int = 0) -> None:
+    """Writes records as Load.java does, with the same partitioner."""
+    producer = Producer({"bootstrap.servers": site.at, "partitioner": "murmur2_random", "linger.ms": 50,
+                         "queue.buffering.max.messages": records + 1})
+    for it in range(first, first + records):
+        value = f'{{"id":{it},"city":"city-{it % 100}","cents":{it % 1_000},"note":"{it:0{note_bytes}x}"}}'
+        producer.produce("input", value, f"key-{it * 618_031 % keys}", timestamp=site.hour_ms + it // 10)
+    equal(producer.flush(600), 0, "the unwritten records")
 
 
 def group_named(site, prefix: str) -> str:
@@ -49,16 +71,22 @@ def results(site) -> tuple[int, int]:
     return len(last), sum(zlib.crc32(f"{key} {value}".encode()) for key, value in last.items())
 
 
-def own_microseconds(site, service: str, script: str, expected: tuple[int, int]) -> float:
-    """The CPU time for each record of a query, until it has emptied its repartition topics too."""
-    with Server(site.at, service, 0) as server:
-        name = server.serving().run(script)[-1]["commandStatus"]["queryId"]
+def own_run(site, service: str, script: str, program: str | None = None) -> tuple[float, tuple[int, int]]:
+    """The microseconds of CPU for each record until a query has emptied its repartition topics too, and its results."""
+    with Server(site.at, service, 0, program=program) as server:
+        server.serving()
+        before = cpu_seconds(server)
+        name = server.run(script)[-1]["commandStatus"]["queryId"]
         group = eventually(partial(group_named, site, f"_headwater-sql-{service}query_{name}_"))
         wait_for(server, site.progress(group, "input"), RECORDS)
         server.wait_until(lambda: equal(server.run(f"EXPLAIN {name};")[0]["queryDescription"]["progress"]["lag"], 0, "the lag"))
-        seconds = cpu_seconds(server)
-        server.wait_until(lambda: equal(results(site), expected, "the results"))
-        return seconds / RECORDS * 1e6
+        seconds = cpu_seconds(server) - before
+        # A pause commits the last results.
+        server.run(f"PAUSE {name};")
+        found = results(site)
+        server.run(f"TERMINATE {name};")
+    command_line("-b", site.at, "topic", "delete", "output")
+    return seconds / RECORDS * 1e6, found
 
 
 @case
@@ -72,13 +100,34 @@ def cpu_beside_kafka_streams() -> None:
             wait_for(java, progress, RECORDS)
             java_us = (cpu_seconds(java) - before) / (RECORDS - first) * 1e6
             java.kill()
-            expected, costs = results(site), []
-            for plan, setting in PLANS.items():
-                command_line("-b", site.at, "topic", "delete", "output")
-                costs.append(own_microseconds(site, f"{workload}-{plan}", setting + INPUT + query, expected))
-                say(f"figure: {workload}, {plan}: {costs[-1]:.2f} µs of CPU a record, Java {java_us:.2f}, "
-                    f"ratio {costs[-1] / java_us:.2f}, {costs[-1] / costs[0]:.2f} times the plan in place")
+            expected = results(site)
             command_line("-b", site.at, "topic", "delete", "output")
+            own_us, found = own_run(site, workload, INPUT + query)
+            equal(found, expected, "the results")
+            say(f"figure: {workload}: {own_us:.2f} µs of CPU a record, Java {java_us:.2f}, ratio {own_us / java_us:.2f}")
+
+
+@case
+def cpu_of_the_plans() -> None:
+    """Murmur2 has placed the keys, so all plans are right. Their runs take turns."""
+    with site_with("input") as site:
+        load(site, RECORDS, min(KEYS, RECORDS // 2), 50)
+        for workload, (query, unsampled) in PLANNED.items():
+            plans: dict[str, tuple[str, str | None]] = {"in-place": (IN_PLACE, None), "default": ("", None)}
+            if unsampled:
+                plans["repartitioned"] = (unsampled, None)
+            if baseline := os.environ.get("HEADWATER_BASELINE"):
+                plans = {"baseline": ("", baseline), **plans}
+            runs = [{plan: own_run(site, f"{workload}-{plan}-{number}", setting + INPUT + query, program)
+                     for plan, (setting, program) in plans.items()} for number in range(RUNS)]
+            first = None
+            for plan in plans:
+                costs = sorted(run[plan][0] for run in runs)
+                median = statistics.median(costs)
+                first = first or median
+                say(f"figure: {workload}, {plan}: {median:.2f} µs of CPU a record ({costs[0]:.2f} to {costs[-1]:.2f}), "
+                    f"ratio {median / first:.2f}")
+            equal(len({found for run in runs for _, found in run.values()}), 1, "the count of different results")
 
 
 def measure_max(cache: str, setting: str) -> None:
@@ -86,16 +135,16 @@ def measure_max(cache: str, setting: str) -> None:
     value, costs = "id * 618031 % 1000000007", []
     for rows in (1_000, min(KEYS, RECORDS)):
         with site_with("input") as site, Server(site.at, "max", 0) as server:
-            site.load("input", rows, rows, value_bytes=2, form="json")
+            load(site, rows, rows, 2)
             name = server.serving().run(
                 f"SET 'auto.offset.reset' = 'earliest'; {setting}"
                 "CREATE TABLE input (k STRING PRIMARY KEY, id BIGINT) WITH (kafka_topic='input', value_format='json');"
                 f"CREATE TABLE output AS SELECT SUM(id) AS ids, MAX({value}) AS high FROM input;")[-1]["commandStatus"]["queryId"]
             progress = site.progress(eventually(partial(group_named, site, f"_headwater-sql-maxquery_{name}_")), "input")
             server.expect("SELECT ids FROM output;", [[sum(range(rows))]])
-            before, last = cpu_seconds(server), range(RECORDS + 1 - rows, RECORDS + 1)
-            site.load("input", RECORDS + 1, rows, value_bytes=2, form="json")
-            wait_for(server, progress, rows + RECORDS + 1)
+            before, last = cpu_seconds(server), range(RECORDS, RECORDS + rows)
+            load(site, RECORDS, rows, 2, first=rows)
+            wait_for(server, progress, rows + RECORDS)
             expected = [[sum(last), max(it * 618031 % 1000000007 for it in last)]]
             eventually(partial(server.expect, "SELECT ids, high FROM output;", expected), 900)
             costs.append((cpu_seconds(server) - before) / RECORDS * 1e6)
@@ -104,7 +153,6 @@ def measure_max(cache: str, setting: str) -> None:
 
 @case
 def max_in_a_small_and_a_large_group() -> None:
-    """In the small group, the cache merges most changes before they reach MAX."""
     measure_max("with the cache", "")
     measure_max("without a cache", "SET 'cache.max.bytes.buffering' = '0';")
 

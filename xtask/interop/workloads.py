@@ -38,9 +38,12 @@ class Site:
 
     def __init__(self, at, folder, at_end):
         self.at, self.folder, self.at_end = at, folder, at_end
-        # The optimising compiler stays on, because these programs run for long.
-        self.java = [word for word in java(self, "rust-streams") if not word.startswith("-XX:")]
         self.hour_ms = int(time.time() * 1000) // HOUR_MS * HOUR_MS - HOUR_MS
+
+    @functools.cached_property
+    def java(self):
+        # The optimising compiler stays on, because these programs run for long.
+        return [word for word in java(self, "rust-streams") if not word.startswith("-XX:")]
 
     def load(self, topic, records, keys, value_bytes=100, form="text"):
         run([*self.java, "Load", self.at, topic, *map(str, [records, keys, value_bytes, self.hour_ms]), form], timeout=600)
