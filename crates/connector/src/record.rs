@@ -62,7 +62,7 @@ pub struct Record {
     /// A record that has one must be sent with `SourceContext::send_with_templates`.
     #[doc(hidden)]
     pub template: Option<Arc<Template>>,
-    /// A source's key under its earlier schemas, from the oldest on. The first chooses the partition, and a tombstone is
+    /// A source's key under the schemas that it has had, from the oldest on. The first chooses the partition, and a tombstone is
     /// repeated for each.
     #[doc(hidden)]
     pub former_keys: Vec<Data>,

@@ -128,6 +128,11 @@ pub(super) async fn first_timestamp(
         return Ok(None);
     }
     let cluster = admin.client().cluster();
+    if cluster.topic_error(topic) == Some(ErrorCode::TopicAuthorizationFailed.code()) {
+        // The connector could not write to it either, so a transform sends its records elsewhere.
+        tracing::warn!(topic, "the connector may not describe the topic, so it counts as empty");
+        return Ok(None);
+    }
     let known = cluster.topic(topic).ok_or_else(|| Error::transient("it cannot be described"))?;
     let first = |index: &i32| (PartitionKey::new(topic, *index), OffsetSpec::Timestamp(0));
     let partitions = known.partitions.keys().map(first).collect();

@@ -158,6 +158,8 @@ pub(super) struct Outlet<'a> {
     known: BTreeSet<ByteString>,
     /// The number of partitions of each topic with former keys, and the time of that answer.
     counts: BTreeMap<ByteString, (i32, Instant)>,
+    /// The topics with a former key that has failed.
+    moved: BTreeSet<ByteString>,
     oversized: &'a Oversized,
     ledger: &'a Mutex<Ledger>,
     share: &'a Share<'a>,
@@ -173,7 +175,7 @@ impl<'a> Outlet<'a> {
         flights: mpsc::UnboundedSender<Flight<'a>>,
     ) -> Self {
         let (admin, usage) = (tolerance.config.clients.admin(), Usage::new());
-        let (encoded, known, counts) = Default::default();
+        let (encoded, known, counts, moved) = Default::default();
         Self {
             tolerance,
             pipeline,
@@ -182,6 +184,7 @@ impl<'a> Outlet<'a> {
             usage,
             known,
             counts,
+            moved,
             oversized,
             ledger,
             share,
@@ -241,12 +244,17 @@ impl<'a> Outlet<'a> {
             return Ok(records);
         }
         let transform = |mut record: Record| {
-            let former = std::mem::take(&mut record.former_keys).into_iter().filter_map(|key| {
+            let (mut former_keys, topic) = (Vec::new(), record.topic.clone());
+            for key in std::mem::take(&mut record.former_keys) {
                 let mut former = record.clone();
                 former.key = key;
-                Some(self.pipeline.transform(former).ok()??.key)
-            });
-            let (former_keys, topic) = (former.collect(), record.topic.clone());
+                match self.pipeline.transform(former) {
+                    Ok(former) => former_keys.extend(former.map(|it| it.key)),
+                    // The record's own fault has its own report.
+                    Err(_) if self.pipeline.transform(record.clone()).is_err() => {}
+                    Err(fault) => self.warn_of_former_key(&topic, &fault),
+                }
+            }
             let judge = |fault| self.tolerance.judge(&fault, &topic).map(|()| None);
             let transformed = self.pipeline.transform(record).or_else(judge).transpose()?;
             Some(transformed.map(|mut record| {
@@ -301,16 +309,37 @@ impl<'a> Outlet<'a> {
         Ok(count)
     }
 
-    /// A key that the converter rejects has no bytes, so the topic has no record with it.
-    async fn key_bytes(&mut self, topic: &str, key: &Data) -> Result<Option<Vec<u8>>, Error> {
+    /// A key that the converter rejects has no bytes.
+    async fn key_bytes(
+        &mut self,
+        topic: &ByteString,
+        key: &Data,
+    ) -> Result<Option<Vec<u8>>, Error> {
         let mut retries = Retries::default();
         loop {
             match self.pipeline.encode_key(topic, key).await {
+                Ok(bytes) => return Ok(bytes),
                 Err(fault) if fault.is_transient => {
                     self.tolerance.retry(&fault, &mut retries).await?
                 }
-                bytes => return Ok(bytes.unwrap_or_default()),
+                Err(fault) => {
+                    self.warn_of_former_key(topic, &fault);
+                    return Ok(None);
+                }
             }
+        }
+    }
+
+    fn warn_of_former_key(&mut self, topic: &ByteString, Fault { message, .. }: &Fault) {
+        if self.moved.insert(topic.clone()) {
+            let warning = format!(
+                "rows of {topic} may move to another partition, and a sink may keep the older row, because their key \
+                 fails under one of its schemas: {message}; correct that, or refill the topic and set \
+                 partition.by.first.key.schema=false"
+            );
+            let warning = self.tolerance.config.secrets.hide(&warning);
+            tracing::warn!("{warning}");
+            self.tolerance.task.status.progress.set("key_warning", warning);
         }
     }
 

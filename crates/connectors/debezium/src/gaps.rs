@@ -60,7 +60,7 @@ impl Cause {
                  the key to RESTRICT, and let the application change those rows; then {REFILL}"
             ),
             Self::Key => format!(
-                "the topic has rows of {tables} under their former key, because the key's columns have changed: \
+                "the topic has rows of {tables} under their former key, because DDL has changed the key's columns or values: \
                  give the copies the new key, {REFILL}"
             ),
             Self::KeyType => format!(
@@ -183,11 +183,11 @@ impl Gaps {
         });
     }
 
-    /// A snapshot is about to send the values of the tables in `repaired`.
-    pub(crate) fn warnings(&self, repaired: &BTreeSet<String>) -> Vec<String> {
+    /// A snapshot is about to send the values of the tables in `pending`.
+    pub(crate) fn warnings(&self, pending: &BTreeSet<String>) -> Vec<String> {
         let warnings = self.by_cause.iter().filter_map(|(cause, tables)| {
             let named =
-                tables.keys().filter(|it| *cause != Cause::Values || !repaired.contains(*it));
+                tables.keys().filter(|it| *cause != Cause::Values || !pending.contains(*it));
             let names = Vec::from_iter(named.map(String::as_str)).join(", ");
             let more = if tables.len() < TABLES_MAX { "" } else { " (the log may name more)" };
             (!names.is_empty()).then(|| cause.warning(&format!("{names}{more}")))

@@ -11,7 +11,7 @@ use headwater_formats::json::{EnvelopeReader, JsonCodec, JsonOptions};
 use headwater_formats::{FormatError, Schema, SchemaBuilder, Type, Value};
 use md5::{Digest, Md5};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The offset's field. Its first line is the version. Each further line has the ids of some tables, and then their
 /// keys' schemas from the oldest on, each after a tab. A schema is an envelope of `JsonConverter` without names.
@@ -42,7 +42,7 @@ struct History {
 impl KeySchemas {
     /// Continues with the history in the stored offset.
     pub fn load(&self, common: &Common, offset: Option<&Json>) -> Result<(), Error> {
-        if common.keeps_partitions {
+        if common.partitions_by_first_key {
             *self.0.lock() = History { is_enabled: true, ..History::load(offset)? };
         }
         Ok(())
@@ -60,6 +60,21 @@ impl KeySchemas {
         self.0.lock().tables.contains_key(&id(table))
     }
 
+    /// Makes room if the history is nearly full, by forgetting the tables that are no longer `captured`.
+    pub fn trim(&self, captured: impl Iterator<Item = impl AsRef<str>>) {
+        let mut history = self.0.lock();
+        if history.bytes() < TEXT_BYTES_MAX / 4 * 3 {
+            return;
+        }
+        let ids: BTreeSet<_> = captured.map(|it| id(it.as_ref())).collect();
+        let (tables, lists) =
+            (std::mem::take(&mut history.tables), std::mem::take(&mut history.lists));
+        history.text = None;
+        for (id, place) in tables.into_iter().filter(|it| ids.contains(&it.0)) {
+            history.insert(id, lists.get(place).cloned().unwrap_or_default());
+        }
+    }
+
     /// The source passes each offset through this method.
     pub fn store(&self, offset: &mut Json) {
         let mut history = self.0.lock();
@@ -68,7 +83,8 @@ impl KeySchemas {
         }
     }
 
-    /// Notes a schema of the table's key. Returns the earlier ones that can hold its values, with today's names.
+    /// Notes a schema of the table's key. If it has had others, this returns all that can hold its values, from the
+    /// oldest on and with today's names.
     pub(crate) fn note(&self, table: &str, key: &Schema) -> Result<Vec<Schema>, Error> {
         let mut history = self.0.lock();
         if !history.is_enabled {
@@ -81,8 +97,11 @@ impl KeySchemas {
         if known().all(|it| it != own) {
             history.insert(id, format!("{list}\t{own}"));
         }
-        let earlier = known().take_while(|it| *it != own).filter_map(decode);
-        Ok(earlier.filter_map(|it| with_names(&it, key)).collect())
+        // The key may have returned to an earlier schema, so the later ones need their tombstones too.
+        let form =
+            |it: &str| if it == own { Some(key.clone()) } else { with_names(&decode(it)?, key) };
+        let all: Vec<_> = known().filter_map(form).collect();
+        Ok(if all.iter().all(|it| it == key) { Vec::new() } else { all })
     }
 }
 
@@ -105,11 +124,16 @@ impl History {
         load_field(offset, FIELD, parse).map(Option::unwrap_or_default)
     }
 
+    fn bytes(&self) -> usize {
+        let lists: usize = self.lists.iter().map(|it| it.len() + 1).sum();
+        VERSION.len() + lists + self.tables.len() * ID_DIGITS
+    }
+
     fn insert(&mut self, id: String, list: String) {
         let place = self.lists.iter().position(|it| *it == list);
-        let lists = self.lists.iter().chain(place.is_none().then_some(&list));
-        let bytes = lists.map(|it| it.len() + 1).sum::<usize>() + self.tables.len() * ID_DIGITS;
-        if VERSION.len() + bytes + ID_DIGITS <= TEXT_BYTES_MAX {
+        let more = place.map_or(list.len() + 1, |_| 0)
+            + if self.tables.contains_key(&id) { 0 } else { ID_DIGITS };
+        if self.bytes() + more <= TEXT_BYTES_MAX {
             self.tables.insert(id, place.unwrap_or(self.lists.len()));
             self.lists.extend(place.is_none().then_some(list));
             self.text = None;
@@ -222,15 +246,19 @@ mod tests {
             keys.note("s.a", schema).unwrap();
         }
         let earlier = keys.note("s.a", &long).unwrap();
-        assert_eq!(earlier, [small.clone(), int]);
-        assert_eq!(keys.note("s.a", &small).unwrap(), []);
+        assert_eq!(earlier, [small.clone(), int, long.clone()]);
+        assert_eq!(keys.note("s.a", &small).unwrap(), earlier);
+        assert_eq!(keys.note("s.a", &text).unwrap(), []);
         assert_eq!(keys.note("s.b", &long).unwrap(), []);
         let forms = |id: i64| {
             let key = Value::Struct(vec![id.into()]);
             Vec::from_iter(earlier.iter().filter_map(|it| convert(&key, it)).map(|it| it.value))
         };
-        assert_eq!(forms(7), [Value::Int16(7), Value::Int32(7)].map(|it| Value::Struct(vec![it])));
-        assert_eq!([forms(1 << 20).len(), forms(1 << 40).len()], [1, 0]);
+        assert_eq!(
+            forms(7),
+            [Value::Int16(7), Value::Int32(7), Value::Int64(7)].map(|it| Value::Struct(vec![it]))
+        );
+        assert_eq!([forms(1 << 20).len(), forms(1 << 40).len()], [2, 1]);
     }
 
     #[test]
@@ -246,5 +274,8 @@ mod tests {
         let (keys, offset) = restart(&keys);
         assert!(offset[FIELD].as_str().unwrap().len() <= TEXT_BYTES_MAX);
         assert!(keys.has("t2500") && !keys.has("t2999"));
+        keys.trim(["t7"].into_iter());
+        keys.note("t2999", &int).unwrap();
+        assert_eq!(["t7", "t8", "t2999"].map(|it| restart(&keys).0.has(it)), [true, false, true]);
     }
 }

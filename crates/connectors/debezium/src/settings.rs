@@ -61,9 +61,16 @@ const KEEPS_PARTITIONS: Setting = Setting::flag(
 .or("true");
 const SNAPSHOTS_AFTER_DDL: Setting = Setting::flag(
     "snapshot.after.ddl",
-    "An incremental snapshot sends a table again after DDL has filled or converted a column. With the outbox transform the default is `false`.",
+    "An incremental snapshot sends a table again after DDL has filled or converted a column. The default is `false` with the outbox transform, and for a connector whose offset began with Debezium or with release 0.1.2 or older.",
 )
 .or("true");
+const DDL_ROWS_MAX: Setting = Setting::new(
+    "snapshot.after.ddl.rows.max",
+    Kind::Long,
+    "A table with a greater estimate of its rows gets a warning instead of that snapshot.",
+)
+.between(0, i64::MAX)
+.or("1000000");
 const SNAPSHOT_TABLES: Setting = Setting::list(
     "snapshot.include.collection.list",
     "Regular expressions for the captured tables that a snapshot reads. The default is all.",
@@ -173,6 +180,7 @@ pub const COMMON: &[Setting] = &[
     KEY_COLUMNS,
     KEEPS_PARTITIONS,
     SNAPSHOTS_AFTER_DDL,
+    DDL_ROWS_MAX,
     SNAPSHOT_TABLES,
     OVERRIDDEN,
     OVERRIDE,
@@ -233,8 +241,10 @@ pub struct Common {
     pub columns: Filter,
     pub masks: Masks,
     keys: Vec<(Patterns, Vec<Patterns>)>,
-    pub(crate) keeps_partitions: bool,
-    snapshots_after_ddl: bool,
+    pub(crate) partitions_by_first_key: bool,
+    /// `None` leaves it to the connector's age.
+    pub(crate) snapshots_after_ddl: Option<bool>,
+    pub(crate) ddl_rows_max: u64,
     snapshot_tables: Patterns,
     overrides: Vec<(String, String)>,
     skipped: Vec<String>,
@@ -287,13 +297,18 @@ impl Common {
         crate::incremental::check_channels(settings)?;
         let millis = |setting| Duration::from_millis(settings.number(setting).unsigned_abs());
         let heartbeat = millis(HEARTBEAT);
+        let given = settings.given();
         let has_transform = |class: &str| {
-            let mut given = settings.given().iter();
-            given.any(|(name, it)| name.ends_with(".type") && it.trim().ends_with(class))
+            let aliases = given.get("transforms").into_iter().flat_map(|it| it.split(','));
+            let mut classes =
+                aliases.filter_map(|it| given.get(&format!("transforms.{}.type", it.trim())));
+            classes.any(|it| it.trim().ends_with(class))
         };
-        // A snapshot would publish the events in an outbox again.
-        let spares_outbox = has_transform("EventRouter")
-            && !settings.given().contains_key(SNAPSHOTS_AFTER_DDL.name);
+        let snapshots_after_ddl = match given.get(SNAPSHOTS_AFTER_DDL.name) {
+            Some(text) if !text.trim().is_empty() => Some(settings.flag(SNAPSHOTS_AFTER_DDL)),
+            // A snapshot would publish the events in an outbox again.
+            _ => has_transform("EventRouter").then_some(false),
+        };
         Ok(Self {
             prefix: prefix.into(),
             delimiter: delimiter.to_owned(),
@@ -302,8 +317,10 @@ impl Common {
             masks: Masks::new(settings)?,
             keys: keys(settings.text(KEY_COLUMNS))?,
             // That transform ignores the former keys, so a new type needs the warning.
-            keeps_partitions: settings.flag(KEEPS_PARTITIONS) && !has_transform("ValueToKey"),
-            snapshots_after_ddl: settings.flag(SNAPSHOTS_AFTER_DDL) && !spares_outbox,
+            partitions_by_first_key: settings.flag(KEEPS_PARTITIONS)
+                && !has_transform("ValueToKey"),
+            snapshots_after_ddl,
+            ddl_rows_max: settings.number(DDL_ROWS_MAX).unsigned_abs(),
             snapshot_tables: Patterns::parse(SNAPSHOT_TABLES.name, settings.text(SNAPSHOT_TABLES))?,
             overrides: overrides(settings)?,
             skipped,
@@ -341,11 +358,6 @@ impl Common {
 
     pub fn is_in_snapshot(&self, table: &str) -> bool {
         self.snapshot_tables.is_empty() || self.snapshot_tables.matches(table)
-    }
-
-    /// Whether the source sends a table again after DDL has changed its values, if its mode has snapshots.
-    pub fn snapshots_after_ddl(&self, table: &str) -> bool {
-        self.snapshots_after_ddl && self.is_in_snapshot(table)
     }
 
     /// The person's own query for the snapshot of a table.

@@ -29,7 +29,7 @@ pub struct Table {
     pub topic: ByteString,
     pub envelope: Schema,
     key: Option<(Schema, Vec<usize>)>,
-    /// The earlier schemas of the key, from the oldest on.
+    /// The schemas that the key has had, from the oldest on. It is empty until the first change.
     former_keys: Vec<Schema>,
     /// `None` if the value has each column as it is.
     fields: Option<Vec<Field>>,
@@ -99,7 +99,7 @@ impl Table {
         Data::new(schema.clone(), Value::Struct(values.collect()))
     }
 
-    /// The key under each earlier schema that can hold it.
+    /// The key under each of those schemas that can hold it.
     pub(crate) fn former_keys(&self, key: &Data) -> Vec<Data> {
         self.former_keys.iter().filter_map(|it| keys::convert(&key.value, it)).collect()
     }

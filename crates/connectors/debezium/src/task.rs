@@ -14,6 +14,9 @@ pub const BATCH_RECORDS_MAX: usize = 512;
 pub const BATCH_BYTES_MAX: usize = 512 << 10;
 /// The status shows no more warnings from [`Warnings::add`].
 const WARNINGS_MAX: usize = 20;
+/// The offset's field for a connector that has sent snapshots after DDL from its start. The consumers of an older one
+/// may not expect them.
+const SNAPSHOTS_FIELD: &str = "headwater_snapshots_after_ddl";
 
 /// Logs each warning once, and shows it in the status as `table_warnings`.
 pub struct Warnings<'a> {
@@ -26,8 +29,10 @@ struct Shown {
     current: Vec<String>,
     gaps: Gaps,
     /// The tables with outdated values that a snapshot is about to send. They need no warning.
-    repaired: BTreeSet<String>,
+    pending: BTreeSet<String>,
     added: BTreeSet<String>,
+    /// The offset has [`SNAPSHOTS_FIELD`].
+    has_snapshots_field: bool,
     /// The records with a placeholder since the task's start.
     placeholders: u64,
 }
@@ -74,7 +79,18 @@ impl<'a> Warnings<'a> {
 
     /// The source passes each offset through this method.
     pub fn store_gaps(&self, offset: &mut Json) {
-        self.shown.lock().gaps.store(offset);
+        let shown = self.shown.lock();
+        shown.gaps.store(offset);
+        if let Some(fields) = offset.as_object_mut().filter(|_| shown.has_snapshots_field) {
+            fields.insert(SNAPSHOTS_FIELD.to_owned(), true.into());
+        }
+    }
+
+    /// A source that sends snapshots after DDL calls it at its start, after [`load_gaps`](Self::load_gaps).
+    pub fn load_snapshots<R>(&self, offset: Option<&Json>, snapshots: &Incremental<R>) {
+        self.shown.lock().has_snapshots_field =
+            offset.is_none_or(|it| it.get(SNAPSHOTS_FIELD).is_some());
+        self.follow(snapshots);
     }
 
     /// Logs and counts a change that no record shows. The warning stays until the topic is repaired.
@@ -97,9 +113,21 @@ impl<'a> Warnings<'a> {
         }
     }
 
-    /// DDL has changed the values of a table, so a snapshot sends it again. The warning comes only if that fails.
-    pub fn repair_values<R>(&self, table: &str, snapshots: &mut Incremental<R>) {
-        if !snapshots.add(table) {
+    /// DDL has changed the values of a table with about so many rows. A snapshot sends it again if the settings allow
+    /// that, and the warning then comes only if the snapshot fails.
+    pub fn repair_values<R>(
+        &self,
+        common: &Common,
+        (table, rows): (&str, u64),
+        snapshots: &mut Incremental<R>,
+    ) {
+        let is_on =
+            common.snapshots_after_ddl.unwrap_or_else(|| self.shown.lock().has_snapshots_field);
+        if !(is_on
+            && rows <= common.ddl_rows_max
+            && common.is_in_snapshot(table)
+            && snapshots.add(table))
+        {
             return self.note_gap(table, Cause::Values);
         }
         let connector = self.context.name();
@@ -115,16 +143,16 @@ impl<'a> Warnings<'a> {
     /// The source calls it after each change of its snapshots.
     pub fn follow<R>(&self, snapshots: &Incremental<R>) {
         let mut shown = self.shown.lock();
-        let (repaired, left): (BTreeSet<_>, _) =
+        let (pending, left): (BTreeSet<_>, _) =
             shown.gaps.tables(Cause::Values).cloned().partition(|it| snapshots.will_send(it));
-        for table in left.intersection(&shown.repaired) {
+        for table in left.intersection(&shown.pending) {
             tracing::warn!(connector = self.context.name(), "{}", Cause::Values.warning(table));
             self.context
                 .progress()
                 .count_dropped(1, format_args!("no record shows a change of {table}"));
         }
-        if repaired != shown.repaired {
-            shown.repaired = repaired;
+        if pending != shown.pending {
+            shown.pending = pending;
             self.show(&shown);
         }
     }
@@ -190,9 +218,9 @@ impl<'a> Warnings<'a> {
         Ok(())
     }
 
-    fn show(&self, Shown { current, gaps, repaired, added, .. }: &Shown) {
+    fn show(&self, Shown { current, gaps, pending, added, .. }: &Shown) {
         let all =
-            current.iter().cloned().chain(gaps.warnings(repaired)).chain(added.iter().cloned());
+            current.iter().cloned().chain(gaps.warnings(pending)).chain(added.iter().cloned());
         let all: Vec<_> = all.collect();
         self.context.progress().set("table_warnings", (!all.is_empty()).then_some(all));
     }

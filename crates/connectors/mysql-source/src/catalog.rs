@@ -43,6 +43,18 @@ pub(crate) async fn tables(session: &mut Session, config: &Config) -> Result<Vec
     Ok(tables)
 }
 
+/// The estimated rows of one table.
+pub(crate) async fn estimate(session: &mut Session, name: &Name) -> Result<u64, Fault> {
+    let sql = "select cast(coalesce(max(table_rows), 0) as char) from information_schema.tables \
+        where table_schema = ? and table_name = ?";
+    let mut rows = session.select(sql, &[name.database.as_str(), name.table.as_str()]).await?;
+    let mut estimate = 0;
+    while let Some(row) = rows.next().await?.map(Row::new) {
+        estimate = row.number(0);
+    }
+    Ok(estimate)
+}
+
 /// The estimated rows of each table. The server may have to open each table for it.
 pub(crate) async fn estimates(session: &mut Session) -> Result<BTreeMap<Name, u64>, Fault> {
     let sql = format!("select table_schema, table_name, table_rows from {BASE_TABLES}");

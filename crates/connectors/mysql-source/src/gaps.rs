@@ -1,6 +1,5 @@
 //! Notes a gap for each statement that changes a captured table's rows without an event for them.
 
-use crate::cascades;
 use crate::column::{Definition, Kind};
 use crate::name::Name;
 use crate::schema::Alteration;
@@ -9,6 +8,7 @@ use crate::settings::SnapshotMode;
 use crate::sql::{Clause, Ddl, Dialect, Parser};
 use crate::tables::Tables;
 use crate::task::Task;
+use crate::{cascades, catalog};
 use headwater_connector::{Error, Json};
 use headwater_debezium::gaps::{Cause, load_field};
 use headwater_debezium::keys::is_convertible;
@@ -33,8 +33,8 @@ pub(crate) struct Gaps {
     dropped: Vec<String>,
     /// The tables that were created in this run, and have had no row.
     empty: BTreeSet<Name>,
-    /// The full names of the tables whose values the last statement has changed. The stream sends them again.
-    pub outdated: Vec<String>,
+    /// The tables whose values the last statement has changed, with their estimated rows. The stream sends them again.
+    pub outdated: Vec<(String, u64)>,
 }
 
 impl Gaps {
@@ -159,10 +159,10 @@ impl Gaps {
         let schema = |kind: &Kind| kind.schema(task.config).ok()?.build().ok();
         let has_same_names =
             old_key.iter().map(|it| &it.name).eq(new_key.iter().map(|it| &it.name));
-        let keeps_partitions = task.keys.has(&name.to_string());
+        let stays_in_partition = task.keys.has(&name.to_string());
         let has_new_type = old_key.iter().zip(&new_key).any(|(old, new)| {
             match (schema(&old.kind), schema(&new.kind)) {
-                (Some(old), Some(new)) if keeps_partitions => !is_convertible(&old, &new),
+                (Some(old), Some(new)) if stays_in_partition => !is_convertible(&old, &new),
                 (old, new) => old != new,
             }
         });
@@ -173,15 +173,20 @@ impl Gaps {
             self.note(task, name, Cause::KeyType);
         }
         let changed = alteration.changed_columns(|it| self.dropped.contains(&full(it)));
-        if changed.into_iter().any(|it| common.columns.allows(&full(it)))
+        // A snapshot would add the new keys to the old ones.
+        if has_same_names && new_key.iter().any(|it| changed.contains(&it.name.as_str())) {
+            if !has_new_type {
+                self.note(task, name, Cause::Key);
+            }
+        } else if changed.into_iter().any(|it| common.columns.allows(&full(it)))
             && has_rows(task, spare, name).await?
         {
             use SnapshotMode::{Always, Initial, WhenNeeded};
-            match matches!(task.config.snapshot, Always | Initial | WhenNeeded) {
-                true if common.snapshots_after_ddl(&name.to_string()) => {
-                    self.outdated.push(name.to_string())
-                }
-                _ => self.note(task, name, Cause::Values),
+            if matches!(task.config.snapshot, Always | Initial | WhenNeeded) {
+                let rows = catalog::estimate(spare.get(task).await?, name).await?;
+                self.outdated.push((name.to_string(), rows));
+            } else {
+                self.note(task, name, Cause::Values);
             }
         }
         alteration.dropped_columns().for_each(|it| self.remember(full(it)));

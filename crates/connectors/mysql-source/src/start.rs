@@ -55,8 +55,9 @@ pub(crate) async fn run(config: &Config, context: &dyn SourceContext) -> Result<
     }
     let gaps = Gaps::load(offset.as_ref())?;
     task.warnings.load_gaps(offset.as_ref())?;
-    task.warnings.follow(&incremental);
+    task.warnings.load_snapshots(offset.as_ref(), &incremental);
     task.keys.load(&config.common, offset.as_ref())?;
+    task.keys.trim(listed.iter().map(|it| it.name.to_string()));
     task.warnings.retain_gaps(|table| {
         let split = |(place, _)| Some(Name::new(table.get(..place)?, table.get(place + 1..)?));
         table.match_indices('.').filter_map(split).any(|it| config.captures(&it))

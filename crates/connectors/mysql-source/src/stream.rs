@@ -230,8 +230,12 @@ impl Stream<'_> {
         self.tables.apply(task, &mut self.spare, ddl, &self.changes.event_end).await?;
         self.gaps.ddl(task, &mut self.spare, (&query.sql, ddl), (&before, &self.tables)).await?;
         names.iter().for_each(|it| self.chunks.forget(it));
-        for table in self.gaps.outdated.drain(..) {
-            task.warnings.repair_values(&table, &mut self.chunks.incremental);
+        for (table, rows) in self.gaps.outdated.drain(..) {
+            task.warnings.repair_values(
+                &config.common,
+                (&table, rows),
+                &mut self.chunks.incremental,
+            );
         }
         if names.iter().any(|it| !it.table.is_empty() && config.captures(it)) {
             task.note_table();

@@ -70,6 +70,8 @@ pub(crate) struct Leaf {
     pub attach_xid: Option<u32>,
     /// It stores values out of line, and the log lacks its old rows.
     pub has_large_values: bool,
+    /// An estimate from the statistics.
+    pub rows: u64,
 }
 
 /// A change that leaves a gap in the topic, if the table had rows.

@@ -198,12 +198,7 @@ impl Snapshot<'_> {
         self.batch_bytes = 0;
         let offset = self.position.snapshot_offset(self.origin.micros);
         let send = self.task.send(std::mem::take(&mut self.emitter.records), self.position, offset);
-        tokio::time::timeout(STALL_MAX, send).await.map_err(|_| {
-            Error::transient(format!(
-                "the snapshot has ended its transaction after {} minutes without progress, and will start again",
-                STALL_MAX.as_secs() / 60
-            ))
-        })??;
+        unless_stalled(send).await?;
         self.show();
         Ok(())
     }
@@ -215,6 +210,18 @@ impl Snapshot<'_> {
         });
         self.task.context.progress().set("snapshot", progress);
     }
+}
+
+/// Waits for the worker while the snapshot's transaction is open.
+pub(crate) async fn unless_stalled(
+    work: impl Future<Output = Result<(), Error>>,
+) -> Result<(), Error> {
+    tokio::time::timeout(STALL_MAX, work).await.map_err(|_| {
+        Error::transient(format!(
+            "the snapshot has ended its transaction after {} minutes without progress, and will start again",
+            STALL_MAX.as_secs() / 60
+        ))
+    })?
 }
 
 /// Releases the last table and locks this one. Returns false, without a lock, if DDL has changed the table since the
@@ -252,10 +259,23 @@ async fn lock(wire: &mut Wire, table: &Listed) -> Result<bool, Error> {
 }
 
 /// Notes the schema of each table's key, because DDL may change it before the table's next record.
-pub(crate) async fn note_keys(task: &Task<'_>, wire: &mut Wire) -> Result<(), Error> {
-    for group in partitions::streamed(wire, task.config).await?.chunks(GROUP_TABLES_MAX) {
-        let oids: Vec<_> = group.iter().map(|table| table.oid).collect();
-        let (definitions, types) = define(task, wire, &oids).await?;
+pub(crate) async fn note_keys(task: &Task<'_>, tables: &[Listed]) -> Result<(), Error> {
+    for group in tables.chunks(GROUP_TABLES_MAX) {
+        let (oids, mut wire) =
+            (Vec::from_iter(group.iter().map(|table| table.oid)), task.borrow().await?);
+        // A definition waits for a locked table, and the stream must not.
+        wire.query("begin read only; set local lock_timeout = '1s'").await?;
+        let (definitions, types) = match define(task, &mut wire, &oids).await {
+            Err(error) if has_state(&error, "55P03") => {
+                tracing::info!(
+                    "a table is locked, so the task notes some keys only with their first records"
+                );
+                continue;
+            }
+            outcome => outcome?,
+        };
+        wire.query("commit").await?;
+        task.give_back(wire);
         for (table, mut definition) in group.iter().zip(definitions) {
             let name = table.full_name();
             definition.columns.retain(|it| {

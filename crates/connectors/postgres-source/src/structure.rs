@@ -108,7 +108,8 @@ impl Structures {
                     where x.indrelid = c.oid order by age(i.xmin) desc limit 1), c.xmin), \
                 nullif(attached, (select xmin from pg_type where oid = c.reltype)), \
                 c.relreplident <> 'f' and (select reltuples > 0 or pg_stat_get_live_tuples(oid) > 0 \
-                    from pg_class where oid = c.reltoastrelid) \
+                    from pg_class where oid = c.reltoastrelid), \
+                greatest(c.reltuples::int8, pg_stat_get_live_tuples(c.oid), 0) \
             from tree join pg_class c on c.oid = tree.oid join pg_namespace n on n.oid = c.relnamespace \
             where c.relkind = 'r'"
         );
@@ -120,6 +121,7 @@ impl Structures {
                 file_xid: row.parse(5)?,
                 attach_xid: row.parse(6).ok(),
                 has_large_values: row.flag(7),
+                rows: row.parse(8)?,
             });
         }
         Ok(())
@@ -163,7 +165,7 @@ impl Structures {
         tables: &[&Listed],
         newest: u32,
     ) -> Result<(), Error> {
-        let mut gaps = BTreeSet::new();
+        let mut gaps = BTreeMap::new();
         for table in tables {
             let Some(now) = self.by_oid.get(&table.oid) else { continue };
             let suspects = task.fingerprints.lock().compare(table.oid, now);
@@ -174,21 +176,23 @@ impl Structures {
                     continue;
                 }
                 // One statement may attach many partitions or add many columns.
-                let gap = (table.full_name(), cause(&suspect));
-                if !gaps.contains(&gap) && confirm(wire, task.config, table, suspect).await? {
-                    gaps.insert(gap);
+                let gap = (table.full_name(), cause(&suspect, now));
+                if !gaps.contains_key(&gap) && confirm(wire, task.config, table, suspect).await? {
+                    gaps.insert(gap, now.leaves.iter().map(|it| it.rows).sum::<u64>());
                 }
             }
         }
         task.fingerprints.lock().update(&self.by_oid, newest);
         let names: BTreeSet<_> = tables.iter().map(|it| it.full_name()).collect();
         task.warnings.retain_gaps(|table| names.contains(table));
-        for (table, cause) in gaps {
-            if cause == Cause::Values
-                && task.config.snapshot != SnapshotMode::NoData
-                && task.config.common.snapshots_after_ddl(&table)
-            {
-                task.warnings.repair_values(&table, &mut task.incremental.lock());
+        task.keys.trim(names.iter());
+        for ((table, cause), rows) in gaps {
+            if cause == Cause::Values && task.config.snapshot != SnapshotMode::NoData {
+                task.warnings.repair_values(
+                    &task.config.common,
+                    (&table, rows),
+                    &mut task.incremental.lock(),
+                );
             } else {
                 task.warnings.note_gap(&table, cause);
             }
@@ -197,10 +201,12 @@ impl Structures {
     }
 }
 
-fn cause(suspect: &Suspect<'_>) -> Cause {
+fn cause(suspect: &Suspect<'_>, now: &Structure) -> Cause {
     match suspect {
         Suspect::Key => Cause::Key,
         Suspect::KeyType { .. } => Cause::KeyType,
+        // A snapshot would add the new keys to the old ones.
+        Suspect::Values(column, _) if now.key.contains(&column.name) => Cause::Key,
         Suspect::Values(..) => Cause::Values,
         Suspect::RemovedLeaf | Suspect::AttachedLeaf(..) | Suspect::RewrittenLeaf(_) => {
             Cause::Partition

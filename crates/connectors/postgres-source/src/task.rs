@@ -11,7 +11,7 @@ use crate::restore::{self, LastCommit};
 use crate::settings::{Config, SnapshotMode};
 use crate::watch::{self, Phase};
 use crate::wire::{Wire, has_state};
-use crate::{audit, publication, rights, slot, snapshot, stream};
+use crate::{audit, partitions, publication, rights, slot, snapshot, stream};
 use headwater_connector::{Batch, Error, Json, Record, SourceContext};
 use headwater_debezium::envelope::{now_nanos, source_block, source_schema};
 use headwater_debezium::incremental::{Incremental, MARK};
@@ -25,6 +25,7 @@ use tokio::time::sleep;
 
 /// The value of `source.connector`.
 pub(crate) const CONNECTOR: &str = "postgresql";
+const AWAITS_OFFSET: &str = "it waits until Kafka has stored its first offset";
 
 pub(crate) struct Task<'a> {
     pub config: &'a Config,
@@ -114,7 +115,7 @@ impl<'a> Task<'a> {
             return snapshot::run(self, &mut wire, Position::at(now)).await;
         }
         self.warnings.load_gaps(offset)?;
-        self.warnings.follow(&self.incremental.lock());
+        self.warnings.load_snapshots(offset, &self.incremental.lock());
         self.keys.load(&config.common, offset)?;
         let (mut wire, position, takes_snapshot) = self.start(stored, offset).await?;
         if takes_snapshot {
@@ -123,7 +124,9 @@ impl<'a> Task<'a> {
                 if self.keys.is_new() {
                     let first = position.snapshot_offset(now_nanos() / 1000);
                     let first = self.complete(position, first).await?;
-                    self.context.store_offset(config.partition(), first).await?;
+                    self.context.progress().set("snapshot", AWAITS_OFFSET);
+                    snapshot::unless_stalled(self.context.store_offset(config.partition(), first))
+                        .await?;
                 }
                 snapshot::run(self, &mut wire, position).await?;
                 sleep(config.common.streaming_delay).await;
@@ -227,9 +230,12 @@ impl<'a> Task<'a> {
         publication::prepare(&mut admin, config).await?;
         audit::run(self, &mut admin).await?;
         if self.keys.is_new() {
-            snapshot::note_keys(self, &mut admin).await?;
+            let tables = partitions::streamed(&mut admin, config).await?;
+            self.give_back(admin);
+            snapshot::note_keys(self, &tables).await?;
+        } else {
+            self.give_back(admin);
         }
-        self.give_back(admin);
         if plan.takes_snapshot {
             wire.query(snapshot::BEGIN).await?;
         }
@@ -252,7 +258,7 @@ impl<'a> Task<'a> {
 
     /// A new slot or a longer log may hide the gap from the next start, so Kafka must first store that a snapshot is due.
     async fn store_need_of_snapshot(&self, lsn: u64) -> Result<(), Error> {
-        self.context.progress().set("snapshot", "it waits until Kafka has stored its first offset");
+        self.context.progress().set("snapshot", AWAITS_OFFSET);
         let position = Position::at(lsn);
         self.send(Vec::new(), position, position.snapshot_offset(now_nanos() / 1000)).await?;
         let partition = self.config.partition();

@@ -55,6 +55,10 @@ const MIGRATIONS: &[(&str, &str)] = &[
     ),
     ("alter table @ drop primary key, add primary key (id, n)", KEY),
     ("alter table @ rename column id to code", KEY),
+    (
+        "create table @_k (at datetime(3) primary key); insert into @_k values ('2020-01-01 00:00:00.123'); alter table @_k modify at datetime(1)",
+        KEY,
+    ),
     ("alter table @ modify id bigint", ""),
     ("alter table @ modify id decimal(12)", "new type"),
     ("alter table @ add c int default 1", VALUES),

@@ -48,6 +48,7 @@ const MIGRATIONS: &[(&str, &str)] = &[
     ("truncate @", "TRUNCATE"),
     ("alter table @ drop constraint @_pkey, add primary key (id, n)", KEY),
     ("alter table @ rename id to code", KEY),
+    ("alter table @ alter id type int using id + 1000", KEY),
     ("alter table @ alter id type bigint", ""),
     ("alter table @ alter id type numeric(12)", "new type"),
     ("alter table @ add c int default 1; alter table @ alter n type bigint; vacuum full @", VALUES),
@@ -289,4 +290,34 @@ async fn a_snapshot_follows_a_new_default_and_knows_the_former_key() {
     // A table without a key can have no incremental snapshot.
     assert_eq!(worker.warnings().lines().count(), 1);
     assert_says(&worker.warnings(), &["outdated values of public.bare,"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_snapshot_after_ddl_needs_a_small_table_and_a_new_connector_or_the_setting() {
+    let outbox = [("transforms", "a"), ("transforms.a.type", "EventRouter")];
+    let cases: [(&[(&str, &str)], bool, bool); 4] = [
+        (&[], true, false),
+        (&[("snapshot.after.ddl", "true")], true, true),
+        (&[("snapshot.after.ddl.rows.max", "2")], false, false),
+        (&outbox, false, false),
+    ];
+    let database = Database::start(&[]).await;
+    run_each(&database, &format!("{PLAIN}; {ROWS}; analyze @"), "t").await;
+    for (index, (more, is_older, sends)) in cases.into_iter().enumerate() {
+        let slot = format!("slot{index}");
+        let worker = database.worker(&[more, &[("slot.name", slot.as_str())]].concat());
+        worker.drain().await;
+        worker.take();
+        if is_older {
+            let mut state = worker.state.lock();
+            let fields = state.offset.as_mut().unwrap().as_object_mut().unwrap();
+            fields.remove("headwater_snapshots_after_ddl").unwrap();
+        }
+        database.run(&format!("alter table t add c{index} int default 7")).await;
+        let has_records = || !worker.state.lock().records.is_empty();
+        let has_ended = async || has_records() || worker.warnings().contains(VALUES);
+        worker.during(until("a snapshot or a warning", has_ended)).await;
+        assert_eq!(has_records(), sends, "{more:?}");
+    }
 }
