@@ -1,7 +1,6 @@
 """Measures the SQL server: CPU beside Kafka Streams, its plans, MAX in a large group, the memory of many queries, and the time of pull queries. It judges no figure.
 
 Both sides run exactly once, on one thread, with their defaults. RECORDS in the environment shortens a run.
-HEADWATER_BASELINE may name another build of the server, with which the plans are compared.
 """
 import asyncio
 import json
@@ -38,7 +37,9 @@ WORKLOADS = {
 }
 TABLE_SUM = """CREATE TABLE rows (k STRING PRIMARY KEY, city STRING, cents BIGINT) WITH (kafka_topic='input', value_format='json');
 CREATE TABLE output WITH (kafka_topic='output') AS SELECT city, SUM(cents) AS cents FROM rows GROUP BY city;"""
-IN_PLACE = "SET 'ksql.query.repartition.sources' = 'false';"
+# The plan and the aggregates of ksqlDB.
+IN_PLACE = """SET 'ksql.query.repartition.sources' = 'false'; SET 'ksql.query.standard.aggregates' = 'false';
+SET 'ksql.query.overflow.wraps' = 'true';"""
 # Each query, and the setting for the plan that it would have without a sample of its keys.
 PLANNED = {
     "json-filter": (WORKLOADS["json-filter"], "SET 'ksql.query.repartition.results' = 'true';"),
@@ -71,9 +72,9 @@ def results(site) -> tuple[int, int]:
     return len(last), sum(zlib.crc32(f"{key} {value}".encode()) for key, value in last.items())
 
 
-def own_run(site, service: str, script: str, program: str | None = None) -> tuple[float, tuple[int, int]]:
+def own_run(site, service: str, script: str) -> tuple[float, tuple[int, int]]:
     """The microseconds of CPU for each record until a query has emptied its repartition topics too, and its results."""
-    with Server(site.at, service, 0, program=program) as server:
+    with Server(site.at, service, 0) as server:
         server.serving()
         before = cpu_seconds(server)
         name = server.run(script)[-1]["commandStatus"]["queryId"]
@@ -113,13 +114,9 @@ def cpu_of_the_plans() -> None:
     with site_with("input") as site:
         load(site, RECORDS, min(KEYS, RECORDS // 2), 50)
         for workload, (query, unsampled) in PLANNED.items():
-            plans: dict[str, tuple[str, str | None]] = {"in-place": (IN_PLACE, None), "default": ("", None)}
-            if unsampled:
-                plans["repartitioned"] = (unsampled, None)
-            if baseline := os.environ.get("HEADWATER_BASELINE"):
-                plans = {"baseline": ("", baseline), **plans}
-            runs = [{plan: own_run(site, f"{workload}-{plan}-{number}", setting + INPUT + query, program)
-                     for plan, (setting, program) in plans.items()} for number in range(RUNS)]
+            plans = {"in-place": IN_PLACE, "default": ""} | ({"repartitioned": unsampled} if unsampled else {})
+            runs = [{plan: own_run(site, f"{workload}-{plan}-{number}", setting + INPUT + query) for plan, setting in plans.items()}
+                    for number in range(RUNS)]
             first = None
             for plan in plans:
                 costs = sorted(run[plan][0] for run in runs)

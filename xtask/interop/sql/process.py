@@ -13,10 +13,10 @@ from registry.process import Registry
 class Server(Registry):
     """One process with a port and a state folder of its own."""
 
-    def __init__(self, brokers: str, service: str, number: int, *settings: str, program: str | None = None) -> None:
+    def __init__(self, brokers: str, service: str, number: int, *settings: str) -> None:
         self.port, self.state = FIRST_PORT + 20 + number, tempfile.TemporaryDirectory()
         self.url = f"http://127.0.0.1:{self.port}"
-        self.command = [program or os.environ["HEADWATER_PLATFORM"], "sql", "--bootstrap-server", brokers, "--listen", self.url]
+        self.command = [os.environ["HEADWATER_PLATFORM"], "sql", "--bootstrap-server", brokers, "--listen", self.url]
         own = [f"ksql.service.id={service}", f"ksql.streams.state.dir={self.state.name}", "ksql.internal.topic.replicas=1"]
         self.command += [word for setting in [*own, *settings] for word in ("--set", setting)]
         self.start()
