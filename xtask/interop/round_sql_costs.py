@@ -40,12 +40,7 @@ CREATE TABLE output WITH (kafka_topic='output') AS SELECT city, SUM(cents) AS ce
 # The plan and the aggregates of ksqlDB.
 IN_PLACE = """SET 'ksql.query.repartition.sources' = 'false'; SET 'ksql.query.standard.aggregates' = 'false';
 SET 'ksql.query.overflow.wraps' = 'true';"""
-# Each query, and the setting for the plan that it would have without a sample of its keys.
-PLANNED = {
-    "json-filter": (WORKLOADS["json-filter"], "SET 'ksql.query.repartition.results' = 'true';"),
-    "json-count": (WORKLOADS["json-count"], "SET 'ksql.query.repartition.results' = 'false';"),
-    "table-sum": (TABLE_SUM, None),
-}
+PLANS = {"in-place": IN_PLACE, "default": ""}
 
 
 def load(site, records: int, keys: int, note_bytes: int, first: int = 0) -> None:
@@ -103,22 +98,21 @@ def cpu_beside_kafka_streams() -> None:
             java.kill()
             expected = results(site)
             command_line("-b", site.at, "topic", "delete", "output")
-            own_us, found = own_run(site, workload, INPUT + query)
+            own_us, found = own_run(site, workload, IN_PLACE + INPUT + query)
             equal(found, expected, "the results")
             say(f"figure: {workload}: {own_us:.2f} µs of CPU a record, Java {java_us:.2f}, ratio {own_us / java_us:.2f}")
 
 
 @case
 def cpu_of_the_plans() -> None:
-    """Murmur2 has placed the keys, so all plans are right. Their runs take turns."""
+    """Murmur2 has placed the keys, so both plans are right. Their runs take turns."""
     with site_with("input") as site:
         load(site, RECORDS, min(KEYS, RECORDS // 2), 50)
-        for workload, (query, unsampled) in PLANNED.items():
-            plans = {"in-place": IN_PLACE, "default": ""} | ({"repartitioned": unsampled} if unsampled else {})
-            runs = [{plan: own_run(site, f"{workload}-{plan}-{number}", setting + INPUT + query) for plan, setting in plans.items()}
+        for workload, query in {**WORKLOADS, "table-sum": TABLE_SUM}.items():
+            runs = [{plan: own_run(site, f"{workload}-{plan}-{number}", setting + INPUT + query) for plan, setting in PLANS.items()}
                     for number in range(RUNS)]
             first = None
-            for plan in plans:
+            for plan in PLANS:
                 costs = sorted(run[plan][0] for run in runs)
                 median = statistics.median(costs)
                 first = first or median

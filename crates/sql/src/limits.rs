@@ -57,11 +57,6 @@ pub const LOG_RECORDS_BYTES_MAX: usize = 32 << 20;
 pub const FAILURES_MAX: usize = 10;
 pub const COMMANDS_MAX: usize = 1_000;
 
-/// A sample of keys reads so many offsets at the start of each partition, and as many at its end.
-pub const SAMPLE_OFFSETS_MAX: i64 = 1_000;
-/// A query repartitions if its sample takes longer.
-pub const SAMPLE_TIME_MAX: Duration = Duration::from_secs(5);
-
 /// The warnings in a query's status. Further problems only go to the processing log.
 pub const QUERY_WARNINGS_MAX: usize = 16;
 

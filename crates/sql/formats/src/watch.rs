@@ -23,10 +23,6 @@ const NAMES_MAX: usize = 5;
 /// The most warnings of one reader.
 const WARNINGS_MAX: usize = 16;
 
-/// Without a schema, a field counts as dropped after so many records with it, and as many without it.
-/// A field that is absent at random passes for that in one of 2^31 partitions at most.
-const STEADY_RECORDS_MIN: u8 = 16;
-
 /// The start of the year 10000. Microseconds pass it if their time is after 1978.
 const FAR_MS: u64 = 253_402_300_800_000;
 
@@ -179,7 +175,8 @@ impl Watch {
         if !names.is_empty() {
             self.once(format!(
                 "Records of the topic '{}' have no field for {names}, so the query reads NULL. \
-                 Declare the columns under the present names of the fields, replace the query, and run RESET QUERY.",
+                 If a field was renamed, declare both names, and replace the query with one that reads \
+                 COALESCE(new, old). If it was dropped, remove its column from the query.",
                 self.topic
             ));
         }
@@ -222,12 +219,11 @@ fn is_far(value: &Value) -> bool {
     }
 }
 
-/// The JSON records of one partition so far. A field counts as lost in four cases:
+/// The JSON records of one partition so far. A field counts as lost in three cases:
 ///
 /// - Three records had it, and the next three have a further member in its place. With envelopes, one
 ///   record is enough on each side. Without a further member, a source may only be repeating old records.
 /// - The schema of an envelope lacks it, and all earlier records had it.
-/// - Without a schema, a long series of records lacks it, and all of many earlier records had it.
 /// - The first three records have members, and none of them is a column.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct History {
@@ -244,12 +240,6 @@ struct History {
     /// The records without any column, before the first that had one.
     blank_count: u8,
     has_matched: bool,
-    /// At most [`STEADY_RECORDS_MIN`].
-    records_count: u8,
-    /// The fields that were steady, and that have been absent since.
-    vanished: Bits,
-    /// The records that have lacked them.
-    vanished_count: u8,
 }
 
 impl History {
@@ -272,8 +262,6 @@ impl History {
             (false, true) => thrice,
             (false, false) => 0,
         };
-        let was_steady = thrice & !self.added & !self.sparse & !steady;
-        let dropped = if record.has_schema { 0 } else { self.dropped(record, was_steady) };
         self.sparse |= absent & once & !steady;
         let lacked = absent & once & !self.sparse;
         if lacked == 0 {
@@ -282,28 +270,6 @@ impl History {
         let lost = if record.has_schema { lacked } else { lacked & last_two };
         self.lacked = [lacked, lacked & last];
         self.sparse |= lost;
-        lost | dropped
-    }
-
-    /// Gives the fields that have been absent for long. All earlier records had those in `steady`.
-    fn dropped(&mut self, record: &Presence, steady: Bits) -> Bits {
-        if self.records_count < STEADY_RECORDS_MIN {
-            self.records_count += 1;
-            return 0;
-        }
-        let absent = record.expected & !record.found;
-        if absent & steady != 0 {
-            self.vanished_count = 0;
-        }
-        self.vanished = self.vanished & !record.found | absent & steady;
-        if absent & self.vanished == 0 {
-            return 0;
-        }
-        self.vanished_count += 1;
-        if self.vanished_count < STEADY_RECORDS_MIN {
-            0
-        } else {
-            std::mem::take(&mut self.vanished)
-        }
+        lost
     }
 }

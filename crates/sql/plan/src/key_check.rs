@@ -26,7 +26,7 @@ pub(crate) type Partitioner = fn(&[u8], i32) -> i32;
 /// The operators note here what they rely on. They are built after the readers of the sources.
 #[derive(Default)]
 pub(crate) struct Assumptions {
-    pub query: String,
+    query: String,
     /// The source topics with several partitions.
     topics: BTreeMap<String, Arc<Topic>>,
     needs_own_bytes: AtomicBool,
@@ -46,11 +46,6 @@ impl Assumptions {
         let topics = query.partitions.iter().filter(|(_, count)| **count > 1);
         let topics = topics.map(|(name, count)| (name.clone(), topic(*count))).collect();
         Self { query: query.id.clone(), topics, ..Self::default() }
-    }
-
-    /// Gives `None` for a topic with one partition.
-    pub fn partitions_of(&self, topic: &str) -> Option<i32> {
-        self.topics.get(topic).map(|it| it.partitions)
     }
 
     pub fn rely_on(&self, topic: &str) {

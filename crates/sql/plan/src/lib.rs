@@ -51,7 +51,6 @@ mod query;
 mod read;
 mod relation;
 mod runtime;
-mod sample;
 mod scope;
 mod select;
 mod settings;
@@ -80,8 +79,6 @@ pub use query::{Query, QueryKind, TableStore};
 pub use read::SourceReader;
 #[doc(hidden)]
 pub use runtime::{Log, Problem, ProblemKind, Runtime};
-#[doc(hidden)]
-pub use sample::KeySample;
 #[doc(hidden)]
 pub use scope::{Field, FieldKind, Scope};
 #[doc(hidden)]

@@ -7,12 +7,11 @@ use crate::data::Key;
 use crate::key_check::{Assumptions, Partitioner};
 use crate::relation::Context;
 use crate::runtime::refusal;
-use crate::sample::OrderCheck;
 use crate::settings::REPARTITIONED_TOPICS;
 use crate::{Query, Source};
 use headwater_sql_formats::Part;
 use headwater_sql_syntax::SqlError;
-use headwater_streams::{BoxError, Data, Stream};
+use headwater_streams::{Data, Stream};
 use std::sync::Arc;
 
 /// The repartition topic of a query with one source. Stored queries rely on the name.
@@ -22,7 +21,7 @@ const SOURCE: &str = "source";
 #[derive(Default)]
 pub(crate) struct Sources {
     /// The source, if the query has no join.
-    pub only: Option<Source>,
+    only: Option<Source>,
     pub assumptions: Arc<Assumptions>,
     /// Without it, the query checks no key.
     pub partitioner: Option<Partitioner>,
@@ -44,15 +43,7 @@ impl Context<'_> {
                     return Ok(rows.repartition(SOURCE));
                 }
                 // The sink has the same bytes as a rule, so the results need no second move.
-                let Some(check) = OrderCheck::of(self) else {
-                    return self.repartition_as(rows, SOURCE, source);
-                };
-                let bytes_of = self.key_bytes(source)?;
-                let (placed, misplaced) = rows.split_raw(move |key, _, partition| {
-                    bytes_of(key).is_ok_and(|bytes| check.is_placed(&bytes, partition))
-                });
-                let moved = self.repartition_as(&misplaced, SOURCE, source)?;
-                Ok(placed.assume_partitioned().merge(&moved))
+                self.repartition_as(rows, SOURCE, source)
             }
             _ => Ok(rows.assume_partitioned()),
         }
@@ -81,19 +72,12 @@ impl Context<'_> {
         source: &Source,
     ) -> Result<Stream<Key, V>, SqlError> {
         self.sources.assumptions.rely_on_own_bytes();
-        Ok(rows.repartition_by(name, self.key_bytes(source)?))
-    }
-
-    fn key_bytes(
-        &self,
-        source: &Source,
-    ) -> Result<impl Fn(&Key) -> Result<Vec<u8>, BoxError> + use<>, SqlError> {
         let writer = source.with_layout(Part::Key, |layout| layout.writer(&self.runtime.registry));
         let writer = writer.map_err(refusal)?;
-        Ok(move |key: &Key| -> Result<Vec<u8>, BoxError> {
+        Ok(rows.repartition_by(name, move |key| {
             let mut bytes = Vec::new();
             writer.write(&key.values, &mut bytes)?;
             Ok(bytes)
-        })
+        }))
     }
 }

@@ -33,12 +33,10 @@ pub(crate) const STANDARD_AGGREGATES: &str = "ksql.query.standard.aggregates";
 pub(crate) const OVERFLOW_WRAPS: &str = "ksql.query.overflow.wraps";
 /// The query has a time in a key, and converts the units of times. Only the planner sets it.
 pub(crate) const CONVERTS_TIMES: &str = "ksql.query.converts.times";
-/// A sample has found the source's keys in the partitions of their hashes. Only the planner sets it.
-pub(crate) const SAMPLED_KEYS: &str = "ksql.query.sampled.keys";
 
 /// The planner's decisions about a query's partitions and keys.
-pub(crate) const DECISIONS: [&str; 5] =
-    [REPARTITIONED_TOPICS, SINK_PARTITIONS, RESULT_PARTITIONS, CONVERTS_TIMES, SAMPLED_KEYS];
+pub(crate) const DECISIONS: [&str; 4] =
+    [REPARTITIONED_TOPICS, SINK_PARTITIONS, RESULT_PARTITIONS, CONVERTS_TIMES];
 
 /// A new query stores these, unless its session sets them. A stored query that lacks one keeps its older plan.
 const PLANNER_DEFAULTS: [(&str, &str); 1] = [(STANDARD_AGGREGATES, "true")];

@@ -1,12 +1,11 @@
 //! Runs a query that only filters and projects a JSON stream in one step, from a record's bytes to those of its result.
 //!
 //! The operators of the query stay in its topology. They get each record that is unusual or has a problem, so the shortcut
-//! writes only warnings to the processing log. Both ways must give the same bytes.
+//! writes only the warnings of its readers to the processing log. Both ways must give the same bytes.
 
 use crate::read::watch;
 use crate::relation::Context;
 use crate::runtime::refusal;
-use crate::sample::OrderCheck;
 use crate::select::{Output, Outputs, Projection, Select, calls, column_names, expressions};
 use crate::settings::STRICT_BOOLEANS;
 use crate::write::fit;
@@ -77,7 +76,6 @@ pub(crate) fn add(
         has_pseudo_columns: is_used.iter().skip(columns_count).any(|is_used| *is_used),
         filter: query.filter.as_ref().map(|it| binder.condition(&scope, it)).transpose()?,
         outputs: Arc::clone(outputs),
-        order: OrderCheck::of(cx),
     };
     topology.shortcut(&source.topic, &sink.topic, move |scratch: &mut Scratch, record, draft| {
         let outcome = shortcut.run(scratch, record, draft);
@@ -108,7 +106,6 @@ struct Shortcut {
     has_pseudo_columns: bool,
     filter: Option<Calculation>,
     outputs: Arc<Outputs>,
-    order: Option<OrderCheck>,
 }
 
 /// The memory that a task uses again for each record. The row is empty between records.
@@ -163,7 +160,6 @@ impl Shortcut {
             self.copier.write(index, content, draft.value)?;
         }
         (draft.has_value, draft.keeps_partition) = (true, true);
-        self.order.iter().for_each(|order| order.check(draft));
         Some(true)
     }
 }

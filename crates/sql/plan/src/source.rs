@@ -3,7 +3,7 @@
 use crate::runtime::refusal;
 use headwater_formats::Value;
 use headwater_sql_expr::TimePattern;
-use headwater_sql_formats::{FormatSpec, Layout, Part, Times};
+use headwater_sql_formats::{FormatSpec, Layout, Part, Times, TimesByName};
 use headwater_sql_syntax::{Column, Identifier, Role, SourceKind, SqlError, SqlType};
 use serde::{Deserialize, Serialize};
 
@@ -114,6 +114,17 @@ impl Source {
     pub fn with_layout<T>(&self, part: Part, with: impl FnOnce(Layout<'_>) -> T) -> T {
         let (topic, spec) = (self.topic.as_str(), self.format(part));
         with(Layout { topic, part, spec, columns: &self.part(part) })
+    }
+
+    /// Takes the logical types of those among `columns` that this source has too.
+    pub(crate) fn set_times(&mut self, part: Part, columns: &[Column], mut times: TimesByName) {
+        times.retain(|name, _| {
+            columns.iter().any(|it| it.name == *name && self.columns.contains(it))
+        });
+        match part {
+            Part::Key => self.key_format.times.extend(times),
+            Part::Value => self.value_format.times.extend(times),
+        }
     }
 
     pub(crate) fn keys_count(&self) -> usize {

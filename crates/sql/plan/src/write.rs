@@ -3,12 +3,11 @@
 use crate::data::{Key, Row, Rows};
 use crate::relation::Context;
 use crate::runtime::{failure, refusal};
-use crate::sample::OrderCheck;
 use crate::settings::{FAIL_ON_WRITE, RESULT_PARTITIONS};
 use crate::{Problem, ProblemKind, Source, Windowing};
 use headwater_formats::Value;
 use headwater_sql_formats::{Error, Part, RowWriter};
-use headwater_sql_syntax::{Column, Identifier, SourceKind, SqlError, SqlType};
+use headwater_sql_syntax::{Column, Identifier, SqlError, SqlType};
 use headwater_streams::{Draft, Topology};
 
 /// The topic that puts the results in order. Stored queries rely on the name.
@@ -32,8 +31,6 @@ pub(crate) fn write(
     let (log, topic) = (cx.runtime.log.clone(), sink.topic.clone());
     let [key_columns, value_columns] = [Part::Key, Part::Value].map(|part| sink.part(part));
     let sets_time = clock.is_some();
-    // An aggregation has checked its keys before.
-    let check = OrderCheck::of(cx).filter(|_| sink.kind == SourceKind::Stream);
     let fill = move |mut key: Key, mut row: Option<Row>, draft: &mut Draft<'_>| {
         draft.keeps_partition = !spreads;
         let problem = |part: Part, values: &[Value], cause: &str| {
@@ -66,10 +63,7 @@ pub(crate) fn write(
             draft.timestamp = time;
         }
         match writer.fill(&key, row.as_ref(), draft) {
-            Ok(()) => {
-                check.iter().for_each(|check| check.check(draft));
-                Ok(true)
-            }
+            Ok(()) => Ok(true),
             Err((part, Error::Record(cause))) => {
                 let row = row.filter(|_| part == Part::Value);
                 report(part, &row.map_or(key.values, |row| row.0), &cause);

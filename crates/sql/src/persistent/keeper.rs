@@ -70,8 +70,7 @@ pub(crate) fn streams_config(shared: &Shared, query: &Query) -> StreamsConfig {
         .require_sinks()
 }
 
-/// The partition that Java's producer gives a key.
-pub(crate) fn partition_of(key: &[u8], partitions: i32) -> i32 {
+fn partition_of(key: &[u8], partitions: i32) -> i32 {
     (murmur2(key) & i32::MAX).checked_rem(partitions).unwrap_or(0)
 }
 

@@ -17,7 +17,7 @@ mod writers;
 
 pub(crate) use cleanup::{clean_up, remove_ended};
 pub use folder::check_state_dir;
-pub(crate) use keeper::{partition_of, streams_config};
+pub(crate) use keeper::streams_config;
 pub(crate) use progress::{check as check_progress, check_sink, renew_paused};
 
 use crate::catalogue::{Content, Run};

@@ -2,7 +2,6 @@
 //!
 //! The server creates nothing for a statement that it refuses. It deletes a topic only after the commit.
 
-use super::sample;
 use crate::access::{check_effects, check_names};
 use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, Run, Start, User};
 use crate::limits::{CHANGE_TIME_MAX, CLEANUP_TIME_MAX, RETRY_PAUSE};
@@ -115,11 +114,6 @@ async fn prepare(
     before: &Arc<Content>,
 ) -> Outcome<(Decision, Vec<Change>)> {
     let (mut decision, topics) = decide(shared, session, statement, before).await?;
-    if let Some(query) = &decision.sampled
-        && sample::has_hashed_keys(shared, query, &topics).await
-    {
-        decision.use_sampled_plan()?;
-    }
     let mut after = before.catalog.clone();
     decision.changes.iter().for_each(|it| after.apply(&it.key, it.value.as_deref()));
     let (count, count_max) = (after.queries().count(), shared.config.guards.persistent_queries_max);

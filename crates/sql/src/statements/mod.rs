@@ -3,7 +3,6 @@
 mod change;
 mod cluster;
 mod connectors;
-mod sample;
 
 pub(crate) use change::borrowed;
 pub(crate) use connectors::ConnectApi;

@@ -104,47 +104,6 @@ async fn a_filter_writes_each_key_to_the_partition_of_its_hash() {
 }
 
 #[tokio::test]
-async fn a_query_on_hashed_keys_saves_its_repartition_and_still_counts_a_misplaced_key() {
-    let cluster = Cluster::start();
-    let (_server, client) = cluster.server("a", &[]).await;
-    let record = |number: i64, shift: i32| {
-        let key = (number % 50).to_be_bytes();
-        (((murmur2(&key) & i32::MAX) % 3 + shift) % 3, key.to_vec(), Some(json!({"n": 1})))
-    };
-    // One misplaced key in the sample keeps the repartition, so that a later one causes no warning.
-    for (name, shift, warnings_count) in [("hashed", 0, 1), ("mixed", 1, 0)] {
-        let on = format!("WITH (kafka_topic='{name}', value_format='json', partitions=3)");
-        client.run(&format!("CREATE STREAM {name} (id BIGINT KEY, n INT) {on};")).await;
-        let backlog = (0..3_300).map(|number| record(number, 0)).chain([record(0, shift)]);
-        write_backlog(&cluster, name, backlog.collect()).await;
-        let mut ids = Vec::new();
-        for query in [
-            format!("STREAM {name}_copies AS SELECT * FROM {name} WHERE id = 0"),
-            format!(
-                "STREAM {name}_text WITH (value_format='delimited') AS SELECT * FROM {name} WHERE id = 0"
-            ),
-            format!("TABLE {name}_counts AS SELECT id, COUNT(*) AS n FROM {name} GROUP BY id"),
-        ] {
-            ids.push(
-                client
-                    .create(&format!("SET 'auto.offset.reset'='earliest'; CREATE {query};"))
-                    .await,
-            );
-        }
-        for (count, warnings_count) in [(67, 0), (68, warnings_count)] {
-            if count == 68 {
-                write_backlog(&cluster, name, vec![record(0, 2)]).await;
-            }
-            for (id, sink) in ids.iter().zip(["copies", "text", "counts"]) {
-                let sum = format!("SELECT SUM(n) FROM {name}_{sink} WHERE id = 0;");
-                client.expect(&sum, json!([[count]])).await;
-                assert_eq!(warnings(&client, id).await.len(), warnings_count, "{id}");
-            }
-        }
-    }
-}
-
-#[tokio::test]
 async fn the_newest_record_of_a_key_wins_whatever_its_schema_id() {
     let cluster = Cluster::start();
     let settings = [

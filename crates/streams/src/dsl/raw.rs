@@ -47,22 +47,19 @@ pub struct Draft<'a> {
     pub timestamp: i64,
     /// Whether a record without a key keeps the number of its partition, and so its order.
     pub keeps_partition: bool,
-    /// The partition of the task that writes the record.
-    pub task_partition: i32,
 }
 
 impl<'a> Draft<'a> {
     #[inline]
-    fn new(key: &'a mut Vec<u8>, value: &'a mut Vec<u8>, cx: &Cx<'_>) -> Self {
+    fn new(key: &'a mut Vec<u8>, value: &'a mut Vec<u8>, timestamp: i64) -> Self {
         Self {
             key,
             value,
             has_key: false,
             has_value: false,
             suffix_bytes: 0,
-            timestamp: cx.time,
+            timestamp,
             keeps_partition: false,
-            task_partition: cx.state.partition,
         }
     }
 
@@ -176,7 +173,7 @@ impl Topology {
         let Some(operators) = node.step.take() else { return };
         node.step = Some(Arc::new(move |cx, input| {
             let is_done = cx.with_buffers(|cx, [key, value]| -> Flow<bool> {
-                let mut draft = Draft::new(key, value, cx);
+                let mut draft = Draft::new(key, value, cx.time);
                 let (partition, offset) = (cx.state.partition, cx.origin.offset);
                 let RawRecord { key, value, timestamp, headers } = cx.origin.record;
                 let record = SourceRecord { key, value, timestamp, headers, partition, offset };
@@ -256,7 +253,7 @@ fn send_draft<K: Item, V: Item>(
 ) -> Step {
     step(move |cx, pair: (K, V)| {
         cx.with_buffers(|cx, [key, value]| {
-            let mut draft = Draft::new(key, value, cx);
+            let mut draft = Draft::new(key, value, cx.time);
             if !write(pair.0, pair.1, &mut draft).map_err(TaskError::returned)? {
                 return cx.drop_record();
             }

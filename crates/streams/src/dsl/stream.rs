@@ -188,18 +188,8 @@ impl<K: Item, V: Item> Stream<K, V> {
 
     /// Gives the records that pass the test, and the others.
     pub fn split(&self, test: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> (Self, Self) {
-        self.split_raw(move |key, value, _| test(key, value))
-    }
-
-    /// As [`split`](Self::split), but the test also gets the task's partition.
-    #[doc(hidden)]
-    pub fn split_raw(
-        &self,
-        test: impl Fn(&K, &V, i32) -> bool + Send + Sync + 'static,
-    ) -> (Self, Self) {
         let fork = self.then("KSTREAM-BRANCH", move |cx, pair| {
-            let passes = test(&pair.0, &pair.1, cx.state.partition);
-            cx.call(cx.node().children[usize::from(!passes)], &mut Some(pair));
+            cx.call(cx.node().children[usize::from(!test(&pair.0, &pair.1))], &mut Some(pair));
             Ok(())
         });
         let name = fork.graph().nodes[fork.node].name.clone();

@@ -50,11 +50,12 @@ impl Planner<'_> {
         if let Some(old) = old.filter(|_| !create.or_replace) {
             return exists(old, name, create.if_not_exists);
         }
-        let (sources, mut partitions) = environment.inputs(select, self.catalog)?;
+        let (mut sources, mut partitions) = environment.inputs(select, self.catalog)?;
         let mut settings = environment.settings.kept();
         let running = old.and_then(|old| self.catalog.owner(&old.name));
         if let Some(running) = running {
             replace::keep_partitioning(running, &mut partitions, &mut settings);
+            replace::keep_units(running, &mut sources);
         }
         let at_name = |error: SqlError| error.or_at(name.position);
         let inputs = Select { query: select, sources: &sources, partitions: &partitions };
@@ -91,17 +92,14 @@ impl Planner<'_> {
             None => self.check_free(&query.id)?,
         }
         let topic = self.sink_to_create(create, &query)?;
-        let mut sampled = None;
         if running.is_none() {
             self.decide_partitioning(&mut query, topic.as_ref()).map_err(at_name)?;
-            sampled = self.sampled_plan(&query)?;
         }
         let verb = if old.is_some() { "Replaced" } else { "Created" };
         let note = running.map(|it| replace::note_on_partitioning(it, environment.settings));
         let decision = Decision {
             create_topics: Vec::from_iter(topic),
             changes: vec![Change::source(&query.sink)?],
-            sampled,
             stop: Vec::from_iter(running.map(|running| running.id.clone())),
             ..Decision::nothing(format!(
                 "{verb} {} with the query {}.{}",
@@ -247,10 +245,7 @@ impl Planner<'_> {
         let cx = Context::persistent(&runtime, &query.settings);
         build_into(&cx, inputs, sink, &mut Topology::new("plan"))?;
         self.decide_partitioning(&mut query, None).map_err(at_target)?;
-        let decision = Decision {
-            sampled: self.sampled_plan(&query)?,
-            ..Decision::nothing(format!("Started the query {}.", query.id))
-        };
+        let decision = Decision::nothing(format!("Started the query {}.", query.id));
         self.start_writer(&query, decision).map_err(at_target)
     }
 

@@ -67,8 +67,6 @@ pub struct Decision {
     pub schemas: Vec<NewSchema>,
     /// The records of the catalog. All or none of them must be written.
     pub changes: Vec<Change>,
-    /// A cheaper plan for the new query. Write it instead if a [`KeySample`](crate::KeySample) of its source is hashed.
-    pub sampled: Option<Query>,
     /// The queries to stop.
     pub stop: Vec<String>,
     /// The queries to start.
@@ -77,23 +75,6 @@ pub struct Decision {
     pub records: Vec<NewRow>,
     /// The topics to delete.
     pub delete_topics: Vec<String>,
-}
-
-impl Decision {
-    /// Puts the plan in [`sampled`](Self::sampled) into the changes.
-    ///
-    /// # Errors
-    /// The query's record cannot be written.
-    pub fn use_sampled_plan(&mut self) -> Result<(), SqlError> {
-        let Some(query) = self.sampled.take() else { return Ok(()) };
-        let new = Change::query(&query)?;
-        self.changes.iter_mut().filter(|it| it.key == new.key).for_each(|it| it.clone_from(&new));
-        Ok(())
-    }
-
-    fn nothing(message: String) -> Self {
-        Self { message, ..Self::default() }
-    }
 }
 
 /// A topic to create.
@@ -247,6 +228,12 @@ impl Planner<'_> {
         decision.reads = query.partitions.keys().cloned().collect();
         decision.start.extend((!query.paused).then(|| query.id.clone()));
         Ok(Decision { query_id: Some(query.id.clone()), ..decision })
+    }
+}
+
+impl Decision {
+    fn nothing(message: String) -> Self {
+        Self { message, ..Self::default() }
     }
 }
 

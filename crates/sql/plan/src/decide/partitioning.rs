@@ -9,19 +9,15 @@
 
 use super::{NewTopic, Planner};
 use crate::relation::Context;
-use crate::select::{Select, calls, drops_key, expressions};
+use crate::select::{Select, drops_key};
 use crate::settings::{
     CONVERTS_TIMES, REPARTITION_RESULTS, REPARTITION_SOURCES, REPARTITIONED_TOPICS,
-    RESULT_PARTITIONS, SAMPLED_KEYS, SINK_PARTITIONS,
+    RESULT_PARTITIONS, SINK_PARTITIONS,
 };
 use crate::{Query, QueryKind, Source};
-use headwater_sql_expr::FunctionKind;
 use headwater_sql_formats::{Format, Part};
-use headwater_sql_syntax::{ExprKind, SourceKind, SqlError};
+use headwater_sql_syntax::{SourceKind, SqlError};
 use headwater_streams::Topology;
-
-/// The results of these aggregates do not depend on the order of the rows.
-const COMMUTATIVE: [&str; 6] = ["AVG", "COUNT", "COUNT_DISTINCT", "MAX", "MIN", "SUM"];
 
 impl Planner<'_> {
     /// Records the decisions in the settings of a new or reset query. `new_sink` is the topic that the statement creates.
@@ -30,7 +26,7 @@ impl Planner<'_> {
         query: &mut Query,
         new_sink: Option<&NewTopic>,
     ) -> Result<(), SqlError> {
-        for name in [REPARTITIONED_TOPICS, RESULT_PARTITIONS, SAMPLED_KEYS] {
+        for name in [REPARTITIONED_TOPICS, RESULT_PARTITIONS] {
             query.settings.unset(name);
         }
         if query.keys_depend_on_units() {
@@ -65,41 +61,6 @@ impl Planner<'_> {
             query.settings.set(RESULT_PARTITIONS, &partitions.to_string());
         }
         Ok(())
-    }
-
-    /// The cheaper plan of a new query whose repartition only keeps its sink in order. See [`crate::sample`].
-    pub(super) fn sampled_plan(&self, query: &Query) -> Result<Option<Query>, SqlError> {
-        let ([source], settings) = (query.sources.as_slice(), &query.settings) else {
-            return Ok(None);
-        };
-        let select = query.select()?;
-        if source.kind == SourceKind::Table
-            || source.window.is_some()
-            || source.key_format.format.has_registry()
-            || select.window.is_some()
-            || settings.get(REPARTITION_SOURCES).or(settings.get(REPARTITION_RESULTS)).is_some()
-        {
-            return Ok(None);
-        }
-        let is_commutative = || {
-            let functions = &self.environment.functions;
-            expressions(&select).flat_map(|it| calls(it, FunctionKind::Aggregate, functions)).all(
-                |it| matches!(&it.kind, ExprKind::Call { name, .. } if COMMUTATIVE.contains(&&**name)),
-            )
-        };
-        let is_cheaper = match settings.get(RESULT_PARTITIONS).and_then(|it| it.parse().ok()) {
-            Some(partitions) => {
-                query.sink.kind == SourceKind::Stream
-                    && !self.mixes_partitions(query, partitions)?
-            }
-            None => settings.get(REPARTITIONED_TOPICS).is_some() && is_commutative(),
-        };
-        Ok(is_cheaper.then(|| {
-            let mut sampled = query.clone();
-            sampled.settings.unset(RESULT_PARTITIONS);
-            sampled.settings.set(SAMPLED_KEYS, "true");
-            sampled
-        }))
     }
 
     /// Whether a query has created this source topic of `reader`, and each key is where its hash says.

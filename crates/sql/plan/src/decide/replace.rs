@@ -120,6 +120,17 @@ pub(super) fn keep_partitioning(
     }
 }
 
+/// A reset may have found units of times that the catalog's sources lack.
+pub(super) fn keep_units(running: &Query, sources: &mut [Source]) {
+    for (new, old) in sources.iter_mut().zip(&running.sources) {
+        for part in [Part::Key, Part::Value] {
+            let mut times = old.format(part).times.clone();
+            times.retain(|name, _| !new.format(part).times.contains_key(name));
+            new.set_times(part, &old.columns, times);
+        }
+    }
+}
+
 /// The session's settings that a reset applies. A setting that repartitions all sources stays, because their keys stay split.
 pub(super) fn changed_partitioning(query: &Query, session: &Settings) -> Vec<&'static str> {
     let is_changed = |name: &&str| match session.flag(name) {

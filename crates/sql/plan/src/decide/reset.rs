@@ -49,12 +49,7 @@ impl Planner<'_> {
                         found => found.ok().flatten().unwrap_or_default(),
                     };
             }
-            columns.retain(|column| source.columns.contains(column));
-            times.retain(|name, _| columns.iter().any(|it| it.name == *name));
-            match part {
-                Part::Key => source.key_format.times.extend(times),
-                Part::Value => source.value_format.times.extend(times),
-            }
+            source.set_times(part, &columns, times);
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Which sources a query repartitions, and the warning of a query that reads a misplaced key in place.
 
 use crate::service::*;
-use headwater_sql_plan::{KeySample, Query};
+use headwater_sql_plan::Query;
 use headwater_streams::core::{ByteStore, Host, MemoryStore, RawRecord, Route, Task};
 
 const SETTING: &str = "ksql.query.repartition.sources";
@@ -91,40 +91,6 @@ fn a_replacement_keeps_the_plan_of_its_query_and_a_reset_takes_the_default() {
     assert_eq!(moves(&service, &replaced), "");
     let reset = service.query(&format!("RESET QUERY {}", old.id));
     assert_eq!(moves(&service, &reset), "source");
-}
-
-#[test]
-fn a_sample_can_only_save_a_repartition_on_which_no_row_depends() {
-    for (statement, expected) in [
-        (FILTER, Some("")),
-        (COUNTS, Some("source")),
-        (&format!("{FILTER} PARTITION BY town"), None),
-        (&FILTER.replace("far", "far WITH (partitions=2)"), None),
-        (&COUNTS.replace("COUNT(*)", "LATEST_BY_OFFSET(km)"), None),
-        (&COUNTS.replace("GROUP", "WINDOW TUMBLING (SIZE 1 HOUR) GROUP"), None),
-        (&COUNTS.replace("rider", "town"), None),
-        (COPY, None),
-    ] {
-        let mut service = Service::with(&[TRIPS, BIKES]);
-        let sampled = service.run(statement).sampled;
-        assert_eq!(sampled.map(|it| moves(&service, &it)).as_deref(), expected, "{statement}");
-    }
-}
-
-#[test]
-fn a_sample_needs_many_keys_and_no_misplaced_one() {
-    let mut service = Service::with(&[TRIPS]);
-    let query = service.run(FILTER).sampled.unwrap();
-    for (records, keys, misplaced, is_hashed) in
-        [(1_000, 20, 0, true), (999, 20, 0, false), (1_000, 19, 0, false), (1_000, 20, 1, false)]
-    {
-        let mut sample = KeySample::new(&query, &service.runtime, partition_of).unwrap();
-        for number in 0..records {
-            let key = (number % keys).to_string().into_bytes();
-            sample.add(&key, (partition_of(&key, 3) + i32::from(number < misplaced)) % 3);
-        }
-        assert_eq!(sample.is_hashed(), is_hashed, "{records} {keys} {misplaced}");
-    }
 }
 
 struct Stores(Vec<MemoryStore>);

@@ -146,23 +146,6 @@ fn ordinary_json_causes_no_warning() {
 }
 
 #[test]
-fn a_steady_field_that_stays_away_warns_without_a_schema() {
-    let (full, sparse) = (r#"{"total":1,"note":"a"}"#, r#"{"note":"a"}"#);
-    for (series, warns) in [
-        (&[(full, 16), (sparse, 16)][..], true),
-        (&[(full, 300), (sparse, 300)], true),
-        (&[(full, 15), (sparse, 300)], false),
-        (&[(full, 300), (sparse, 15), (full, 300), (sparse, 300)], false),
-        (&[(sparse, 1), (full, 300), (sparse, 300)], false),
-    ] {
-        let records = series.iter().flat_map(|(record, count)| vec![*record; *count]);
-        let warning = warnings_of(&Vec::from_iter(records));
-        let found = (warning.contains("no field for TOTAL,"), warning.lines().count());
-        assert_eq!(found, (warns, warns.into()), "{series:?}");
-    }
-}
-
-#[test]
 fn a_field_that_leaves_the_schema_of_an_envelope_warns() {
     let declared =
         |payload| envelope(payload).replace("[]", r#"[{"field":"total","type":"int32"}]"#);
@@ -323,7 +306,7 @@ fn a_stored_query_keeps_the_times_in_its_keys_until_a_reset() {
 }
 
 #[test]
-fn a_reset_finds_the_units_of_inferred_columns() {
+fn a_reset_finds_the_units_of_inferred_columns_and_a_replacement_keeps_them() {
     let (mut service, id) = with_micros("");
     let new = service.query(
         "CREATE STREAM o WITH (value_format='delimited') AS SELECT k, FROM_UNIXTIME(at) FROM s",
@@ -338,9 +321,13 @@ fn a_reset_finds_the_units_of_inferred_columns() {
         service.catalog.apply(&key, Some(record.as_bytes()));
     }
     assert!(service.catalog.sources().all(|it| it.value_format.times.is_empty()));
-    let mut driver = service.start(&format!("RESET QUERY {}", old.id));
-    send_avro(&mut driver, id, &[MICROS, 1]);
-    assert_eq!(lines(&mut driver, "O"), [format!("a {}", MICROS / 1000)]);
+    let replace = "CREATE OR REPLACE STREAM o WITH (value_format='delimited') AS \
+                   SELECT k, FROM_UNIXTIME(at) FROM s WHERE n > 0";
+    for statement in [&*format!("RESET QUERY {}", old.id), replace] {
+        let mut driver = service.start(statement);
+        send_avro(&mut driver, id, &[MICROS, 1]);
+        assert_eq!(lines(&mut driver, "O"), [format!("a {}", MICROS / 1000)], "{statement}");
+    }
 }
 
 #[test]
