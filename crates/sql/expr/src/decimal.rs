@@ -9,6 +9,7 @@ use headwater_formats::limits::DECIMAL_SCALE_MAX;
 use headwater_sql_syntax::SqlType;
 
 use crate::EvalError;
+use crate::error::INEXACT_QUOTIENT;
 
 type Outcome = Result<Decimal, EvalError>;
 
@@ -74,16 +75,26 @@ pub(crate) fn remainder(a: &Decimal, b: &Decimal) -> Outcome {
     combine(a, b, i128::checked_rem, |a, b| a % b)
 }
 
-/// The exact quotient at `scale`. As in ksqlDB, a quotient that needs rounding is an error.
-pub(crate) fn divide(a: &Decimal, b: &Decimal, scale: i32) -> Outcome {
+/// The form of a division's result.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Quotient {
+    pub(crate) scale: i32,
+    /// Whether further digits are rounded half up. Otherwise they are an error, as in ksqlDB.
+    pub(crate) rounds: bool,
+}
+
+pub(crate) fn divide(a: &Decimal, b: &Decimal, Quotient { scale, rounds }: Quotient) -> Outcome {
     check_divisor(b)?;
     let shared = a.scale().max(scale.saturating_add(b.scale()));
     let (a, b) = (big_at(a, shared), big_at(b, shared - scale));
-    if &a % &b != BigInt::ZERO {
+    if !rounds && &a % &b != BigInt::ZERO {
         let advice = "cast an operand to DOUBLE for a rounded result";
-        return Err(format!("the quotient has more than {scale} decimal places; {advice}").into());
+        let message = format!("the quotient has more than {scale} decimal places; {advice}");
+        return Err(EvalError::new(message).with_warning(INEXACT_QUOTIENT));
     }
-    from_big(a / b, scale)
+    // The division cuts towards zero, so the quotient first moves away from zero by a half.
+    let doubled = if a.sign() == b.sign() { a * 2_u8 + &b } else { a * 2_u8 - &b };
+    from_big(doubled / (b * 2_u8), scale)
 }
 
 fn check_divisor(divisor: &Decimal) -> Result<(), EvalError> {

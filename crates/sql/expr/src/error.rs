@@ -8,6 +8,17 @@ use headwater_sql_syntax::{SqlError, SqlType};
 /// With this setting, integers wrap around as in Java.
 pub(crate) const OVERFLOW_WRAPS: &str = "ksql.query.overflow.wraps";
 
+/// With this setting, a quotient of decimals is rounded. Without it, one that is not exact is an error, as in ksqlDB.
+pub(crate) const STANDARD_AGGREGATES: &str = "ksql.query.standard.aggregates";
+
+/// The warning about a quotient that the query must not round.
+pub(crate) const INEXACT_QUOTIENT: &str = "A DECIMAL division is not exact, so the result is NULL. \
+    To round it, SET 'ksql.query.standard.aggregates'='true' and run RESET QUERY.";
+
+/// The warning about an aggregate's argument that fails for another reason.
+pub(crate) const FAILED_ARGUMENT: &str = "The argument fails for a row, so the aggregate reads NULL. \
+    The processing log has the reason. Use CASE to handle such rows.";
+
 /// The warning about a time that does not fit its type.
 pub(crate) const TIME_OVERFLOW: &str = "A time is beyond the range of its type, so the result is NULL. \
                                         Check the unit of the numbers that it comes from.";
@@ -58,6 +69,11 @@ impl EvalError {
     /// The sentences for the query's status.
     pub fn warning(&self) -> Option<&'static str> {
         self.0.warning
+    }
+
+    /// Whether the error makes a whole aggregate NULL. After other errors, only the argument is NULL.
+    pub(crate) fn is_overflow(&self) -> bool {
+        self.warning().is_some_and(|it| it != INEXACT_QUOTIENT && it != FAILED_ARGUMENT)
     }
 
     /// The same error, with the name of the function that failed.

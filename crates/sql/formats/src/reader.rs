@@ -309,7 +309,9 @@ impl Framed {
             let lacking = met.iter().filter(|gaps| gaps.contains_key(*path)).count();
             lacking > 0 && (**has_spare || lacking < met.len())
         });
-        watch.lacks(&mut lost.map(|(path, _)| path));
+        let is_event =
+            latest.is_some_and(|it| it.codec.schema().fields().any(|it| it.name() == "after"));
+        watch.lacks(&mut lost.map(|(path, _)| path), is_event);
     }
 }
 

@@ -162,20 +162,28 @@ impl Watch {
         let before = *history;
         let lost = history.step(record);
         partition.settled.store(if *history == before { record.fingerprint() } else { 0 }, Relaxed);
+        let may_be_nested = !history.has_matched;
         drop(history);
         if lost != 0 {
             let paths = self.paths.iter().enumerate().filter(|(bit, _)| lost >> bit & 1 == 1);
-            self.lacks(&mut paths.map(|(_, path)| path));
+            self.lacks(&mut paths.map(|(_, path)| path), may_be_nested);
         }
     }
 
+    /// `may_be_nested` says that the records may be change events, which hold the row in a field.
     #[cold]
-    pub(crate) fn lacks(&self, paths: &mut dyn Iterator<Item = &String>) {
+    pub(crate) fn lacks(&self, paths: &mut dyn Iterator<Item = &String>, may_be_nested: bool) {
+        let hint = if may_be_nested {
+            "If they are change events with before, after and op, give their connector the \
+             transform ExtractNewRecordState. "
+        } else {
+            ""
+        };
         let names = Vec::from_iter(paths.take(NAMES_MAX).map(String::as_str)).join(", ");
         if !names.is_empty() {
             self.once(format!(
                 "Records of the topic '{}' have no field for {names}, so the query reads NULL. \
-                 If a field was renamed, declare both names, and replace the query with one that reads \
+                 {hint}If a field was renamed, declare both names, and replace the query with one that reads \
                  COALESCE(new, old). If it was dropped, remove its column from the query.",
                 self.topic
             ));

@@ -1,6 +1,7 @@
 //! Makes calculations of expressions. A calculation that fails writes to the processing log.
 
 use crate::runtime::cut;
+use crate::settings::PLANNER_DEFAULTS;
 use crate::{Log, Problem, ProblemKind, Scope, Settings};
 use headwater_formats::Value;
 use headwater_sql_expr::{Bound, EvalError, Functions, bind, bind_condition, weight};
@@ -24,6 +25,8 @@ pub struct Binder {
     pub settings: Settings,
     /// The processing log.
     pub log: Log,
+    /// The values of the settings that are not set. A stored query has none, so that it keeps its arithmetic.
+    pub(crate) defaults: &'static [(&'static str, &'static str)],
     pub(crate) statement_size: Cell<usize>,
 }
 
@@ -51,7 +54,8 @@ struct View<'a>(&'a Scope, &'a Binder);
 impl Binder {
     /// A binder for one statement.
     pub fn new(functions: Arc<Functions>, settings: &Settings, log: Log) -> Self {
-        Self { functions, settings: settings.clone(), log, statement_size: Cell::new(0) }
+        let settings = settings.clone();
+        Self { functions, settings, log, defaults: &PLANNER_DEFAULTS, statement_size: Cell::new(0) }
     }
 
     /// Checks an expression over the rows of a scope.
@@ -99,7 +103,8 @@ impl headwater_sql_expr::Scope for View<'_> {
     }
 
     fn setting(&self, name: &str) -> Option<String> {
-        self.1.settings.get(name).map(str::to_owned)
+        let default = || self.1.defaults.iter().find(|it| it.0 == name).map(|it| it.1);
+        self.1.settings.get(name).or_else(default).map(str::to_owned)
     }
 
     fn logical_time(&self, expr: &Expr) -> Option<(SqlType, i64)> {

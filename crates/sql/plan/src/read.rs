@@ -11,7 +11,7 @@ use crate::{Log, Problem, ProblemKind, Runtime, Settings, Source, Windowing};
 use bytes::Bytes;
 use headwater_formats::Value;
 use headwater_sql_formats::{Error, Part, RowReader, Watch};
-use headwater_sql_syntax::{Role, SourceKind, SqlError};
+use headwater_sql_syntax::{Identifier, Role, SourceKind, SqlError};
 use headwater_streams::core::RawRecord;
 use headwater_streams::{Header, RawTime, Topology};
 use std::sync::Arc;
@@ -83,6 +83,8 @@ pub struct SourceReader {
     kind: SourceKind,
     keys: RowReader,
     values: RowReader,
+    /// The names of the key's columns, and of the value's.
+    names: [Vec<String>; 2],
     keys_count: usize,
     /// Whether a row needs a copy of the key's values.
     copies_key: bool,
@@ -125,6 +127,8 @@ impl SourceReader {
             kind: source.kind,
             keys: reader(Part::Key).map_err(refusal)?,
             values: reader(Part::Value).map_err(refusal)?,
+            names: [Part::Key, Part::Value]
+                .map(|part| source.part(part).into_iter().map(|it| it.name).collect()),
             keys_count: source.keys_count(),
             copies_key: true,
             columns_count: source.columns.len(),
@@ -173,31 +177,35 @@ impl SourceReader {
         partition: i32,
         offset: i64,
     ) -> Result<Option<(Key, Option<Row>, i64)>, Error> {
-        let bad = |part: Part, cause: &str, fails: bool| {
+        let bad = |part: Part, cause: &str, warning: String, fails: bool| {
             let topic = &self.topic;
             let message = format!(
                 "offset {offset} of {topic}-{partition}: the {part} cannot be read: {cause}"
             );
             let bytes = if part == Part::Key { record.key } else { record.value };
             let problem = Problem::new(ProblemKind::Read, &message, Some(topic));
+            let problem = if fails { problem } else { problem.with_warning(warning) };
             (self.log)(problem.with_target(part).with_cause(cause).with_bytes(bytes));
             if fails { Err(Error::Record(message)) } else { Ok(None) }
         };
         let decoded = match self.decode(record, partition) {
             Err((part, Error::Record(reason))) => {
-                return bad(part, &reason, self.fails_on_bad_record);
+                return bad(part, &reason, self.misfit(part, &reason), self.fails_on_bad_record);
             }
             other => other.map_err(|(_, error)| error)?,
         };
         if self.lacks_key(&decoded) {
-            return bad(Part::Key, "a row of a table needs a key", false);
+            let warning = self.skips("that have no key", "Give them one, or declare a STREAM.");
+            return bad(Part::Key, "a row of a table needs a key", warning, false);
         }
         let time = match self.time(&decoded, record) {
             Ok(time) => time,
             Err(reason) => {
                 let is_in_key = self.clock.as_ref().is_some_and(|it| it.index < self.keys_count);
                 let part = if is_in_key { Part::Key } else { Part::Value };
-                return bad(part, &reason, self.fails_on_bad_time);
+                let fix = "Correct them, or choose another TIMESTAMP column.";
+                let warning = self.skips("that have no valid time", fix);
+                return bad(part, &reason, warning, self.fails_on_bad_time);
             }
         };
         let Decoded { key, mut row, has_value } = decoded;
@@ -207,6 +215,40 @@ impl SourceReader {
             row.extend([start.into(), end.into()]);
         }
         Ok(Some((key, has_value.then_some(Row(row)), time)))
+    }
+
+    /// The warning about skipped records.
+    fn skips(&self, which: &str, fix: &str) -> String {
+        format!(
+            "The query skips records of the topic '{}' {which}, so its results are incomplete. \
+             {fix} The processing log has the details.",
+            self.topic
+        )
+    }
+
+    /// The warning about an unreadable key or value. It takes only a column's name from the reason,
+    /// because that may quote the record.
+    #[cold]
+    fn misfit(&self, part: Part, reason: &str) -> String {
+        let [keys, values] = &self.names;
+        let names = if part == Part::Key { keys } else { values };
+        let is_at_fault = |name: &&String| {
+            let rest = reason.strip_prefix(name.as_str());
+            (part == Part::Key && names.len() == 1)
+                || rest.is_some_and(|rest| rest.starts_with([':', '.', '[']))
+        };
+        let Some(name) = names.iter().find(is_at_fault) else {
+            let fix = format!("Check the {part} format and the types of the columns.");
+            return self.skips(&format!("whose {part} it cannot read"), &fix);
+        };
+        let fix = if part == Part::Key {
+            "A key cannot change: drop the stream or table and its queries, and create them again \
+             with the right key format and a type that holds all keys, such as BIGINT."
+        } else {
+            "Declare a type that holds all values with CREATE OR REPLACE. Then TERMINATE the query, \
+             repeat its statement with OR REPLACE, and run RESET QUERY."
+        };
+        self.skips(&format!("whose {part} does not fit the column {}", Identifier(name)), fix)
     }
 
     /// A record without a value keeps its own time, unless the timestamp column is in the key.

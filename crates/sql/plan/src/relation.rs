@@ -70,7 +70,8 @@ pub(crate) struct Context<'a> {
 
 impl<'a> Context<'a> {
     pub fn persistent(runtime: &'a Runtime, settings: &'a Settings) -> Self {
-        let binder = Binder::new(runtime.functions.clone(), settings, runtime.log.clone());
+        let mut binder = Binder::new(runtime.functions.clone(), settings, runtime.log.clone());
+        binder.defaults = &[];
         Self {
             binder,
             runtime,

@@ -27,7 +27,7 @@ pub(crate) const SINK_PARTITIONS: &str = "ksql.query.sink.partitions";
 pub(crate) const REPARTITION_RESULTS: &str = "ksql.query.repartition.results";
 /// The partitions of that topic. Only the planner sets it, and a query without it has no such topic.
 pub(crate) const RESULT_PARTITIONS: &str = "ksql.query.repartition.results.partitions";
-/// Whether aggregations follow standard SQL where ksqlDB differs. A stored query without it follows ksqlDB.
+/// Whether aggregations and decimal divisions follow standard SQL where ksqlDB differs. A stored query without it follows ksqlDB.
 pub(crate) const STANDARD_AGGREGATES: &str = "ksql.query.standard.aggregates";
 /// Whether an integer overflow wraps around, as in ksqlDB. Otherwise it gives `NULL`.
 pub(crate) const OVERFLOW_WRAPS: &str = "ksql.query.overflow.wraps";
@@ -39,7 +39,7 @@ pub(crate) const DECISIONS: [&str; 4] =
     [REPARTITIONED_TOPICS, SINK_PARTITIONS, RESULT_PARTITIONS, CONVERTS_TIMES];
 
 /// A new query stores these, unless its session sets them. A stored query that lacks one keeps its older plan.
-const PLANNER_DEFAULTS: [(&str, &str); 1] = [(STANDARD_AGGREGATES, "true")];
+pub(crate) const PLANNER_DEFAULTS: [(&str, &str); 1] = [(STANDARD_AGGREGATES, "true")];
 
 /// A persistent query keeps these settings, also with `ksql.streams.` before them.
 const KEPT: [&str; 14] = [

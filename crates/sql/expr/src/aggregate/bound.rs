@@ -15,13 +15,14 @@ use super::multiset::{self, Multiset, sort_key};
 use super::{Aggregate, sums};
 use crate::bind::bind_call;
 use crate::bounds::WORK_MAX;
+use crate::error::FAILED_ARGUMENT;
 use crate::eval::{Arguments, Node, Run};
 use crate::functions::Body;
 use crate::{Args, Bound, EvalError, Functions, Scope, bind_condition, equal};
 
 /// The call of an aggregate function, ready for rows.
 ///
-/// An argument that fails counts as NULL. If it overflows, the result is NULL until its row leaves.
+/// An argument that fails counts as NULL, with a warning. If it overflows, the result is NULL until its row leaves.
 #[derive(Clone)]
 pub struct BoundAggregate {
     arguments: Arguments,
@@ -252,11 +253,22 @@ impl BoundAggregate {
         let mut outcome = Ok(None);
         if is_wanted {
             let run = Run::new(WORK_MAX);
-            outcome = self.arguments.pass(run.on(row), &mut |args| apply(state, args));
-            error = run.into_error(&Value::Null).filter(is_overflow).or(error);
+            // It stays NULL if an argument is NULL. Otherwise a function has handled any failure.
+            let mut result = Value::Null;
+            outcome = self.arguments.pass(run.on(row), &mut |args| {
+                if !args.0.iter().any(|it| it.is_null()) {
+                    result = Value::Boolean(true);
+                }
+                apply(state, args)
+            });
+            let failure = run.into_error(&result).map(|failure| match failure.warning() {
+                Some(_) => failure,
+                None => failure.with_warning(FAILED_ARGUMENT),
+            });
+            error = error.filter(|it| it.is_overflow() || failure.is_none()).or(failure);
         }
         if matches!(outcome, Ok(None))
-            && error.as_ref().is_some_and(is_overflow)
+            && error.as_ref().is_some_and(EvalError::is_overflow)
             && !self.skips_overflows
             && overflows >= 0
         {
@@ -267,10 +279,6 @@ impl BoundAggregate {
         // The caller got the same error when the row was added.
         error.filter(|_| rows > 0).map_or(Ok(()), Err)
     }
-}
-
-fn is_overflow(error: &EvalError) -> bool {
-    error.warning().is_some()
 }
 
 fn take_overflows(state: &mut Value) -> i64 {

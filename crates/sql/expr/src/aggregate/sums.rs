@@ -4,6 +4,7 @@ use headwater_formats::{Decimal, Value};
 use headwater_sql_syntax::{ArithmeticOp, SqlType};
 
 use super::{Aggregate, Prepared, damaged};
+use crate::decimal::Quotient;
 use crate::eval::arithmetic;
 use crate::order::as_double;
 use crate::{Args, Call, Category, EvalError, Functions, cast, decimal};
@@ -72,7 +73,7 @@ impl Sum {
 
     fn combine(&self, op: ArithmeticOp, sum: &Value, term: &Value) -> Result<Value, EvalError> {
         if !matches!(self.ty, SqlType::Integer | SqlType::BigInt) {
-            return arithmetic(op, 0, false, sum, term);
+            return arithmetic(op, Quotient::default(), false, sum, term);
         }
         let (sum, term) = (whole(sum)?, whole(term)?);
         let exact = if op == ArithmeticOp::Add {
@@ -209,7 +210,7 @@ impl Counted {
 
 /// Calculates with decimals if doubles would overflow, or if only one operand is a double.
 fn widening(op: ArithmeticOp, a: &Value, b: &Value) -> Result<Value, EvalError> {
-    match arithmetic(op, 0, false, a, b) {
+    match arithmetic(op, Quotient::default(), false, a, b) {
         Ok(Value::Float64(sum)) if sum.is_infinite() => {}
         Ok(sum) => return Ok(sum),
         Err(_) => {}
@@ -220,7 +221,7 @@ fn widening(op: ArithmeticOp, a: &Value, b: &Value) -> Result<Value, EvalError> 
     };
     let near = |number: &Value| as_double(number).map(Value::Float64);
     let (a, b) = exact(a).zip(exact(b)).or_else(|| near(a).zip(near(b))).ok_or_else(damaged)?;
-    arithmetic(op, 0, false, &a, &b)
+    arithmetic(op, Quotient::default(), false, &a, &b)
 }
 
 fn mean(sum: &Value, count: i64) -> Result<f64, EvalError> {

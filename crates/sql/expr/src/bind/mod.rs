@@ -64,7 +64,11 @@ impl Scope for Vec<Column> {
 
 /// Whether an integer that overflows must wrap around, as in Java.
 pub(crate) fn wraps(scope: &dyn Scope) -> bool {
-    scope.setting(OVERFLOW_WRAPS).is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"))
+    is_on(scope, OVERFLOW_WRAPS)
+}
+
+fn is_on(scope: &dyn Scope, setting: &str) -> bool {
+    scope.setting(setting).is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"))
 }
 
 fn unknown_column(name: &str) -> SqlError {

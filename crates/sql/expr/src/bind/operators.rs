@@ -4,7 +4,9 @@ use headwater_formats::Value;
 use headwater_sql_syntax::{ArithmeticOp, CompareOp, Expr, ExprKind, SqlError, SqlType};
 
 use super::times::Shift;
-use super::{Binder, Bound, boolean, mismatch, untyped_null, wraps};
+use super::{Binder, Bound, Scope, boolean, is_on, mismatch, untyped_null, wraps};
+use crate::decimal::Quotient;
+use crate::error::STANDARD_AGGREGATES;
 use crate::eval::Node;
 use crate::types::{self, as_decimal, common, is_time};
 use crate::{cast, compare, parse_timestamp};
@@ -47,7 +49,7 @@ impl Binder<'_> {
         let operands = [self.bind(left)?, self.bind(right)?];
         let [a, b] = operands.each_ref().map(Bound::ty);
         let (a, b) = (a.ok_or_else(|| untyped_null(left))?, b.ok_or_else(|| untyped_null(right))?);
-        Ok(calculation(op, types::arithmetic(op, a, b)?, wraps(self.scope), operands))
+        Ok(calculation(op, types::arithmetic(op, a, b)?, self.scope, operands))
     }
 
     pub(super) fn comparison(
@@ -167,7 +169,7 @@ impl Binder<'_> {
     }
 }
 
-fn calculation(op: ArithmeticOp, ty: SqlType, wraps: bool, operands: [Bound; 2]) -> Bound {
+fn calculation(op: ArithmeticOp, ty: SqlType, scope: &dyn Scope, operands: [Bound; 2]) -> Bound {
     let scale = if let SqlType::Decimal { scale, .. } = ty { Some(scale) } else { None };
     let operands = operands.map(|operand| {
         // A decimal keeps its own scale, from which that of the result follows.
@@ -175,7 +177,11 @@ fn calculation(op: ArithmeticOp, ty: SqlType, wraps: bool, operands: [Bound; 2])
         operand.convert(own.as_ref().unwrap_or(&ty)).node
     });
     let scale = scale.and_then(|scale| scale.try_into().ok()).unwrap_or(0);
-    Bound::new(Node::Arithmetic { op, scale, wraps, operands: operands.into() }, ty)
+    let quotient = Quotient { scale, rounds: is_on(scope, STANDARD_AGGREGATES) };
+    Bound::new(
+        Node::Arithmetic { op, quotient, wraps: wraps(scope), operands: operands.into() },
+        ty,
+    )
 }
 
 /// Checks the operands of a comparison, and converts them to one type.

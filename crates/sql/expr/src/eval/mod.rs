@@ -19,6 +19,7 @@ pub(crate) use operators::arithmetic;
 
 use crate::cast::cast_with;
 use crate::clock::{FAR_TIME, is_far};
+use crate::decimal::Quotient;
 use crate::order::keep_last_of_each_key;
 use crate::{Args, EvalError, Scalar, compare, equal, weight};
 
@@ -42,10 +43,9 @@ pub(crate) enum Node {
         number: Box<Node>,
         wraps: bool,
     },
-    /// `scale` is that of the result, for decimals.
     Arithmetic {
         op: ArithmeticOp,
-        scale: i32,
+        quotient: Quotient,
         wraps: bool,
         operands: Box<[Node; 2]>,
     },
@@ -171,8 +171,8 @@ impl Node {
             Self::Field(base, index) => base.eval(env).map(|base| part(base, Some(*index))),
             Self::Subscript(operands) => subscript(operands, env),
             Self::Negate { number, wraps } => operators::negate(number, *wraps, env),
-            Self::Arithmetic { op, scale, wraps, operands } => {
-                operators::calculate(*op, *scale, *wraps, operands, env)
+            Self::Arithmetic { op, quotient, wraps, operands } => {
+                operators::calculate(*op, *quotient, *wraps, operands, env)
             }
             Self::Compare(op, operands) => operators::comparison(*op, operands, env),
             Self::Between(operands) => operators::between(operands, env),
@@ -199,7 +199,9 @@ impl Node {
     fn or_null<'a>(&'a self, noted: &Cell<Option<EvalError>>, env: Env<'a, '_>) -> Outcome<'a> {
         self.eval(env).or_else(|error| {
             let place = if error.warning().is_some() { &env.run.warned } else { noted };
-            place.set(Some(error));
+            // An overflow makes an aggregate NULL, so a lesser error must not replace it.
+            let earlier = place.take().filter(|it| it.is_overflow() && !error.is_overflow());
+            place.set(earlier.or(Some(error)));
             env.charge(1).map(|()| NULL)
         })
     }

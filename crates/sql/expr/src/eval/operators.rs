@@ -6,6 +6,7 @@ use headwater_formats::{Decimal, Value};
 use headwater_sql_syntax::{ArithmeticOp, CompareOp, SqlType};
 
 use super::{Env, NULL, Node, Outcome, truth};
+use crate::decimal::Quotient;
 use crate::{EvalError, check_bytes, compare, decimal};
 
 /// The result of arithmetic on NULL. Inside a lambda, ksqlDB gives NULL for the whole call.
@@ -27,7 +28,7 @@ pub(super) fn negate<'a>(number: &Node, wraps: bool, env: Env<'a, '_>) -> Outcom
 
 pub(super) fn calculate<'a>(
     op: ArithmeticOp,
-    scale: i32,
+    quotient: Quotient,
     wraps: bool,
     [left, right]: &[Node; 2],
     env: Env<'a, '_>,
@@ -36,13 +37,13 @@ pub(super) fn calculate<'a>(
     if left.is_null() || right.is_null() {
         return on_null(env);
     }
-    env.built(arithmetic(op, scale, wraps, &left, &right)?)
+    env.built(arithmetic(op, quotient, wraps, &left, &right)?)
 }
 
 /// Calculates with two values of one kind. With `wraps`, whole numbers wrap around, as in Java.
 pub(crate) fn arithmetic(
     op: ArithmeticOp,
-    quotient_scale: i32,
+    quotient: Quotient,
     wraps: bool,
     left: &Value,
     right: &Value,
@@ -78,7 +79,7 @@ pub(crate) fn arithmetic(
             Add => decimal::add(a, b),
             Subtract => decimal::subtract(a, b),
             Multiply => decimal::multiply(a, b),
-            Divide => decimal::divide(a, b, quotient_scale),
+            Divide => decimal::divide(a, b, quotient),
             Modulo => decimal::remainder(a, b),
         }?),
         (Value::String(a), Value::String(b)) => {

@@ -2,6 +2,7 @@
 
 use super::Result;
 use crate::cast::integer;
+use crate::decimal::Quotient;
 use crate::eval::arithmetic;
 use crate::{Args, Call, Category, Functions, Scalar, decimal};
 use bigdecimal::{BigDecimal, RoundingMode, Signed};
@@ -76,7 +77,9 @@ pub(super) fn register(f: &mut Functions) {
         .scalar("(x DECIMAL) -> DECIMAL", |a| {
             Ok(Decimal::try_from(BigDecimal::from(a.decimal(0)?).abs())?.into())
         });
-    let remainder = |a: Args<'_>| arithmetic(ArithmeticOp::Modulo, 0, false, a.get(0), a.get(1));
+    let remainder = |a: Args<'_>| {
+        arithmetic(ArithmeticOp::Modulo, Quotient::default(), false, a.get(0), a.get(1))
+    };
     f.define("MOD", math, "Returns x % y, which has the sign of x.")
         .scalar("(x INT, y INT) -> INT", remainder)
         .scalar("(x BIGINT, y BIGINT) -> BIGINT", remainder)
@@ -106,7 +109,7 @@ fn abs(call: &Call<'_>, zero: Value) -> Scalar {
     let wraps = call.wraps();
     Scalar::new(move |a| match a.bigint(0)? {
         0.. => Ok(a.get(0).clone()),
-        _ => arithmetic(ArithmeticOp::Subtract, 0, wraps, &zero, a.get(0)),
+        _ => arithmetic(ArithmeticOp::Subtract, Quotient::default(), wraps, &zero, a.get(0)),
     })
 }
 

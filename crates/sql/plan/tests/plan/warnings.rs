@@ -102,6 +102,84 @@ fn a_decimal_that_rounds_beyond_its_type_warns() {
     assert!(warnings(&service).concat().contains("CAST"));
 }
 
+const PRICES: &str = "CREATE TABLE s (k STRUCT<id INT> PRIMARY KEY, n INT, price DECIMAL(10, 2)) \
+    WITH (kafka_topic='s', format='json', partitions=1)";
+
+#[test]
+fn a_new_query_rounds_a_quotient_half_up() {
+    let mut service = Service::with(&[ORDERS]);
+    let mut driver = service.start(
+        "CREATE STREAM o WITH (value_format='delimited') AS SELECT k, \
+         CAST(total / 3.0 AS STRING), CAST(total / -3.0 AS STRING), CAST(total / 128.0 AS STRING) FROM s",
+    );
+    for total in [1, -1, 2] {
+        driver.send("s", "a", format!(r#"{{"total":{total}}}"#), 1).unwrap();
+    }
+    let expected = [
+        "a 0.333333,-0.333333,0.007813",
+        "a \"-0.333333\",0.333333,-0.007813",
+        "a 0.666667,-0.666667,0.015625",
+    ];
+    assert_eq!(lines(&mut driver, "O"), expected);
+    assert_eq!(warnings(&service).concat(), "");
+}
+
+#[test]
+fn a_stored_query_keeps_its_division_and_warns() {
+    let mut service = Service::with(&[ORDERS]);
+    let new = service.query(
+        "CREATE TABLE o WITH (value_format='delimited') AS \
+         SELECT k, CAST(SUM(total / 3.0) AS STRING) FROM s GROUP BY k",
+    );
+    let old = Query { settings: Default::default(), ..new.clone() };
+    for (query, sum, warns) in [(new, "a 1.333333", false), (old, "a 1.000000", true)] {
+        let mut driver =
+            TestDriver::new(&query.topology("app", &service.runtime).unwrap()).unwrap();
+        driver.send("s", "a", r#"{"total":3}"#, 1).unwrap();
+        driver.send("s", "a", r#"{"total":1}"#, 1).unwrap();
+        assert_eq!(lines(&mut driver, "O").last().unwrap(), sum);
+        assert_eq!(warnings(&service).concat().contains("is not exact"), warns);
+    }
+}
+
+#[test]
+fn a_failed_argument_of_an_aggregate_warns_unless_a_function_handles_it() {
+    for (argument, warns) in [("6 / total", true), ("IFNULL(6 / total, 0)", false)] {
+        let mut service = Service::with(&[ORDERS]);
+        let mut driver = service
+            .start(&format!("CREATE TABLE o AS SELECT k, SUM({argument}) AS n FROM s GROUP BY k"));
+        driver.send("s", "a", r#"{"total":0}"#, 1).unwrap();
+        driver.send("s", "a", r#"{"total":2}"#, 1).unwrap();
+        assert_eq!(lines(&mut driver, "O").last().unwrap(), r#"a {"N":3}"#);
+        assert_eq!(warnings(&service).concat().contains("Use CASE"), warns, "{argument}");
+    }
+}
+
+#[test]
+fn a_skipped_record_warns_with_its_column_and_the_fix() {
+    let id = r#"{"id":1}"#;
+    for (key, value, cause, fix) in [
+        (id, r#"{"price":1.0049}"#, "the column PRICE,", "RESET QUERY"),
+        (id, r#"{"price":123456789}"#, "the column PRICE,", "RESET QUERY"),
+        (id, r#"{"n":3000000000}"#, "the column N,", "RESET QUERY"),
+        (r#"{"id":3000000000}"#, "{}", "the column K,", "BIGINT"),
+        (id, "{torn", "whose value it cannot read", "format"),
+        ("null", "{}", "no key", "STREAM"),
+    ] {
+        let mut service = Service::with(&[PRICES]);
+        let mut driver = service.start("CREATE TABLE o AS SELECT * FROM s");
+        driver.send("s", key, value, 1).unwrap();
+        let warning = warnings(&service).concat();
+        assert!(["topic 's'", cause, fix].iter().all(|it| warning.contains(*it)), "{warning}");
+    }
+}
+
+#[test]
+fn change_events_without_the_columns_name_the_transform() {
+    let event = r#"{"before":null,"after":{"total":1},"op":"c"}"#;
+    assert!(warnings_of(&[event; 3]).contains("ExtractNewRecordState"));
+}
+
 #[test]
 fn both_ways_read_the_payload_of_an_envelope() {
     for query in QUERIES {
