@@ -22,8 +22,13 @@ pub const MIRRORS: i16 = 4;
 /// The feature level that allows tiered topics. The cluster upgrades to this level when tiering is first enabled.
 pub const TIERS: i16 = 4;
 
+/// The feature level that allows the records for a failback and for a restore: recorded cuts, and the identity of the
+/// remote store. The cluster upgrades to it with the first such record.
+#[doc(hidden)]
+pub const RECOVERY: i16 = 5;
+
 /// The feature levels that this release supports.
-pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: MIRRORS };
+pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: RECOVERY };
 
 /// Kafka's feature flag for share groups (KIP-932). Level 1 enables both share groups and their dead-letter topics.
 #[doc(hidden)]
