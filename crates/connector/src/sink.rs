@@ -101,6 +101,16 @@ pub trait Topics: Debug + Send + Sync {
     ) -> Result<bool, Error> {
         Ok(false)
     }
+
+    /// The offset before `position` from which the log has lost the records that the sink has stored, as after a
+    /// failover with lag. The sink has all records before it. `None` if nothing is lost, or if the offset is not certain.
+    async fn divergence(
+        &self,
+        _partition: &TopicPartition,
+        _position: &SinkPosition,
+    ) -> Result<Option<i64>, Error> {
+        Ok(None)
+    }
 }
 
 /// Takes rejected records while a [`put`](SinkTask::put) is under way. The worker implements it.

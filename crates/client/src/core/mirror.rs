@@ -1,6 +1,8 @@
 //! The origin of a topic that Headwater has copied from another cluster.
 
-/// Where a topic is or was mirrored from.
+use headwater_types::LeaderEpoch;
+
+/// Where a topic is or was mirrored from, or the lost cluster whose store it was restored from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorOrigin {
     /// The mirror's name. It is empty once the mirror is deleted.
@@ -9,4 +11,19 @@ pub struct MirrorOrigin {
     pub source_cluster_id: String,
     /// Whether the topic still rejects writes.
     pub is_read_only: bool,
+    /// The leader epoch in which this cluster began to write the topic, or -1.
+    pub stop_epoch: LeaderEpoch,
+}
+
+impl MirrorOrigin {
+    /// Whether the topic was restored from tiered storage.
+    pub fn is_restored(&self) -> bool {
+        self.mirror == headwater_protocol::extension::tier::RESTORE_ORIGIN
+    }
+
+    /// Whether a record of this leader epoch was written before the topic became writable here. If this cluster lacks
+    /// such a record, its own records at those offsets have later epochs.
+    pub fn is_inherited(&self, epoch: i32) -> bool {
+        epoch >= 0 && (self.is_read_only || epoch < self.stop_epoch.0)
+    }
 }

@@ -1,5 +1,6 @@
 //! The admin client: a method for each admin call.
 
+mod epochs;
 mod mirror;
 mod security;
 mod share;

@@ -1,7 +1,9 @@
 //! The cluster whose id a sink's positions carry.
 //!
-//! A mirror keeps offsets, and copies the marks with the group's offsets. If the newest mark names the mirror's source,
-//! the sink keeps that cluster's id. So its reader keeps its name, and its stored positions stay valid.
+//! A mirror and a restore from tiered storage keep offsets, and copy the marks with the group's offsets. If the newest
+//! mark names an earlier cluster of the topics, the sink keeps that cluster's id. So its reader keeps its name, and its
+//! stored positions stay valid. A sink of restored topics does so without a mark too, because the saved offsets may be
+//! older than the sink.
 
 use super::clients::admin_error;
 use super::mark::{Mark, Scope};
@@ -19,33 +21,60 @@ pub(super) struct Inherited {
 }
 
 impl Inherited {
-    /// Gives `None` if the group's marks are this cluster's own, or no mirror has brought them.
-    pub async fn find(admin: &AdminClient, group: &str) -> Result<Option<Self>, Error> {
+    /// Gives `None` if the group's marks are this cluster's own, or no mirror or restore has brought them. `topics` is
+    /// empty for a sink with a pattern.
+    pub async fn find(
+        admin: &AdminClient,
+        group: &str,
+        topics: Vec<String>,
+    ) -> Result<Option<Self>, Error> {
         refresh(admin.client(), MetadataRequestFor::NoTopics).await?;
         // In a cluster without mirrored topics a sink starts without its group's coordinator.
         match admin.mirror_origins(&[]).await {
             Ok(any) if any.is_empty() => Ok(None),
-            Ok(_) => Self::ask(admin, group).await.map_err(|error| admin_error(&error)),
+            Ok(_) => Self::ask(admin, group, topics).await.map_err(|error| admin_error(&error)),
             Err(error) if error.disposition() == Disposition::Fatal => Ok(None),
             Err(error) => Err(admin_error(&error)),
         }
     }
 
-    async fn ask(admin: &AdminClient, group: &str) -> Result<Option<Self>, AdminError> {
+    async fn ask(
+        admin: &AdminClient,
+        group: &str,
+        mut topics: Vec<String>,
+    ) -> Result<Option<Self>, AdminError> {
         let cluster_id = admin.client().cluster().cluster_id().unwrap_or_default().to_owned();
         let call = ListGroupOffsets { groups: vec![group.to_owned()], require_stable: false };
         let listed = admin.list_group_offsets(call).await;
         let offsets = listed.into_values().next().transpose()?.unwrap_or_default();
-        let marks = offsets.values().filter_map(|it| Mark::decode(&it.metadata, it.offset));
-        let Some(newest) = marks.max_by_key(|it| it.time_ms) else { return Ok(None) };
+        // A mirror and a restore lower an offset that lies beyond their end, and keep its mark.
+        let marks = offsets.values().filter_map(|it| Some((Mark::parse(&it.metadata)?, it)));
+        let Some((newest, committed)) = marks.max_by_key(|it| it.0.time_ms) else {
+            if topics.is_empty() {
+                topics.extend(admin.list_topics().await?.into_iter().map(|it| it.name));
+            }
+            let origins = admin.mirror_origins(&topics).await?;
+            let restored = origins.into_values().find(|it| it.is_restored());
+            return Ok(
+                restored.map(|it| Self { cluster_id, source_cluster_id: it.source_cluster_id })
+            );
+        };
         let is_named = |id: &str| Scope::new(id, group, newest.scope.topic) == newest.scope;
         if is_named(&cluster_id) {
             return Ok(None);
         }
-        let topics: BTreeSet<_> = offsets.into_keys().map(|key| key.topic).collect();
+        let topics: BTreeSet<_> = offsets.keys().map(|key| key.topic.clone()).collect();
         let origins = admin.mirror_origins(&Vec::from_iter(topics)).await?;
-        let source = origins.into_values().map(|it| it.source_cluster_id).find(|id| is_named(id));
-        Ok(source.map(|source_cluster_id| Self { cluster_id, source_cluster_id }))
+        let earlier = Mark::inherited_id(&committed.metadata).filter(|_| !origins.is_empty());
+        let mut sources = origins.values().map(|it| it.source_cluster_id.as_str()).chain(earlier);
+        let source = sources.find(|id| is_named(id));
+        Ok(source.map(|id| Self { cluster_id, source_cluster_id: id.to_owned() }))
+    }
+
+    /// The metadata of a group's offset. It names the inherited cluster, so that a third cluster can inherit it too.
+    pub fn metadata(inherited: Option<&Self>, mark: &Mark) -> String {
+        let text = mark.encode();
+        inherited.map(|it| format!("{text};{}", it.source_cluster_id)).unwrap_or(text)
     }
 }
 

@@ -10,6 +10,9 @@ use headwater_consumer::Checkpoint;
 
 const VERSION: &str = "hw1";
 
+/// The fields of a mark's text.
+const PARTS: usize = 10;
+
 /// A reader's name holds at most so many characters of the cluster's id.
 const CLUSTER_CHARS_MAX: usize = 40;
 
@@ -90,7 +93,17 @@ impl Mark {
 
     /// Gives `None` for other text, and if somebody has changed the offset beside the mark.
     pub fn decode(text: &str, offset: i64) -> Option<Self> {
-        let parts: Vec<_> = text.split(';').collect();
+        Self::parse(text).filter(|it| it.next == offset)
+    }
+
+    /// The id of the cluster that follows the mark in the metadata of a group's offset, if the sink has inherited it.
+    pub fn inherited_id(text: &str) -> Option<&str> {
+        text.splitn(PARTS + 1, ';').nth(PARTS)
+    }
+
+    /// Reads a mark, whatever the offset beside it is.
+    pub fn parse(text: &str) -> Option<Self> {
+        let parts: Vec<_> = text.split(';').take(PARTS).collect();
         let &[VERSION, cluster, group, topic, generation, cause, time_ms, next, taken, record] =
             parts.as_slice()
         else {
@@ -105,7 +118,7 @@ impl Mark {
             generation: u64::from_str_radix(generation, 16).ok()?,
             cause: CAUSES.iter().find(|it| it.1 == cause)?.0,
             time_ms: u64::from_str_radix(time_ms, 16).ok()?,
-            next: next.parse().ok().filter(|it| *it == offset)?,
+            next: next.parse().ok()?,
             taken: taken.parse().ok()?,
             record: if record.is_empty() { None } else { Some(Checkpoint::decode(record)?) },
         })
@@ -146,5 +159,11 @@ mod tests {
         assert!(reader_name(&"x".repeat(99), "g").len() <= 64);
         let mark = Mark::decode("hw1;1;2;AAAAAAAAAAAAAAAAAAAAAA;a;t;ff;7;5;", 7).unwrap();
         assert_eq!((mark.generation, mark.cause, mark.taken), (10, StartReason::Recreated, 5));
+        let inherited = format!("{};a;b", mark.encode());
+        assert_eq!(Mark::decode(&inherited, 7), Some(mark));
+        assert_eq!(
+            [&inherited, &mark.encode()].map(|it| Mark::inherited_id(it)),
+            [Some("a;b"), None]
+        );
     }
 }

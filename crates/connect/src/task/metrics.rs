@@ -48,6 +48,7 @@ const OF_TASK: &[(&str, Figure)] = &[
     ("headwater_connect_task_skipped_records_total", |it| count(&it.skipped)),
     ("headwater_connect_task_dropped_records_total", |it| it.fact("dropped").or(Some(0))),
     ("headwater_connect_task_expired_records_total", |it| of_sink(it, &it.expired)),
+    ("headwater_connect_task_rewinds_total", |it| of_sink(it, &it.rewinds)),
     ("headwater_connect_task_restarts_total", |it| count(&it.restarts)),
     ("headwater_connect_task_restarting", |it| {
         Some(it.is_restarting.load(Ordering::Relaxed).into())

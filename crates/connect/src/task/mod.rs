@@ -355,7 +355,8 @@ impl Runtime {
                 let changes = rows.as_deref().map(group::parse).transpose()?;
                 let alter = async {
                     let (group, admin) = config.clients.sink_group()?;
-                    let inherited = inherited::Inherited::find(&admin, &group).await?;
+                    let topics = sink::topics(&config);
+                    let inherited = inherited::Inherited::find(&admin, &group, topics).await?;
                     let reader = positions::reader(&admin, &group, inherited.as_ref());
                     // The group comes first, because it refuses while a task still runs.
                     group::alter(&admin, &group, changes.as_ref()).await?;

@@ -12,7 +12,10 @@ use headwater_client::admin::{
     ConfigResource, DescribeConfigs, ListOffsets, OffsetSpec, PartitionKey,
 };
 use headwater_client::core::{Partition, metadata_request};
-use headwater_client::{AdminClient, BrokerId, Client, Cluster, Destination, MetadataRequestFor};
+use headwater_client::internal::MirrorOrigin;
+use headwater_client::{
+    AdminClient, BrokerId, Client, Cluster, Destination, Disposition, MetadataRequestFor,
+};
 use headwater_connector::{ByteString, Error, SinkPosition, StartReason, Topics, async_trait};
 use headwater_consumer::{
     Checkpoint, CommittedOffset, ConsumerHandle, Isolation, OffsetReset, TopicIdentity,
@@ -118,6 +121,14 @@ impl Topics for ClusterTopics {
             record.verify(self.0.client(), &unnamed(at), Isolation::ReadUncommitted).await;
         Ok(!matches!(verdict.map_err(|it| consumer_error(&it))?, Verdict::Valid | Verdict::Unknown))
     }
+
+    async fn divergence(&self, at: &Named, position: &SinkPosition) -> Result<Option<i64>, Error> {
+        let mark = position.checkpoint.as_ref().and_then(|it| Mark::decode(it, position.next));
+        let Some(record) = mark.and_then(|it| it.record) else { return Ok(None) };
+        let found = record.divergence_before(self.0.client(), &unnamed(at), position.next).await;
+        let found = found.map_err(|it| consumer_error(&it))?;
+        Ok(found.filter(|it| it.is_certain).map(|it| it.offset.min(position.next)))
+    }
 }
 
 /// The facts about a partition's past that only the running task has. They outlive a restart of the sink.
@@ -198,8 +209,10 @@ impl Positions {
             true => self.retention_ms().await,
             false => None,
         };
+        let origins = self.origins(partitions).await?;
         let mut deciding = Vec::new();
         for partition in partitions {
+            let origin = origins.get(&*partition.topic);
             let known =
                 self.scope(&partition.topic).zip(firsts.get(partition).zip(ends.get(partition)));
             let ((scope, identity), (first, end)) = known
@@ -215,9 +228,9 @@ impl Positions {
                 own: own
                     .get(&named(partition))
                     .filter(|it| it.next >= 0)
-                    .map(|it| of_sink(it, scope)),
-                group: groups.get(partition).map(|it| of_group(it, scope)),
-                earlier: memory.committed.get(partition).map(|it| stored(it.next, Some(*it))),
+                    .map(|it| of_sink(it, scope, origin)),
+                group: groups.get(partition).map(|it| of_group(it, scope, origin)),
+                earlier: memory.committed.get(partition).map(|it| Stored::new(it.next, Some(*it))),
                 truncated: memory.truncated.get(partition).copied(),
                 retention_ms,
                 now_ms: now_ms(),
@@ -231,6 +244,18 @@ impl Positions {
         let marks = started.iter().map(|(partition, it)| (partition.clone(), it.start.mark));
         self.commit(&marks.collect()).await?;
         Ok(started)
+    }
+
+    /// The topics that a mirror or a restore has brought from another cluster.
+    async fn origins(
+        &self,
+        partitions: &Partitions,
+    ) -> Result<BTreeMap<String, MirrorOrigin>, Error> {
+        let topics: BTreeSet<_> = partitions.iter().map(|it| it.topic.to_string()).collect();
+        match self.admin.mirror_origins(&Vec::from_iter(topics)).await {
+            Err(error) if error.disposition() == Disposition::Fatal => Ok(BTreeMap::new()),
+            origins => origins.map_err(|error| admin_error(&error)),
+        }
     }
 
     /// The group's offsets, where it has some.
@@ -247,7 +272,7 @@ impl Positions {
             return Ok(());
         }
         let offsets = marks.iter().map(|(partition, mark)| {
-            let metadata = mark.encode();
+            let metadata = Inherited::metadata(self.inherited.as_ref(), mark);
             (partition.clone(), CommittedOffset { offset: mark.next, leader_epoch: -1, metadata })
         });
         let committing = self.consumer.commit_offsets(offsets);
@@ -271,6 +296,12 @@ impl Positions {
                 None => self.has_diverged(partition, &record).await?,
             };
             verdicts.push((record, stored.has_diverged));
+            if stored.has_diverged || stored.is_inherited {
+                let found = record.divergence_before(self.admin.client(), partition, stored.next);
+                stored.divergence =
+                    found.await.map_err(|error| consumer_error(&error))?.map(|it| it.offset);
+                stored.has_diverged |= stored.divergence.is_some();
+            }
         }
         // A deposed leader lacks the newest records, which looks like a restore.
         let (client, topic) = (self.admin.client(), &*partition.topic);
@@ -332,21 +363,37 @@ impl Positions {
     }
 }
 
-fn stored(next: i64, mark: Option<Mark>) -> Stored {
-    Stored { next, mark, is_of_other_topic: false, has_diverged: false }
+/// Whether the mark's record was written before the topic became writable in this cluster.
+fn is_inherited(mark: Option<Mark>, origin: Option<&MirrorOrigin>) -> bool {
+    let epoch = mark.and_then(|it| it.record?.leader_epoch());
+    epoch.zip(origin).is_some_and(|(epoch, origin)| origin.is_inherited(epoch))
 }
 
-fn of_sink(position: &SinkPosition, scope: Scope) -> Stored {
+fn of_sink(position: &SinkPosition, scope: Scope, origin: Option<&MirrorOrigin>) -> Stored {
     let mark = position.checkpoint.as_ref().and_then(|it| Mark::decode(it, position.next));
     let id = position.topic_id.as_ref().filter(|_| mark.is_none() && !scope.topic.is_zero());
     let is_of_other_topic = id.is_some_and(|id| *id != scope.topic.to_string());
-    Stored { is_of_other_topic, ..stored(position.next, mark) }
+    // A checkpoint of an earlier release has no epoch, so it may be older than a restore.
+    let has_epoch = mark.and_then(|it| it.record?.leader_epoch()).is_some();
+    let is_inherited =
+        is_inherited(mark, origin) || (!has_epoch && origin.is_some_and(MirrorOrigin::is_restored));
+    Stored { is_of_other_topic, is_inherited, ..Stored::new(position.next, mark) }
 }
 
 /// A tool that copies offsets to another group or cluster may copy their marks too. Those do not count.
-fn of_group(committed: &CommittedOffset, scope: Scope) -> Stored {
+///
+/// A mirror lowers an offset to the end that it has at that moment, and may copy more records afterwards. That is no
+/// reset, so the mark's own offset counts.
+fn of_group(committed: &CommittedOffset, scope: Scope, origin: Option<&MirrorOrigin>) -> Stored {
     let is_own = |it: &Mark| (it.scope.cluster, it.scope.group) == (scope.cluster, scope.group);
-    stored(committed.offset, Mark::decode(&committed.metadata, committed.offset).filter(is_own))
+    let mark = Mark::parse(&committed.metadata).filter(is_own);
+    let is_inherited = is_inherited(mark, origin);
+    match mark
+        .filter(|it| it.next == committed.offset || (is_inherited && it.next > committed.offset))
+    {
+        Some(mark) => Stored { is_inherited, ..Stored::new(mark.next, Some(mark)) },
+        None => Stored::new(committed.offset, None),
+    }
 }
 
 /// Tells a person of each start that may surprise.
@@ -356,6 +403,9 @@ pub(super) fn report(status: &Status, partition: &TopicPartition, start: &Start)
         StartReason::Continued => None,
         StartReason::Recreated => Some("the topic was deleted and created again"),
         StartReason::OtherCluster => Some("its stored offset belongs to another cluster"),
+        StartReason::Restored if start.is_exact => Some(
+            "the log has lost the records that the sink had read from there on; the target keeps their rows",
+        ),
         StartReason::Restored => {
             Some("the log was restored or has lost records; some records may be written twice")
         }
@@ -363,6 +413,9 @@ pub(super) fn report(status: &Status, partition: &TopicPartition, start: &Start)
     };
     if let Some(cause) = cause {
         status.warn(format!("{partition}: the sink continues at offset {next}, because {cause}"));
+    }
+    if start.reason == StartReason::Restored {
+        status.rewinds.fetch_add(1, Relaxed);
     }
     if !expired.is_empty() {
         status.expired.fetch_add(expired.end.abs_diff(expired.start), Relaxed);

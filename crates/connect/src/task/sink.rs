@@ -13,7 +13,7 @@ use super::status::now_ms;
 use super::supervisor::{End, Target, Task, Usage};
 use super::tolerance::{DeadLetters, Tolerance};
 use super::writer::{Open, Reports, Writer};
-use crate::connector_config::ConnectorConfig;
+use crate::connector_config::{ConnectorConfig, TOPICS};
 use headwater_connector::{Error, Sink, SinkContext, SinkPosition, SinkStart};
 use headwater_consumer::{Record as Raw, StartAt, TopicPartition};
 use headwater_operations::internal::iceberg::MARKER;
@@ -60,7 +60,7 @@ pub(super) async fn run(
     let has_predecessor = task.spec.follows_crash && kept.is_none();
     let starting = async {
         let parts = async {
-            let inherited = Inherited::find(&admin, &group).await?;
+            let inherited = Inherited::find(&admin, &group, topics(config)).await?;
             let reader = positions::reader(&admin, &group, inherited.as_ref());
             context.reader.clone_from(&reader);
             let sink = sink.start(&config.own, context).await?;
@@ -96,6 +96,11 @@ pub(super) async fn run(
     // The next run seeks before any partition flows.
     run.feed.flow(&Partitions::new());
     outcome.map(|()| End::Halted)
+}
+
+/// The topics that a sink names. A sink with a pattern names none.
+pub(super) fn topics(config: &ConnectorConfig) -> Vec<String> {
+    config.common.list(TOPICS).into_iter().map(str::to_owned).collect()
 }
 
 struct Run<'a> {
@@ -193,7 +198,10 @@ impl Run<'_> {
             positions::report(&self.task.status, &partition, &start);
             let mark = start.mark;
             // An error says that the partition has gone, and the news follows.
-            drop(self.feed.consumer.seek(&partition, StartAt::Offset(mark.next)));
+            drop(match mark.record.filter(|it| it.next_offset() == mark.next) {
+                Some(record) => self.positions.consumer.seek_after(&partition, &record),
+                None => self.feed.consumer.seek(&partition, StartAt::Offset(mark.next)),
+            });
             let position = SinkPosition::new(mark.next, Some(mark.encode()));
             starts.insert(named(&partition), SinkStart::new(position, start.reason));
             self.feed.memory.truncated.remove(&partition);

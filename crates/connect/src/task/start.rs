@@ -1,7 +1,8 @@
 //! Decides where a sink continues in a partition. It has no I/O and no clock.
 //!
 //! The sink's own position wins, unless its log has changed or its group was reset. Then the group's offset counts,
-//! and then the start of the log. In doubt records come twice, and none is skipped.
+//! and then the start of the log. If the cluster has recorded a loss of records, the sink continues exactly where the
+//! log diverges. In doubt records come twice, and none is skipped.
 
 use super::mark::{Mark, Scope};
 use headwater_connector::StartReason::{self, Continued, Recreated, Reset, Restored};
@@ -16,6 +17,24 @@ pub(super) struct Stored {
     pub is_of_other_topic: bool,
     /// The log has another record at the place of the mark's record.
     pub has_diverged: bool,
+    /// The end of the leader epoch of the mark's record, if the log has diverged there.
+    pub divergence: Option<i64>,
+    /// It is older than the topic's last cut-over, failback or restore from tiered storage. Those never reuse a leader
+    /// epoch, so `divergence` is exact. After a start from a backup it is only an upper bound.
+    pub is_inherited: bool,
+}
+
+impl Stored {
+    pub fn new(next: i64, mark: Option<Mark>) -> Self {
+        Self {
+            next,
+            mark,
+            is_of_other_topic: false,
+            has_diverged: false,
+            divergence: None,
+            is_inherited: false,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -43,6 +62,8 @@ pub(super) struct Start {
     pub expired: Range<i64>,
     /// The sink's position wins, although a person may have reset the group.
     pub overrides_group: bool,
+    /// The sink continues at the point of divergence, so no record comes twice.
+    pub is_exact: bool,
 }
 
 /// The result of a rule, before retention is considered.
@@ -65,8 +86,9 @@ impl Choice {
 impl Facts {
     /// Gives `None` if no stored offset is usable, and `auto.offset.reset=none` forbids another.
     pub fn decide(&self) -> Option<Start> {
+        let rewound = self.rewind();
         let Choice { next, taken, reason, proof, overrides_group } =
-            self.with_current_memory().choose()?;
+            rewound.or_else(|| self.with_current_memory().choose())?;
         let expired = next.min(self.log.start)..self.log.start;
         if !expired.is_empty() {
             self.default?;
@@ -84,18 +106,17 @@ impl Facts {
         let (scope, record) = (self.scope, proof.and_then(|it| it.record));
         let next = next.max(self.log.start);
         let mark = Mark { scope, generation, cause, time_ms, next, taken, record };
-        Some(Start { mark, reason, expired, overrides_group })
+        Some(Start { mark, reason, expired, overrides_group, is_exact: rewound.is_some() })
     }
 
     /// The sink has none of the partition's records. If the group has read some, they come again.
     pub fn with_lost_records(self) -> Self {
         let has_read = |it: &Stored| it.mark.is_some_and(|it| it.record.is_some());
-        let group = self.group.filter(|it| has_read(it) && self.change(it).is_none());
-        let own = group.map(|group| Stored {
-            next: self.default.unwrap_or(self.log.start).min(group.next),
-            mark: None,
-            is_of_other_topic: false,
-            has_diverged: false,
+        let is_valid = |it: &Stored| self.change(it).is_none() || it.divergence.is_some();
+        let group = self.group.filter(|it| has_read(it) && is_valid(it));
+        let first = self.default.unwrap_or(self.log.start);
+        let own = group.map(|group| {
+            Stored::new(first.min(group.divergence.unwrap_or(i64::MAX)).min(group.next), None)
         });
         Self { own, ..self }
     }
@@ -104,6 +125,17 @@ impl Facts {
     pub fn lacks_records(&self) -> bool {
         let mut stored = [self.own, self.group, self.earlier].into_iter().flatten();
         stored.any(|it| self.change(&it) == Some(Restored))
+    }
+
+    /// The start at the point of divergence, if the cluster has recorded the loss and nobody has reset the group.
+    fn rewind(&self) -> Option<Choice> {
+        let position = self.own.or(self.group).filter(|it| it.is_inherited)?;
+        let is_reset = self.group.is_some_and(|it| it.mark.is_none());
+        let end = position.divergence.filter(|_| !is_reset)?;
+        if position.next <= end {
+            return Some(Choice::new(position.next, Continued));
+        }
+        self.default.and(Some(Choice::new(end, Restored)))
     }
 
     /// Compares the task's last commit with the group's offset.
@@ -133,11 +165,18 @@ impl Facts {
         let seen = seen.or_else(|| self.group.and_then(|it| self.change(&it)));
         let Some(own) = self.own else { return self.follow_group(seen.unwrap_or(Continued)) };
         // A position without a mark proves nothing, and one with a mark may come from records after a gap.
-        let doubt = if own.mark.is_some() { lost } else { seen };
+        // One from before a recorded loss cannot.
+        let doubt = match own.mark {
+            Some(_) if own.is_inherited => lost.filter(|it| *it != Restored),
+            Some(_) => lost,
+            None => seen,
+        };
         if let Some(reason) = self.change(&own).or(doubt) {
             return self.follow_group(reason);
         }
-        match own.mark.and_then(|mark| self.reset(&mark)) {
+        // A restore lacks the offsets that were committed after its last backup of them.
+        let may_be_reset = self.group.is_some() || !own.is_inherited;
+        match own.mark.filter(|_| may_be_reset).and_then(|mark| self.reset(&mark)) {
             Some(reason) => self.follow_group(reason),
             None => Some(self.follow_sink(own)),
         }
@@ -190,7 +229,13 @@ impl Facts {
     fn follow_group(&self, reason: StartReason) -> Option<Choice> {
         let change = self.group.and_then(|it| self.change(&it));
         let reason = change.filter(|_| !reason.reuses_offsets()).unwrap_or(reason);
-        let truncated = self.truncated.filter(|_| reason == Restored);
+        // A start from a backup takes the group back too. If it has not, the epochs are the best evidence.
+        let lost = self.group.filter(|it| it.divergence.is_some());
+        let by_epochs = lost.into_iter().flat_map(|group| {
+            [group.divergence, Some(group.next), self.own.and_then(|it| it.divergence)]
+        });
+        let truncated = by_epochs.chain([self.truncated]).flatten().min();
+        let truncated = truncated.filter(|_| reason == Restored);
         let next = match (self.group.filter(|_| change.is_none()), truncated) {
             (Some(group), end) if end.is_none_or(|end| group.next <= end) => {
                 return Some(Choice { proof: group.mark, ..Choice::new(group.next, reason) });
@@ -216,7 +261,7 @@ mod tests {
     const SCOPE: Scope = Scope { cluster: 1, group: 1, topic: Uuid([1; 16]) };
 
     fn plain(next: i64) -> Option<Stored> {
-        Some(Stored { next, mark: None, is_of_other_topic: false, has_diverged: false })
+        Some(Stored::new(next, None))
     }
 
     fn marked(next: i64, change: impl FnOnce(&mut Mark)) -> Option<Stored> {
@@ -277,6 +322,32 @@ mod tests {
             assert_eq!(outcome(facts(own, group)), (next, reason), "{case}");
             assert!(reason != Restored || facts(own, group).lacks_records(), "{case}");
         }
+    }
+
+    #[test]
+    fn a_sink_continues_exactly_where_a_recorded_loss_begins() {
+        let inherited = |it: Option<Stored>| it.map(|it| Stored { is_inherited: true, ..it });
+        let lost = |it| diverged(it).map(|it| Stored { divergence: Some(45), ..it });
+        let cut = |it| inherited(lost(it));
+        let later = marked(90, |it| it.generation = 6);
+        for (case, own, group, next, reason) in [
+            ("an older group offset", cut(at(50)), at(20), 45, Restored),
+            ("no group offset", cut(at(150)), None, 45, Restored),
+            ("a group that has read on in the other cluster", cut(at(50)), later, 45, Restored),
+            ("a sink without positions", None, cut(at(50)), 45, Restored),
+            ("lost records that were only buffered", None, cut(at(30)), 30, Continued),
+            ("a loss after the sink's position", inherited(at(30)), cut(at(50)), 30, Continued),
+            ("a group that was never saved", inherited(at(30)), None, 30, Continued),
+            ("a reset after the loss", cut(at(50)), plain(20), 20, Restored),
+            ("a backup that may reuse the epoch", lost(at(50)), at(20), 20, Restored),
+            ("a backup without the group", lost(at(50)), None, 10, Restored),
+            ("an unclean election", lost(at(60)), lost(at(50)), 45, Restored),
+            ("an unclean election under a buffer", None, lost(at(30)), 30, Restored),
+        ] {
+            let facts = Facts { retention_ms: Some(500), ..facts(own, group) };
+            assert_eq!(outcome(facts), (next, reason), "{case}");
+        }
+        assert_eq!(Facts { default: None, ..facts(cut(at(50)), at(20)) }.decide(), None);
     }
 
     #[test]

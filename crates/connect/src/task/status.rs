@@ -56,6 +56,8 @@ pub(super) struct Status {
     pub rejected_dead_letters: AtomicU64,
     /// The offsets that retention has removed before the sink read them.
     pub expired: AtomicU64,
+    /// The starts of a partition whose log had lost records that the sink had read.
+    pub rewinds: AtomicU64,
     pub restarts: AtomicU64,
     /// The task waits for its next start.
     pub is_restarting: AtomicBool,

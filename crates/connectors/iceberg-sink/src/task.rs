@@ -109,10 +109,10 @@ impl Task {
         }
         let stored = self.tables.values().map(|table| {
             let table = table.as_ref()?;
-            Some((table.floors.contains_key(key), table.base.get(key)?.as_ref()?))
+            Some((table.floors.get(key), table.base.get(key)?.as_ref()?))
         });
         // A position of another log comes first, so that the worker sees the change.
-        let least = stored.min_by_key(|it| it.map(|(is_valid, it)| (is_valid, it.next)))?;
+        let least = stored.min_by_key(|it| it.map(|(floor, it)| (floor, it.next)))?;
         Some(least.map_or_else(SinkPosition::missing, |it| it.1.for_worker()))
     }
 
@@ -339,8 +339,16 @@ async fn read_positions(
         table.floors.remove(key);
         let Some(stored) = offsets.get(key) else { continue };
         let topic_id = cursors.get(key).and_then(|it| it.topic_id.as_ref());
-        let is_other = topic_id.zip(stored.topic_id.as_ref()).is_some_and(|it| it.0 != it.1)
-            || ends.get(key).is_some_and(|end| *end < stored.next);
+        if topic_id.zip(stored.topic_id.as_ref()).is_some_and(|it| it.0 != it.1) {
+            continue;
+        }
+        if let Some(topics) = &context.topics
+            && let Some(offset) = topics.divergence(key, &stored.for_worker()).await?
+        {
+            table.floors.insert(key.clone(), offset);
+            continue;
+        }
+        let is_other = ends.get(key).is_some_and(|end| *end < stored.next);
         let has_diverged = match &context.topics {
             Some(topics) if !is_other => topics.has_diverged(key, &stored.for_worker()).await?,
             _ => false,
@@ -360,7 +368,7 @@ fn changes(table: &Table, cursors: &BTreeMap<TopicPartition, Cursor>) -> Positio
             cursor.last.as_ref().map_or_else(|| start.clone(), Origin::position);
         let first = match table.floors.get(key) {
             Some(floor) if next <= *floor => return None,
-            Some(_) => table.base.get(key)?.as_ref()?.first,
+            Some(floor) => table.base.get(key)?.as_ref()?.first.min(*floor),
             None => start.next,
         };
         Some((
@@ -417,7 +425,10 @@ impl SinkTask for Task {
             cursor.start = Some(start.position.clone());
             for table in self.tables.values_mut().flatten() {
                 let stored = table.base.get(key).and_then(Option::as_ref).map(Position::for_worker);
-                if start.reason.reuses_offsets() && stored == cursor.offered {
+                // A floor below the position is the point of divergence, which holds in the new log.
+                let is_rewound =
+                    stored.as_ref().zip(table.floors.get(key)).is_some_and(|it| *it.1 < it.0.next);
+                if start.reason.reuses_offsets() && stored == cursor.offered && !is_rewound {
                     table.floors.remove(key);
                 } else if let Some(floor) =
                     table.floors.get(key).filter(|it| start.position.next < **it)

@@ -276,7 +276,8 @@ impl Fetched {
                 } else {
                     let records = batch.records(BATCH_BYTES_MAX)?;
                     let bytes = records.bytes().clone();
-                    let origin = Arc::new(BatchData { source: self.source.clone(), bytes });
+                    let source = self.source.clone();
+                    let origin = Arc::new(BatchData { source, bytes, epoch: end.epoch });
                     let records = Records::Current(RecordCursor::new(records), origin);
                     Some(OpenBatch { records, end: end.offset })
                 }

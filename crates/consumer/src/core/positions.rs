@@ -194,6 +194,15 @@ impl Positions {
         true
     }
 
+    /// Gives a leader epoch to the position of the last seek, so that the next fetch validates it.
+    #[cfg(feature = "net")]
+    pub(super) fn set_epoch(&mut self, source: &TopicPartition, position: Position) {
+        let is_there = |it: &&mut PartitionState| it.next == Some(Position::at(position.offset));
+        if let Some(assigned) = self.partitions.get_mut(source).filter(is_there) {
+            assigned.start_at(position);
+        }
+    }
+
     /// Moves the position, e.g. after log truncation. Unlike with `seek`, records that are still being processed keep
     /// blocking commits.
     pub(super) fn reposition(&mut self, source: &TopicPartition, start: StartAt) {

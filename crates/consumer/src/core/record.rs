@@ -21,6 +21,9 @@ pub(super) struct BatchData {
     pub source: TopicPartition,
     /// The batch's records, uncompressed.
     pub bytes: Bytes,
+    /// The epoch of the leader that appended the batch, or -1.
+    #[cfg_attr(not(feature = "net"), allow(dead_code))]
+    pub epoch: i32,
 }
 
 /// A part of [`BatchData::bytes`].
@@ -97,7 +100,7 @@ impl Record {
             Span { start, length: part.len() as u32 }
         };
         let (key, value) = (add(&record.key), add(&record.value));
-        let batch = BatchData { source: source.clone(), bytes: bytes.freeze() };
+        let batch = BatchData { source: source.clone(), bytes: bytes.freeze(), epoch: -1 };
         Self {
             batch: Arc::new(batch),
             offset: record.offset.0,
@@ -127,6 +130,12 @@ impl Record {
     /// The record's offset.
     pub fn offset(&self) -> i64 {
         self.offset
+    }
+
+    /// The epoch of the leader that appended the record, or -1.
+    #[cfg(feature = "net")]
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.batch.epoch
     }
 
     /// The record's timestamp, in ms since 1970. The topic's `message.timestamp.type` decides whether the producer or

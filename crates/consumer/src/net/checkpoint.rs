@@ -2,9 +2,11 @@
 //!
 //! An offset alone proves nothing. A recreated topic and another cluster have the same offsets, and a cluster that was
 //! restored from a backup reuses even its leader epochs. So a [`Checkpoint`] also has a fingerprint of the last record.
+//! The fingerprint shows that the log has diverged, and the record's leader epoch shows where (KIP-320).
 
 use crate::core::{AtOffset, ConsumerError, Fetched, Isolation, Record, TopicPartition};
 use headwater_client::admin::{ListOffsets, OffsetSpec};
+use headwater_client::core::{CallError, SendError};
 use headwater_client::{
     AdminClient, AdminError, Client, Destination, Disposition, MetadataRequestFor, Refusal,
     Subject, TopicId,
@@ -17,7 +19,10 @@ use std::fmt;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
+/// The text of a checkpoint without a leader epoch, and of one with it.
 const VERSION: &str = "1";
+const EPOCH_VERSION: &str = "2";
+
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Identifies a topic by its cluster and topic id. A recreated topic has a different identity.
@@ -49,8 +54,8 @@ impl TopicIdentity {
         Ok(Self::new(cluster.cluster_id().unwrap_or_default(), found.id))
     }
 
-    /// If the topic was mirrored from the cluster in `stored`, returns this identity with that cluster's id, so that
-    /// checkpoints from the source cluster still match.
+    /// If the topic in `stored` was mirrored or restored into this cluster, returns this identity with the stored
+    /// cluster's id, so that its checkpoints still match. The topic id proves that over any number of clusters.
     async fn or_source(
         self,
         stored: Self,
@@ -62,8 +67,11 @@ impl TopicIdentity {
         }
         let admin = AdminClient::on(client.clone());
         let origins = admin.mirror_origins(&[topic.to_owned()]).await?;
-        let source = origins.get(topic).map(|it| Self::new(&it.source_cluster_id, self.topic));
-        Ok(source.filter(|it| it.cluster == stored.cluster).unwrap_or(self))
+        let is_copy = origins.get(topic).is_some_and(|it| {
+            Self::new(&it.source_cluster_id, self.topic).cluster == stored.cluster
+                || (self.topic == stored.topic && !self.topic.is_zero())
+        });
+        Ok(if is_copy { Self { cluster: stored.cluster, ..self } } else { self })
     }
 
     fn mismatch(self, now: Self) -> Option<Verdict> {
@@ -99,19 +107,44 @@ impl Fingerprint {
 /// // After a restart:
 /// let (checkpoint, partition) = (Checkpoint::decode(&stored).ok_or("damaged")?, ("orders", 0).into());
 /// match checkpoint.verify(consumer.client(), &partition, consumer.isolation()).await? {
-///     Verdict::Valid => consumer.seek(&partition, StartAt::Offset(checkpoint.next_offset()))?,
+///     Verdict::Valid => consumer.handle().seek_after(&partition, &checkpoint)?,
+///     Verdict::Diverged => match checkpoint.divergence(consumer.client(), &partition).await? {
+///         Some(at) if at.is_certain => consumer.seek(&partition, StartAt::Offset(at.offset))?,
+///         _ => println!("the stored data must be rebuilt"),
+///     },
 ///     other => println!("the stored data must be rebuilt, because {other}"),
 /// }
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Eq)]
 pub struct Checkpoint {
     identity: TopicIdentity,
     /// The offset of the last record that was read or written, not of the next one.
     offset: i64,
     timestamp: i64,
     fingerprint: Fingerprint,
+    /// The record's leader epoch, or -1.
+    epoch: i32,
+}
+
+/// It ignores the leader epoch, because the checkpoint of a written record has none.
+impl PartialEq for Checkpoint {
+    fn eq(&self, other: &Self) -> bool {
+        let key = |it: &Self| (it.identity, it.offset, it.timestamp, it.fingerprint);
+        key(self) == key(other)
+    }
+}
+
+/// The result of [`Checkpoint::divergence`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Divergence {
+    /// The log has lost the records that the program read from this offset on. It may have new ones there.
+    pub offset: i64,
+    /// Whether the cluster has recorded the cause: a forced stop of a mirror, a failback, or a restore from tiered
+    /// storage. Otherwise the log may diverge earlier, because a cluster that starts from a backup reuses leader epochs.
+    pub is_certain: bool,
 }
 
 /// The result of [`Checkpoint::verify`]. Its `Display` text gives the reason, for use in a log line or an error.
@@ -136,7 +169,8 @@ impl Checkpoint {
     /// The position after a record that the program has read.
     pub fn after(identity: TopicIdentity, record: &Record) -> Self {
         let fingerprint = Fingerprint::of(record.key(), record.value());
-        Self::after_write(identity, record.offset(), fingerprint, record.timestamp())
+        let written = Self::after_write(identity, record.offset(), fingerprint, record.timestamp());
+        Self { epoch: record.leader_epoch().max(-1), ..written }
     }
 
     /// The position after a record that the program has written. The offset and timestamp come from the producer's
@@ -147,7 +181,7 @@ impl Checkpoint {
         fingerprint: Fingerprint,
         timestamp: i64,
     ) -> Self {
-        Self { identity, offset, timestamp, fingerprint }
+        Self { identity, offset, timestamp, fingerprint, epoch: -1 }
     }
 
     /// The offset at which to resume, directly after the checkpoint's record. Do not skip any transaction markers that
@@ -156,30 +190,45 @@ impl Checkpoint {
         self.offset.saturating_add(1)
     }
 
+    /// The record's leader epoch. A written record has none, nor has a checkpoint of release 0.1.2 or earlier.
+    pub fn leader_epoch(&self) -> Option<i32> {
+        (self.epoch >= 0).then_some(self.epoch)
+    }
+
     /// Encodes the checkpoint in at most 100 ASCII characters, which later releases can decode too.
     pub fn encode(&self) -> String {
         let Self { identity: TopicIdentity { cluster, topic }, offset, timestamp, .. } = self;
-        format!("{VERSION}:{cluster:x}:{topic}:{offset}:{timestamp}:{:x}", self.fingerprint.0)
+        let record = format!("{cluster:x}:{topic}:{offset}:{timestamp}:{:x}", self.fingerprint.0);
+        match self.leader_epoch() {
+            Some(epoch) => format!("{EPOCH_VERSION}:{record}:{epoch:x}"),
+            None => format!("{VERSION}:{record}"),
+        }
     }
 
     /// Decodes a checkpoint. Returns `None` for damaged text, or for a version that this release does not know.
     pub fn decode(text: &str) -> Option<Self> {
         let parts: Vec<_> = text.split(':').collect();
-        let &[VERSION, cluster, topic, offset, timestamp, fingerprint] = parts.as_slice() else {
-            return None;
+        let (record, epoch) = match parts.as_slice() {
+            [VERSION, record @ ..] => (record, -1),
+            [EPOCH_VERSION, record @ .., epoch] => {
+                (record, i32::from_str_radix(epoch, 16).ok().filter(|it| *it >= 0)?)
+            }
+            _ => return None,
         };
+        let &[cluster, topic, offset, timestamp, fingerprint] = record else { return None };
         let cluster = u32::from_str_radix(cluster, 16).ok()?;
         Some(Self {
             identity: TopicIdentity { cluster, topic: topic.parse().ok()? },
             offset: offset.parse().ok().filter(|offset| *offset >= 0)?,
             timestamp: timestamp.parse().ok()?,
             fingerprint: Fingerprint(u64::from_str_radix(fingerprint, 16).ok()?),
+            epoch,
         })
     }
 
     /// Compares the checkpoint with the log. It fetches one batch, and needs only READ on the topic. Cancel-safe.
     ///
-    /// A checkpoint is also valid in a cluster that has mirrored the topic from the checkpoint's cluster.
+    /// A checkpoint is also valid in a cluster that has mirrored the topic, or restored it from tiered storage.
     ///
     /// With [`Isolation::ReadCommitted`] the record's transaction must also be committed, because restoring the log
     /// from a backup can leave that transaction aborted.
@@ -204,6 +253,70 @@ impl Checkpoint {
         }
     }
 
+    /// Finds the offset at which to continue after [`Verdict::Diverged`]. Gives `None` if the checkpoint has no leader
+    /// epoch, or if that shows no divergence. It needs DESCRIBE on the topic. Cancel-safe.
+    ///
+    /// # Errors
+    /// No leader answers. The error is also retriable while a mirror may still copy the records before the checkpoint.
+    pub async fn divergence(
+        &self,
+        client: &Client,
+        partition: &TopicPartition,
+    ) -> Result<Option<Divergence>, ConsumerError> {
+        self.divergence_before(client, partition, self.next_offset()).await
+    }
+
+    /// As [`Checkpoint::divergence`], for a position that may lie behind transaction markers after the record.
+    #[doc(hidden)]
+    pub async fn divergence_before(
+        &self,
+        client: &Client,
+        at: &TopicPartition,
+        position: i64,
+    ) -> Result<Option<Divergence>, ConsumerError> {
+        if self.leader_epoch().is_none() {
+            return Ok(None);
+        }
+        // The origin comes first, because the end of an epoch may still grow while the topic is read-only.
+        let admin = AdminClient::on(client.clone());
+        let origin = match admin.mirror_origins(&[at.topic.to_string()]).await {
+            Err(error) if error.disposition() == Disposition::Fatal => None,
+            origins => origins?.into_values().next(),
+        };
+        let may_grow = origin.as_ref().is_some_and(|it| it.is_read_only);
+        let log_end = if may_grow { high_watermark(client, at).await? } else { i64::MAX };
+        let end = self.epoch_end(client, at).await?;
+        let Some(offset) = end.filter(|end| *end < position.max(self.next_offset())) else {
+            return Ok(None);
+        };
+        if offset >= log_end {
+            let (api, code) = (ApiKey::OffsetForLeaderEpoch, ErrorCode::OffsetNotAvailable.code());
+            let text = "the mirror has not copied the records before the stored position yet";
+            if let Some(refusal) = Refusal::from_code(api, || subject_of(at), code, Some(text)) {
+                return Err(AdminError::from(refusal).into());
+            }
+        }
+        let is_certain = origin.is_some_and(|it| it.is_inherited(self.epoch));
+        Ok(Some(Divergence { offset, is_certain }))
+    }
+
+    async fn epoch_end(
+        &self,
+        client: &Client,
+        at: &TopicPartition,
+    ) -> Result<Option<i64>, AdminError> {
+        let Some(epoch) = self.leader_epoch() else { return Ok(None) };
+        let ends = AdminClient::on(client.clone()).epoch_ends([(at.key(), epoch)].into()).await;
+        match ends.into_values().next() {
+            // Some brokers of other vendors lack the API.
+            Some(Err(AdminError::Call(CallError::Send {
+                cause: SendError::Unsupported(_),
+                ..
+            }))) => Ok(None),
+            end => Ok(end.transpose()?.flatten()),
+        }
+    }
+
     async fn try_verify(
         &self,
         client: &Client,
@@ -216,14 +329,8 @@ impl Checkpoint {
             return Ok(verdict);
         }
         let (topic, partition) = (at.topic.to_string(), at.partition);
-        let subject = Subject::Partition { topic: topic.clone(), partition };
-        let unanswered = |api| AdminError::NotAnswered { api, subject: subject.clone() };
-        // Get the end offset from ListOffsets because, unlike Fetch, it never returns a new leader's stale high
-        // watermark.
-        let partitions = [(at.key(), OffsetSpec::Latest)].into();
-        let listed = client.run(ListOffsets { partitions, ..Default::default() }).await;
-        let end = listed.into_values().next().transpose()?.and_then(|it| it.offset);
-        if end.ok_or_else(|| unanswered(ApiKey::ListOffsets))? <= self.offset {
+        let subject = subject_of(at);
+        if high_watermark(client, at).await? <= self.offset {
             return Ok(Verdict::Diverged);
         }
         let (leader, request) =
@@ -250,10 +357,18 @@ impl Checkpoint {
         let (offset, identity) = (self.offset, self.identity);
         let found = Fetched::find(at.clone(), offset, records, aborted)
             .map_err(|cause| ConsumerError::Damaged { partition: at.clone(), offset, cause })?;
+        let is_same = |found: Self| {
+            let epochs = found.leader_epoch().zip(self.leader_epoch());
+            found == *self && epochs.is_none_or(|(found, stored)| found == stored)
+        };
         Ok(match found {
-            AtOffset::Record(record) if Self::after(identity, &record) == *self => Verdict::Valid,
+            AtOffset::Record(record) if is_same(Self::after(identity, &record)) => Verdict::Valid,
             AtOffset::Record(_) | AtOffset::Hidden => Verdict::Diverged,
-            AtOffset::Removed => Verdict::Unknown,
+            // Compaction may have removed a new record that had taken the offset.
+            AtOffset::Removed => match self.epoch_end(client, at).await? {
+                Some(end) if end <= offset => Verdict::Diverged,
+                _ => Verdict::Unknown,
+            },
         })
     }
 
@@ -277,6 +392,18 @@ impl Checkpoint {
             ..Default::default()
         }
     }
+}
+
+fn subject_of(at: &TopicPartition) -> Subject {
+    Subject::Partition { topic: at.topic.to_string(), partition: at.partition }
+}
+
+/// It uses ListOffsets because that, unlike Fetch, never returns a new leader's stale high watermark.
+async fn high_watermark(client: &Client, at: &TopicPartition) -> Result<i64, AdminError> {
+    let partitions = [(at.key(), OffsetSpec::Latest)].into();
+    let listed = client.run(ListOffsets { partitions, ..Default::default() }).await;
+    let end = listed.into_values().next().transpose()?.and_then(|it| it.offset);
+    end.ok_or_else(|| AdminError::NotAnswered { api: ApiKey::ListOffsets, subject: subject_of(at) })
 }
 
 fn check(api: ApiKey, subject: &Subject, code: i16) -> Result<(), ConsumerError> {

@@ -71,6 +71,20 @@ impl ConsumerHandle {
         self.change(|core| core.seek(partition, to))
     }
 
+    /// Seeks to the record after a checkpoint. If the log loses the checkpoint's record later, the consumer notices that
+    /// as it does for the records that it has read itself: see [`ConsumerError::Truncated`].
+    ///
+    /// # Errors
+    /// [`ConsumerError::NotAssigned`]
+    pub fn seek_after(
+        &self,
+        partition: &TopicPartition,
+        checkpoint: &super::Checkpoint,
+    ) -> Result<(), ConsumerError> {
+        let (offset, epoch) = (checkpoint.next_offset(), checkpoint.leader_epoch().unwrap_or(-1));
+        self.change(|core| core.seek_with_epoch(partition, offset, epoch))
+    }
+
     /// Stops delivering a partition's records until [`ConsumerHandle::resume`].
     ///
     /// # Errors

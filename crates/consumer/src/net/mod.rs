@@ -20,7 +20,7 @@ mod until_end;
 
 pub use ack::{Ack, Committing};
 pub use blocking::BlockingConsumer;
-pub use checkpoint::{Checkpoint, Fingerprint, TopicIdentity, Verdict};
+pub use checkpoint::{Checkpoint, Divergence, Fingerprint, TopicIdentity, Verdict};
 pub use config::ConsumerConfig;
 pub use consumer::Consumer;
 pub use handle::ConsumerHandle;

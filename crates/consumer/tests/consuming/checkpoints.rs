@@ -62,3 +62,14 @@ fn the_stored_form_does_not_change() {
         assert_eq!(Checkpoint::decode(other), None, "{other}");
     }
 }
+
+#[test]
+fn a_checkpoint_keeps_its_leader_epoch_within_the_promised_length() {
+    let (offset, time) = (i64::MAX, i64::MIN);
+    let text =
+        format!("2:e3069283:AAAAAAAAAAAAAAAAAAAAAA:{offset}:{time}:ffffffffe3069283:7fffffff");
+    let checkpoint = Checkpoint::decode(&text).unwrap();
+    assert_eq!((checkpoint.leader_epoch(), text.len()), (Some(i32::MAX), 100));
+    assert_eq!(checkpoint.encode(), text);
+    assert_eq!(Checkpoint::decode(&text.replace(":7fffffff", ":-1")), None);
+}

@@ -1,7 +1,9 @@
 //! Mirrors for the tests of the services, which include this file by its path.
 #![cfg(test)]
+#![allow(dead_code, reason = "each test program uses only some of these")]
 
 use headwater_client::AdminClient;
+use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
 use headwater_operations::mirror::{self, StopOptions};
 use std::time::Duration;
 
@@ -27,4 +29,23 @@ pub(super) async fn cut_over(target: &AdminClient) {
     let plan = mirror::plan_stop(target, "old", StopOptions::default()).await.unwrap();
     let report = plan.execute(target, |_| {}).await.unwrap();
     assert!(report.is_complete, "{report:?}");
+}
+
+/// Pauses the mirror once partition 0 of the topic has reached `end`.
+pub(super) async fn pause_at(target: &AdminClient, topic: &str, end: i64) {
+    let has_reached = async || {
+        let partitions = [(PartitionKey::new(topic, 0), OffsetSpec::Latest)].into();
+        let listed = target.list_offsets(ListOffsets { partitions, ..Default::default() }).await;
+        listed.into_values().all(|it| it.is_ok_and(|it| it.offset == Some(end)))
+    };
+    let copied = async { while !has_reached().await {} };
+    tokio::time::timeout(PATIENCE, copied).await.expect("the target lacks some records");
+    mirror::pause(target, "old", &[]).await.unwrap();
+}
+
+pub(super) async fn force_stop(target: &AdminClient) {
+    let mut options = StopOptions::default();
+    options.is_forced = true;
+    let plan = mirror::plan_stop(target, "old", options).await.unwrap();
+    plan.execute(target, |_| {}).await.unwrap();
 }

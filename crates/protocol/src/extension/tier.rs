@@ -1,5 +1,9 @@
 //! The constants of the `Tier` API.
 
+/// The `Mirror` API names this as the mirror of a topic that was restored from the store. No mirror can have the name.
+#[doc(hidden)]
+pub const RESTORE_ORIGIN: &str = "(restore)";
+
 /// The values of a request's `action`.
 pub mod action {
     /// Describes the store, and the tiered partitions that the broker leads.

@@ -32,6 +32,7 @@ pub(crate) struct Statistics {
     late: u64,
     skipped: u64,
     missed: u64,
+    rewinds: u64,
     /// `None` if it is unknown.
     lag: Option<u64>,
     watermark: Option<i64>,
@@ -43,13 +44,14 @@ pub(crate) type ByQuery = BTreeMap<String, Statistics>;
 
 impl Statistics {
     pub(super) fn counts_of(progress: &Progress) -> Self {
-        let Progress { records_in, records_out, late, skipped, missed, .. } = *progress;
+        let Progress { records_in, records_out, late, skipped, missed, rewinds, .. } = *progress;
         Self {
             rows_in: records_in,
             rows_out: records_out,
             late,
             skipped,
             missed,
+            rewinds,
             ..Self::default()
         }
     }
@@ -71,6 +73,7 @@ impl Statistics {
         self.late = self.late.saturating_add(other.late);
         self.skipped = self.skipped.saturating_add(other.skipped);
         self.missed = self.missed.saturating_add(other.missed);
+        self.rewinds = self.rewinds.saturating_add(other.rewinds);
         self.waiting_for.extend(other.waiting_for);
     }
 }
@@ -184,6 +187,7 @@ pub(crate) fn add_metrics(shared: &Shared, page: &mut Page) {
     family("late_rows_total", |it| Some(it.late as f64));
     family("skipped_rows_total", |it| Some(it.skipped as f64));
     family("missed_rows_total", |it| Some(it.missed as f64));
+    family("rewinds_total", |it| Some(it.rewinds as f64));
     family("lag", |it| Some(it.lag? as f64));
     family("watermark_seconds", |it| Some(it.watermark? as f64 / 1e3));
     let (content, family) = (shared.catalogue.now(), page.family("headwater_sql_query_warnings"));

@@ -55,6 +55,7 @@ pub(super) fn collect(application: &Application) -> Metrics {
             ("late-records-total", "Records that came after the grace period.", counts.late),
             ("skipped-records-total", "Records that an operator could not use.", counts.skipped),
             ("missed-records-total", "Offsets that were deleted unread.", counts.missed),
+            ("rewinds-total", "Inputs and stores whose logs had lost records.", counts.rewinds),
             (
                 "invalid-utf8-texts-total",
                 "Header names that were not UTF-8, in the whole process.",

@@ -14,6 +14,8 @@ pub struct Progress {
     pub skipped: u64,
     /// Offsets that were deleted, or passed by an offset reset, before they were read.
     pub missed: u64,
+    /// The times that an input was rewound or a store was rebuilt, because a log had lost records that were read.
+    pub rewinds: u64,
     /// Offsets that are still to process, in source and repartition topics.
     pub lag: u64,
     /// The event time of the slowest task with lag. Without lag it is the newest event time.
@@ -29,6 +31,7 @@ impl Progress {
         self.late += other.late;
         self.skipped += other.skipped;
         self.missed += other.missed;
+        self.rewinds += other.rewinds;
     }
 
     pub(super) fn with_tasks(self, tasks: &[super::TaskStatus]) -> Self {

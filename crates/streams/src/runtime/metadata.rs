@@ -8,11 +8,13 @@ use super::topic_ids::TopicIds;
 use crate::data::{Reader, put_sized};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use headwater_consumer::Checkpoint;
 
 const SENT_TIME: u8 = 1;
 const PROCESSED: u8 = 2;
 const TOPICS: u8 = 3;
 const LOW_WATERMARK: u8 = 4;
+const POSITION: u8 = 5;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Metadata {
@@ -26,6 +28,10 @@ pub(crate) struct Metadata {
     pub topics: TopicIds,
     /// The time by which the task has closed windows without a newer record, or 0.
     pub low_watermark: i64,
+    /// The offset that the task has committed. A mirror or a restore may have lowered the group's offset since.
+    pub next: Option<i64>,
+    /// The last record that the task has read. It may lie after `next`.
+    pub record: Option<Checkpoint>,
 }
 
 impl Default for Metadata {
@@ -36,6 +42,8 @@ impl Default for Metadata {
             processed: Processed::default(),
             topics: TopicIds::default(),
             low_watermark: 0,
+            next: None,
+            record: None,
         }
     }
 }
@@ -55,6 +63,9 @@ impl Metadata {
         if self.low_watermark > 0 {
             add(LOW_WATERMARK, &self.low_watermark.to_be_bytes());
         }
+        if let Some((next, record)) = self.next.zip(self.record) {
+            add(POSITION, &[&next.to_be_bytes()[..], record.encode().as_bytes()].concat());
+        }
         let version = if sections.is_empty() { 2 } else { 1 };
         STANDARD.encode([&[version][..], &self.time.to_be_bytes(), &sections].concat())
     }
@@ -73,6 +84,11 @@ impl Metadata {
                 PROCESSED => found.processed = Processed::decode(body),
                 TOPICS => found.topics = TopicIds::decode(body),
                 LOW_WATERMARK => found.low_watermark = Reader(body).long().unwrap_or(0).max(0),
+                POSITION => {
+                    let text = body.get(size_of::<i64>()..).and_then(|it| str::from_utf8(it).ok());
+                    found.record = text.and_then(Checkpoint::decode);
+                    found.next = Reader(body).long().ok();
+                }
                 _ => {}
             }
         }

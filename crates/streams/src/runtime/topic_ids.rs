@@ -46,6 +46,20 @@ impl TopicIds {
         self.0.get(&topic.name).is_some_and(|id| *id != topic.id)
     }
 
+    /// Whether another cluster has recorded this topic. Only a mirror and a restore keep a topic's id.
+    pub fn has_original(&self, topic: Entry) -> bool {
+        !self.contains(topic) && self.has_id(topic)
+    }
+
+    pub fn has_id(&self, topic: Entry) -> bool {
+        self.0.values().any(|id| *id == topic.id)
+    }
+
+    /// Whether a recorded topic is none of these, under any name.
+    pub fn has_more_than(&self, topics: &[Entry]) -> bool {
+        self.0.values().any(|id| topics.iter().all(|it| it.id != *id))
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         self.0.iter().flat_map(|(name, id)| [*name, *id]).flatten().collect()
     }

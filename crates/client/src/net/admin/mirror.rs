@@ -10,7 +10,7 @@ use crate::core::{
 use headwater_protocol::extension::mirror::{action, state};
 use headwater_protocol::messages::mirror::{MirrorRequest, MirrorResponse};
 use headwater_protocol::wire::Str;
-use headwater_types::BrokerId;
+use headwater_types::{BrokerId, LeaderEpoch};
 use std::collections::BTreeMap;
 
 #[doc(hidden)]
@@ -60,6 +60,7 @@ impl AdminClient {
                     mirror: mirror.name.to_string(),
                     source_cluster_id: mirror.source_cluster_id.to_string(),
                     is_read_only: topic.state != state::STOPPED,
+                    stop_epoch: LeaderEpoch(topic.stop_epoch),
                 };
                 origins.insert(topic.name.to_string(), origin);
             }

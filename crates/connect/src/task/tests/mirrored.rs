@@ -5,8 +5,8 @@ mod mirror;
 
 use super::{Rig, admin, until};
 use headwater_broker::testing::TestBroker;
-use headwater_connector::StartReason::Continued;
-use mirror::{create_mirror, cut_over};
+use headwater_connector::StartReason::{Continued, Restored};
+use mirror::{create_mirror, cut_over, force_stop, pause_at};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sink_keeps_its_reader_and_its_position() {
@@ -33,6 +33,38 @@ async fn a_sink_keeps_its_reader_and_its_position() {
     assert_eq!(second.rows(), Vec::from_iter(10..40));
     let (old, new) = (first.table.content.lock(), second.table.content.lock());
     assert_eq!((&new.readers, &new.reasons), (&old.readers, &vec![Continued; 2]));
+}
+
+/// The standby has 20 of 30 records, and the group's offset from the time when the sink had 10.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sink_rewinds_to_the_end_of_the_copy_after_a_forced_stop() {
+    let config = "connector.class=Table topics=in own.positions=true";
+    let first = Rig::with_input("", 1).await;
+    let task = first.spawn(0, config);
+    first.feed(0..10).await;
+    first.until_committed(10).await;
+    task.handle.stop().await;
+    first.feed(10..20).await;
+    let second = Rig::new("").await;
+    let standby = admin(&second.broker);
+    create_mirror(first.broker.bootstrap(), &standby).await;
+    second.until_committed(10).await;
+    pause_at(&standby, "in", 20).await;
+    force_stop(&standby).await;
+    let task = first.spawn(0, config);
+    first.feed(20..30).await;
+    first.until_committed(30).await;
+    task.handle.stop().await;
+
+    second.feed(100..150).await;
+    second.table.content.lock().positions = first.table.content.lock().positions.clone();
+    let task = second.spawn(0, config);
+    second.until_committed(70).await;
+    assert_eq!(second.rows(), Vec::from_iter(100..150));
+    assert_eq!(second.table.content.lock().reasons, [Restored]);
+    assert_eq!(second.metric("headwater_connect_task_rewinds_total"), Some(1));
+    let warnings = task.handle.details()["offset_warnings"].to_string();
+    assert!(warnings.contains("continues at offset 20, because the log has lost"), "{warnings}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

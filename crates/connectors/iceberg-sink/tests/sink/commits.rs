@@ -236,6 +236,35 @@ impl Topics for TopicId {
     }
 }
 
+/// A log that has lost its records from offset 2 on.
+#[derive(Debug)]
+struct Truncated;
+
+#[async_trait]
+impl Topics for Truncated {
+    async fn id(&self, _: &str) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
+    async fn divergence(
+        &self,
+        _: &headwater_connector::TopicPartition,
+        _: &headwater_connector::SinkPosition,
+    ) -> Result<Option<i64>, Error> {
+        Ok(Some(2))
+    }
+}
+
+#[tokio::test]
+async fn a_table_gets_only_the_records_from_the_point_of_divergence_on() {
+    let (mock, config) = (Mock::start().await, "tables.route-field=id table.db.t.route-regex=.*");
+    let mut context = SinkContext::default();
+    write(&mut mock.open_in(&context, config).await, &numbered(0..4)).await.unwrap();
+    context.topics = Some(Arc::new(Truncated));
+    write(&mut mock.open_in(&context, config).await, &numbered(0..3)).await.unwrap();
+    assert_eq!(mock.rows("db.t"), numbered_rows([0, 1, 2, 3, 2]));
+}
+
 #[tokio::test]
 async fn the_offsets_of_another_topic_id_hide_no_record() {
     let mock = Mock::start().await;

@@ -312,6 +312,19 @@ impl Consumer {
         Ok(())
     }
 
+    /// Seeks to an offset. The next fetch detects it if the log no longer has the epoch's records before that offset.
+    #[cfg(feature = "net")]
+    pub(crate) fn seek_with_epoch(
+        &mut self,
+        partition: &TopicPartition,
+        offset: i64,
+        epoch: i32,
+    ) -> Result<(), ConsumerError> {
+        self.seek(partition, StartAt::Offset(offset))?;
+        self.positions.set_epoch(partition, crate::core::positions::Position { offset, epoch });
+        Ok(())
+    }
+
     /// Pauses or resumes a partition.
     ///
     /// # Errors

@@ -11,8 +11,10 @@ use crate::runtime::layout::{Layout, TaskKey};
 use crate::runtime::metadata::Metadata;
 use crate::runtime::topic_ids::{Entry, TopicIds};
 use headwater_client::admin::{GroupOffsets, ListGroupOffsets, PartitionKey};
-use headwater_client::{AdminClient, AdminError, Client, MetadataRequestFor};
-use headwater_consumer::{Consumer, Isolation, OffsetReset, Settings, StartAt, TopicPartition};
+use headwater_client::{AdminClient, AdminError, Client, MetadataRequestFor, TopicId};
+use headwater_consumer::{
+    Consumer, Isolation, OffsetReset, Settings, StartAt, TopicIdentity, TopicPartition,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -74,9 +76,18 @@ impl Guard {
         // The tools that reset an offset drop its metadata.
         let is_reset =
             sources.iter().any(|it| it.committed.is_some() && it.metadata.topics.is_empty());
+        // A mirror or a restore has brought the offsets, but not all topics that they depend on.
+        let all = Vec::from_iter(now.values().copied());
+        let lacks_copy = |ids: &TopicIds, topic: Entry| {
+            !ids.has_id(topic)
+                && ids.has_more_than(&all)
+                && all.iter().any(|it| ids.has_original(*it))
+        };
         for name in self.written().filter(|_| !is_reset) {
-            if now.get(name).is_some_and(|topic| recorded.iter().any(|it| it.has_other_id(*topic)))
-            {
+            let is_lost = |topic: Entry| {
+                recorded.iter().any(|it| it.has_other_id(topic) || lacks_copy(it, topic))
+            };
+            if now.get(name).copied().is_some_and(is_lost) {
                 let (application, topic) = (self.group.clone(), name.clone());
                 return Err(StreamsError::StateLost { application, topic });
             }
@@ -116,6 +127,8 @@ impl Guard {
             |name: &str| cluster.topic(name).map(|it| it.id).or(self.layout.ids.get(name).copied());
         for source in sources {
             source.topic_id = id_of(&source.partition.topic).filter(|id| !id.is_zero());
+            let id = source.topic_id.unwrap_or(TopicId::ZERO);
+            source.identity = Some(TopicIdentity::new(&self.layout.cluster_id, id));
         }
         let entry = |name: String| {
             Entry::new(&self.layout.cluster_id, &name, id_of(&name)?).map(|entry| (name, entry))

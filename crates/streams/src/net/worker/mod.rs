@@ -9,6 +9,7 @@ mod held;
 mod host;
 mod output;
 mod reads;
+mod rewind;
 mod running;
 mod slot;
 
@@ -364,6 +365,9 @@ impl Worker {
                 (OffsetReset::ByDuration(age), _) => StartAt::Ago(age),
             };
             tracing::warn!(%error, ?start, "resetting an offset");
+            if matches!(**cause, ConsumerError::Truncated { .. }) {
+                self.application.control.counts.lock().rewinds += 1;
+            }
             let offset = self.consumers.input.handle().position(partition);
             for running in self.slots.values_mut().filter_map(Slot::running) {
                 running.note_reset(partition, offset);

@@ -12,7 +12,9 @@ use crate::runtime::metadata::Metadata;
 use crate::runtime::reorder::ReorderBuffer;
 use crate::runtime::watermark::{Partition, Snapshot, Snapshots};
 use headwater_client::TopicId;
-use headwater_consumer::{Batch, Consumer, OffsetReset, Record, TopicPartition};
+use headwater_consumer::{
+    Batch, Checkpoint, Consumer, OffsetReset, Record, TopicIdentity, TopicPartition,
+};
 use headwater_producer::PartitionKey;
 use std::sync::Arc;
 use std::task::Context;
@@ -52,6 +54,11 @@ pub(super) struct Source {
     pub metadata: Metadata,
     /// The topic that the guard has checked, if the broker has topic ids.
     pub topic_id: Option<TopicId>,
+    pub identity: Option<TopicIdentity>,
+    /// The last record that has come. Only a commit takes its fingerprint.
+    pub last: Option<Record>,
+    /// The log had lost records that the task had read before this start.
+    pub is_rewound: bool,
     pub is_repartition: bool,
     /// The offset that was out of range, until the new position is known.
     pub reset_from: Option<i64>,
@@ -150,6 +157,7 @@ impl Running {
         else {
             return Some(batch);
         };
+        source.last = batch.last().cloned().or(source.last.take());
         let mut records = batch.into_iter().peekable();
         self.missed += source.end_reset(input, records.peek()?.offset());
         input.later_poll = None;
@@ -177,6 +185,7 @@ impl Running {
     pub fn note_reset(&mut self, partition: &TopicPartition, offset: Option<i64>) {
         for source in self.sources.iter_mut().filter(|it| it.partition == *partition) {
             source.reset_from = offset.or(source.next);
+            (source.last, source.metadata.record) = (None, None);
         }
     }
 
@@ -371,6 +380,10 @@ impl Running {
             source.metadata.sent_time = self.has_watermarks.then_some(sent_time);
             source.metadata.low_watermark = self.task.low_watermark();
             source.metadata.processed.clone_from(&input.processed);
+            source.metadata.next = source.next;
+            if let Some((identity, last)) = source.identity.zip(source.last.take()) {
+                source.metadata.record = Some(Checkpoint::after(identity, &last));
+            }
         }
     }
 

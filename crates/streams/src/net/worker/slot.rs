@@ -7,7 +7,7 @@ use super::guard::Guard;
 use super::host::{TaskHost, Traffic};
 use super::output::Output;
 use super::running::{Running, Source};
-use super::{Consumers, RETRY_PAUSE};
+use super::{Consumers, RETRY_PAUSE, rewind};
 use crate::core::{Task, TopicKind};
 use crate::net::application::Application;
 use crate::net::global::GlobalStore;
@@ -21,7 +21,7 @@ use headwater_client::Client;
 use headwater_client::admin::{OffsetSpec, PartitionKey};
 use headwater_consumer::core::FetchOffsets;
 use headwater_consumer::{
-    Checkpoint, ConsumerError, Isolation, OffsetReset, StartAt, TopicPartition,
+    Checkpoint, ConsumerError, Isolation, OffsetReset, StartAt, TopicPartition, Verdict,
 };
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -122,6 +122,9 @@ impl Slot {
                 let (sources, bounds, verdicts) = answer.map_err(StreamsError::system)??;
                 let lag = |it: &Source| u64::try_from(it.first_end - it.next?).ok();
                 self.status.lag = sources.iter().filter_map(lag).sum();
+                let rewinds = sources.iter().filter(|it| it.is_rewound).count()
+                    + verdicts.values().filter(|it| **it == Verdict::Diverged).count();
+                application.control.counts.lock().rewinds += rewinds as u64;
                 self.phase = Phase::Following(sources);
                 self.state.follow(application, &bounds, &verdicts, &mut consumers.changelogs)?;
             }
@@ -152,6 +155,13 @@ impl Slot {
                 consumers.input.assign_more(sources.iter().filter_map(|source| {
                     Some((source.partition.clone(), StartAt::Offset(source.next?)))
                 }));
+                for source in &sources {
+                    let record = source.metadata.record;
+                    if let Some(record) = record.filter(|it| Some(it.next_offset()) == source.next)
+                    {
+                        consumers.input.handle().seek_after(&source.partition, &record)?;
+                    }
+                }
                 self.phase = Phase::Running(Box::new(Running::new(&application, task, sources)));
                 tracing::info!(task = %self.key, restored = self.status.restored, "the task is running");
             }
@@ -238,6 +248,9 @@ impl Slot {
             position: None,
             metadata: Metadata::default(),
             topic_id: None,
+            identity: None,
+            last: None,
+            is_rewound: false,
             is_repartition: application.is_kind(topic, TopicKind::Repartition),
             reset_from: None,
             first_end: 0,
@@ -289,6 +302,7 @@ async fn ask(
             let verdicts = state::verify(&client, &checkpoints).await?;
             if !sources.is_empty() {
                 guard.check(&client, &mut sources).await?;
+                rewind::check(&client, &mut sources).await?;
             }
             Ok::<_, StreamsError>((sources, bounds, verdicts))
         };
