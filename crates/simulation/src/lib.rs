@@ -54,3 +54,11 @@ pub use plan::{ClusterPlan, MachinePlan, Plan};
 pub use shrink::{shrink, shrink_plan, shrink_plan_with};
 pub use simulation::{Outcome, Simulation};
 pub use trace::Trace;
+
+/// Items for Headwater's own tests. Any release may change them.
+#[doc(hidden)]
+#[cfg(feature = "cluster")]
+pub mod internal {
+    pub use crate::cluster::process::{Exit, Process};
+    pub use crate::cluster::sockets::System;
+}

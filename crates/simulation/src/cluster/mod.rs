@@ -5,10 +5,10 @@
 
 mod host;
 mod journal;
-mod process;
+pub(crate) mod process;
 mod report;
 mod scenario;
-mod sockets;
+pub(crate) mod sockets;
 mod traffic;
 mod watchdog;
 

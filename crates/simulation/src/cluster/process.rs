@@ -13,7 +13,9 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinHandle, LocalSet};
 use tokio::time::{Instant, sleep_until};
 
-pub(super) struct Process {
+/// A program with its runtime.
+pub struct Process {
+    /// Its connections, clock and seeds.
     pub system: System,
     /// The process's tasks and their runtime. `None` only while the process is being dropped.
     tasks: Option<(LocalSet, Runtime)>,
@@ -25,8 +27,10 @@ pub(super) struct Process {
 }
 
 /// How a process exited, if it was not killed.
-pub(super) enum Exit {
+pub enum Exit {
+    /// The main task has returned.
     Returned(Result<(), String>),
+    /// The main task has panicked with this message.
     Panicked(String),
 }
 

@@ -24,7 +24,7 @@ use tokio::sync::oneshot;
 
 /// The environment of one process. Clones share the same state.
 #[derive(Clone)]
-pub(super) struct System(Arc<Mutex<State>>);
+pub struct System(Arc<Mutex<State>>);
 
 struct State {
     now: Micros,
@@ -46,6 +46,7 @@ struct Inbox {
 }
 
 impl System {
+    /// Creates an environment that reaches the first `machines` machines.
     pub fn new(seeds: Random, machines: usize) -> Self {
         Self(Arc::new(Mutex::new(State {
             now: 0,
@@ -58,7 +59,7 @@ impl System {
         })))
     }
 
-    pub fn set_now(&self, now: Micros) {
+    pub(super) fn set_now(&self, now: Micros) {
         self.0.lock().now = now;
     }
 
@@ -69,6 +70,7 @@ impl System {
         caller.map(|caller| state.opening.insert(pipe, caller)).is_some()
     }
 
+    /// Handles an established connection.
     pub fn connected(&self, pipe: PipeId) {
         let mut state = self.0.lock();
         let Some(caller) = state.opening.remove(&pipe) else { return };
@@ -78,6 +80,7 @@ impl System {
         let _ = caller.send(Socket { pipe, system: self.clone() });
     }
 
+    /// Handles bytes received on a connection.
     pub fn receive(&self, pipe: PipeId, bytes: &[u8]) {
         self.wake_reader(pipe, |inbox| inbox.bytes.extend_from_slice(bytes));
     }

@@ -25,6 +25,8 @@ pub enum Waiter {
     Stop,
     /// Another controller, which forwarded the command on this pipe with this request number.
     Peer(PipeId, u64),
+    /// A task outside the machine, which gave the command this number.
+    Task(u64),
 }
 
 /// The controller's environment during one step.

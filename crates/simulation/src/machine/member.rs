@@ -446,6 +446,7 @@ impl Member {
     fn respond(&mut self, waiter: Waiter, outcome: OpenOutcome, context: &mut MemberContext<'_>) {
         match waiter {
             Waiter::Nobody => {}
+            Waiter::Task(number) => context.step.replies.push((number, outcome)),
             Waiter::Request(ticket) => self.results.push((ticket, outcome)),
             Waiter::AlterPartition => {
                 if let Some(alter_partition) = self.pending_alter_partition.take() {

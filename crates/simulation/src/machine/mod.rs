@@ -16,6 +16,7 @@ mod power;
 mod process;
 mod replicas;
 mod resources;
+mod shell_tasks;
 mod sweep;
 
 pub use clock::Clock;
@@ -39,6 +40,7 @@ use headwater_controller::messages::RaftMessage;
 use headwater_controller::storage::SnapshotJob;
 use headwater_log::{Completion, DiskTask, MemoryDisk};
 use headwater_metadata::config::ServerConfig;
+use headwater_metadata::internal::OpenOutcome;
 use headwater_node::{ConnectionId, Node, NodeEvent, Outbox, Ticket, Wake};
 use headwater_types::BrokerId;
 use metadata_dir::MetadataDamage;
@@ -261,6 +263,8 @@ pub struct Machine {
     /// The damage to the metadata directory since the last start.
     metadata_damage: Option<MetadataDamage>,
     peaks: resources::Peaks,
+    /// The outcomes of the commands of tasks outside the machine.
+    replies: Vec<(u64, OpenOutcome)>,
 }
 
 impl Machine {
@@ -290,6 +294,7 @@ impl Machine {
             decayed_files: Vec::new(),
             metadata_damage: None,
             peaks: resources::Peaks::default(),
+            replies: Vec::new(),
         }
     }
 
@@ -693,6 +698,7 @@ impl Machine {
             return effects;
         }
         self.check_failures(&step, &mut effects);
+        self.replies.append(&mut step.replies);
         effects.outputs = step.outputs;
         effects.facts = step.events;
         effects.raft_messages = step.raft_messages;

@@ -25,7 +25,7 @@ use headwater_controller::{ControllerOptions, Driver, SnapshotEvery};
 use headwater_log::{Completion, Disk, LogDirOptions, MemoryDisk, NO_TOKEN};
 use headwater_metadata::command::Command;
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
-use headwater_metadata::internal::OpenCommand;
+use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_node::authorizer::AllowAll;
 use headwater_node::internal::{ConnectionKey, Wake};
 use headwater_node::{
@@ -140,6 +140,8 @@ pub struct Step {
     pub raft_messages: Vec<RaftMessage>,
     /// ISR change requests and successful follower fetches, for the invariants.
     pub observed: Vec<Observed>,
+    /// The outcomes of the commands of tasks outside the machine.
+    pub replies: Vec<(u64, OpenOutcome)>,
 }
 
 impl Process {
@@ -612,6 +614,8 @@ impl Process {
         for (waiter, outcome) in answers {
             if let Waiter::Request(ticket) = waiter {
                 self.post_wake(ticket, Wake::Command(Box::new(outcome)), step);
+            } else if let Waiter::Task(number) = waiter {
+                step.replies.push((number, outcome));
             }
         }
         if let Err(error) = outcome {

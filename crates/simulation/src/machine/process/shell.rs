@@ -7,7 +7,7 @@ use crate::machine::controller::Waiter;
 use crate::machine::{BackgroundTask, Clock, Observed, ScheduledTask};
 use headwater_metadata::internal::OpenCommand;
 use headwater_node::internal::{OutboundRequest, Shell, Wake};
-use headwater_node::{Pool, Requester, Task, Ticket, Timer};
+use headwater_node::{Outbox, Pool, Requester, Task, Ticket, Timer};
 
 /// Implements the node's `Shell` for one pass over the effects in its outbox.
 pub(super) struct Delivery<'a> {
@@ -15,6 +15,33 @@ pub(super) struct Delivery<'a> {
     pub clock: &'a Clock,
     pub now: Micros,
     pub step: &'a mut Step,
+}
+
+impl Process {
+    pub(in crate::machine) fn queue_command(
+        &mut self,
+        waiter: Waiter,
+        command: OpenCommand,
+        step: &mut Step,
+    ) {
+        self.commands.push_back((waiter, command));
+        if !self.commands_due {
+            self.commands_due = true;
+            step.tasks.push((self.random.around(100), ScheduledTask::Commands));
+        }
+    }
+
+    /// Carries out the effects in the outbox of a task outside the machine.
+    pub(in crate::machine) fn deliver_for_task(
+        &mut self,
+        out: &mut Outbox,
+        clock: &Clock,
+        now: Micros,
+        step: &mut Step,
+    ) {
+        out.deliver_to(&mut Delivery { process: self, clock, now, step });
+        self.end_step(clock, now, step);
+    }
 }
 
 impl Shell for Delivery<'_> {
@@ -32,11 +59,7 @@ impl Shell for Delivery<'_> {
             Some(other) => unreachable!("the simulation has no waiter for {other:?}"),
             None => Waiter::Nobody,
         };
-        self.process.commands.push_back((waiter, command));
-        if !self.process.commands_due {
-            self.process.commands_due = true;
-            self.step.tasks.push((self.process.random.around(100), ScheduledTask::Commands));
-        }
+        self.process.queue_command(waiter, command, self.step);
     }
 
     fn run(&mut self, pool: Option<Pool>, task: Task) {

@@ -1,0 +1,144 @@
+//! The state that the world shares with the code that runs in it. Each run has a thread of its own.
+//!
+//! Brokers' tasks and the operator cannot call the world, because it may be running them. So they queue a [`Call`].
+
+use crate::hosts::Life;
+use crate::store::Bucket;
+use headwater_client::admin::PartitionKey;
+use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_node::Outbox;
+use headwater_simulation::agenda::{MS, Micros};
+use headwater_simulation::oracle::Violation;
+use headwater_simulation::random::Random;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+/// The number of clusters.
+pub const SITES: usize = 2;
+
+pub type Job = Box<dyn FnOnce()>;
+pub type Reply = Box<dyn FnOnce(OpenOutcome) + Send>;
+pub type Checked<T = ()> = Result<T, Violation>;
+
+/// A request to the world.
+pub enum Call {
+    Deliver(Life, Outbox),
+    Submit(Life, Box<OpenCommand>, Reply),
+    /// A broker's mirror tasks have new work.
+    WakeMirrors(Life),
+    /// Runs a job after a delay.
+    Run(Micros, Job),
+    Act(Action),
+}
+
+/// An action of the operator on the machines of a site.
+#[derive(Clone, Copy, Debug)]
+pub enum Action {
+    /// Stops the brokers cleanly, and keeps them down.
+    Stop(usize),
+    /// Cuts the power of the machines, and keeps them down.
+    PowerOff(usize),
+    Start(usize),
+    /// Stops or starts only the broker with this index.
+    StopBroker(usize, usize),
+    StartBroker(usize, usize),
+    /// Copies the disks of a stopped site.
+    BackUp(usize),
+    /// Replaces the disks of a stopped site with the backup.
+    RollBack(usize),
+    /// Replaces the disks of a stopped site with empty ones.
+    Wipe(usize),
+    /// Starts a second cluster from the backup of a site, with a client of its own.
+    StartCopy(usize),
+    StopCopy,
+    /// Cuts the links between the sites for this time.
+    Separate(Micros),
+}
+
+pub struct Context {
+    pub now: Micros,
+    pub calls: VecDeque<Call>,
+    pub random: Random,
+    pub buckets: [Bucket; SITES],
+    /// The highest offset of any DeleteRecords request, by partition.
+    pub deleted_before: BTreeMap<PartitionKey, i64>,
+    /// No random fault begins before this time.
+    pub calm_until: Micros,
+    pub violations: Vec<Violation>,
+    pub counts: BTreeMap<&'static str, u64>,
+}
+
+thread_local! {
+    static CONTEXT: RefCell<Context> = RefCell::new(Context {
+        now: 0,
+        calls: VecDeque::new(),
+        random: Random::new(0),
+        buckets: Default::default(),
+        deleted_before: BTreeMap::new(),
+        calm_until: 0,
+        violations: Vec::new(),
+        counts: BTreeMap::new(),
+    });
+}
+
+/// Gives `work` the context. It must call no product code.
+pub fn with<T>(work: impl FnOnce(&mut Context) -> T) -> T {
+    CONTEXT.with_borrow_mut(work)
+}
+
+pub fn now() -> Micros {
+    with(|context| context.now)
+}
+
+pub fn call(call: Call) {
+    with(|context| context.calls.push_back(call));
+}
+
+pub fn count(name: &'static str) {
+    with(|context| *context.counts.entry(name).or_default() += 1);
+}
+
+pub fn violation(rule: &'static str, what: String) -> Violation {
+    Violation { at: now(), rule, what }
+}
+
+/// Fails the run.
+pub fn report(violation: Violation) {
+    with(|context| context.violations.push(violation));
+}
+
+/// Returns a violation of `rule` unless `holds`.
+pub fn ensure(holds: bool, rule: &'static str, what: impl FnOnce() -> String) -> Checked {
+    if holds { Ok(()) } else { Err(violation(rule, what())) }
+}
+
+/// Starts no random fault for this time.
+pub fn calm(time: Micros) {
+    with(|context| context.calm_until = context.calm_until.max(context.now.saturating_add(time)));
+}
+
+/// A random number below `end`.
+pub fn below(end: u64) -> u64 {
+    with(|context| context.random.below(end))
+}
+
+pub fn chance(per_mille: u64) -> bool {
+    below(1_000) < per_mille
+}
+
+/// A random element.
+pub fn pick<T: Copy>(all: &[T]) -> Option<T> {
+    with(|context| context.random.pick(all).copied())
+}
+
+pub async fn pause(time: Micros) {
+    tokio::time::sleep(Duration::from_micros(time)).await;
+}
+
+/// Carries out an action on machines.
+pub async fn act(action: Action) {
+    tracing::info!("ACTION {action:?}");
+    call(Call::Act(action));
+    pause(50 * MS).await;
+}

@@ -1,0 +1,246 @@
+//! The operator's commands for mirrors. Each success is checked against the data.
+
+use crate::checks::{check_equal, check_ledger, confirmed};
+use crate::context::{self, Action, Checked, act, below, chance, ensure, pause};
+use crate::operator::{Operator, definite};
+use crate::site::{Site, retry};
+use crate::store::with_bucket;
+use crate::topics::{AGING, PLAIN, TIERED};
+use headwater_operations::Error;
+use headwater_operations::mirror::{self, Finding, MirrorReport, State, StopOptions, StopReport};
+use headwater_simulation::agenda::SECOND;
+use headwater_types::ErrorCode;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The name of each site's mirror.
+const NAME: &str = "other";
+
+const CUTOVER_IS_EQUAL: &str = "after a cut-over the target equals the source";
+const SURVIVES: &str = "a normal event does not fail a mirror";
+
+/// The result of a cut-over. The error lists its blockers.
+type Cutover = Result<(), Vec<String>>;
+
+async fn stop(
+    site: Site,
+    topics: &[String],
+    is_forced: bool,
+) -> Checked<Result<StopReport, Error>> {
+    let mut options = StopOptions::default();
+    (options.topics, options.is_forced) = (topics.to_vec(), is_forced);
+    options.timeout = Some(Duration::from_secs(12));
+    let stop = async || {
+        let admin = site.admin();
+        mirror::plan_stop(&admin, NAME, options.clone()).await?.execute(&admin, |_| {}).await
+    };
+    definite(if is_forced { "force a stop" } else { "stop" }, stop).await
+}
+
+/// Forces a stop until it is complete. Returns false if it is refused.
+async fn force(site: Site, topics: &[String]) -> Checked<bool> {
+    let attempt = async || match stop(site, topics, true).await {
+        Ok(Ok(report)) if !report.is_complete => Err("it is not complete"),
+        outcome => Ok(outcome),
+    };
+    Ok(retry("force a stop", attempt).await??.is_ok())
+}
+
+fn blockers(findings: &[Finding]) -> Vec<String> {
+    let blockers = findings.iter().filter(|finding| finding.is_blocker);
+    blockers.map(|finding| format!("{}: {}", finding.kind, finding.message)).collect()
+}
+
+impl Operator {
+    pub async fn create(&mut self) -> Checked {
+        let mut settings = BTreeMap::from([
+            ("bootstrap.servers".to_owned(), self.active.bootstrap()),
+            ("mirror.sync.interval.ms".to_owned(), "1000".to_owned()),
+        ]);
+        if self.has_switched {
+            settings.insert("mirror.reverse".to_owned(), "true".to_owned());
+        }
+        let create = async || mirror::create(&self.standby.admin(), NAME, &settings).await;
+        if definite("create", create).await?.is_ok() {
+            self.is_mirror_stopped = false;
+            context::count("mirrors created");
+        }
+        Ok(())
+    }
+
+    pub async fn pause(&self) -> Checked {
+        definite("pause", async || mirror::pause(&self.standby.admin(), NAME, &[]).await)
+            .await
+            .map(drop)
+    }
+
+    pub async fn resume(&self) -> Checked<Result<(), Error>> {
+        definite("resume", async || mirror::resume(&self.standby.admin(), NAME, &[]).await).await
+    }
+
+    pub async fn delete(&self, site: Site) -> Checked {
+        definite("delete", async || mirror::delete(&site.admin(), NAME).await).await.map(drop)
+    }
+
+    pub async fn recover(&mut self) -> Checked {
+        if self.may_diverge {
+            with_bucket(self.standby.index, |it| (it.may_cut, it.may_delete) = (true, true));
+        }
+        let recover = async || mirror::recover(&self.standby.admin(), NAME, &[]).await;
+        definite("recover", recover).await.map(drop)
+    }
+
+    pub async fn verify(&mut self) -> Checked {
+        self.describe().await.map(drop)
+    }
+
+    /// Describes the standby's mirror, and checks that its topics have not failed without a reason.
+    async fn describe(&self) -> Checked<Option<MirrorReport>> {
+        let describe = async || mirror::describe(&self.standby.admin(), NAME).await;
+        let report = definite("describe", describe).await?.ok();
+        for topic in report.iter().flat_map(|report| &report.topics) {
+            let must_work = !self.may_diverge && [PLAIN, TIERED, AGING].contains(&&*topic.name);
+            let failure = topic.partitions.iter().find_map(|partition| partition.failure.as_ref());
+            ensure(!must_work || failure.is_none(), SURVIVES, || {
+                format!("{}: {failure:?}", topic.name)
+            })?;
+        }
+        Ok(report)
+    }
+
+    /// Follows the manual to make the standby a current copy.
+    pub async fn repair(&mut self) -> Checked {
+        let source_id = self.active.cluster_id().await?;
+        if let Some(report) = self.describe().await? {
+            if report.source_cluster_id != source_id {
+                force(self.standby, &[]).await?;
+                (self.has_switched, self.is_mirror_stopped) = (true, true);
+                self.delete(self.standby).await?;
+            } else if report.state == State::Stopped && chance(500) {
+                self.delete(self.standby).await?;
+            }
+        }
+        self.create().await?;
+        if self.is_mirror_stopped {
+            self.delete(self.standby).await?;
+            self.create().await?;
+        }
+        if self.describe().await?.is_some_and(|report| report.state == State::Paused) {
+            drop(self.resume().await?);
+        }
+        pause(3 * SECOND).await;
+        let Some(report) = self.describe().await? else { return Ok(()) };
+        tracing::info!("OPERATOR finds {:?}", blockers(&report.findings));
+        let listed = retry("list topics", async || self.active.admin().list_topics().await).await?;
+        let mut has_failure = false;
+        for topic in &report.topics {
+            let is_stuck = matches!(topic.state, State::Failed | State::Recovering);
+            if is_stuck && listed.iter().all(|original| original.name != topic.name) {
+                force(self.standby, std::slice::from_ref(&topic.name)).await?;
+                self.standby.delete_topic(&topic.name).await?;
+            } else {
+                has_failure |= topic.state == State::Failed;
+            }
+        }
+        for finding in report.findings.iter().filter(|finding| finding.kind == "conflict") {
+            if !finding.subject.is_empty() {
+                self.standby.delete_topic(&finding.subject).await?;
+            }
+        }
+        if has_failure {
+            self.recover().await?;
+            pause(2 * SECOND).await;
+        }
+        Ok(())
+    }
+
+    /// Runs a cut-over, and calls it off if it does not finish in time.
+    async fn try_stop(&mut self) -> Checked<Cutover> {
+        if self.is_mirror_stopped {
+            return Ok(Err(vec!["the mirror has stopped before".to_owned()]));
+        }
+        let blockers = match stop(self.standby, &[], false).await? {
+            Ok(report) if report.is_complete => return Ok(Ok(())),
+            Ok(report) => blockers(&report.findings),
+            Err(error) => vec![error.to_string()],
+        };
+        tracing::info!("OPERATOR is blocked by {blockers:?}");
+        context::count("cut-overs blocked");
+        Ok(match self.resume().await? {
+            // The cut-over has finished meanwhile.
+            Err(Error::Admin(error)) if error.error_code() == Some(ErrorCode::InvalidRequest) => {
+                Ok(())
+            }
+            _ => Err(blockers),
+        })
+    }
+
+    pub async fn cut_over(&mut self) -> Checked<Cutover> {
+        self.stop_load().await;
+        if let Err(blockers) = self.try_stop().await? {
+            return Ok(Err(blockers));
+        }
+        let is_exempt = |topic: &str| self.accepted.contains(topic);
+        confirmed(async || {
+            check_equal(CUTOVER_IS_EQUAL, self.active, self.standby, is_exempt).await
+        })
+        .await?;
+        context::count(if self.has_switched { "failbacks" } else { "first cut-overs" });
+        self.may_diverge = !self.accepted.is_empty();
+        with_bucket(self.standby.index, |bucket| bucket.may_cut = false);
+        self.switch().await.map(Ok)
+    }
+
+    /// The source may take records after this cut-over. The target must have those from before the command.
+    pub async fn cut_over_under_load(&mut self) -> Checked {
+        let mut ledger = self.history.borrow().ledger.clone();
+        if self.try_stop().await?.is_err() {
+            return Ok(());
+        }
+        self.kill_load();
+        ledger.retain(|key, _| !self.accepted.contains(&key.topic));
+        confirmed(async || {
+            check_ledger(CUTOVER_IS_EQUAL, &ledger, &self.standby.read_all().await?)
+        })
+        .await?;
+        self.history.borrow_mut().ledger = ledger;
+        self.may_diverge = true;
+        self.switch().await
+    }
+
+    /// Fails over, often with lag, and often after the active site has lost its power.
+    pub async fn fail_over(&mut self) -> Checked {
+        if self.is_mirror_stopped {
+            return Ok(());
+        }
+        if chance(700) {
+            act(Action::Separate(5 * SECOND)).await;
+            pause(below(4 * SECOND)).await;
+        }
+        let (old, is_lost) = (self.active, chance(500));
+        if is_lost {
+            act(Action::PowerOff(old.index)).await;
+        }
+        if force(self.standby, &[]).await? {
+            self.kill_load();
+            self.history.borrow_mut().ledger.clear();
+            self.may_diverge = true;
+            context::count("failovers");
+            self.switch().await?;
+        }
+        if is_lost {
+            act(Action::Start(old.index)).await;
+        }
+        Ok(())
+    }
+
+    /// Moves the applications to the standby.
+    async fn switch(&mut self) -> Checked {
+        std::mem::swap(&mut self.active, &mut self.standby);
+        self.is_mirror_stopped = true;
+        (self.has_switched, self.backup) = (true, None);
+        let accepted = std::mem::take(&mut self.accepted);
+        self.history.borrow_mut().ledger.retain(|key, _| !accepted.contains(&key.topic));
+        self.adopt_records().await
+    }
+}

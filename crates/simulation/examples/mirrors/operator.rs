@@ -1,0 +1,302 @@
+//! The operator, who runs commands in a random order. The applications use the active site, and the other one is the
+//! standby.
+
+use crate::backups::Backup;
+use crate::checks::{SETTLING_TIME, check_site, confirmed};
+use crate::context::{self, Action, Checked, SITES, act, below, chance, ensure, pause, pick};
+use crate::load::{Load, SharedHistory, write_once};
+use crate::site::{self, Logs, Site, all_ok, retry};
+use crate::topics::{self, CONSUMED, LASTING, LOSSY, PASSING, TIERED};
+use headwater_client::admin::{
+    CreatePartitions, DeleteRecords, ElectLeaders, ElectionType, MorePartitions, PartitionKey,
+};
+use headwater_operations::Error;
+use headwater_simulation::agenda::{MS, SECOND};
+use headwater_types::{EndOffset, ErrorCode};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Command {
+    Create,
+    Pause,
+    Resume,
+    Recover,
+    Delete,
+    /// The steps of the manual that make the standby a current copy.
+    Repair,
+    Verify,
+    Stop,
+    /// A cut-over while the applications run.
+    StopUnderLoad,
+    Force,
+    TierCopy,
+    ReplaceTopic,
+    AddPartition,
+    DeleteRecords,
+    ElectUncleanly,
+    BackUp,
+    StartFromBackup,
+    StartBesideOriginal,
+    RestoreFromBucket,
+    Check,
+}
+
+/// The commands, with their weights. Each seed leaves some out.
+const COMMANDS: [(Command, usize); 20] = [
+    (Command::Create, 3),
+    (Command::Pause, 2),
+    (Command::Resume, 2),
+    (Command::Recover, 2),
+    (Command::Delete, 1),
+    (Command::Repair, 4),
+    (Command::Verify, 2),
+    (Command::Stop, 5),
+    (Command::StopUnderLoad, 1),
+    (Command::Force, 3),
+    (Command::TierCopy, 1),
+    (Command::ReplaceTopic, 3),
+    (Command::AddPartition, 1),
+    (Command::DeleteRecords, 2),
+    (Command::ElectUncleanly, 1),
+    (Command::BackUp, 2),
+    (Command::StartFromBackup, 2),
+    (Command::StartBesideOriginal, 2),
+    (Command::RestoreFromBucket, 1),
+    (Command::Check, 1),
+];
+
+pub struct Operator {
+    pub active: Site,
+    pub standby: Site,
+    pub history: SharedHistory,
+    load: Option<Load>,
+    /// A backup of the active site.
+    pub backup: Option<Backup>,
+    /// Whether the standby has been active.
+    pub has_switched: bool,
+    /// Whether the standby's last mirror has stopped, and no `create` has succeeded since.
+    pub is_mirror_stopped: bool,
+    /// Whether the sites may have different records at one offset.
+    pub may_diverge: bool,
+    /// The topics with a difference that the operator has accepted.
+    pub accepted: BTreeSet<String>,
+}
+
+pub async fn run([first, second]: [usize; SITES]) -> Checked {
+    let mut operator = Operator {
+        active: Site { index: 0, size: first },
+        standby: Site { index: 1, size: second },
+        history: SharedHistory::default(),
+        load: None,
+        backup: None,
+        has_switched: false,
+        is_mirror_stopped: false,
+        may_diverge: false,
+        accepted: BTreeSet::new(),
+    };
+    operator.create_topics().await?;
+    let chosen = COMMANDS.into_iter().filter(|_| chance(700));
+    let commands: Vec<_> = chosen.flat_map(|(command, weight)| vec![command; weight]).collect();
+    let first = chance(800).then_some(Command::Create);
+    let drawn: Vec<_> = (0..6 + below(10)).filter_map(|_| pick(&commands)).collect();
+    for command in first.into_iter().chain(drawn) {
+        operator.start_load();
+        pause(below(4 * SECOND)).await;
+        tracing::info!("OPERATOR {command:?} with site {} active", operator.active.index);
+        operator.run(command).await?;
+    }
+    tracing::info!("OPERATOR finishes with site {} active", operator.active.index);
+    context::calm(u64::MAX);
+    operator.stop_load().await;
+    operator.check().await?;
+    operator.finish_with_cutover().await
+}
+
+/// Runs a command until it has a definite outcome. The inner error is a refusal.
+pub async fn definite<T>(
+    what: &str,
+    command: impl AsyncFn() -> Result<T, Error>,
+) -> Checked<Result<T, Error>> {
+    let attempt = async || match command().await {
+        Err(Error::Admin(error))
+            if matches!(
+                error.error_code(),
+                None | Some(ErrorCode::RequestTimedOut | ErrorCode::NotController)
+            ) =>
+        {
+            Err(error)
+        }
+        outcome => Ok(outcome),
+    };
+    let outcome = retry(what, attempt).await?;
+    tracing::info!("OPERATOR {what}: {:?}", outcome.as_ref().map(drop).map_err(Error::to_string));
+    Ok(outcome)
+}
+
+impl Operator {
+    async fn run(&mut self, command: Command) -> Checked {
+        match command {
+            Command::Create => self.create().await,
+            Command::Pause => self.pause().await,
+            Command::Resume => self.resume().await.map(drop),
+            Command::Recover => self.recover().await,
+            Command::Delete => {
+                self.delete(if chance(500) { self.standby } else { self.active }).await
+            }
+            Command::Repair => self.repair().await,
+            Command::Verify => self.verify().await,
+            Command::Stop => self.cut_over().await.map(drop),
+            Command::StopUnderLoad => self.cut_over_under_load().await,
+            Command::Force => self.fail_over().await,
+            Command::TierCopy => {
+                // The standby may have no copy yet.
+                drop(self.standby.set_configs(TIERED, &topics::TIERING).await);
+                Ok(())
+            }
+            Command::ReplaceTopic => self.replace_topic().await,
+            Command::AddPartition => self.add_partition().await,
+            Command::DeleteRecords => self.delete_records().await,
+            Command::ElectUncleanly => self.elect_uncleanly().await,
+            Command::BackUp => self.back_up().await,
+            Command::StartFromBackup => self.start_from_backup().await,
+            Command::StartBesideOriginal => self.start_beside_original().await,
+            Command::RestoreFromBucket => self.restore_from_bucket().await,
+            Command::Check => self.check().await.map(drop),
+        }
+    }
+
+    pub fn start_load(&mut self) {
+        self.load.get_or_insert_with(|| Load::start(self.active, &self.history));
+    }
+
+    /// Stops the applications, and waits until none of their requests can take effect any more.
+    pub async fn stop_load(&mut self) {
+        if let Some(load) = self.load.take() {
+            load.stop().await;
+        }
+        let is_unknown = std::mem::take(&mut self.history.borrow_mut().has_unknown_outcome);
+        if is_unknown {
+            pause(SETTLING_TIME).await;
+        }
+    }
+
+    pub fn kill_load(&mut self) {
+        self.load.take().into_iter().for_each(Load::kill);
+    }
+
+    /// Checks the active site, and returns its records.
+    pub async fn check(&self) -> Checked<Logs> {
+        let ledger = self.history.borrow().ledger.clone();
+        confirmed(async || check_site(self.active, &self.history, &ledger).await).await
+    }
+
+    /// Checks the active site, and expects it to keep all that it has now.
+    pub async fn adopt_records(&mut self) -> Checked {
+        let logs = self.check().await?;
+        let ledger = logs.into_iter().map(|(key, log)| (key, log.entries));
+        self.history.borrow_mut().ledger = ledger.collect();
+        self.create_topics().await
+    }
+
+    /// Creates the topics that the active site lacks.
+    pub async fn create_topics(&self) -> Checked {
+        for topic in LASTING {
+            self.active.create_topic(topic).await?;
+        }
+        let tier = async || self.active.set_configs(TIERED, &topics::TIERING).await;
+        retry("tier a topic", tier).await
+    }
+
+    /// Deletes the topic `PASSING`, creates it, or both.
+    async fn replace_topic(&mut self) -> Checked {
+        if chance(700) {
+            self.delete_passing().await?;
+            pause(below(3 * SECOND)).await;
+        }
+        if chance(800) {
+            self.active.create_topic(PASSING).await?;
+            // A broker may still know the old topic.
+            context::calm(SECOND);
+            pause(SECOND).await;
+            write_once(self.active, &self.history, PASSING).await;
+            context::count("topics replaced");
+        }
+        Ok(())
+    }
+
+    pub async fn delete_passing(&self) -> Checked {
+        self.history.borrow_mut().ledger.retain(|key, _| key.topic != PASSING);
+        self.active.delete_topic(PASSING).await
+    }
+
+    async fn add_partition(&self) -> Checked {
+        let more = MorePartitions { total: topics::PARTITIONS + 1, assignment: None };
+        let topics = pick(&LASTING).map(|topic| (topic.to_owned(), more)).into_iter().collect();
+        let call = CreatePartitions { topics, ..CreatePartitions::default() };
+        let has_them = Some(ErrorCode::InvalidPartitions);
+        let add =
+            async || all_ok(self.active.admin().create_partitions(call.clone()).await, has_them);
+        retry("add a partition", add).await
+    }
+
+    async fn delete_records(&self) -> Checked {
+        let key = PartitionKey::new(pick(&CONSUMED).unwrap_or(TIERED), i32::from(chance(500)));
+        let admin = self.active.admin();
+        let Ok(log) = site::read(&admin, &key, i64::MAX).await else { return Ok(()) };
+        // One request in three purges the partition.
+        let spared = below(3) * below(log.end.unsigned_abs() / 2);
+        let offset = log.end.saturating_sub_unsigned(spared);
+        context::with(|context| {
+            let highest = context.deleted_before.entry(key.clone()).or_default();
+            *highest = offset.max(*highest);
+        });
+        let before = [(key, Some(EndOffset(offset)))].into();
+        if all_ok(admin.delete_records(DeleteRecords { before, timeout_ms: 0 }).await, None)
+            .is_err()
+        {
+            // The request may still take effect.
+            context::calm(SETTLING_TIME);
+            pause(SETTLING_TIME).await;
+        }
+        Ok(())
+    }
+
+    /// Makes a replica of the topic `LOSSY` miss some records, and then elects it.
+    async fn elect_uncleanly(&mut self) -> Checked {
+        let (site, key) = (self.active, PartitionKey::new(LOSSY, 0));
+        let described = site.admin().describe_topics([LOSSY.to_owned()]).await.remove(LOSSY);
+        let partition = described.and_then(|it| it.ok()?.partitions.into_iter().next());
+        let replicas = partition.map(|partition| partition.replicas).unwrap_or_default();
+        let (&[first, second], 3) = (replicas.as_slice(), site.size) else { return Ok(()) };
+        let [first, second] = [first, second].map(|id| usize::try_from(id.0 - 1).unwrap_or(0));
+        context::calm(20 * SECOND);
+        act(Action::StopBroker(site.index, second)).await;
+        pause(8 * SECOND).await;
+        act(Action::StopBroker(site.index, first)).await;
+        act(Action::StartBroker(site.index, second)).await;
+        for _ in 0..20 {
+            pause(500 * MS).await;
+            let partitions = vec![key.clone()];
+            let call = ElectLeaders { election: ElectionType::Unclean, partitions, timeout_ms: 0 };
+            if all_ok(site.admin().elect_leaders(call).await, None).is_ok() {
+                context::count("unclean elections");
+                break;
+            }
+        }
+        act(Action::StartBroker(site.index, first)).await;
+        Ok(())
+    }
+
+    /// Follows the manual without faults. A cut-over must then succeed.
+    async fn finish_with_cutover(&mut self) -> Checked {
+        let mut blockers = Vec::new();
+        for _ in 0..5 {
+            self.repair().await?;
+            match self.cut_over().await? {
+                Ok(()) => return Ok(()),
+                Err(found) => blockers = found,
+            }
+        }
+        ensure(false, "the manual leads to a cut-over", || blockers.join("; "))
+    }
+}

@@ -1,0 +1,41 @@
+//! Lets a broker's tasks that run outside the machine, such as mirrors and tiered storage, reach its process.
+
+use super::{Machine, Step, StepEffects};
+use crate::agenda::Micros;
+use headwater_log::MemoryDisk;
+use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_node::Outbox;
+
+impl Machine {
+    /// Carries out the effects that a task has caused in the node.
+    #[doc(hidden)]
+    pub fn deliver(&mut self, out: &mut Outbox, now: Micros) -> StepEffects {
+        let mut step = Step::default();
+        if let Some(process) = &mut self.process {
+            process.deliver_for_task(out, &self.clock, now, &mut step);
+        }
+        self.finish_step(step, now)
+    }
+
+    /// Submits a task's command to the controller. `take_replies` later returns its outcome with `number`.
+    #[doc(hidden)]
+    pub fn submit(&mut self, number: u64, command: OpenCommand, now: Micros) -> StepEffects {
+        let mut step = Step::default();
+        if let Some(process) = &mut self.process {
+            process.queue_command(super::controller::Waiter::Task(number), command, &mut step);
+        }
+        self.finish_step(step, now)
+    }
+
+    /// Takes the outcomes of the tasks' commands.
+    #[doc(hidden)]
+    pub fn take_replies(&mut self) -> Vec<(u64, OpenOutcome)> {
+        std::mem::take(&mut self.replies)
+    }
+
+    /// Gives a machine whose broker is down another disk, such as a backup.
+    #[doc(hidden)]
+    pub fn set_disk(&mut self, disk: MemoryDisk) {
+        self.replace_disk(disk);
+    }
+}
