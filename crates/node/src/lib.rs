@@ -219,6 +219,9 @@ pub mod internal {
     pub use crate::replication::mirror_state::{
         MirrorDiagnostic, MirrorProbe, MirrorProbeResult, MirrorProgress, SharedMirrorState,
     };
+    pub use crate::replication::mirror_verifications::{
+        MirrorVerification, MirrorVerifications, VerificationProgress,
+    };
     pub use crate::share::{ShareMetrics, ShareNotice};
     pub use crate::share_state::{ShareLag, ShareStateMetrics};
     pub use crate::shell::Shell;

@@ -93,6 +93,32 @@ pub struct Mirror {
     pub fences_source: bool,
 }
 
+impl Mirror {
+    /// The prefix of the mark which records that the operator has accepted a difference. The difference's id follows it.
+    pub const ACCEPTED_PREFIX: &'static str = "accepted:";
+
+    /// Checks a request to create a mirror with this one's name. It must repeat the creation of a running mirror, or
+    /// start a stopped one again in reverse.
+    ///
+    /// # Errors
+    /// The request would copy nothing, or has other settings. The error is the message for the operator.
+    pub fn check_creation(
+        &self,
+        source_cluster_id: &str,
+        settings: &MirrorSettings,
+    ) -> Result<(), String> {
+        let (name, is_same_source) = (&self.name, self.source_cluster_id == source_cluster_id);
+        match self.state {
+            MirrorState::Stopped if is_same_source && settings.is_reverse() => Ok(()),
+            MirrorState::Stopped => Err(format!(
+                "Mirror '{name}' has stopped, and copies nothing. Delete it first, or fail back with --reverse."
+            )),
+            _ if is_same_source && self.settings == *settings => Ok(()),
+            _ => Err(format!("Mirror '{name}' already exists with other settings.")),
+        }
+    }
+}
+
 /// A topic that is or was mirrored. The entry remains after mirroring stops, and after the mirror is deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorTopic {
@@ -117,6 +143,8 @@ pub struct MirrorTopic {
 impl MirrorTopic {
     /// A failure recorded under this index applies to the whole topic.
     pub const ALL_PARTITIONS: PartitionIndex = PartitionIndex(-1);
+    /// The failure reason of a topic that the source has deleted. It is stored, so it must not change.
+    pub const DELETED_AT_SOURCE: &'static str = "the topic was deleted at the source";
 
     pub fn is_read_only(&self) -> bool {
         self.state != MirrorState::Stopped
@@ -125,6 +153,23 @@ impl MirrorTopic {
     pub fn failure(&self, partition: PartitionIndex) -> Option<&str> {
         let own = self.failures.get(&partition);
         own.or_else(|| self.failures.get(&Self::ALL_PARTITIONS)).map(String::as_str)
+    }
+
+    /// Whether copying has ended because the source has deleted the topic. That is a normal event, so it blocks no
+    /// cut-over.
+    pub fn is_deleted_at_source(&self) -> bool {
+        self.failures
+            .get(&Self::ALL_PARTITIONS)
+            .is_some_and(|reason| reason == Self::DELETED_AT_SOURCE)
+    }
+
+    /// Whether a source topic of the same name with this id is another topic than the one that was copied. Without
+    /// topic ids, only an earlier failure of the whole topic shows that.
+    pub fn is_replaced_by(&self, source_id: TopicId) -> bool {
+        if self.source_id.is_zero() || source_id.is_zero() {
+            return self.failures.contains_key(&Self::ALL_PARTITIONS);
+        }
+        self.source_id != source_id
     }
 
     /// Whether the partition's leader is to fetch from the source.
@@ -147,6 +192,7 @@ pub struct SourceTopic {
 /// A change to one mirror. Every change is idempotent. Only the reply to `AddTopics` has per-item results.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MirrorChange {
+    /// Creates the mirror. A reverse mirror also starts a stopped mirror of the same source again.
     Create {
         source_cluster_id: String,
         settings: MirrorSettings,

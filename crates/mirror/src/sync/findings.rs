@@ -1,17 +1,30 @@
 //! Collects the findings of a sync pass: warnings, and problems that block a cut-over.
 
 use headwater_client::AdminError;
+use headwater_metadata::extension::Mirror;
+use headwater_metadata::image::Image;
 use headwater_node::internal::MirrorDiagnostic;
 use headwater_protocol::ApiKey;
-use headwater_protocol::extension::mirror::finding;
+use headwater_protocol::extension::mirror::{difference_id, finding};
+use headwater_protocol::records::crc32c;
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most findings of one kind that are listed. Further ones are only counted.
 const FINDINGS_PER_KIND_MAX: usize = 1_000;
 
+/// The longest subject or message of a difference. Responses cut off longer texts, which would change its id.
+const DIFFERENCE_CHARS_MAX: usize = 1_500;
+
 /// The kinds of findings that are also written to the broker's log, because they need an operator.
-const LOGGED: [&str; 4] = [finding::SOURCE, finding::PERMISSION, finding::CONFLICT, finding::ERROR];
+const LOGGED: [&str; 6] = [
+    finding::SOURCE,
+    finding::PERMISSION,
+    finding::CONFLICT,
+    finding::ERROR,
+    finding::DELETED_TOPIC,
+    finding::NEW_TOPIC,
+];
 
 /// Identifies which of a mirror's two clusters responded to a call.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,6 +48,42 @@ impl Findings {
 
     pub fn block(&mut self, kind: &'static str, subject: &str, message: String) {
         self.add(kind, subject, message, true);
+    }
+
+    /// Records a difference between the clusters, which blocks a cut-over until the operator accepts it. The message
+    /// must name both values and nothing that changes by itself, because the difference's id is a checksum of it.
+    pub fn differ(&mut self, subject: &str, message: String) {
+        self.block(finding::DIFFERENCE, &abridged(subject.to_owned()), abridged(message));
+    }
+
+    /// Turns the blockers that the operator has accepted into notes.
+    pub fn apply_accepted(&mut self, image: &Image, mirror: &str) {
+        let marks = image.mirror_marks(mirror);
+        let accepted: BTreeSet<&str> =
+            marks.filter_map(|key| key.strip_prefix(Mirror::ACCEPTED_PREFIX)).collect();
+        if accepted.is_empty() {
+            return;
+        }
+        for ((kind, subject, message), is_blocker) in &mut self.0 {
+            *is_blocker &=
+                difference_id(kind, subject, message).is_none_or(|id| !accepted.contains(&*id));
+        }
+    }
+
+    /// Turns the blockers of one kind into notes.
+    pub fn allow(&mut self, kind: &str) {
+        for (key, is_blocker) in &mut self.0 {
+            *is_blocker &= key.0 != kind;
+        }
+    }
+
+    /// The kind and the subject of each blocker.
+    pub fn blockers(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.0.iter().filter(|(_, is_blocker)| **is_blocker).map(|(key, _)| (key.0, key.1.as_str()))
+    }
+
+    pub fn has_blocker(&self) -> bool {
+        self.blockers().next().is_some()
     }
 
     /// Records a failed call. The message begins with "Cannot" and `action`.
@@ -107,6 +156,14 @@ impl Findings {
             }
         }
         findings
+    }
+}
+
+/// Replaces the end of a long text by a checksum, so that different texts stay different.
+fn abridged(text: String) -> String {
+    match text.char_indices().nth(DIFFERENCE_CHARS_MAX).and_then(|(at, _)| text.get(..at)) {
+        Some(start) => format!("{start}... ({:08x})", crc32c(text.as_bytes())),
+        None => text,
     }
 }
 

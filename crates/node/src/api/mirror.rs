@@ -12,6 +12,7 @@ use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
 use crate::replication::mirror_state::{MirrorDiagnostic, MirrorProbe, MirrorProbeResult};
+use crate::replication::mirror_verifications::MirrorVerification;
 use headwater_metadata::command::CommandError;
 use headwater_metadata::decide::{check_nodes_support, check_topic_name};
 use headwater_metadata::extension::{
@@ -20,7 +21,7 @@ use headwater_metadata::extension::{
 use headwater_metadata::image::Image;
 use headwater_metadata::version;
 use headwater_protocol::Refuse;
-use headwater_protocol::extension::mirror::{action, finding};
+use headwater_protocol::extension::mirror::{DIFFERENCE_ID_DIGITS, action, finding, verify};
 use headwater_protocol::messages::mirror::{
     DescribedMirror, DescribedMirrorPartition, DescribedMirrorTopic, MirrorFailure, MirrorFinding,
     MirrorRequest, MirrorResponse, MirrorSetting,
@@ -71,6 +72,12 @@ fn run_action(call: &mut Call<'_>, request: &MirrorRequest) -> ActionResult {
             return PendingProbe { action: request.action, name, settings, deadline_ms }
                 .begin(call);
         }
+        action::VERIFY => return begin_verification(call, request),
+        action::POLL_VERIFY => return poll_verification(call, request),
+        action::ACCEPT | action::REVOKE => MirrorChange::Mark {
+            keys: request.topics.iter().map(|id| accepted_key(id)).collect::<Result<_, _>>()?,
+            is_set: request.action == action::ACCEPT,
+        },
         action::DELETE => MirrorChange::Delete,
         action::PAUSE => set_state(MirrorState::Paused),
         action::RESUME => set_state(MirrorState::Mirroring),
@@ -80,6 +87,67 @@ fn run_action(call: &mut Call<'_>, request: &MirrorRequest) -> ActionResult {
         other => return Err(invalid(format!("Unknown action {other}."))),
     };
     Ok(submit(call, name, change, deadline_ms))
+}
+
+fn accepted_key(id: &str) -> Result<String, CommandError> {
+    if id.len() != DIFFERENCE_ID_DIGITS || !id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        let text = format!("The id of a difference has {DIFFERENCE_ID_DIGITS} hexadecimal digits.");
+        return Err(invalid(text));
+    }
+    Ok(format!("{}{}", Mirror::ACCEPTED_PREFIX, id.to_ascii_lowercase()))
+}
+
+fn begin_verification(call: &Call<'_>, request: &MirrorRequest) -> ActionResult {
+    let verification = MirrorVerification {
+        mirror: find(&call.view.image, &request.name)?.name.clone(),
+        topics: request.topics.iter().map(ToString::to_string).collect(),
+        is_deep: number(request, verify::DEEP)? != 0,
+        wait_ms: number(request, verify::WAIT_MS)?,
+    };
+    let state = call.node.mirror_state();
+    let Some(id) = state.verifications.begin(verification, call.now) else {
+        let text = "Too many comparisons of mirrors are running on this broker.";
+        return Err(CommandError::new(ErrorCode::PolicyViolation, text));
+    };
+    state.notify();
+    Ok(verification_response(&[(verify::ID, id)], &[]))
+}
+
+fn poll_verification(call: &Call<'_>, request: &MirrorRequest) -> ActionResult {
+    let id = number(request, verify::ID)?;
+    let Some(progress) = call.node.mirror_state().verifications.poll(id, call.now) else {
+        return Err(invalid("The comparison was cancelled, or its broker has restarted."));
+    };
+    let numbers = [
+        (verify::DONE, progress.done),
+        (verify::TOTAL, progress.total),
+        (verify::FINISHED, u64::from(progress.findings.is_some())),
+    ];
+    Ok(verification_response(&numbers, &progress.findings.unwrap_or_default()))
+}
+
+/// Reads a numeric argument from the request's settings.
+fn number(request: &MirrorRequest, name: &str) -> Result<u64, CommandError> {
+    let Some(setting) = request.settings.iter().find(|one| *one.name == *name) else {
+        return Ok(0);
+    };
+    setting.value.parse().map_err(|_| invalid(format!("{name} must be a number.")))
+}
+
+fn verification_response(
+    numbers: &[(&str, u64)],
+    findings: &[MirrorDiagnostic],
+) -> HandlerResult<MirrorResponse> {
+    let settings = numbers.iter().map(|&(name, value)| MirrorSetting {
+        name: name.into(),
+        value: value.to_string().into(),
+        ..Default::default()
+    });
+    HandlerResult::Now(respond(Ok(vec![DescribedMirror {
+        settings: settings.collect(),
+        findings: findings.iter().map(finding_of).collect(),
+        ..Default::default()
+    }])))
 }
 
 fn forced_stop(image: &Image, name: &str, named: &[Str]) -> Result<MirrorChange, CommandError> {
@@ -172,9 +240,15 @@ impl PendingProbe {
     }
 
     fn describe_check(&self, image: &Image, mut probed: MirrorProbeResult) -> DescribedMirror {
-        if image.mirror(&self.name).is_some_and(|known| known.settings != self.settings) {
-            let message = format!("Mirror '{}' already exists with other settings.", self.name);
-            probed.diagnostics.push(blocker(finding::CONFLICT, message));
+        if let Some(known) = image.mirror(&self.name) {
+            match known.check_creation(&probed.source_cluster_id, &self.settings) {
+                Err(text) => probed.diagnostics.push(blocker(finding::CONFLICT, text)),
+                Ok(()) if known.state == MirrorState::Paused => {
+                    let text = format!("Mirror '{}' exists, and stays paused.", self.name);
+                    probed.diagnostics.push(blocker(finding::CONFLICT, text));
+                }
+                Ok(()) => {}
+            }
         }
         let topics = probed.topics.into_iter().map(|(name, partition_count)| {
             DescribedMirrorTopic { name: name.into(), partition_count, ..Default::default() }
@@ -231,6 +305,14 @@ fn describe_mirror(call: &Call<'_>, mirror: &Mirror) -> DescribedMirror {
         diagnostics
             .extend(board.source_problem(&mirror.name).map(|it| blocker(finding::SOURCE, it)));
     }
+    // Each broker reports forced stops from the metadata, so that no response shows such a stop as a cut-over.
+    let stopped = image.topics_of_mirror(&mirror.name).filter(|entry| !entry.is_read_only());
+    diagnostics.extend(stopped.filter(|entry| entry.end_sum < 0).map(|entry| MirrorDiagnostic {
+        kind: finding::FORCED_STOP,
+        subject: entry.name.clone(),
+        message: format!("Topic '{}' was stopped by force, so it may lack records.", entry.name),
+        is_blocker: false,
+    }));
     let settings = mirror.settings.redacted().map(|(name, value)| MirrorSetting {
         name: name.into(),
         value: value.into(),

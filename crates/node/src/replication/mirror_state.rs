@@ -3,6 +3,7 @@
 //!
 //! The node reads no other cluster itself. Nothing here is stored, because the tasks report it again after a restart.
 
+use super::mirror_verifications::MirrorVerifications;
 use crate::internal::MirrorPosition;
 use crate::outbox::{Outbox, Wake};
 use headwater_metadata::command::CommandError;
@@ -75,6 +76,8 @@ struct Probes {
 /// The state that a node's requests share with its mirror tasks.
 #[derive(Default)]
 pub struct SharedMirrorState {
+    /// The comparisons that `headwater mirror verify` has started on this broker.
+    pub verifications: MirrorVerifications,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
     probes: Mutex<Probes>,
     progress: Mutex<BTreeMap<TopicPartition, MirrorProgress>>,

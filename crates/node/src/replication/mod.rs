@@ -6,6 +6,7 @@
 pub(crate) mod fetchers;
 pub(crate) mod isr;
 pub(crate) mod mirror_state;
+pub(crate) mod mirror_verifications;
 pub(crate) mod mirrors;
 pub(crate) mod preferred_leaders;
 pub(crate) mod replica_session;

@@ -19,6 +19,45 @@ pub mod action {
     pub const STOP: i8 = 8;
     pub const FORCE_STOP: i8 = 9;
     pub const RECOVER: i8 = 10;
+    /// Starts a comparison of both clusters on the broker that gets the request. The response has its
+    /// [`ID`](super::verify::ID).
+    pub const VERIFY: i8 = 11;
+    /// Reports the progress of a comparison, and its findings once it has ended. A comparison that nobody polls is
+    /// cancelled.
+    pub const POLL_VERIFY: i8 = 12;
+    /// Accepts the differences whose ids are in `topics`, so that they block no cut-over.
+    pub const ACCEPT: i8 = 13;
+    /// Undoes `ACCEPT`.
+    pub const REVOKE: i8 = 14;
+}
+
+/// The names of the settings that carry the arguments and results of `VERIFY` and `POLL_VERIFY`. All values are
+/// integers, and a missing one counts as 0.
+pub mod verify {
+    /// 1 to read all records.
+    pub const DEEP: &str = "deep";
+    /// How long the copy may take to catch up.
+    pub const WAIT_MS: &str = "wait.ms";
+    pub const ID: &str = "id";
+    /// The number of offsets that were compared.
+    pub const DONE: &str = "done";
+    /// The number of offsets to compare.
+    pub const TOTAL: &str = "total";
+    /// 1 once the comparison has ended.
+    pub const FINISHED: &str = "finished";
+}
+
+/// The number of hexadecimal digits in the id of a difference.
+pub const DIFFERENCE_ID_DIGITS: usize = 12;
+
+/// The id under which an operator can accept a finding, or `None` if findings of its kind cannot be accepted. Accepted
+/// ids are stored, so the function must not change.
+pub fn difference_id(kind: &str, subject: &str, message: &str) -> Option<String> {
+    [finding::DIFFERENCE, finding::OPEN_TRANSACTION].contains(&kind).then(|| {
+        let text = format!("{subject}\n{message}");
+        let checksum = crc_fast::crc64_nvme(text.as_bytes());
+        format!("{:0DIFFERENCE_ID_DIGITS$x}", checksum >> 16)
+    })
 }
 
 /// The states of a mirror and of its topics.
@@ -54,6 +93,24 @@ pub mod finding {
     pub const FORGOTTEN_PRODUCER: &str = "forgotten-producer";
     /// An ACL in this cluster denies all writes to the topic in `subject`.
     pub const DENIED_WRITES: &str = "denied-writes";
+    /// The clusters differ. The message names both values, so that another difference has another id.
+    pub const DIFFERENCE: &str = "difference";
+    /// A part of the clusters was not compared.
+    pub const NOT_COMPARED: &str = "not-compared";
+    /// The copy lacks the source's newest records.
+    pub const LAG: &str = "lag";
+    /// Partitions of the topic in `subject` are no longer copied.
+    pub const FAILURE: &str = "failure";
+    /// The reason why a cut-over has not finished yet.
+    pub const WAITING: &str = "waiting";
+    /// The source has deleted the topic in `subject`, and its copy is kept.
+    pub const DELETED_TOPIC: &str = "deleted-topic";
+    /// The topic in `subject` has appeared at the source after the cut-over.
+    pub const NEW_TOPIC: &str = "new-topic";
+    /// The topic in `subject` was stopped by force.
+    pub const FORCED_STOP: &str = "forced-stop";
+    /// A reverse mirror makes local topics read-only.
+    pub const READ_ONLY: &str = "read-only";
     /// A step of the copying has failed, and is retried.
     pub const ERROR: &str = "error";
 }

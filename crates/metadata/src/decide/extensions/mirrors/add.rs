@@ -49,7 +49,10 @@ fn add_one(
         return Err(invalid(format!("Topic '{name}' with {count} partitions cannot be mirrored.")));
     }
     let image = out.image().clone();
-    let entry = image.mirror_entry(name);
+    // The entry of a deleted copy keeps only its original from being copied again.
+    let entry = image
+        .mirror_entry(name)
+        .filter(|own| image.topic(own.id).is_some() || !own.is_replaced_by(source.source_id));
     let new_entry = |id, state| MirrorTopic {
         name: name.to_owned(),
         id,

@@ -116,11 +116,14 @@ fn create(
     check_topic_name(name)
         .map_err(|_| invalid("A mirror's name must follow the rules for the name of a topic."))?;
     if let Some(known) = out.image().mirror(name) {
-        if known.source_cluster_id == source_cluster_id && known.settings == settings {
+        known
+            .check_creation(&source_cluster_id, &settings)
+            .map_err(|text| CommandError::new(ErrorCode::DuplicateResource, text))?;
+        if known.state != MirrorState::Stopped {
             return Ok(());
         }
-        let text = format!("Mirror '{name}' already exists with other settings.");
-        return Err(CommandError::new(ErrorCode::DuplicateResource, text));
+        let mirror = Mirror { settings, ..known.clone() };
+        return restart(out, mirror);
     }
     if out.image().cluster_id().is_some_and(|own| **own == *source_cluster_id) {
         return Err(invalid(
@@ -146,7 +149,26 @@ fn create(
     Ok(())
 }
 
+/// Starts a stopped mirror again. It takes its topics over anew, and still owns the ACLs and quotas that it has copied.
+fn restart(out: &mut Emitter, mirror: Mirror) -> Result<(), CommandError> {
+    release_topics(out, &mirror.name)?;
+    let image = out.image().clone();
+    for key in
+        image.mirror_marks(&mirror.name).filter(|key| key.starts_with(Mirror::ACCEPTED_PREFIX))
+    {
+        let (mirror, key) = (mirror.name.clone(), key.to_owned());
+        emit(out, &Record::MirrorMark { mirror, key, is_set: false })?;
+    }
+    put_mirror(out, Mirror { state: MirrorState::Mirroring, fences_source: false, ..mirror })
+}
+
 fn delete(out: &mut Emitter, name: &str) -> Result<(), CommandError> {
+    release_topics(out, name)?;
+    emit(out, &Record::RemoveMirror(name.to_owned()))
+}
+
+/// Removes all topics from a mirror. They must have stopped.
+fn release_topics(out: &mut Emitter, name: &str) -> Result<(), CommandError> {
     let image = out.image().clone();
     for entry in image.mirror_entries().filter(|entry| entry.mirror == name) {
         check_not_mirrored(&image, &entry.name)?;
@@ -156,7 +178,7 @@ fn delete(out: &mut Emitter, name: &str) -> Result<(), CommandError> {
             emit(out, &Record::RemoveMirrorTopic(entry.name.clone()))?;
         }
     }
-    emit(out, &Record::RemoveMirror(name.to_owned()))
+    Ok(())
 }
 
 fn set_state(
@@ -213,9 +235,12 @@ fn fail(
     check_item_count(failures.len())?;
     for (at, reason) in failures {
         let topic = read_only(out.image(), mirror, at.topic);
-        let Some(mut topic) = topic.filter(|one| one.failure(at.partition).is_none()) else {
-            continue;
+        // The first reason stays, unless a deleted topic has appeared at the source again.
+        let is_news = |one: &MirrorTopic| {
+            one.failure(at.partition).is_none()
+                || (one.is_deleted_at_source() && at.partition == MirrorTopic::ALL_PARTITIONS)
         };
+        let Some(mut topic) = topic.filter(is_news) else { continue };
         let has_room = topic.failures.len() < MIRROR_FAILURES_MAX;
         let partition = if has_room { at.partition } else { MirrorTopic::ALL_PARTITIONS };
         topic.failures.insert(partition, reason.chars().take(MIRROR_REASON_CHARS_MAX).collect());
@@ -233,7 +258,8 @@ fn stop(
 ) -> Result<(), CommandError> {
     for &(id, end_sum) in topics {
         let Some(topic) = read_only(out.image(), &mirror, id) else { continue };
-        if !is_forced && (topic.state != MirrorState::Stopping || !topic.failures.is_empty()) {
+        let has_failed = !topic.failures.is_empty() && !topic.is_deleted_at_source();
+        if !is_forced && (topic.state != MirrorState::Stopping || has_failed) {
             return Err(invalid(format!("Topic '{}' has failed, or is not stopping.", topic.name)));
         }
         let stop_epoch = epoch_above(out.image(), id, MIRROR_STOP_EPOCH_JUMP)?;

@@ -211,3 +211,31 @@ fn raising_the_leader_epoch_keeps_the_former_isr() {
     let topic = cluster.image.topic(SOURCE_ID).unwrap();
     assert_eq!(topic.partition_state(PartitionIndex(0)).unwrap().former_isr, [BrokerId(2)]);
 }
+
+#[test]
+fn a_stopped_mirror_starts_again_only_in_reverse() {
+    let mut cluster = mirroring();
+    let keys = vec!["accepted:0123456789ab".into(), "acl:a".into()];
+    run(&mut cluster, MirrorChange::Mark { keys, is_set: true }).unwrap();
+    for _ in 0..2 {
+        run(&mut cluster, stopping(true)).unwrap();
+        assert_eq!(run(&mut cluster, creation(&[])), Err(ErrorCode::DuplicateResource));
+        run(&mut cluster, creation(&[(MirrorSettings::REVERSE, "true")])).unwrap();
+        assert_eq!(run(&mut cluster, orders(2, SOURCE_ID)), Ok(vec![ErrorCode::None]));
+        assert!(entry(&cluster).is_fetched(PartitionIndex(0)));
+        assert!(cluster.image.mirror_marks("old").eq(["acl:a"]));
+    }
+}
+
+#[test]
+fn a_deleted_copy_is_replaced_only_by_another_topic_of_its_name() {
+    let mut cluster = mirroring();
+    let stop =
+        MirrorChange::Stop { topics: vec![(SOURCE_ID, -1)], is_forced: true, is_whole: false };
+    run(&mut cluster, stop).unwrap();
+    delete_orders(&mut cluster).unwrap();
+    run(&mut cluster, orders(2, SOURCE_ID)).unwrap();
+    assert_eq!(cluster.image.topic_count(), 0);
+    run(&mut cluster, orders(2, Uuid([8; 16]))).unwrap();
+    assert_eq!((entry(&cluster).id, entry(&cluster).is_read_only()), (Uuid([8; 16]), true));
+}
