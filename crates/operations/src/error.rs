@@ -159,6 +159,9 @@ pub enum Error {
         /// The topic's name.
         topic: String,
     },
+    /// The broker is an older Headwater.
+    #[error("the broker is too old to compare a mirror's clusters")]
+    NoMirrorComparison,
     /// The broker is Apache Kafka, or an older Headwater.
     #[error("the broker does not offer Headwater's API for tiered storage")]
     NoTieredStorage,

@@ -204,7 +204,8 @@ impl PendingProbe {
         settings.0.retain(|_, value| !value.is_empty());
         let (name, is_thorough) = (self.name.clone(), self.action == action::CHECK);
         let Some(ticket) = call.ticket() else { return Ok(HandlerResult::Close) };
-        let probe = MirrorProbe { name, settings, is_thorough, ticket };
+        let is_creation = self.action != action::ALTER;
+        let probe = MirrorProbe { name, settings, is_thorough, is_creation, ticket };
         if !call.node.mirror_state().queue_probe(probe) {
             let text = "Too many requests wait for the source of a mirror.";
             return Err(CommandError::new(ErrorCode::ThrottlingQuotaExceeded, text));
@@ -311,6 +312,13 @@ fn describe_mirror(call: &Call<'_>, mirror: &Mirror) -> DescribedMirror {
         kind: finding::FORCED_STOP,
         subject: entry.name.clone(),
         message: format!("Topic '{}' was stopped by force, so it may lack records.", entry.name),
+        is_blocker: false,
+    }));
+    let accepted = image.mirror_marks(&mirror.name).filter_map(|key| key.strip_prefix(Mirror::ACCEPTED_PREFIX));
+    diagnostics.extend(accepted.map(|id| MirrorDiagnostic {
+        kind: finding::ACCEPTED,
+        subject: String::new(),
+        message: format!("An operator has accepted the difference {id}."),
         is_blocker: false,
     }));
     let settings = mirror.settings.redacted().map(|(name, value)| MirrorSetting {

@@ -51,6 +51,8 @@ pub struct MirrorProbe {
     pub settings: MirrorSettings,
     /// Whether the probe also returns the source's topics and diagnostics, rather than only its cluster id.
     pub is_thorough: bool,
+    /// Whether the settings are those of a new mirror, and not a change to an existing one.
+    pub is_creation: bool,
     /// Identifies the waiting request. The shell passes it to [`SharedMirrorState::complete_probe`].
     pub ticket: Ticket,
 }

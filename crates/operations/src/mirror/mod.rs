@@ -17,9 +17,11 @@
 mod report;
 mod stop;
 mod survey;
+mod verify;
 
 pub use report::{CheckReport, Finding, MirrorReport, PartitionReport, State, TopicReport};
 pub use stop::{Abort, StopOptions, StopPlan, StopReport, plan_stop};
+pub use verify::{VerifyOptions, VerifyReport, accept, revoke, verify};
 
 use crate::Error;
 use headwater_client::AdminClient;
@@ -69,8 +71,11 @@ pub async fn check(
 
 /// Creates a mirror. The settings are its own and those of its client, at least `bootstrap.servers`.
 ///
+/// With `mirror.reverse`, a stopped mirror of the same source starts again.
+///
 /// # Errors
-/// Those of [`check`], or the mirror exists with other settings.
+/// Those of [`check`], or the mirror has stopped or has other settings, or a reverse mirror's source has only a read-only
+/// copy of a topic.
 pub async fn create(
     admin: &AdminClient,
     name: &str,

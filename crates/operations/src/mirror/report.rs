@@ -1,6 +1,6 @@
 //! The descriptions of mirrors.
 
-use headwater_protocol::extension::mirror::state;
+use headwater_protocol::extension::mirror::{difference_id, state};
 use headwater_protocol::messages::mirror::MirrorFinding;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -23,6 +23,8 @@ pub enum State {
     Recovering,
     /// A partition of the topic cannot be copied. A mirror never has this state.
     Failed,
+    /// The source has deleted the topic, and the copy is kept. A mirror never has this state.
+    Deleted,
 }
 
 impl State {
@@ -55,11 +57,15 @@ pub struct Finding {
     pub message: String,
     /// Whether it is in the way of a cut-over, or of a new mirror.
     pub is_blocker: bool,
+    /// The id for [`accept`](super::accept), if it is a difference or an open transaction.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
 }
 
 impl Finding {
     pub(super) fn new(kind: &str, subject: &str, message: String, is_blocker: bool) -> Self {
-        Self { kind: kind.to_owned(), subject: subject.to_owned(), message, is_blocker }
+        let id = difference_id(kind, subject, &message);
+        Self { kind: kind.to_owned(), subject: subject.to_owned(), message, is_blocker, id }
     }
 
     pub(super) fn of(told: &MirrorFinding) -> Self {
@@ -103,7 +109,7 @@ pub struct TopicReport {
     pub name: String,
     /// Its state.
     pub state: State,
-    /// The sum over its partitions, or `None` while one is unknown. It is 0 after the stop.
+    /// The sum over its partitions, or `None` while one is unknown. It is 0 after the stop, and for a deleted topic.
     pub lag: Option<i64>,
     /// All its partitions, in order.
     pub partitions: Vec<PartitionReport>,

@@ -2,6 +2,7 @@
 
 use super::report::{Finding, MirrorReport, State, TopicReport};
 use super::survey::Survey;
+use super::verify::{VerifyOptions, compare_on};
 use super::{check_topics, pause, request, send};
 use crate::Error;
 use crate::layout::{PROBE_TIMEOUT, partitions, timed_out};
@@ -13,11 +14,15 @@ use headwater_protocol::extension::mirror::{action, finding};
 use headwater_protocol::messages::mirror::MirrorRequest;
 use headwater_types::{BrokerId, ErrorCode};
 use serde::Serialize;
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::time::Duration;
+use tokio::time::Instant;
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a forced stop waits for the comparison of the clusters. A source that hangs must not hold up a failover.
+const FORCED_COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How to stop. Make it with `default()`, and then set fields.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -67,10 +72,14 @@ pub struct StopReport {
     pub topics: Vec<TopicReport>,
     /// The transactions that a forced stop has aborted.
     pub aborts: Vec<Abort>,
-    /// If the stop is not complete, the blockers among them say why. A forced stop names the topics that have a name conflict.
+    /// If the stop is not complete, the blockers among them say why. A forced stop lists the differences between
+    /// the clusters, or says that it could not compare them.
     pub findings: Vec<Finding>,
     /// Whether all chosen topics take writes. Otherwise the cut-over goes on until [`resume`](super::resume) calls it off.
+    /// With `had_stopped`, it is also false if a topic lacks records of the source.
     pub is_complete: bool,
+    /// Whether some of the topics had stopped without this cut-over, so that they were only compared with the source.
+    pub had_stopped: bool,
 }
 
 /// Tells what a stop would do, and what blocks it now.
@@ -110,19 +119,26 @@ impl StopPlan {
             let fences_source = self.options.fences_source;
             let stop = MirrorRequest { fences_source, ..request(action::STOP, name, topics) };
             send(admin, stop).await?;
-            return self.wait(admin, &mut progress).await;
+            let (mut report, survey) = self.wait(admin, &mut progress).await?;
+            if report.is_complete {
+                self.compare_stopped(admin, &survey, &mut report).await?;
+            }
+            return Ok(report);
         }
         // The pause fixes the lag and the open transactions. A mirror that has stopped refuses it.
         match pause(admin, name, topics).await {
             Err(Error::Admin(error)) if error.error_code() == Some(ErrorCode::InvalidRequest) => {}
             outcome => outcome?,
         }
-        let before = Survey::take(admin, name).await?.report(name, topics)?;
+        let survey = Survey::take(admin, name).await?;
+        let before = survey.report(name, topics)?;
+        let compared = self.compare_before_force(admin, &survey, &before).await;
         let (aborts, findings) = open_transactions(admin, &before.topics).await?;
         send(admin, request(action::FORCE_STOP, name, topics)).await?;
-        let mut report = self.wait(admin, &mut progress).await?;
+        let (mut report, _) = self.wait(admin, &mut progress).await?;
         // A stopped mirror has no conflicts any more.
-        report.findings.retain(|one| one.kind != finding::CONFLICT);
+        report.findings.retain(|one| one.kind != finding::CONFLICT && one.kind != finding::FORCED_STOP);
+        add_findings(&mut report, compared);
         let conflicts = before.findings.into_iter().filter(|one| one.kind == finding::CONFLICT);
         report.findings.extend(conflicts.map(left_out));
         let mut before: BTreeMap<_, _> =
@@ -140,11 +156,70 @@ impl StopPlan {
         Ok(report)
     }
 
+    /// Compares the topics that this cut-over has not stopped itself. Their state alone does not show that they have all
+    /// records.
+    async fn compare_stopped(
+        &self,
+        admin: &AdminClient,
+        survey: &Survey,
+        report: &mut StopReport,
+    ) -> Result<(), Error> {
+        let is_whole = self.options.topics.is_empty();
+        let is_repeated = is_whole && self.mirror.state == State::Stopped;
+        let stopped = self.mirror.topics.iter().filter(|topic| topic.state == State::Stopped);
+        let earlier: BTreeSet<&String> = stopped.map(|topic| &topic.name).collect();
+        let forced = report.findings.iter().filter(|one| one.kind == finding::FORCED_STOP);
+        let forced: BTreeSet<&String> = forced.map(|one| &one.subject).collect();
+        // The brokers' cut-over of a whole mirror has compared the topics that stopped earlier.
+        let unchecked = if is_whole { &forced - &earlier } else { &forced | &earlier };
+        if !is_repeated && unchecked.is_empty() {
+            return Ok(());
+        }
+        let topics = if is_whole { Vec::new() } else { unchecked.into_iter().cloned().collect() };
+        let was_forced = !forced.is_empty();
+        let options = VerifyOptions { topics, wait: Some(Duration::ZERO), is_deep: false };
+        let mut findings = match compare_on(admin, survey, &self.mirror.name, &options, |_, _| {}).await {
+            Err(error @ Error::NoMirrorComparison) => vec![not_compared(&error)],
+            outcome => outcome?.findings,
+        };
+        // After a cut-over the source may be gone. After a forced stop, only a comparison can show that nothing is missing.
+        for one in &mut findings {
+            one.is_blocker &= was_forced || one.kind == finding::DIFFERENCE;
+        }
+        report.had_stopped = true;
+        report.is_complete = !findings.iter().any(|one| one.is_blocker);
+        add_findings(report, findings);
+        Ok(())
+    }
+
+    /// Compares the clusters as far as the source allows, and returns the results as notes.
+    async fn compare_before_force(
+        &self,
+        admin: &AdminClient,
+        survey: &Survey,
+        mirror: &MirrorReport,
+    ) -> Vec<Finding> {
+        if mirror.findings.iter().any(|one| one.kind == finding::SOURCE) {
+            return vec![not_compared(&"the source cannot be read")];
+        }
+        let topics = self.options.topics.clone();
+        let options = VerifyOptions { topics, wait: Some(Duration::ZERO), is_deep: false };
+        let comparison = compare_on(admin, survey, &mirror.name, &options, |_, _| {});
+        match tokio::time::timeout(FORCED_COMPARISON_TIMEOUT, comparison).await {
+            Ok(Ok(report)) => {
+                let findings = report.findings.into_iter();
+                findings.map(|one| Finding { is_blocker: false, id: None, ..one }).collect()
+            }
+            Ok(Err(error)) => vec![not_compared(&error)],
+            Err(_) => vec![not_compared(&"the comparison has timed out")],
+        }
+    }
+
     async fn wait(
         &self,
         admin: &AdminClient,
         progress: &mut (impl FnMut(&MirrorReport) + Send),
-    ) -> Result<StopReport, Error> {
+    ) -> Result<(StopReport, Survey), Error> {
         let (name, topics) = (self.mirror.name.as_str(), self.options.topics.as_slice());
         let (began, timeout) = (Instant::now(), self.options.timeout.unwrap_or(DEFAULT_TIMEOUT));
         loop {
@@ -162,7 +237,8 @@ impl StopPlan {
                     // The blockers of a finished stop are from an earlier pass.
                     now.findings.retain(|one| !(is_complete && one.is_blocker));
                     let MirrorReport { topics, findings, .. } = now;
-                    return Ok(StopReport { topics, aborts: Vec::new(), findings, is_complete });
+                    let (aborts, had_stopped) = (Vec::new(), false);
+                    return Ok((StopReport { topics, aborts, findings, is_complete, had_stopped }, survey));
                 }
                 // The broker that got the request may not have known the newest topics.
                 if self.options.is_forced && topics.is_empty() && now.state != State::Stopped {
@@ -172,6 +248,18 @@ impl StopPlan {
             tokio::time::sleep(POLL_EVERY).await;
         }
     }
+}
+
+fn not_compared(cause: &dyn Display) -> Finding {
+    let message = format!("Topics, records, group offsets, configs, ACLs and quotas were not compared: {cause}");
+    Finding::new(finding::NOT_COMPARED, "", message, false)
+}
+
+/// Adds the findings of a comparison, without those that the report has already.
+fn add_findings(report: &mut StopReport, mut findings: Vec<Finding>) {
+    let known: BTreeSet<&str> = report.findings.iter().map(|one| one.message.as_str()).collect();
+    findings.retain(|one| one.is_blocker || !known.contains(one.message.as_str()));
+    report.findings.append(&mut findings);
 }
 
 /// A conflict as a forced stop reports it. Its advice would come too late.

@@ -7,17 +7,15 @@ use crate::layout::{Layout, PROBE_TIMEOUT, timed_out};
 use futures_util::future::join_all;
 use headwater_client::AdminClient;
 use headwater_client::core::AdminError;
+use headwater_metadata::extension::MirrorTopic;
 use headwater_protocol::ApiKey;
+use headwater_protocol::extension::mirror::finding::{FAILURE, LAG};
 use headwater_protocol::extension::mirror::{action, finding, state};
 use headwater_protocol::messages::mirror::{
     DescribedMirror, DescribedMirrorPartition, DescribedMirrorTopic,
 };
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeMap;
-
-/// The kinds of findings that no broker reports.
-const LAG: &str = "lag";
-const FAILURE: &str = "failure";
 
 /// A failure of this partition is one of the whole topic.
 const ALL_PARTITIONS: i32 = -1;
@@ -30,6 +28,8 @@ const CONTACT_AGE_MS_MAX: i64 = 10_000;
 pub(super) struct Survey {
     /// The mirrors that each answering broker knows.
     pub answers: Vec<Vec<DescribedMirror>>,
+    /// A broker that has answered, and knows a mirror.
+    pub informed: Option<BrokerId>,
     silent: Vec<(BrokerId, AdminError)>,
 }
 
@@ -45,7 +45,10 @@ impl Survey {
         let mut survey = Self::default();
         for (broker, outcome) in brokers.into_iter().zip(outcomes) {
             match outcome {
-                Ok(mirrors) => survey.answers.push(mirrors),
+                Ok(mirrors) => {
+                    survey.informed = survey.informed.or((!mirrors.is_empty()).then_some(broker));
+                    survey.answers.push(mirrors);
+                }
                 Err(error) => survey.silent.push((broker, error)),
             }
         }
@@ -155,8 +158,10 @@ fn rank(code: i8) -> (bool, i8) {
 fn merge_topic(told: &[&DescribedMirrorTopic], has_source: bool) -> Option<TopicReport> {
     let newest =
         told.iter().max_by_key(|one| (rank(one.state), one.partition_count, one.failures.len()))?;
+    let is_deleted = newest.failures.iter().any(|one| *one.reason == *MirrorTopic::DELETED_AT_SOURCE);
     let state = match State::of(newest.state) {
         state @ (State::Stopped | State::Recovering) => state,
+        _ if is_deleted => State::Deleted,
         _ if !newest.failures.is_empty() => State::Failed,
         state => state,
     };
@@ -189,7 +194,7 @@ fn merge_topic(told: &[&DescribedMirrorTopic], has_source: bool) -> Option<Topic
     };
     let partitions: Vec<_> = (0..newest.partition_count).map(partition).collect();
     let lag = match state {
-        State::Stopped => Some(0),
+        State::Stopped | State::Deleted => Some(0),
         _ => sum(partitions.iter().map(|one| one.lag)),
     };
     Some(TopicReport { name: newest.name.to_string(), state, lag, partitions })
@@ -244,7 +249,7 @@ mod tests {
     fn survey(brokers: Vec<Vec<DescribedMirrorTopic>>) -> Survey {
         let answer =
             |topics| vec![DescribedMirror { name: "m".into(), topics, ..Default::default() }];
-        Survey { answers: brokers.into_iter().map(answer).collect(), silent: Vec::new() }
+        Survey { answers: brokers.into_iter().map(answer).collect(), ..Survey::default() }
     }
 
     fn kinds(report: &MirrorReport) -> Vec<&str> {

@@ -43,6 +43,13 @@ impl Progress {
         Self::later(what, |count| crate::output::counted(count, "version"))
     }
 
+    /// As [`subjects`](Self::subjects), for offsets.
+    pub(crate) fn offsets(what: &'static str) -> impl FnMut(u64, u64) + Send {
+        let mut report = Self::later(what, |count| crate::output::counted(count, "offset"));
+        let size = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
+        move |done, total| report(size(done), size(total))
+    }
+
     fn later(what: &'static str, shown: fn(u64) -> String) -> impl FnMut(usize, usize) + Send {
         let mut progress: Option<Self> = None;
         move |done: usize, total: usize| {

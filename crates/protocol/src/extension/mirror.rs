@@ -95,6 +95,8 @@ pub mod finding {
     pub const DENIED_WRITES: &str = "denied-writes";
     /// The clusters differ. The message names both values, so that another difference has another id.
     pub const DIFFERENCE: &str = "difference";
+    /// An operator has accepted a difference.
+    pub const ACCEPTED: &str = "accepted";
     /// A part of the clusters was not compared.
     pub const NOT_COMPARED: &str = "not-compared";
     /// The copy lacks the source's newest records.

@@ -4,6 +4,7 @@ mod change;
 mod create;
 mod show;
 mod stop;
+mod verify;
 
 use crate::connect::with_admin;
 use crate::exit::Failures;
@@ -21,6 +22,10 @@ pub enum Command {
     List,
     /// Show a mirror's lag, the time left, and what blocks a cut-over
     Describe(show::Describe),
+    /// Compare both clusters, as a cut-over does; the exit code is 1 if they differ
+    Verify(verify::Verify),
+    /// Accept differences, so that they block no cut-over
+    Accept(verify::Accept),
     /// Change settings of a mirror
     Alter(create::Alter),
     /// Pause the copying; the topics stay read-only
@@ -29,7 +34,7 @@ pub enum Command {
     Resume(Selection),
     /// Copy failed topics again; without --execute it only shows a plan
     Recover(change::Recover),
-    /// Wait for the last record, and make the topics writable; without --execute it only shows a plan
+    /// Wait for the last record, compare both clusters, and make the topics writable; without --execute it only shows a plan
     Stop(stop::Stop),
     /// Delete a mirror that has stopped; its topics stay
     Delete(change::Delete),
@@ -58,6 +63,8 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
             Command::Create(command) => command.run(&admin, format).await,
             Command::List => show::list(&admin, format).await,
             Command::Describe(command) => command.run(&admin, format).await,
+            Command::Verify(command) => command.run(&admin, format).await,
+            Command::Accept(command) => command.run(&admin, format).await,
             Command::Alter(command) => command.run(&admin, format).await,
             Command::Pause(chosen) => change::pause(&admin, format, chosen).await,
             Command::Resume(chosen) => change::resume(&admin, format, chosen).await,

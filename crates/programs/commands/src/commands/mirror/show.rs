@@ -159,13 +159,17 @@ pub(super) fn write_findings(findings: &[Finding], out: &mut dyn Write) -> io::R
             writeln!(out, "... and {more} more; --output json shows all")?;
         }
     }
+    if findings.iter().any(|one| one.is_blocker && one.id.is_some()) {
+        writeln!(out, "\nTo accept a blocker that has an id, run `headwater mirror accept NAME ID`.")?;
+    }
     Ok(())
 }
 
 pub(super) fn finding_line(finding: &Finding) -> String {
+    let id = finding.id.as_ref().map(|id| format!(" [id {id}]")).unwrap_or_default();
     match finding.subject.as_str() {
-        "" => format!("{}: {}", finding.kind, finding.message),
-        subject => format!("{} ({subject}): {}", finding.kind, finding.message),
+        "" => format!("{}: {}{id}", finding.kind, finding.message),
+        subject => format!("{} ({subject}): {}{id}", finding.kind, finding.message),
     }
 }
 

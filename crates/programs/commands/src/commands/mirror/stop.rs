@@ -61,14 +61,20 @@ impl Stop {
             if remarked.elapsed() >= REMARK_EVERY {
                 remarked = Instant::now();
                 let blocker = now.findings.iter().find(|one| one.is_blocker);
-                remark(&format!(
-                    "waiting: {}",
-                    blocker.map_or_else(|| lag_line(now), finding_line)
-                ));
+                let reason = match blocker {
+                    Some(one) if one.kind == finding::WAITING => one.message.clone(),
+                    Some(one) => finding_line(one),
+                    None => "The brokers check the source, and compare both clusters.".to_owned(),
+                };
+                remark(&format!("waiting: {reason}"));
             }
         };
         let report = plan.execute(admin, progress).await?;
         let unfinished = (!report.is_complete).then(|| {
+            if report.had_stopped {
+                return Failure::failed("the topics had already stopped, and may lack records of the source")
+                    .with_remedy("to fail back, run `headwater mirror create` with --reverse first");
+            }
             Failure::failed("the cut-over has not finished yet, and goes on").with_remedy(format!(
                 "run the command again to wait for it; `headwater mirror resume {name}` calls it off"
             ))
@@ -83,6 +89,12 @@ impl Stop {
                     out,
                     "\nThe topics take writes.{except} LAG is the last known number of offsets that were not copied. The source may have more."
                 ),
+                (true, false) if report.had_stopped => {
+                    writeln!(out, "\nThe topics take writes, and some or all had already stopped.{except}")
+                }
+                (true, false) if report.findings.iter().any(|one| one.kind == finding::ACCEPTED) => {
+                    writeln!(out, "\nThe topics take writes, with the accepted differences.{except}")
+                }
                 (true, false) => {
                     writeln!(out, "\nThe topics have all records, and take writes.{except}")
                 }
@@ -104,7 +116,11 @@ impl Stop {
             true => "An ACL will deny writes to them at the source.",
             false => "Nothing will change at the source.",
         };
-        format!("{lag} {topics} will take writes once no blocker is left.{except} {source}")
+        format!(
+            "{lag} {topics} will take writes once no blocker is left.{except} {source}\n\
+             The cut-over first compares both clusters, as `headwater mirror verify {}` does.",
+            mirror.name
+        )
     }
 }
 
