@@ -25,7 +25,7 @@ class Mirror:
 
     def __init__(self, source: str, target: Any, *words: str) -> None:
         self.target = target
-        self.do("create", "--source", source, *words)
+        self.do("create", "--source", source, "--config", "mirror.cutover.quiet.ms=500", *words)
 
     def do(self, command: str, *words: str) -> None:
         say(f"mirror {command}: {run([CLI, '-b', self.target.at, 'mirror', command, NAME, *words])}")
@@ -43,6 +43,7 @@ class Mirror:
     def cut_over(self) -> None:
         self.do("stop", "--execute")
         equal(self.describe()["state"], "STOPPED", "the mirror's state")
+        self.do("verify", "--deep")
 
     def __enter__(self) -> Self:
         return self

@@ -10,6 +10,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
+const QUICK: &str = "--config mirror.sync.interval.ms=100 --config mirror.cutover.quiet.ms=200";
 
 async fn start() -> Broker {
     Broker::start(BrokerOptions::ephemeral().unwrap()).await.unwrap()
@@ -44,7 +45,7 @@ async fn a_mirror_from_the_dry_run_to_its_deletion() {
     printed(&source, "topic create a b taken -p 2");
     printed(&target, "topic create taken");
     let create = format!(
-        "mirror create old --source {} --config mirror.sync.interval.ms=100",
+        "mirror create old --source {} {QUICK}",
         source.bootstrap()
     );
     assert!(refused(&target, &format!("{create} --dry-run")).contains("conflict (taken)"));
@@ -106,7 +107,7 @@ async fn start_pair() -> (Broker, Broker, String) {
     let (source, target) = (start().await, start().await);
     printed(&source, "topic create a -p 1");
     let create = format!(
-        "mirror create old --source {} --config mirror.sync.interval.ms=100",
+        "mirror create old --source {} {QUICK}",
         source.bootstrap()
     );
     (source, target, create)
@@ -149,16 +150,40 @@ async fn too_many_replicas_block_a_mirror() {
 }
 
 #[tokio::test]
-async fn the_recovery_of_a_deleted_topic_names_the_way_out() {
+async fn a_topic_that_the_source_deletes_is_no_failure_and_names_the_way_out() {
     const STOP: &str = "mirror stop old --topic a --force --execute";
     let (source, target, create) = start_pair().await;
     printed(&target, &create);
     until_printed(&target, "mirror describe old", "There is no lag.");
     printed(&source, "topic delete a");
-    until_printed(&target, "mirror recover old", STOP);
-    printed(&target, "mirror recover old --execute");
-    until_printed(&target, "mirror describe old", STOP);
+    let described = until_printed(&target, "mirror describe old", STOP);
+    assert!(described.contains("DELETED") && !described.contains("blocker"), "{described}");
     assert_eq!(json(&target, STOP)["topics"][0]["state"], "STOPPED");
     source.shutdown().await.unwrap();
+    target.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn verify_and_a_repeated_stop_fail_until_a_difference_is_accepted() {
+    let (source, target, create) = start_pair().await;
+    printed(&target, &create);
+    assert!(printed(&target, "mirror verify old --deep --wait 1m").starts_with("The clusters agree"));
+    assert!(printed(&target, "mirror stop old --execute").contains("have all records"));
+    assert!(printed(&target, "mirror stop old --execute").contains("had already stopped"));
+    assert!(refused(&target, &create).contains("has stopped"));
+
+    printed(&source, "topic create late -p 1");
+    assert!(refused(&target, "mirror stop old --execute").contains("may lack records"));
+    let table = refused(&target, "mirror verify old");
+    let report: Value = serde_json::from_slice(&run(&target, "mirror verify old -o json").stdout).unwrap();
+    let id = report["findings"][0]["id"].as_str().unwrap();
+    assert!(table.contains("difference (late)") && table.contains(id), "{table}");
+    assert!(refused(&target, "mirror accept old late").contains("hexadecimal"));
+    printed(&target, &format!("mirror accept old {id}"));
+    assert!(printed(&target, "mirror verify old").contains("except as noted"));
+    printed(&target, &format!("mirror accept old {id} --revoke"));
+    refused(&target, "mirror verify old");
+    source.shutdown().await.unwrap();
+    assert!(refused(&target, "mirror verify old").contains("Nothing was compared"));
     target.shutdown().await.unwrap();
 }

@@ -74,6 +74,8 @@ fn a_running_mirror_catches_up_and_cuts_over() {
         target.expect_records("live-too", "0=new,");
         expect_committed(&target, 5);
 
+        target.printed("mirror verify running --deep --wait 1m");
+        target.printed("mirror alter running --config mirror.cutover.quiet.ms=0");
         target.printed("mirror stop running --execute");
         target.produce("live", "e\n");
         target.restart();

@@ -8,6 +8,7 @@
     reason = "tests"
 )]
 
+mod comparison;
 mod cut_over;
 mod failures;
 mod metadata;

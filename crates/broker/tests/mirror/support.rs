@@ -256,6 +256,7 @@ impl Pair {
     pub async fn create(&self, more: Settings<'_>) {
         let mut settings = self.source.with(more);
         settings.insert("mirror.sync.interval.ms".to_owned(), "100".to_owned());
+        settings.entry("mirror.cutover.quiet.ms".to_owned()).or_insert_with(|| "200".to_owned());
         self.must("the mirror's creation", mirror::create(&self.target.admin, MIRROR, &settings))
             .await;
     }

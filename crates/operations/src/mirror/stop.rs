@@ -176,15 +176,16 @@ impl StopPlan {
             return Ok(());
         }
         let topics = if is_whole { Vec::new() } else { unchecked.into_iter().cloned().collect() };
-        let was_forced = !forced.is_empty();
+        let is_doubtful = !forced.is_empty() || report.findings.iter().any(|one| one.kind == finding::FORGOTTEN_PRODUCER);
         let options = VerifyOptions { topics, wait: Some(Duration::ZERO), is_deep: false };
         let mut findings = match compare_on(admin, survey, &self.mirror.name, &options, |_, _| {}).await {
-            Err(error @ Error::NoMirrorComparison) => vec![not_compared(&error)],
+            Err(error @ Error::NoMirrorComparison) => vec![Finding { is_blocker: true, ..not_compared(&error) }],
             outcome => outcome?.findings,
         };
-        // After a cut-over the source may be gone. After a forced stop, only a comparison can show that nothing is missing.
+        // After a cut-over the source may be gone. After a forced stop or a later write there, only a comparison can show
+        // that nothing is missing.
         for one in &mut findings {
-            one.is_blocker &= was_forced || one.kind == finding::DIFFERENCE;
+            one.is_blocker &= is_doubtful || one.kind == finding::DIFFERENCE;
         }
         report.had_stopped = true;
         report.is_complete = !findings.iter().any(|one| one.is_blocker);
