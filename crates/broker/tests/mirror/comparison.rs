@@ -48,7 +48,7 @@ async fn accept(pair: &Pair, finding: Finding) {
 async fn write_plain(side: &Side, values: &[&str]) {
     let producer = side.producer(&[("enable.idempotence", "false")]);
     for value in values {
-        let record = Record::to("orders").partition(0).timestamp(1).value(*value);
+        let record = Record::to("orders").partition(0).timestamp_ms(1).value(*value);
         producer.send(record).await.unwrap().await.unwrap();
     }
 }
