@@ -14,9 +14,10 @@ const REPLICATION_FACTOR: &str = "mirror.replication.factor";
 const INTERVAL: &str = "mirror.sync.interval.ms";
 const ACLS: &str = "mirror.sync.acls";
 const QUOTAS: &str = "mirror.sync.quotas";
+const QUIET: &str = "mirror.cutover.quiet.ms";
 
 /// The settings that the mirror itself interprets. All others configure the client for the source cluster.
-const OWN_SETTINGS: [&str; 10] = [
+const OWN_SETTINGS: [&str; 11] = [
     "topics.include",
     "topics.exclude",
     "groups.include",
@@ -26,6 +27,7 @@ const OWN_SETTINGS: [&str; 10] = [
     INTERVAL,
     ACLS,
     QUOTAS,
+    QUIET,
     MirrorSettings::REVERSE,
 ];
 
@@ -41,6 +43,7 @@ const BROKER_TOPICS: [&str; 6] = [
 
 const INTERVAL_MS: u32 = 5_000;
 const INTERVAL_MS_MIN: u32 = 50;
+const QUIET_MS: u32 = 10_000;
 /// The timeout of each request that a mirror's admin clients send. The caller retries a failed request, and reports the
 /// error until it succeeds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,6 +60,8 @@ pub(super) struct Config {
     pub interval: Duration,
     pub copies_acls: bool,
     pub copies_quotas: bool,
+    /// How long a source topic without a fence must stay unchanged before its cut-over.
+    pub quiet_ms: u64,
     topics: Filter,
     groups: Filter,
 }
@@ -80,12 +85,14 @@ impl Config {
         let interval = read(settings, INTERVAL, &format!("at least {INTERVAL_MS_MIN}"), |text| {
             text.parse::<u32>().ok().filter(|ms| *ms >= INTERVAL_MS_MIN)
         })?;
+        let quiet_ms = read(settings, QUIET, "at least 0", |text| text.parse::<u32>().ok())?;
         Ok(Self {
             throttle,
             replication_factor: factor.unwrap_or(-1),
             interval: Duration::from_millis(u64::from(interval.unwrap_or(INTERVAL_MS))),
             copies_acls: flag(ACLS)?.unwrap_or(true),
             copies_quotas: flag(QUOTAS)?.unwrap_or(true),
+            quiet_ms: u64::from(quiet_ms.unwrap_or(QUIET_MS)),
             topics: Filter::parse(settings, "topics")?,
             groups: Filter::parse(settings, "groups")?,
         })

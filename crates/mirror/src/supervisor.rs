@@ -64,6 +64,9 @@ pub async fn supervise(node: Arc<Node>, host: Box<dyn Host>, status: Arc<Status>
                 shared.host.deliver(&mut out);
             });
         }
+        for (id, request) in board.verifications.take_queued() {
+            spawn_local(sync::verify(Arc::clone(&shared), id, request));
+        }
         let image = Arc::clone(&shared.node.view().image);
         let me = shared.node.me();
         let fetches =

@@ -160,7 +160,10 @@ async fn a_mirror_reports_the_trouble_that_its_alerts_ask_for() {
     assert!(alerts.contains(kind), "{alerts}");
 
     run(&source, "topic create orders lost --partitions 1", "");
-    let settings = format!("--source {} --config mirror.sync.interval.ms=100 --config mirror.cutover.quiet.ms=0", source.bootstrap());
+    let settings = format!(
+        "--source {} --config mirror.sync.interval.ms=100 --config mirror.cutover.quiet.ms=0",
+        source.bootstrap()
+    );
     run(&target, &format!("mirror create old {settings}"), "");
     let of_old = |name: &str| format!(r#"{name}{{mirror="old""#);
     await_sample(&target, &of_old(lag), r#"topic="orders"} 0"#).await;

@@ -44,10 +44,7 @@ async fn a_mirror_from_the_dry_run_to_its_deletion() {
     let (source, target) = (start().await, start().await);
     printed(&source, "topic create a b taken -p 2");
     printed(&target, "topic create taken");
-    let create = format!(
-        "mirror create old --source {} {QUICK}",
-        source.bootstrap()
-    );
+    let create = format!("mirror create old --source {} {QUICK}", source.bootstrap());
     assert!(refused(&target, &format!("{create} --dry-run")).contains("conflict (taken)"));
     let misnamed = format!("mirror create a/b --source {} --dry-run", source.bootstrap());
     assert!(refused(&target, &misnamed).contains("A mirror's name must"));
@@ -106,10 +103,7 @@ fn until_printed(broker: &Broker, arguments: &str, text: &str) -> String {
 async fn start_pair() -> (Broker, Broker, String) {
     let (source, target) = (start().await, start().await);
     printed(&source, "topic create a -p 1");
-    let create = format!(
-        "mirror create old --source {} {QUICK}",
-        source.bootstrap()
-    );
+    let create = format!("mirror create old --source {} {QUICK}", source.bootstrap());
     (source, target, create)
 }
 
@@ -167,7 +161,9 @@ async fn a_topic_that_the_source_deletes_is_no_failure_and_names_the_way_out() {
 async fn verify_and_a_repeated_stop_fail_until_a_difference_is_accepted() {
     let (source, target, create) = start_pair().await;
     printed(&target, &create);
-    assert!(printed(&target, "mirror verify old --deep --wait 1m").starts_with("The clusters agree"));
+    assert!(
+        printed(&target, "mirror verify old --deep --wait 1m").starts_with("The clusters agree")
+    );
     assert!(printed(&target, "mirror stop old --execute").contains("have all records"));
     assert!(printed(&target, "mirror stop old --execute").contains("had already stopped"));
     assert!(refused(&target, &create).contains("has stopped"));
@@ -175,7 +171,8 @@ async fn verify_and_a_repeated_stop_fail_until_a_difference_is_accepted() {
     printed(&source, "topic create late -p 1");
     assert!(refused(&target, "mirror stop old --execute").contains("may lack records"));
     let table = refused(&target, "mirror verify old");
-    let report: Value = serde_json::from_slice(&run(&target, "mirror verify old -o json").stdout).unwrap();
+    let report: Value =
+        serde_json::from_slice(&run(&target, "mirror verify old -o json").stdout).unwrap();
     let id = report["findings"][0]["id"].as_str().unwrap();
     assert!(table.contains("difference (late)") && table.contains(id), "{table}");
     assert!(refused(&target, "mirror accept old late").contains("hexadecimal"));

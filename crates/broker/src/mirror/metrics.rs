@@ -28,7 +28,9 @@ pub(crate) fn render(page: &mut Page, shared: &Shared) {
             for (partition, _) in topic.partitions().filter(|(_, one)| one.leader == Some(me)) {
                 let progress = board.progress(TopicPartition { topic: entry.id, partition });
                 sum = sum.saturating_add(progress.as_ref().and_then(lag).unwrap_or(0));
-                failed += usize::from(entry.failure(partition).is_some());
+                failed += usize::from(
+                    entry.failure(partition).is_some() && !entry.is_deleted_at_source(),
+                );
             }
             let labels = [("mirror", name), ("topic", entry.name.as_str())];
             page.add("headwater_mirror_lag_offsets", &labels, sum);

@@ -12,7 +12,8 @@ const REVERSE: [(&str, &str); 1] = [("mirror.reverse", "true")];
 async fn verify(pair: &Pair, is_deep: bool) -> VerifyReport {
     let mut options = VerifyOptions::default();
     (options.is_deep, options.wait) = (is_deep, Some(Duration::from_secs(50)));
-    pair.must("the comparison", mirror::verify(&pair.target.admin, MIRROR, options, |_, _| {})).await
+    pair.must("the comparison", mirror::verify(&pair.target.admin, MIRROR, options, |_, _| {}))
+        .await
 }
 
 async fn delete_topic(side: &Side, name: &str) {
@@ -22,7 +23,8 @@ async fn delete_topic(side: &Side, name: &str) {
 }
 
 async fn force(pair: &Pair, topic: &str) {
-    pair.stop_with(|options| (options.topics, options.is_forced) = (vec![topic.to_owned()], true)).await;
+    pair.stop_with(|options| (options.topics, options.is_forced) = (vec![topic.to_owned()], true))
+        .await;
 }
 
 /// Starts a cut-over, and expects that it does not finish at once.
@@ -35,13 +37,16 @@ async fn begin_stop(pair: &Pair) {
 async fn until_blocker(pair: &Pair, text: &str) -> Finding {
     pair.until(text, async || {
         let mut findings = pair.describe().await?.findings.into_iter();
-        Ok(findings.find(|one| one.is_blocker && one.message.contains(text)).ok_or("no such blocker")?)
+        Ok(findings
+            .find(|one| one.is_blocker && one.message.contains(text))
+            .ok_or("no such blocker")?)
     })
     .await
 }
 
 async fn accept(pair: &Pair, finding: Finding) {
-    pair.must("the acceptance", mirror::accept(&pair.target.admin, MIRROR, &[finding.id.unwrap()])).await;
+    pair.must("the acceptance", mirror::accept(&pair.target.admin, MIRROR, &[finding.id.unwrap()]))
+        .await;
 }
 
 /// Writes records whose bytes depend only on their values.
@@ -233,7 +238,10 @@ async fn a_reverse_mirror_never_takes_over_a_topic_that_the_source_still_mirrors
     let back = Pair::new(standby.bootstrap(), primary.bootstrap());
     let (admin, settings) = (&back.target.admin, back.source.with(&REVERSE));
     let checked = mirror::check(admin, MIRROR, &settings).await.unwrap();
-    assert!(checked.findings.iter().any(|one| one.is_blocker && one.subject == "orders"), "{checked:#?}");
+    assert!(
+        checked.findings.iter().any(|one| one.is_blocker && one.subject == "orders"),
+        "{checked:#?}"
+    );
     let error = mirror::create(admin, MIRROR, &settings).await.unwrap_err();
     assert!(error.to_string().contains("still a read-only copy"), "{error}");
 

@@ -7,11 +7,9 @@ use super::{Pass, split_outcomes};
 use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
 use headwater_client::{AdminClient, AdminError};
 use headwater_metadata::extension::MirrorTopic;
+use headwater_metadata::image::Image;
 use headwater_protocol::extension::mirror::finding;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A topic counts as having no active producer once its end offsets are unchanged for this long.
-pub(super) const QUIET_MS: u64 = 500;
 
 /// The end offsets of topics, by name and partition. A topic is included only if all its partitions returned an offset.
 pub(super) type EndOffsets = BTreeMap<String, Vec<i64>>;
@@ -26,25 +24,63 @@ pub(super) fn source_counts(topics: &[MirrorTopic], listing: &Listing) -> Vec<(S
     originals.map(|topic| (topic.name.clone(), topic.partitions)).collect()
 }
 
+/// The partition counts of these topics in this cluster.
+pub(super) fn local_counts(topics: &[MirrorTopic], image: &Image) -> Vec<(String, usize)> {
+    let count =
+        |topic: &MirrorTopic| Some((topic.name.clone(), image.topic(topic.id)?.partition_count()));
+    topics.iter().filter_map(count).collect()
+}
+
 fn partitions(topic: &str, count: usize) -> impl Iterator<Item = PartitionKey> {
     (0..).take(count).map(move |index| PartitionKey::new(topic, index))
 }
 
-/// Reads each partition's high watermark, or its last stable offset if `read_committed` is set.
+/// The offset of a partition that [`read`] asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Bound {
+    Start,
+    /// The last stable offset.
+    Stable,
+    /// The high watermark.
+    End,
+}
+
 pub(super) async fn read(
     admin: &AdminClient,
     counts: &[(String, usize)],
-    read_committed: bool,
+    bound: Bound,
 ) -> (EndOffsets, Option<AdminError>) {
+    let spec = || if bound == Bound::Start { OffsetSpec::Earliest } else { OffsetSpec::Latest };
     let all = counts.iter().flat_map(|(name, count)| partitions(name, *count));
-    let all = all.map(|key| (key, OffsetSpec::Latest)).collect();
-    let call = ListOffsets { partitions: all, read_committed, timeout_ms: 0 };
+    let all = all.map(|key| (key, spec())).collect();
+    let call =
+        ListOffsets { partitions: all, read_committed: bound == Bound::Stable, timeout_ms: 0 };
     let (listed, error) = split_outcomes(admin.list_offsets(call).await);
     let ends = counts.iter().filter_map(|(name, count)| {
         let ends = partitions(name, *count).map(|key| listed.get(&key)?.offset);
         Some((name.clone(), ends.collect::<Option<Vec<i64>>>()?))
     });
     (ends.collect(), error)
+}
+
+/// Like [`read`], and adds a blocker if a topic is missing from the result.
+pub(super) async fn read_or_report(
+    pass: &Pass<'_>,
+    side: Side,
+    counts: &[(String, usize)],
+    bound: Bound,
+    findings: &mut Findings,
+) -> EndOffsets {
+    let admin = if side == Side::Source { pass.source } else { pass.local };
+    let (offsets, error) = read(admin, counts, bound).await;
+    let action = if bound == Bound::Start { "read start offsets" } else { "read end offsets" };
+    if let Some(error) = error {
+        findings.record_failure(side, action, &error, true);
+    } else if offsets.len() < counts.len() {
+        let text = format!("Cannot {action} {}: a partition has none", side.place());
+        findings.block(finding::ERROR, "", text);
+    }
+    offsets
 }
 
 /// The end offsets of the topics that are being copied.
@@ -64,64 +100,59 @@ impl Positions {
         listing: &Listing,
         findings: &mut Findings,
     ) -> Self {
-        let (source, error) = read(pass.source, &source_counts(topics, listing), false).await;
-        if let Some(error) = error {
-            findings.record_failure(Side::Source, "read end offsets", &error, true);
-        }
-        let image = pass.image();
-        let counts = topics.iter().filter_map(|topic| {
-            Some((topic.name.clone(), image.topic(topic.id)?.partition_count()))
-        });
-        let mut counts: Vec<_> = counts.collect();
-        let (local, error) = read(pass.local, &counts, false).await;
+        let counts = source_counts(topics, listing);
+        let source = read_or_report(pass, Side::Source, &counts, Bound::End, findings).await;
+        let mut counts = local_counts(topics, &pass.image());
+        let local = read_or_report(pass, Side::Local, &counts, Bound::End, findings).await;
         // Skip topics whose first read failed, to avoid waiting twice for a leaderless partition.
         counts.retain(|(name, _)| local.contains_key(name));
-        let (stable, later_error) = read(pass.local, &counts, true).await;
-        if let Some(error) = error.or(later_error) {
-            findings.record_failure(Side::Local, "read end offsets", &error, true);
+        let stable = read_or_report(pass, Side::Local, &counts, Bound::Stable, findings).await;
+        let positions = Self { source, local, stable };
+        positions.report_open_transactions(pass, findings).await;
+        positions
+    }
+
+    /// Whether the local topic has the same partitions as the source and all their records, and its open transactions
+    /// are known.
+    pub fn has_caught_up(&self, topic: &str) -> bool {
+        self.source.get(topic).is_some_and(|ends| self.local.get(topic) == Some(ends))
+            && self.stable.contains_key(topic)
+    }
+
+    /// Adds a blocker for each open transaction. The operator can accept one that hangs, and the stop then aborts it.
+    async fn report_open_transactions(&self, pass: &Pass<'_>, findings: &mut Findings) {
+        let mut open = BTreeMap::new();
+        for (name, stable) in &self.stable {
+            let offsets = stable.iter().zip(self.local.get(name).into_iter().flatten());
+            let unstable = partitions(name, stable.len())
+                .zip(offsets)
+                .filter(|(_, (stable, end))| stable < end);
+            open.extend(unstable.map(|(key, (stable, _))| (key, *stable)));
         }
-        for (name, stable) in &stable {
-            let ends = local.get(name).into_iter().flatten();
-            if let Some(index) = stable.iter().zip(ends).position(|(stable, end)| stable < end) {
-                let text = format!("Partition {name}-{index} has an open transaction.");
-                findings.block(finding::OPEN_TRANSACTION, name, text);
+        if open.is_empty() {
+            return;
+        }
+        let keys: Vec<PartitionKey> = open.keys().cloned().collect();
+        let (producers, error) = split_outcomes(pass.local.describe_producers(keys).await);
+        if let Some(error) = error {
+            findings.record_failure(Side::Local, "describe producers", &error, false);
+        }
+        for (key, stable) in open {
+            let own = producers.get(&key).into_iter().flatten();
+            let mut texts: Vec<String> = own
+                .filter_map(|one| {
+                    Some(format!("of producer {} from offset {}", one.id.0, one.transaction_start?))
+                })
+                .collect();
+            if texts.is_empty() {
+                texts.push(format!("from offset {stable}"));
+            }
+            for text in texts {
+                let text = format!("Partition {key} has an open transaction {text}.");
+                findings.block(finding::OPEN_TRANSACTION, &key.topic, text);
             }
         }
-        Self { source, local, stable }
     }
-
-    /// Returns the source's end offsets if the local topic has fully caught up: it has the same partitions, all their
-    /// records and no open transaction.
-    pub fn reached(&self, topic: &str) -> Option<&[i64]> {
-        let ends = self.source.get(topic)?;
-        let is_equal = self.local.get(topic) == Some(ends) && self.stable.get(topic) == Some(ends);
-        is_equal.then_some(ends.as_slice())
-    }
-}
-
-/// For each topic, the sum of the source's end offsets and when it last changed.
-#[derive(Default)]
-pub(super) struct SourceActivity(BTreeMap<String, (i64, Option<u64>)>);
-
-impl SourceActivity {
-    pub fn check(&mut self, source: &EndOffsets, now_ms: u64, findings: &mut Findings) {
-        let before = std::mem::take(&mut self.0);
-        for (name, ends) in source {
-            let total = sum(ends);
-            let moved_ms = before
-                .get(name)
-                .and_then(|&(old, moved_ms)| if old == total { moved_ms } else { Some(now_ms) });
-            if moved_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < QUIET_MS) {
-                report_producer(name, findings);
-            }
-            self.0.insert(name.clone(), (total, moved_ms));
-        }
-    }
-}
-
-pub(super) fn report_producer(topic: &str, findings: &mut Findings) {
-    let text = format!("A producer still writes to topic '{topic}' at the source.");
-    findings.block(finding::ACTIVE_PRODUCER, topic, text);
 }
 
 /// Whether the topic has been cut over at known end offsets, so that later writes to its source topic can be detected.
@@ -140,7 +171,7 @@ impl StrayProducers {
         let (image, mirror) = (pass.image(), pass.mirror.name.as_str());
         let stopped = image.topics_of_mirror(mirror).filter(|topic| is_watched(topic));
         let stopped: Vec<MirrorTopic> = stopped.cloned().collect();
-        let (ends, _) = read(pass.source, &source_counts(&stopped, listing), false).await;
+        let (ends, _) = read(pass.source, &source_counts(&stopped, listing), Bound::End).await;
         let grown = stopped.iter().filter_map(|topic| {
             let offsets = sum(ends.get(&topic.name)?).saturating_sub(topic.end_sum);
             (offsets > 0).then(|| (topic.name.clone(), offsets))
@@ -181,26 +212,13 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_complete_only_with_equal_partitions_and_no_open_transaction() {
-        let is_reached = |local: &[i64], stable: &[i64]| {
-            let all = Positions { source: ends(&[5, 0]), local: ends(local), stable: ends(stable) };
-            all.reached("orders").is_some()
+    fn a_copy_has_caught_up_only_with_equal_partitions_and_ends() {
+        let has_caught_up = |local: &[i64]| {
+            Positions { source: ends(&[5, 0]), local: ends(local), stable: ends(local) }
+                .has_caught_up("orders")
         };
-        assert!(is_reached(&[5, 0], &[5, 0]));
-        assert!(!is_reached(&[4, 0], &[4, 0]));
-        assert!(!is_reached(&[5, 0], &[3, 0]));
-        assert!(!is_reached(&[5], &[5]));
-        assert_eq!(Positions::default().reached("orders"), None);
-    }
-
-    #[test]
-    fn a_producer_is_reported_until_the_end_offsets_stop_changing() {
-        let mut growth = SourceActivity::default();
-        let counts = [(1, 0), (2, 100), (2, 200), (2, 100 + QUIET_MS)].map(|(end, now_ms)| {
-            let mut findings = Findings::default();
-            growth.check(&ends(&[end]), now_ms, &mut findings);
-            findings.finish().len()
-        });
-        assert_eq!(counts, [0, 1, 1, 0]);
+        assert!(has_caught_up(&[5, 0]));
+        assert!(!has_caught_up(&[4, 0]) && !has_caught_up(&[5]));
+        assert!(!Positions::default().has_caught_up("orders"));
     }
 }

@@ -33,6 +33,12 @@ pub(super) enum Side {
     Local,
 }
 
+impl Side {
+    pub fn place(self) -> &'static str {
+        if self == Self::Source { "at the source" } else { "in this cluster" }
+    }
+}
+
 /// A mirror's findings. The key is a finding's kind, subject and message. The value says whether it blocks a cut-over.
 #[derive(Default)]
 pub(super) struct Findings(BTreeMap<(&'static str, String, String), bool>);
@@ -103,7 +109,7 @@ impl Findings {
             )
         );
         let kind = if is_denied { finding::PERMISSION } else { finding::ERROR };
-        let place = if side == Side::Source { "at the source" } else { "in this cluster" };
+        let place = side.place();
         let cause = missing_permission(error).unwrap_or_else(|| error.to_string());
         let mut message = format!("Cannot {action} {place}: {cause}");
         if is_denied && side == Side::Local {

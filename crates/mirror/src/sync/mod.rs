@@ -3,6 +3,7 @@
 //! One broker does this for a mirror, in passes. Each pass compares both clusters from scratch, so another broker can
 //! take over at any time. A failed step records a finding, and the other steps continue.
 
+mod compare;
 mod configs;
 mod cutover;
 mod ends;
@@ -12,14 +13,16 @@ mod offsets;
 mod probe;
 mod security;
 mod shares;
+mod stopping;
 mod topics;
+mod verify;
 
 pub(super) use probe::probe;
+pub(super) use verify::verify;
 
 use super::config::{Config, connect, connect_locally};
 use crate::shared::Shared;
-use cutover::Cutover;
-use ends::{Positions, SourceActivity, StrayProducers};
+use ends::{Positions, StrayProducers};
 use findings::Findings;
 use headwater_client::admin::DescribeCluster;
 use headwater_client::{AdminClient, AdminError, Outcomes};
@@ -30,6 +33,7 @@ use headwater_types::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use stopping::{Stopping, StoppingTopics};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use topics::Listing;
@@ -51,13 +55,13 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: String, mut images: watch::
         if let Some(current) = image.mirror(&mirror) {
             let began_ms = shared.host.now().monotonic_ms;
             let mut findings = task.pass(&shared, current).await;
-            fence::report_local(&shared.node.view().image, current, &mut findings);
+            report_from_metadata(&shared.node.view().image, current, &mut findings);
             findings.log_new(&mirror, &mut task.logged);
             shared.node.mirror_state().set_diagnostics(&mirror, findings.finish(), began_ms);
             if let Some((_, config)) = &task.config {
                 wait = config.interval;
             }
-            if cutover::is_in_progress(&image, current) {
+            if stopping::is_in_progress(&image, current) {
                 wait = wait.min(CUTOVER_INTERVAL);
             }
         }
@@ -71,6 +75,16 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: String, mut images: watch::
             }
         }
     }
+}
+
+/// Adds the findings that need no source, and applies the differences that the operator has accepted.
+fn report_from_metadata(image: &Image, mirror: &Mirror, findings: &mut Findings) {
+    fence::report_local(image, mirror, findings);
+    let topics = image.topics_of_mirror(&mirror.name);
+    for topic in topics.filter(|topic| topic.is_read_only() && topic.is_deleted_at_source()) {
+        topics::report_deleted(topic, findings);
+    }
+    findings.apply_accepted(image, &mirror.name);
 }
 
 /// Returns the mirror's definition and its topics' states. When any of them changes, the next sync pass starts at once.
@@ -121,9 +135,8 @@ struct Task {
     config: Option<(MirrorSettings, Config)>,
     /// The admin clients for the source and for our own cluster.
     clients: Option<(AdminClient, AdminClient)>,
-    source_activity: SourceActivity,
     stray_producers: StrayProducers,
-    cutover: Cutover,
+    stopping: Stopping,
     /// The topic name conflicts from the last read of the source, so that a failover can report them.
     conflicts: Vec<String>,
     /// The findings from the last copy of configs, ACLs and quotas, kept because a pass may skip that step.
@@ -138,13 +151,15 @@ impl Task {
         let mut findings = Findings::default();
         let has_stopped = mirror.state == MirrorState::Stopped;
         if has_stopped {
+            // A reverse mirror may start this one again.
+            self.stopping = Stopping::default();
             let view = shared.node.view();
             if !view.image.topics_of_mirror(&mirror.name).any(ends::is_watched) {
                 return findings;
             }
         }
         if let Err(problem) = self.try_pass(shared, mirror, &mut findings).await {
-            self.cutover = Cutover::default();
+            self.stopping.cutover.forget_fences();
             // Do not report an unreadable source once the mirror has stopped, because the source is then expected to
             // shut down.
             if !has_stopped {
@@ -207,7 +222,7 @@ impl Task {
         self.conflicts = topics::conflicts(pass, listing);
         let image = pass.image();
         let copying = topics::copying(&image, &pass.mirror.name, listing);
-        let is_stopping = cutover::is_in_progress(&image, pass.mirror);
+        let is_stopping = stopping::is_in_progress(&image, pass.mirror);
 
         let age_ms = self.settings_ms.map(|at_ms| pass.now_ms().saturating_sub(at_ms));
         if !is_stopping || age_ms.is_none_or(|age_ms| age_ms >= SETTINGS_INTERVAL_MS) {
@@ -218,17 +233,17 @@ impl Task {
         }
         findings.extend(&self.settings_findings);
 
-        let is_fenced = self.cutover.fence(pass, &image, findings).await;
+        let stopping = StoppingTopics::of(&image, &pass.mirror.name);
+        self.stopping.fence(pass, &stopping, findings).await;
         let positions = Positions::read(pass, &copying, listing, findings).await;
-        self.source_activity.check(&positions.source, pass.now_ms(), findings);
-        let groups = offsets::copy(pass, &copying, &positions.local, false, findings).await;
-        let has_topics = has_all_topics || pass.mirror.state != MirrorState::Stopping;
-        if is_stopping && is_fenced && has_topics {
-            let inputs =
-                cutover::CutoverInputs { image: &image, listing, positions: &positions, groups };
-            self.cutover.advance(pass, &inputs, findings).await;
-        } else {
-            self.cutover.restart_quiet_period();
+        self.stopping.cutover.handle_ends(&copying, &positions.source, pass.now_ms());
+        for name in self.stopping.cutover.written_topics(pass.config.quiet_ms) {
+            let text = format!("A producer still writes to topic '{name}' at the source.");
+            findings.block(finding::ACTIVE_PRODUCER, name, text);
+        }
+        offsets::copy(pass, &copying, &positions.local, false, findings).await;
+        if is_stopping {
+            self.stopping.advance(pass, &stopping, &positions, has_all_topics, findings).await;
         }
     }
 }

@@ -6,7 +6,7 @@ use super::topics::{self, TopicAction};
 use super::{Pass, cluster_id, configs, security, split_outcomes};
 use crate::config::{Config, connect, connect_locally};
 use crate::shared::Shared;
-use headwater_client::admin::{DescribeCluster, DescribeLogDirs, PartitionKey};
+use headwater_client::admin::{DescribeCluster, DescribeLogDirs, PartitionKey, TopicListing};
 use headwater_client::core::metadata_request;
 use headwater_client::{Destination, MetadataRequestFor};
 use headwater_metadata::command::CommandError;
@@ -45,7 +45,8 @@ pub(crate) async fn probe(
         Ok(Err(error)) => return Err(unreadable(error.to_string())),
         Err(_) => return Err(unreadable(format!("no answer within {SOURCE_TIMEOUT:?}"))),
     };
-    if !probe.is_thorough {
+    let may_take_over = probe.is_creation && probe.settings.is_reverse();
+    if !probe.is_thorough && !may_take_over {
         return Ok(MirrorProbeResult { source_cluster_id, ..MirrorProbeResult::default() });
     }
     let mirror = Mirror {
@@ -61,6 +62,29 @@ pub(crate) async fn probe(
     listing.retain(|name, _| config.includes_topic(name));
 
     let (image, mut findings, mut new) = (pass.image(), Findings::default(), BTreeSet::new());
+    let is_copied =
+        |topic: &&TopicListing| topics::planned_action(&pass, &image, topic) == TopicAction::Copy;
+    let takeovers = listing.values().filter(is_copied).map(|topic| topic.name.clone());
+    let takeovers: Vec<String> =
+        takeovers.filter(|name| topics::is_takeover(&image, name)).collect();
+    let refused = topics::read_only_at_source(&source, &takeovers).await;
+    let mut refused = refused.map_err(|error| unreadable(error.to_string()))?;
+    if !probe.is_thorough {
+        return match refused.pop_first() {
+            Some((_, text)) => Err(CommandError::new(ErrorCode::PolicyViolation, text)),
+            None => Ok(MirrorProbeResult { source_cluster_id, ..MirrorProbeResult::default() }),
+        };
+    }
+    for name in &takeovers {
+        match refused.remove(name) {
+            Some(text) => findings.block(finding::CONFLICT, name, text),
+            None => {
+                let text =
+                    format!("The local topic '{name}' becomes read-only until the cut-over.");
+                findings.warn(finding::READ_ONLY, name, text);
+            }
+        }
+    }
     if image.cluster_id().is_some_and(|own| **own == *source_cluster_id) {
         findings.block(finding::SOURCE, "", "The source has the id of this cluster.".to_owned());
     }
@@ -72,7 +96,7 @@ pub(crate) async fn probe(
         findings.block(finding::CONFLICT, "", text);
     }
     for (name, topic) in &listing {
-        match topics::action_for(&pass, &image, topic) {
+        match topics::planned_action(&pass, &image, topic) {
             TopicAction::Conflict => {
                 findings.block(finding::CONFLICT, name, topics::conflict(name))
             }

@@ -10,11 +10,12 @@ use headwater_metadata::command::NewTopic;
 use headwater_metadata::extension::{Mirror, MirrorChange, MirrorState, MirrorTopic, SourceTopic};
 use headwater_metadata::image::Image;
 use headwater_protocol::extension::mirror::finding;
-use headwater_types::{ErrorCode, LeaderEpoch, TopicId};
+use headwater_types::{ErrorCode, LeaderEpoch, TopicId, TopicPartition};
 use std::collections::BTreeMap;
 
 const TOPICS_PER_COMMAND_MAX: usize = 500;
 const PARTITIONS_PER_COMMAND_MAX: usize = 10_000;
+const ORIGINS_PER_REQUEST_MAX: usize = 1_000;
 /// This topic is created first, because records are useless without their schemas.
 const SCHEMAS_TOPIC: &str = "_schemas";
 
@@ -61,9 +62,25 @@ pub(super) enum TopicAction {
 }
 
 pub(super) fn action_for(pass: &Pass<'_>, image: &Image, topic: &TopicListing) -> TopicAction {
+    action_with(pass, image, topic, image.mirror_entry(&topic.name))
+}
+
+/// Like [`action_for`], for a mirror that is about to be created. A stopped one of that name releases its topics then.
+pub(super) fn planned_action(pass: &Pass<'_>, image: &Image, topic: &TopicListing) -> TopicAction {
+    let name = &pass.mirror.name;
+    let restarts = image.mirror(name).is_some_and(|known| known.state == MirrorState::Stopped);
+    let entry = image.mirror_entry(&topic.name).filter(|entry| !restarts || entry.mirror != *name);
+    action_with(pass, image, topic, entry)
+}
+
+fn action_with(
+    pass: &Pass<'_>,
+    image: &Image,
+    topic: &TopicListing,
+    entry: Option<&MirrorTopic>,
+) -> TopicAction {
     let local = image.topic_named(&topic.name).map(|local| (local.id, local.partition_count()));
-    let is_included = pass.config.includes_topic(&topic.name);
-    decide(pass.mirror, topic, is_included, image.mirror_entry(&topic.name), local)
+    decide(pass.mirror, topic, pass.config.includes_topic(&topic.name), entry, local)
 }
 
 /// Chooses the action for a source topic, using the same rules as the controller's `AddTopics`. `local` has the id and
@@ -78,7 +95,11 @@ fn decide(
     // A paused mirror creates no copies. It still checks for name conflicts below, so that a cut-over plan can list
     // them.
     let copy = if mirror.state.is_copying() { TopicAction::Copy } else { TopicAction::Nothing };
-    match (entry.filter(|entry| entry.mirror == mirror.name), local) {
+    // A stopped topic's entry says nothing about a new source topic of the same name.
+    let is_own = |entry: &&MirrorTopic| {
+        entry.mirror == mirror.name && (entry.is_read_only() || !entry.is_replaced_by(topic.id))
+    };
+    match (entry.filter(is_own), local) {
         // The source is still creating the topic.
         _ if topic.partitions == 0 => TopicAction::Nothing,
         (Some(own), _) if own.state == MirrorState::Recovering => TopicAction::Copy,
@@ -116,6 +137,87 @@ pub(super) fn conflicts(pass: &Pass<'_>, listing: &Listing) -> Vec<String> {
     taken.map(|topic| topic.name.clone()).collect()
 }
 
+/// The source topics that the mirror includes, and of which it has no copy.
+pub(super) fn uncopied<'a>(
+    pass: &Pass<'_>,
+    image: &Image,
+    listing: &'a Listing,
+) -> Vec<&'a TopicListing> {
+    let lacks_copy = |topic: &&TopicListing| {
+        let has_entry =
+            image.mirror_topic(&topic.name).is_some_and(|it| it.mirror == pass.mirror.name);
+        // After the cut-over, the source may mirror the topics that were created here.
+        let is_ours = pass.mirror.state == MirrorState::Stopped && image.topic(topic.id).is_some();
+        pass.config.includes_topic(&topic.name) && !has_entry && !is_ours
+    };
+    listing.values().filter(lacks_copy).collect()
+}
+
+pub(super) fn report_uncopied(topic: &TopicListing, findings: &mut Findings) {
+    let TopicListing { name, id, .. } = topic;
+    findings
+        .differ(name, format!("The source's topic '{name}' with the id {id} has no copy here."));
+}
+
+pub(super) fn report_deleted(entry: &MirrorTopic, findings: &mut Findings) {
+    let MirrorTopic { name, mirror, .. } = entry;
+    let text = format!(
+        "The source has deleted topic '{name}'. Its copy is kept. To remove it, run \
+         `headwater mirror stop {mirror} --topic {name} --force --execute`, and delete it."
+    );
+    findings.warn(finding::DELETED_TOPIC, name, text);
+}
+
+/// Fails the copies of deleted topics whose names the source lists again, so that the operator can recover them.
+async fn fail_recreated(
+    pass: &Pass<'_>,
+    image: &Image,
+    listing: &Listing,
+    findings: &mut Findings,
+) {
+    let deleted = image.topics_of_mirror(&pass.mirror.name);
+    let deleted = deleted.filter(|entry| entry.is_read_only() && entry.is_deleted_at_source());
+    let failures = deleted.filter(|entry| listing.contains_key(&entry.name)).map(|entry| {
+        let key = TopicPartition { topic: entry.id, partition: MirrorTopic::ALL_PARTITIONS };
+        (key, "the topic was deleted and recreated at the source".to_owned())
+    });
+    let failures: Vec<_> = failures.take(TOPICS_PER_COMMAND_MAX).collect();
+    if !failures.is_empty()
+        && let Err(error) =
+            change(pass.shared, &pass.mirror.name, MirrorChange::Fail(failures)).await
+    {
+        findings.block(finding::ERROR, "", format!("Cannot record recreated topics: {error}"));
+    }
+}
+
+/// Whether copying this source topic makes a local topic read-only that takes writes now.
+pub(super) fn is_takeover(image: &Image, name: &str) -> bool {
+    image.topic_named(name).is_some()
+        && !image.mirror_topic(name).is_some_and(MirrorTopic::is_read_only)
+}
+
+/// Returns those of the topics that are read-only copies at the source, each with a message for the operator. A reverse
+/// mirror must not take them over, because no cluster would take their writes.
+pub(super) async fn read_only_at_source(
+    source: &AdminClient,
+    names: &[String],
+) -> Result<BTreeMap<String, String>, AdminError> {
+    let mut found = BTreeMap::new();
+    for names in names.chunks(ORIGINS_PER_REQUEST_MAX) {
+        for (name, origin) in source.mirror_origins(names).await? {
+            if origin.is_read_only {
+                let text = format!(
+                    "Topic '{name}' is still a read-only copy at the source, so a reverse mirror would stop all its \
+                     writes. Stop mirror '{}' there first, or exclude the topic.",
+                    origin.mirror
+                );
+                found.insert(name, text);
+            }
+        }
+    }
+    Ok(found)
+}
+
 /// Adds missing topics and partitions, and returns true if none were missing. A topic with a name conflict counts as
 /// missing.
 pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, findings: &mut Findings) -> bool {
@@ -141,6 +243,35 @@ pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, findings: &mut Findi
                 entry.name, entry.mirror
             );
             findings.block(finding::ERROR, &entry.name, text);
+        }
+    }
+    fail_recreated(pass, &image, listing, findings).await;
+    for topic in uncopied(pass, &image, listing) {
+        let name = &topic.name;
+        if pass.mirror.state == MirrorState::Stopped {
+            let text = format!(
+                "Topic '{name}' is at the source, and the stopped mirror does not copy it."
+            );
+            findings.warn(finding::NEW_TOPIC, name, text);
+        } else if pass.mirror.state.is_copying()
+            && action_for(pass, &image, topic) == TopicAction::Nothing
+        {
+            report_uncopied(topic, findings);
+        }
+    }
+    let takeovers: Vec<String> =
+        actions.keys().filter(|name| is_takeover(&image, name)).cloned().collect();
+    match read_only_at_source(pass.source, &takeovers).await {
+        Ok(refused) => {
+            for (name, text) in refused {
+                actions.remove(&name);
+                findings.block(finding::CONFLICT, &name, text);
+                has_conflict = true;
+            }
+        }
+        Err(error) => {
+            findings.record_failure(Side::Source, "check for read-only copies", &error, true);
+            return false;
         }
     }
     if actions.is_empty() {
@@ -228,7 +359,7 @@ fn batches(mut topics: Vec<SourceTopic>) -> Vec<Vec<SourceTopic>> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use headwater_metadata::extension::MirrorSettings;
     use headwater_types::Uuid;
@@ -251,7 +382,7 @@ mod tests {
         TopicListing { name, id, internal: false, partitions: 3, replication_factor: 1 }
     }
 
-    fn entry(state: MirrorState) -> MirrorTopic {
+    pub fn entry(state: MirrorState) -> MirrorTopic {
         MirrorTopic {
             name: "orders".to_owned(),
             id: ID,
@@ -296,6 +427,15 @@ mod tests {
         assert_eq!(need(MirrorState::Recovering, OTHER_ID), TopicAction::Copy);
         assert_eq!(need(MirrorState::Paused, ID), TopicAction::Nothing);
         assert_eq!(need(MirrorState::Stopped, ID), TopicAction::Nothing);
+    }
+
+    #[test]
+    fn a_new_topic_with_the_name_of_a_stopped_one_is_copied_or_conflicts() {
+        let (running, stopped) = (mirror(MirrorState::Mirroring), entry(MirrorState::Stopped));
+        let need = |id, local| decide(&running, &listed(id), true, Some(&stopped), local);
+        assert_eq!(need(OTHER_ID, None), TopicAction::Copy);
+        assert_eq!(need(OTHER_ID, Some((ID, 3))), TopicAction::Conflict);
+        assert_eq!(need(ID, None), TopicAction::Nothing);
     }
 
     #[test]

@@ -314,7 +314,9 @@ fn describe_mirror(call: &Call<'_>, mirror: &Mirror) -> DescribedMirror {
         message: format!("Topic '{}' was stopped by force, so it may lack records.", entry.name),
         is_blocker: false,
     }));
-    let accepted = image.mirror_marks(&mirror.name).filter_map(|key| key.strip_prefix(Mirror::ACCEPTED_PREFIX));
+    let accepted = image
+        .mirror_marks(&mirror.name)
+        .filter_map(|key| key.strip_prefix(Mirror::ACCEPTED_PREFIX));
     diagnostics.extend(accepted.map(|id| MirrorDiagnostic {
         kind: finding::ACCEPTED,
         subject: String::new(),

@@ -24,7 +24,7 @@ const GAP_OFFSETS_MAX: i64 = 1 << 40;
 
 /// Parses fetched records up to the first invalid batch. Returns the valid batches, and that batch's error, if any. A
 /// partial last batch is not an error.
-pub(super) fn parse(records: Bytes) -> (Vec<ValidBatch>, Option<BatchError>) {
+pub fn parse(records: Bytes) -> (Vec<ValidBatch>, Option<BatchError>) {
     let fetched = ReceivedBatches::parse_fetched(records);
     let mut batches = Vec::with_capacity(fetched.batches.len());
     for received in fetched.batches {

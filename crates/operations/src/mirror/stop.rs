@@ -137,7 +137,9 @@ impl StopPlan {
         send(admin, request(action::FORCE_STOP, name, topics)).await?;
         let (mut report, _) = self.wait(admin, &mut progress).await?;
         // A stopped mirror has no conflicts any more.
-        report.findings.retain(|one| one.kind != finding::CONFLICT && one.kind != finding::FORCED_STOP);
+        report
+            .findings
+            .retain(|one| one.kind != finding::CONFLICT && one.kind != finding::FORCED_STOP);
         add_findings(&mut report, compared);
         let conflicts = before.findings.into_iter().filter(|one| one.kind == finding::CONFLICT);
         report.findings.extend(conflicts.map(left_out));
@@ -176,12 +178,16 @@ impl StopPlan {
             return Ok(());
         }
         let topics = if is_whole { Vec::new() } else { unchecked.into_iter().cloned().collect() };
-        let is_doubtful = !forced.is_empty() || report.findings.iter().any(|one| one.kind == finding::FORGOTTEN_PRODUCER);
+        let is_doubtful = !forced.is_empty()
+            || report.findings.iter().any(|one| one.kind == finding::FORGOTTEN_PRODUCER);
         let options = VerifyOptions { topics, wait: Some(Duration::ZERO), is_deep: false };
-        let mut findings = match compare_on(admin, survey, &self.mirror.name, &options, |_, _| {}).await {
-            Err(error @ Error::NoMirrorComparison) => vec![Finding { is_blocker: true, ..not_compared(&error) }],
-            outcome => outcome?.findings,
-        };
+        let mut findings =
+            match compare_on(admin, survey, &self.mirror.name, &options, |_, _| {}).await {
+                Err(error @ Error::NoMirrorComparison) => {
+                    vec![Finding { is_blocker: true, ..not_compared(&error) }]
+                }
+                outcome => outcome?.findings,
+            };
         // After a cut-over the source may be gone. After a forced stop or a later write there, only a comparison can show
         // that nothing is missing.
         for one in &mut findings {
@@ -239,7 +245,10 @@ impl StopPlan {
                     now.findings.retain(|one| !(is_complete && one.is_blocker));
                     let MirrorReport { topics, findings, .. } = now;
                     let (aborts, had_stopped) = (Vec::new(), false);
-                    return Ok((StopReport { topics, aborts, findings, is_complete, had_stopped }, survey));
+                    return Ok((
+                        StopReport { topics, aborts, findings, is_complete, had_stopped },
+                        survey,
+                    ));
                 }
                 // The broker that got the request may not have known the newest topics.
                 if self.options.is_forced && topics.is_empty() && now.state != State::Stopped {
@@ -252,7 +261,9 @@ impl StopPlan {
 }
 
 fn not_compared(cause: &dyn Display) -> Finding {
-    let message = format!("Topics, records, group offsets, configs, ACLs and quotas were not compared: {cause}");
+    let message = format!(
+        "Topics, records, group offsets, configs, ACLs and quotas were not compared: {cause}"
+    );
     Finding::new(finding::NOT_COMPARED, "", message, false)
 }
 

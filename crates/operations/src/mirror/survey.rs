@@ -158,7 +158,8 @@ fn rank(code: i8) -> (bool, i8) {
 fn merge_topic(told: &[&DescribedMirrorTopic], has_source: bool) -> Option<TopicReport> {
     let newest =
         told.iter().max_by_key(|one| (rank(one.state), one.partition_count, one.failures.len()))?;
-    let is_deleted = newest.failures.iter().any(|one| *one.reason == *MirrorTopic::DELETED_AT_SOURCE);
+    let is_deleted =
+        newest.failures.iter().any(|one| *one.reason == *MirrorTopic::DELETED_AT_SOURCE);
     let state = match State::of(newest.state) {
         state @ (State::Stopped | State::Recovering) => state,
         _ if is_deleted => State::Deleted,

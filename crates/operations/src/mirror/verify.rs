@@ -68,14 +68,16 @@ pub(super) async fn compare_on(
     mut progress: impl FnMut(u64, u64) + Send,
 ) -> Result<VerifyReport, Error> {
     let broker = survey.informed.ok_or_else(|| Error::NoSuchMirror(name.to_owned()))?;
-    let wait_ms = u64::try_from(options.wait.unwrap_or(DEFAULT_WAIT).as_millis()).unwrap_or(u64::MAX);
+    let wait_ms =
+        u64::try_from(options.wait.unwrap_or(DEFAULT_WAIT).as_millis()).unwrap_or(u64::MAX);
     let arguments = [(verify::DEEP, u64::from(options.is_deep)), (verify::WAIT_MS, wait_ms)];
     let topics = request(action::VERIFY, name, &options.topics).topics;
     let start = MirrorRequest { topics, ..with_numbers(action::VERIFY, name, &arguments) };
     let id = number(&ask(admin, broker, start).await?, verify::ID);
     loop {
         tokio::time::sleep(POLL_EVERY).await;
-        let now = ask(admin, broker, with_numbers(action::POLL_VERIFY, name, &[(verify::ID, id)])).await?;
+        let now = ask(admin, broker, with_numbers(action::POLL_VERIFY, name, &[(verify::ID, id)]))
+            .await?;
         let (offsets, total) = (number(&now, verify::DONE), number(&now, verify::TOTAL));
         if total > 0 {
             progress(offsets, total);
@@ -106,8 +108,13 @@ pub async fn revoke(admin: &AdminClient, name: &str, ids: &[String]) -> Result<(
     send(admin, request(action::REVOKE, name, ids)).await.map(drop).map_err(explained)
 }
 
-async fn ask(admin: &AdminClient, broker: BrokerId, request: MirrorRequest) -> Result<DescribedMirror, Error> {
-    let response = admin.mirror(Some(broker), request).await.map_err(|error| explained(error.into()))?;
+async fn ask(
+    admin: &AdminClient,
+    broker: BrokerId,
+    request: MirrorRequest,
+) -> Result<DescribedMirror, Error> {
+    let response =
+        admin.mirror(Some(broker), request).await.map_err(|error| explained(error.into()))?;
     Ok(response.mirrors.into_iter().next().unwrap_or_default())
 }
 

@@ -15,7 +15,11 @@ pub(super) async fn create_mirror(source: &str, target: &AdminClient) {
     let listed = admin.list_topics().await.unwrap();
     let names = listed.into_iter().map(|it| it.name).filter(|it| !it.starts_with("__"));
     let names: Vec<String> = names.collect();
-    let settings = [("bootstrap.servers", source), ("mirror.sync.interval.ms", "100"), ("mirror.cutover.quiet.ms", "200")];
+    let settings = [
+        ("bootstrap.servers", source),
+        ("mirror.sync.interval.ms", "100"),
+        ("mirror.cutover.quiet.ms", "200"),
+    ];
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
     mirror::create(target, "old", &settings.into()).await.unwrap();
     let copied = async {

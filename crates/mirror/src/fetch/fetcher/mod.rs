@@ -311,7 +311,7 @@ impl Fetcher {
                     Some("the topic has fewer partitions at the source, so it was recreated")
                 }
                 None if error == Some(ErrorCode::UnknownTopicOrPartition.code()) => {
-                    Some("the topic was deleted at the source")
+                    Some(MirrorTopic::DELETED_AT_SOURCE)
                 }
                 _ => None,
             };

@@ -160,7 +160,10 @@ pub(super) fn write_findings(findings: &[Finding], out: &mut dyn Write) -> io::R
         }
     }
     if findings.iter().any(|one| one.is_blocker && one.id.is_some()) {
-        writeln!(out, "\nTo accept a blocker that has an id, run `headwater mirror accept NAME ID`.")?;
+        writeln!(
+            out,
+            "\nTo accept a blocker that has an id, run `headwater mirror accept NAME ID`."
+        )?;
     }
     Ok(())
 }

@@ -90,10 +90,18 @@ impl Stop {
                     "\nThe topics take writes.{except} LAG is the last known number of offsets that were not copied. The source may have more."
                 ),
                 (true, false) if report.had_stopped => {
-                    writeln!(out, "\nThe topics take writes, and some or all had already stopped.{except}")
+                    writeln!(
+                        out,
+                        "\nThe topics take writes, and some or all had already stopped.{except}"
+                    )
                 }
-                (true, false) if report.findings.iter().any(|one| one.kind == finding::ACCEPTED) => {
-                    writeln!(out, "\nThe topics take writes, with the accepted differences.{except}")
+                (true, false)
+                    if report.findings.iter().any(|one| one.kind == finding::ACCEPTED) =>
+                {
+                    writeln!(
+                        out,
+                        "\nThe topics take writes, with the accepted differences.{except}"
+                    )
                 }
                 (true, false) => {
                     writeln!(out, "\nThe topics have all records, and take writes.{except}")

@@ -31,7 +31,8 @@ pub struct Verify {
 impl Verify {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
         let mut options = VerifyOptions::default();
-        (options.topics, options.is_deep, options.wait) = (self.chosen.topics, self.deep, self.wait);
+        (options.topics, options.is_deep, options.wait) =
+            (self.chosen.topics, self.deep, self.wait);
         let progress = Progress::offsets("comparing");
         let report = mirror::verify(admin, &self.chosen.name, options, progress).await?;
         let printed = print(format, &report, |report, out| {
@@ -40,7 +41,11 @@ impl Verify {
                 (true, false) => "The clusters agree, except as noted.",
                 (false, _) => "The clusters differ, or could not be compared.",
             };
-            writeln!(out, "{verdict} The records at {} were compared.", counted(report.offsets, "offset"))?;
+            writeln!(
+                out,
+                "{verdict} The records at {} were compared.",
+                counted(report.offsets, "offset")
+            )?;
             write_findings(&report.findings, out)
         });
         if report.is_equal { printed } else { Err(Failures::Told(FAILED)) }
@@ -70,7 +75,8 @@ impl Accept {
             true => mirror::revoke(admin, &name, &ids).await?,
             false => mirror::accept(admin, &name, &ids).await?,
         }
-        let (status, verb) = if revoke { ("revoked", "no longer accepts") } else { ("accepted", "accepts") };
+        let (status, verb) =
+            if revoke { ("revoked", "no longer accepts") } else { ("accepted", "accepts") };
         print(format, &json!({ "name": name, "ids": ids, "status": status }), |_, out| {
             writeln!(out, "Mirror {name} {verb} {}.", counted(ids.len(), "difference"))
         })
