@@ -26,6 +26,8 @@ mod share_calls;
 /// Internal API for the other crates of Headwater. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::core::session::{FetchParams, Session, SessionRequest};
+
     /// The share consumer's state machine, which uses no I/O or clock, and `execute`, which sends its requests.
     pub mod share {
         pub use crate::core::share::{Acknowledged, Action, Call, Consumer, Options, Outcome};

@@ -22,7 +22,7 @@ mod ownership;
 mod partition;
 mod positions;
 mod record;
-mod session;
+pub(crate) mod session;
 mod settings;
 pub(crate) mod share;
 mod unreadable;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct FetchParams {
+pub struct FetchParams {
     /// The topic id, or zero if the cluster does not report topic ids.
     pub topic_id: TopicId,
     /// The offset to fetch from.
@@ -38,16 +38,20 @@ impl FetchParams {
 
 /// The session fields and the partitions of a Fetch request.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct SessionRequest {
+pub struct SessionRequest {
+    /// The session id, or 0.
     pub session_id: i32,
+    /// The session epoch. It is 0 for a full fetch.
     pub session_epoch: i32,
+    /// The partitions that are new or have changed.
     pub topics: Vec<FetchTopic>,
+    /// The partitions that leave the session.
     pub forgotten: Vec<ForgottenTopic>,
 }
 
 /// The broker's view of the session, assuming that it received the last request.
 #[derive(Debug, Default)]
-pub(super) struct Session {
+pub struct Session {
     /// The session id; 0 if the broker has no session (yet).
     id: i32,
     /// The session epoch, which counts the requests from 1. Epoch 0 asks for a new session.
@@ -62,7 +66,7 @@ pub(super) struct Session {
 impl Session {
     /// Builds the next request, and remembers `partition_params` as the broker's session state without waiting for the
     /// response.
-    pub(super) fn request(
+    pub fn request(
         &mut self,
         partition_params: BTreeMap<TopicPartition, FetchParams>,
     ) -> SessionRequest {
@@ -124,7 +128,7 @@ impl Session {
     }
 
     /// Advances the session after a Fetch response without a top-level error.
-    pub(super) fn handle_response(&mut self, session_id: i32) {
+    pub fn handle_response(&mut self, session_id: i32) {
         if session_id == 0 {
             // The broker created no session, so each request lists all partitions.
             (self.id, self.epoch) = (0, 0);
@@ -137,7 +141,7 @@ impl Session {
 
     /// Handles a fetch that was rejected or got no response. The next fetch starts a new session, which replaces the
     /// old session if the broker still has it.
-    pub(super) fn handle_error(&mut self, code: Option<ErrorCode>) {
+    pub fn handle_error(&mut self, code: Option<ErrorCode>) {
         if code == Some(ErrorCode::FetchSessionIdNotFound) {
             self.id = 0;
         }
@@ -145,12 +149,12 @@ impl Session {
     }
 
     /// All partitions of the session.
-    pub(super) fn partitions(&self) -> &BTreeMap<TopicPartition, FetchParams> {
+    pub fn partitions(&self) -> &BTreeMap<TopicPartition, FetchParams> {
         &self.partitions
     }
 
     /// The fetch parameters of a partition in a response, looked up by topic name or id.
-    pub(super) fn params(
+    pub fn params(
         &self,
         topic: &str,
         id: TopicId,
