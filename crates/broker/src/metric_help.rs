@@ -28,6 +28,7 @@ const HELP: &[(&str, &str)] = &[
         "headwater_mirror_lag_offsets",
         "Offsets that the source is ahead, in the partitions that this broker leads.",
     ),
+    ("headwater_mirror_missed_offsets", "Offsets that the source deleted before they were copied."),
     ("headwater_mirror_paused_topics", "Paused topics of a mirror, in the whole cluster."),
     (
         "headwater_mirror_source_silence_seconds",

@@ -13,11 +13,12 @@ const THROTTLE: &str = "mirror.replication.throttled.rate";
 const REPLICATION_FACTOR: &str = "mirror.replication.factor";
 const INTERVAL: &str = "mirror.sync.interval.ms";
 const ACLS: &str = "mirror.sync.acls";
+const TIERING: &str = "mirror.remote.storage.enable";
 const QUOTAS: &str = "mirror.sync.quotas";
 const QUIET: &str = "mirror.cutover.quiet.ms";
 
 /// The settings that the mirror itself interprets. All others configure the client for the source cluster.
-const OWN_SETTINGS: [&str; 11] = [
+const OWN_SETTINGS: [&str; 12] = [
     "topics.include",
     "topics.exclude",
     "groups.include",
@@ -27,12 +28,14 @@ const OWN_SETTINGS: [&str; 11] = [
     INTERVAL,
     ACLS,
     QUOTAS,
+    TIERING,
     QUIET,
     MirrorSettings::REVERSE,
 ];
 
 /// Topics with these prefixes are not mirrored, because they describe the source cluster's own brokers.
-const BROKER_TOPICS: [&str; 6] = [
+const BROKER_TOPICS: [&str; 7] = [
+    "__amazon_msk_canary",
     "__cluster_metadata",
     "__remote_log_metadata",
     "_confluent-balancer",
@@ -60,6 +63,8 @@ pub(super) struct Config {
     pub interval: Duration,
     pub copies_acls: bool,
     pub copies_quotas: bool,
+    /// Whether new copies use tiered storage.
+    pub tiers_copies: bool,
     /// How long a source topic without a fence must stay unchanged before its cut-over.
     pub quiet_ms: u64,
     topics: Filter,
@@ -93,6 +98,7 @@ impl Config {
             copies_acls: flag(ACLS)?.unwrap_or(true),
             copies_quotas: flag(QUOTAS)?.unwrap_or(true),
             quiet_ms: u64::from(quiet_ms.unwrap_or(QUIET_MS)),
+            tiers_copies: flag(TIERING)?.unwrap_or(false),
             topics: Filter::parse(settings, "topics")?,
             groups: Filter::parse(settings, "groups")?,
         })
@@ -231,7 +237,12 @@ mod tests {
         for name in ["orders", "_schemas", "_confluent-ksql-default__command_topic"] {
             assert!(config.includes_topic(name), "{name}");
         }
-        for name in ["__consumer_offsets", "__transaction_state", "_confluent-metrics"] {
+        for name in [
+            "__consumer_offsets",
+            "__amazon_msk_canary_state",
+            "__transaction_state",
+            "_confluent-metrics",
+        ] {
             assert!(!config.includes_topic(name), "{name}");
         }
     }

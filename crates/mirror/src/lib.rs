@@ -18,6 +18,7 @@ mod config;
 mod epochs;
 mod fetch;
 mod host;
+mod missed;
 mod shared;
 mod supervisor;
 mod sync;
@@ -27,6 +28,7 @@ mod sync;
 pub mod internal {
     pub use crate::config::client;
     pub use crate::host::{FetchStats, Host, Status};
+    pub use crate::missed::{MissedRanges, missed_ranges};
     pub use crate::shared::lag;
     pub use crate::supervisor::supervise;
 }

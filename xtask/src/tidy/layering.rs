@@ -62,7 +62,10 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("headwater-tiering", &["client", "log", "metadata", "node", "protocol", "tier", "types"]),
-    ("headwater-mirror", &["client", "log", "metadata", "node", "protocol", "security", "types"]),
+    (
+        "headwater-mirror",
+        &["client", "consumer", "log", "metadata", "node", "protocol", "security", "types"],
+    ),
     (
         "headwater-broker",
         &[

@@ -3,7 +3,7 @@
 use crate::shared::Shared;
 use headwater_client::internal::Page;
 use headwater_metadata::extension::MirrorState;
-use headwater_mirror::internal::lag;
+use headwater_mirror::internal::{lag, missed_ranges};
 use headwater_types::TopicPartition;
 use std::collections::BTreeMap;
 
@@ -22,6 +22,11 @@ pub(crate) fn render(page: &mut Page, shared: &Shared) {
         let paused =
             view.image.topics_of_mirror(name).filter(|entry| entry.state == MirrorState::Paused);
         page.add("headwater_mirror_paused_topics", &labels, paused.count());
+        let mut missed: BTreeMap<_, i64> = BTreeMap::new();
+        for (at, ranges) in missed_ranges(&view.image, name) {
+            let sum = missed.entry(at.topic).or_default();
+            *sum = sum.saturating_add(ranges.count);
+        }
         for entry in view.image.topics_of_mirror(name).filter(|entry| entry.is_read_only()) {
             let Some(topic) = view.image.topic(entry.id) else { continue };
             let (mut sum, mut failed) = (0_i64, 0_usize);
@@ -35,6 +40,8 @@ pub(crate) fn render(page: &mut Page, shared: &Shared) {
             let labels = [("mirror", name), ("topic", entry.name.as_str())];
             page.add("headwater_mirror_lag_offsets", &labels, sum);
             page.add("headwater_mirror_failed_partitions", &labels, failed);
+            let missed = missed.get(&entry.id).copied().unwrap_or(0);
+            page.add("headwater_mirror_missed_offsets", &labels, missed);
         }
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for note in board.diagnostics(name) {

@@ -1,8 +1,7 @@
 //! Tests that mirroring stops when the source loses records, and that the target keeps the records it has copied.
 
 use crate::support::{MIRROR, Pair, UNCOMMITTED, start};
-use headwater_client::EndOffset;
-use headwater_client::admin::{DeleteRecords, DeleteTopics, PartitionKey, TopicKey};
+use headwater_client::admin::{DeleteTopics, TopicKey};
 use headwater_operations::mirror::{self, State};
 use headwater_protocol::extension::mirror::finding;
 use std::path::Path;
@@ -52,25 +51,6 @@ async fn a_truncated_source_log_fails_the_partition() {
     failure(&pair).await;
     recover(&pair).await;
     assert_eq!(pair.target.ends("orders").await.unwrap(), [1]);
-}
-
-#[tokio::test]
-async fn records_that_expire_unread_fail_the_partition() {
-    let (_source, mut target, pair) = start();
-    pair.mirror_topic("orders", 3).await;
-    pair.must("the pause", mirror::pause(&pair.target.admin, MIRROR, &[])).await;
-    // Restart the target, so that no fetch from before the pause can copy the next records.
-    target.restart();
-    pair.source.write("orders", 3..7).await;
-    let before = [(PartitionKey::new("orders", 0), Some(EndOffset(5)))].into();
-    let deleted = pair.source.admin.delete_records(DeleteRecords { before, timeout_ms: 0 }).await;
-    deleted.into_values().next().unwrap().unwrap();
-
-    pair.must("the resumption", mirror::resume(&pair.target.admin, MIRROR, &[])).await;
-    let reason = failure(&pair).await;
-    assert!(reason.contains("expired"), "{reason}");
-    recover(&pair).await;
-    pair.must("the rest", pair.target.has("orders", UNCOMMITTED, &[(5, "5"), (6, "6")])).await;
 }
 
 #[tokio::test]

@@ -11,7 +11,10 @@
 mod comparison;
 mod cut_over;
 mod failures;
+mod groups;
+mod log_start;
 mod metadata;
+mod protection;
 mod records;
 mod security;
 mod shares;

@@ -3,9 +3,10 @@
 use super::fetcher::{AssignedTopic, Logs};
 use crate::shared::Shared;
 use crate::shared::lag;
+use bytes::Bytes;
 use headwater_node::internal::{MirrorError, MirrorFetchData, MirrorPosition, MirrorProgress};
 use headwater_node::{Outbox, View};
-use headwater_types::{EndOffset, TopicPartition};
+use headwater_types::{EndOffset, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -124,6 +125,41 @@ impl Logs for NodeLogs {
             self.shared.node.mirror_state().set_progress(key, progress);
         }
         appended
+    }
+
+    fn skip(
+        &mut self,
+        key: TopicPartition,
+        at: &MirrorPosition,
+        start: Offset,
+        is_confirmed: bool,
+    ) -> Result<(), MirrorError> {
+        let (image, now) = (&self.view.image, self.shared.host.now());
+        let partition = self.view.partitions.get(&key).ok_or(MirrorError::Stale)?;
+        let entry = image.mirror_topic_by_id(key.topic).ok_or(MirrorError::Stale)?;
+        // A reverse mirror takes over a log whose last records may never have reached the source. The source can no
+        // longer tell, because it has deleted those offsets.
+        let is_reverse = image.mirror(&entry.mirror).is_some_and(|it| it.settings.is_reverse());
+        let saves_tail = is_reverse && !is_confirmed;
+        if let Some(kept) = partition.skip_mirrored(at, start, saves_tail, now, &mut self.out)? {
+            tracing::warn!(
+                mirror = entry.mirror,
+                topic = entry.name,
+                partition = key.partition.0,
+                read_with = kept.dump_command(),
+                "the source may never have had a partition's last records, so they are kept for seven days"
+            );
+        }
+        Ok(())
+    }
+
+    fn has_end(
+        &self,
+        key: TopicPartition,
+        at: &MirrorPosition,
+        records: Bytes,
+    ) -> Result<Option<bool>, MirrorError> {
+        self.view.partitions.get(&key).ok_or(MirrorError::Stale)?.has_mirrored_end(at, records)
     }
 
     fn is_gap(&self, key: TopicPartition, from: EndOffset) -> bool {

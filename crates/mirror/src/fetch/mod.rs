@@ -1,12 +1,13 @@
 //! Fetches the records of one mirror's partitions that this broker leads.
 //!
 //! This module is the shell: it owns the connections, the timers and the controller commands, while `fetcher` decides
-//! what to send. Each leader at the source has its own connection, with one request in flight.
+//! what to send. Each broker of the source has its own connection, with one request in flight.
 
 mod fetcher;
 mod logs;
 
 use super::config::{self, Config};
+use crate::missed::{self, Missed};
 use crate::shared::Shared;
 use fetcher::{Call, CallResponse, Fetcher, InFlightCall, Next};
 use headwater_client::core::metadata_request;
@@ -18,7 +19,7 @@ use headwater_node::internal::Throttle;
 use headwater_protocol::Request;
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::metadata::MetadataRequest;
-use headwater_types::{BrokerId, TopicId};
+use headwater_types::{BrokerId, TopicId, TopicPartition};
 use logs::NodeLogs;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,6 +90,7 @@ enum Event {
     Connected(BrokerId, Result<(Connection, String), String>),
     Response(BrokerId, InFlightCall, Result<CallResponse, String>),
     Changed(MirrorChange, Result<(), CommandError>),
+    Stored(Vec<(TopicPartition, Missed)>, Result<(), CommandError>),
 }
 
 /// The retry state of a call that has at most one attempt in flight, and backs off after an error.
@@ -177,7 +179,7 @@ impl Shell {
 
     /// Starts all calls that are due, and returns the ms until the next one is due.
     fn begin_calls(&mut self, now_ms: u64) -> u64 {
-        let leaders = self.fetcher.leaders();
+        let leaders = self.fetcher.brokers();
         self.links.retain(|id, link| link.attempts.is_running || leaders.contains(id));
         let mut wait_ms = self.refresh(now_ms).unwrap_or(u64::MAX);
         for &leader in &leaders {
@@ -277,16 +279,24 @@ impl Shell {
     }
 
     fn submit_change(&mut self, now_ms: u64) {
-        if self.change_from_ms.is_some_and(|from_ms| from_ms <= now_ms)
-            && let Some(change) = self.fetcher.next_change()
-        {
-            self.change_from_ms = None;
-            let (shared, mirror) = (Arc::clone(&self.shared), self.mirror.name.clone());
-            self.calls.spawn_local(async move {
-                let outcome = crate::shared::change(&shared, &mirror, change.clone()).await;
-                Event::Changed(change, outcome.map(drop))
-            });
+        if self.change_from_ms.is_none_or(|from_ms| from_ms > now_ms) {
+            return;
         }
+        let change = self.fetcher.next_change();
+        let losses = self.fetcher.missed();
+        if change.is_none() && losses.is_empty() {
+            return;
+        }
+        self.change_from_ms = None;
+        let (shared, mirror) = (Arc::clone(&self.shared), self.mirror.name.clone());
+        self.calls.spawn_local(async move {
+            let Some(change) = change else {
+                let outcome = missed::store(&shared, &mirror, &losses).await;
+                return Event::Stored(losses, outcome);
+            };
+            let outcome = crate::shared::change(&shared, &mirror, change.clone()).await;
+            Event::Changed(change, outcome.map(drop))
+        });
     }
 
     fn handle(&mut self, event: Event, now_ms: u64) {
@@ -329,13 +339,36 @@ impl Shell {
                     }
                 }
             }
-            Event::Changed(_, Err(error)) => {
+            Event::Stored(losses, Ok(())) => {
+                self.change_from_ms = Some(now_ms);
+                for (key, missed) in losses {
+                    self.fetcher.missed_stored(key, missed);
+                    self.log_missed(key, missed);
+                }
+            }
+            Event::Changed(_, Err(error)) | Event::Stored(_, Err(error)) => {
                 self.change_from_ms = Some(now_ms + CHANGE_BACKOFF_MS);
                 let mirror = &self.mirror.name;
                 if self.shared.host.should_log(&format!("failed changes of mirror {mirror}")) {
                     tracing::warn!(%mirror, %error, "the controller did not change a mirror");
                 }
             }
+        }
+    }
+
+    fn log_missed(&self, key: TopicPartition, missed: Missed) {
+        let view = self.shared.node.view();
+        let topic = view.image.topic(key.topic).map_or("", |topic| &*topic.name);
+        let (mirror, partition) = (&self.mirror.name, key.partition.0);
+        match missed {
+            Missed::Range { first, start } => tracing::warn!(
+                %mirror, topic, partition, first = first.0, last = start.0 - 1,
+                "the source has deleted records before they were copied"
+            ),
+            Missed::Tombstones => tracing::warn!(
+                %mirror, topic, partition,
+                "the first copy takes longer than delete.retention.ms, and may miss tombstones"
+            ),
         }
     }
 
@@ -393,7 +426,7 @@ impl Shell {
             Err(problem) => {
                 link.connection = None;
                 link.attempts.record_failure(problem, now_ms);
-                self.fetcher.request_metadata_update();
+                self.fetcher.handle_disconnect(leader, now_ms);
                 None
             }
         }

@@ -14,6 +14,7 @@ use headwater_metadata::image::{ConfigResource, Configs};
 use headwater_metadata::internal::OpenReply;
 use headwater_protocol::extension::mirror::finding;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 const TOPICS_PER_COMMAND_MAX: usize = 200;
 
@@ -21,14 +22,46 @@ const TOPICS_PER_COMMAND_MAX: usize = 200;
 /// change of that default could otherwise delete records.
 const ALWAYS_SET: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
+/// Before Kafka 3.6, one limit applies to timestamps in both directions. Until 4.0 it applies wherever the newer limit
+/// has its default.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+const TIMESTAMP_LIMITS: [&str; 2] =
+    ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
+
+const REGISTRY_URL: &str = "confluent.schema.registry.url";
+const TIERING: &str = "remote.storage.enable";
+const LOCAL_RETENTION_PREFIX: &str = "local.retention.";
+
+/// Whether a config restricts what clients may write. Such a config is copied even if Apache Kafka lacks it.
+fn is_protection(name: &str) -> bool {
+    name.starts_with("confluent.key.")
+        || name.starts_with("confluent.value.")
+        || name == "errors.deadletterqueue.group.enable"
+}
+
 /// Whether a topic config is specific to one cluster, and so is not mirrored.
 fn is_cluster_specific(name: &str) -> bool {
     ["min.insync.replicas", "unclean.leader.election.enable", "message.format.version"]
         .contains(&name)
         || name.ends_with(".throttled.replicas")
         || name.starts_with("remote.")
-        || name.starts_with("local.retention.")
-        || ConfigTable::get().topic(name).is_some_and(|spec| spec.own)
+        || name.starts_with(LOCAL_RETENTION_PREFIX)
+        || (!is_protection(name) && ConfigTable::get().topic(name).is_some_and(|spec| spec.own))
+}
+
+/// Replaces the old limit for timestamps by the two that have succeeded it.
+fn translate_timestamp_limit(mut entries: Vec<ConfigEntry>) -> Vec<ConfigEntry> {
+    let Some(at) = entries.iter().position(|entry| entry.name == TIMESTAMP_DIFFERENCE) else {
+        return entries;
+    };
+    let (old, unlimited) = (entries.remove(at), Some(i64::MAX.to_string()));
+    for name in TIMESTAMP_LIMITS {
+        entries.retain(|entry| entry.name != name || entry.value != unlimited);
+        if !entries.iter().any(|entry| entry.name == name) {
+            entries.push(ConfigEntry { name: name.to_owned(), ..old.clone() });
+        }
+    }
+    entries
 }
 
 /// The topic-level config overrides that make the local topic behave like the source topic.
@@ -39,6 +72,10 @@ pub(super) struct DesiredConfigs {
     inherited: BTreeSet<String>,
     /// Configs that were set explicitly at the source and that this cluster rejects, as `name=value`.
     refused: Vec<String>,
+    /// The source topic's overrides that are specific to its cluster.
+    left_out: BTreeMap<String, String>,
+    /// The overrides that only a new copy gets.
+    initial: BTreeMap<String, String>,
 }
 
 impl DesiredConfigs {
@@ -50,10 +87,16 @@ impl DesiredConfigs {
         rules: &TableRules,
     ) -> Self {
         let (mut desired, resource) = (Self::default(), ConfigResource::topic(""));
-        for entry in entries.iter().filter(|entry| !is_cluster_specific(&entry.name)) {
+        for entry in &translate_timestamp_limit(entries.to_vec()) {
             let (name, Some(text)) = (entry.name.as_str(), entry.value.as_deref()) else {
                 continue;
             };
+            if is_cluster_specific(name) {
+                if entry.source == ConfigSource::DynamicTopic {
+                    desired.left_out.insert(name.to_owned(), text.to_owned());
+                }
+                continue;
+            }
             let parsed = ConfigTable::get().topic(name).and_then(|spec| spec.parse(text).ok());
             if let Some(value) = parsed.map(|value| value.to_text()) {
                 let is_set =
@@ -75,8 +118,41 @@ impl DesiredConfigs {
         desired
     }
 
+    /// Makes a new copy a tiered topic with the source's local retention, unless it is compacted.
+    fn tier(&mut self, entries: &[ConfigEntry]) {
+        if self.set.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
+            return;
+        }
+        self.initial.insert(TIERING.to_owned(), "true".to_owned());
+        for entry in entries.iter().filter(|entry| entry.source != ConfigSource::Default) {
+            if entry.name.starts_with(LOCAL_RETENTION_PREFIX) {
+                self.initial.extend(entry.value.clone().map(|value| (entry.name.clone(), value)));
+            }
+        }
+    }
+
+    /// Keeps the protections that only the local topic has, and returns them. The source of a reverse mirror may be a
+    /// copy from an older release, which never got them.
+    fn keep_protections(&mut self, existing: &Configs) -> Vec<String> {
+        let own = existing.iter().filter(|(name, _)| is_protection(name));
+        let kept = own.filter(|(name, _)| self.inherited.remove(&***name));
+        kept.map(|(name, value)| format!("{name}={value}")).collect()
+    }
+
+    /// The source's overrides that the local topic does not get and does not have, as `name=value`.
+    fn not_copied(&self, existing: Option<&Configs>) -> Vec<String> {
+        let has = |name: &str, value: &str| match existing {
+            Some(existing) => existing.get(name).is_some_and(|own| **own == *value),
+            None => self.initial.get(name).is_some_and(|own| own == value),
+        };
+        let left_out = self.left_out.iter().filter(|(name, value)| !has(name, value));
+        let left_out = left_out.map(|(name, value)| format!("{name}={value}"));
+        self.refused.iter().cloned().chain(left_out).collect()
+    }
+
     pub fn for_new_topic(&self) -> Vec<(String, Option<String>)> {
-        self.set.iter().map(|(name, value)| (name.to_string(), Some(value.to_string()))).collect()
+        let set = self.set.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+        set.chain(self.initial.clone()).map(|(name, value)| (name, Some(value))).collect()
     }
 
     fn changes(&self, existing: &Configs) -> Vec<ConfigChange> {
@@ -123,15 +199,51 @@ pub(super) async fn read(
     let rules = TableRules::of((**server).clone());
     let mut all = BTreeMap::new();
     for (resource, entries) in described {
-        let (name, desired) = (resource.name, DesiredConfigs::of(&entries, &defaults, &rules));
-        if !desired.refused.is_empty() {
-            let refused = desired.refused.join(", ");
-            let text = format!("These configs of topic '{name}' are not copied: {refused}");
+        let (name, mut desired) = (resource.name, DesiredConfigs::of(&entries, &defaults, &rules));
+        let existing = image.topic_named(&name).map(|topic| &*topic.configs);
+        if pass.config.tiers_copies {
+            desired.tier(&entries);
+        }
+        let not_copied = desired.not_copied(existing).join(", ");
+        if !not_copied.is_empty() {
+            let text = format!("These configs of topic '{name}' are not copied: {not_copied}");
+            findings.warn(finding::UNSUPPORTED, &name, text);
+        }
+        if let Some(existing) = existing.filter(|_| pass.mirror.settings.is_reverse()) {
+            for kept in desired.keep_protections(existing) {
+                let text = format!("Topic '{name}' keeps {kept}, which the source's topic lacks.");
+                findings.warn(finding::UNSUPPORTED, &name, text);
+            }
+        }
+        let validates = |(name, value): (&Arc<str>, &Arc<str>)| {
+            name.ends_with(".schema.validation") && &**value == "true"
+        };
+        if desired.set.iter().any(validates) && server.setting(REGISTRY_URL).is_none() {
+            let text = format!(
+                "Topic '{name}' validates schemas, so it rejects writes here until the brokers have {REGISTRY_URL}."
+            );
             findings.warn(finding::UNSUPPORTED, &name, text);
         }
         all.insert(name, desired);
     }
     all
+}
+
+/// Lists the configs of `topics` that differ between the clusters, and changes nothing.
+pub(super) async fn compare(pass: &Pass<'_>, topics: &[MirrorTopic], findings: &mut Findings) {
+    let names = topics.iter().map(|topic| topic.name.clone()).collect();
+    let (all, image) = (read(pass, names, true, findings).await, pass.image());
+    for MirrorTopic { name, id, .. } in topics {
+        let Some((desired, local)) = all.get(name).zip(image.topic(*id)) else { continue };
+        for ConfigChange { name: config, value, .. } in desired.changes(&local.configs) {
+            let theirs = value.as_deref().unwrap_or("the default");
+            let ours = local.configs.get(config.as_str()).map_or("the default", |own| &**own);
+            let text = format!(
+                "The {config} of topic '{name}' is {theirs} at the source, and {ours} here."
+            );
+            findings.differ(name, text);
+        }
+    }
 }
 
 pub(super) async fn copy(pass: &Pass<'_>, topics: &[MirrorTopic], findings: &mut Findings) {
@@ -174,7 +286,7 @@ mod tests {
     use headwater_client::admin::ConfigType;
     use headwater_metadata::config::ServerConfig;
 
-    fn wanted(entries: &[(&str, &str, ConfigSource)]) -> DesiredConfigs {
+    fn entries(entries: &[(&str, &str, ConfigSource)]) -> Vec<ConfigEntry> {
         let entries = entries.iter().map(|&(name, value, source)| ConfigEntry {
             name: name.to_owned(),
             value: Some(value.to_owned()),
@@ -185,8 +297,12 @@ mod tests {
             synonyms: Vec::new(),
             documentation: None,
         });
+        entries.collect()
+    }
+
+    fn wanted(given: &[(&str, &str, ConfigSource)]) -> DesiredConfigs {
         let defaults = defaults(Layers::at_start(&ServerConfig::default()));
-        DesiredConfigs::of(&entries.collect::<Vec<_>>(), &defaults, &TableRules::default())
+        DesiredConfigs::of(&entries(given), &defaults, &TableRules::default())
     }
 
     fn configs(pairs: &[(&str, &str)]) -> Configs {
@@ -212,7 +328,49 @@ mod tests {
             ("segment.jitter.ms", "0"),
         ];
         assert_eq!(wanted.set, configs(&expected));
-        assert!(wanted.refused.is_empty());
+        let existing = configs(&[("min.insync.replicas", "2")]);
+        let named = ["record.validation=header", "remote.storage.enable=true"];
+        assert_eq!(wanted.not_copied(Some(&existing)), named);
+    }
+
+    #[test]
+    fn the_old_limit_for_timestamps_applies_where_no_newer_one_is_set() {
+        let ([after, before], none) = (TIMESTAMP_LIMITS, "9223372036854775807");
+        let unlimited = wanted(&[(TIMESTAMP_DIFFERENCE, none, ConfigSource::Default)]);
+        assert_eq!(unlimited.set, configs(&[(after, none)]));
+        let mixed = wanted(&[
+            (after, "7", ConfigSource::DynamicTopic),
+            (before, none, ConfigSource::Default),
+            (TIMESTAMP_DIFFERENCE, "5", ConfigSource::DynamicTopic),
+        ]);
+        assert_eq!(mixed.set, configs(&[(after, "7"), (before, "5")]));
+        assert!(mixed.not_copied(None).is_empty());
+    }
+
+    #[test]
+    fn schema_validation_is_copied_and_a_reverse_mirror_never_removes_it() {
+        let name = "confluent.value.schema.validation";
+        let on = configs(&[(name, "true")]);
+        assert_eq!(wanted(&[(name, "true", ConfigSource::DynamicTopic)]).set, on);
+        let mut off = wanted(&[(name, "false", ConfigSource::Default)]);
+        assert_eq!(off.changes(&on).len(), 1);
+        assert_eq!(off.keep_protections(&on), [format!("{name}=true")]);
+        assert!(off.changes(&on).is_empty());
+    }
+
+    #[test]
+    fn only_a_new_copy_that_is_not_compacted_is_tiered() {
+        for (policy, count) in [("delete", 3), ("compact,delete", 1)] {
+            let given = [
+                ("cleanup.policy", policy, ConfigSource::DynamicTopic),
+                ("local.retention.bytes", "-2", ConfigSource::Default),
+                ("local.retention.ms", "9", ConfigSource::StaticBroker),
+            ];
+            let mut wanted = wanted(&given);
+            wanted.tier(&entries(&given));
+            assert_eq!(wanted.for_new_topic().len(), count);
+            assert_eq!(wanted.changes(&Configs::new()).len(), 1);
+        }
     }
 
     #[test]

@@ -9,6 +9,8 @@ mod cutover;
 mod ends;
 mod fence;
 mod findings;
+mod groups;
+mod missed;
 mod offsets;
 mod probe;
 mod security;
@@ -80,6 +82,7 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: String, mut images: watch::
 /// Adds the findings that need no source, and applies the differences that the operator has accepted.
 fn report_from_metadata(image: &Image, mirror: &Mirror, findings: &mut Findings) {
     fence::report_local(image, mirror, findings);
+    missed::report(image, &mirror.name, |_| true, findings);
     let topics = image.topics_of_mirror(&mirror.name);
     for topic in topics.filter(|topic| topic.is_read_only() && topic.is_deleted_at_source()) {
         topics::report_deleted(topic, findings);
@@ -229,6 +232,7 @@ impl Task {
             self.settings_findings = Findings::default();
             pass.copy_settings(&copying, &mut self.settings_findings).await;
             self.stray_producers.check(pass, listing, &mut self.settings_findings).await;
+            groups::watch_stopped(pass, &mut self.settings_findings).await;
             self.settings_ms = Some(pass.now_ms());
         }
         findings.extend(&self.settings_findings);

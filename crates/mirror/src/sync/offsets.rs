@@ -1,106 +1,163 @@
-//! Copies the committed offsets of groups.
+//! Copies and compares the committed offsets of groups.
 
 use super::ends::EndOffsets;
 use super::findings::{Findings, Side};
+use super::groups::{self, GROUPS_AT_ONCE_MAX, Members, TopicNames};
 use super::{Pass, shares, split_outcomes};
+use headwater_client::AdminError;
 use headwater_client::admin::{
-    AlterGroupOffsets, CommittedOffset, GroupListing, GroupOffsets, GroupState, GroupType,
-    ListGroupOffsets, PartitionKey,
+    AlterGroupOffsets, CommittedOffset, GroupListing, GroupOffsets, GroupType, ListGroupOffsets,
+    PartitionKey,
 };
 use headwater_client::calls::InFlightCalls;
-use headwater_client::{AdminClient, AdminError, Outcomes};
 use headwater_metadata::extension::MirrorTopic;
 use headwater_protocol::extension::mirror::finding;
-use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
+use std::sync::Arc;
 
-/// The maximum number of in-flight requests. Each request covers one group.
-pub(super) const GROUPS_AT_ONCE_MAX: usize = 64;
-
-/// The result of copying offsets.
-#[derive(Default)]
-pub(super) struct OffsetSyncResult {
-    /// Whether a request failed, so that some offsets may not have been copied.
-    pub has_failed: bool,
-    /// The topics that are still being consumed at the source: a group with active members there has offsets for them.
-    pub active: BTreeSet<String>,
-}
-
-impl OffsetSyncResult {
-    pub fn check(
-        &mut self,
-        side: Side,
-        action: &str,
-        error: Option<AdminError>,
-        findings: &mut Findings,
-    ) {
-        if let Some(error) = error {
-            findings.record_failure(side, action, &error, true);
-            self.has_failed = true;
-        }
-    }
-
-    /// Blocks the cut-over of these partitions' topics, because the group has members at the source.
-    pub fn report_active_group<'a>(
-        &mut self,
-        group: &str,
-        keys: impl Iterator<Item = &'a PartitionKey>,
-        findings: &mut Findings,
-    ) {
-        for topic in keys.map(|key| key.topic.as_str()).collect::<BTreeSet<_>>() {
-            let text =
-                format!("Group '{group}' has members at the source, and offsets in '{topic}'.");
-            findings.block(finding::ACTIVE_GROUP, topic, text);
-            self.active.insert(topic.to_owned());
-        }
+/// Records a failed call as a blocker, because some offsets may differ.
+pub(super) fn check(side: Side, action: &str, error: Option<AdminError>, findings: &mut Findings) {
+    if let Some(error) = error {
+        findings.record_failure(side, action, &error, true);
     }
 }
 
-/// A consumer group in the source cluster.
-pub(super) struct Group {
-    has_members: bool,
-    offsets: GroupOffsets,
+/// Blocks the cut-over of those `topics` that a group's members at the source read, or that it has offsets in.
+pub(super) fn report_active_group<'a>(
+    group: &str,
+    members: &'a Members,
+    offsets: impl Iterator<Item = &'a PartitionKey>,
+    topics: &TopicNames,
+    findings: &mut Findings,
+) {
+    let used: BTreeSet<&String> = offsets.map(|key| &key.topic).chain(&members.topics).collect();
+    for topic in used.into_iter().filter(|topic| topics.contains(*topic)) {
+        let text = format!("Group '{group}' has members at the source, and uses '{topic}'.");
+        findings.block(finding::ACTIVE_GROUP, topic, text);
+    }
 }
 
-/// Returns the source's groups with committed offsets, and its share groups.
-///
-/// With `require_stable`, it waits until pending transactional offset commits are resolved. Otherwise it reads the last
-/// committed offsets.
+/// The purpose of a pass over the groups.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Copy,
+    /// Like `Copy`, but it waits for pending transactional commits.
+    LastCopy,
+    Compare,
+}
+
+/// How far this cluster's own clients use a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LocalUse {
+    Never,
+    Earlier,
+    /// The group has members, so its coordinator refuses the mirror's offsets.
+    Now,
+}
+
+/// How a partition's offset in this cluster relates to the source's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Equal,
+    /// The local offset must be set.
+    Outdated,
+    /// The local offset must be set, but the group has members here.
+    Locked,
+    /// Members in this cluster have read further. The mirror does not undo their progress.
+    Ahead,
+}
+
+impl LocalUse {
+    /// A reverse mirror also moves offsets back, because local members have read records that the source lacks.
+    pub fn judge(self, theirs: i64, ours: Option<i64>, is_reverse: bool) -> Verdict {
+        match self {
+            _ if ours == Some(theirs) => Verdict::Equal,
+            Self::Earlier | Self::Now if ours > Some(theirs) && !is_reverse => Verdict::Ahead,
+            Self::Never | Self::Earlier => Verdict::Outdated,
+            Self::Now => Verdict::Locked,
+        }
+    }
+}
+
+/// A partition's offsets at the source and in this cluster.
+pub(super) struct Compared {
+    pub key: PartitionKey,
+    pub theirs: i64,
+    pub ours: Option<i64>,
+    pub verdict: Verdict,
+}
+
+/// Reports a group's offsets that differ, except for those that this pass is about to copy.
+pub(super) fn report(group: &str, all: &[Compared], mode: Mode, findings: &mut Findings) {
+    let listed = |wanted: &[Verdict]| {
+        let each = all.iter().filter(|one| wanted.contains(&one.verdict)).map(|one| {
+            let Compared { key: PartitionKey { topic, partition }, theirs, ours, .. } = one;
+            let ours = ours.map_or_else(|| "none".to_owned(), |ours| ours.to_string());
+            format!("{topic}-{partition} has {theirs} at the source and {ours} here")
+        });
+        Some(each.collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
+    };
+    if let Some(list) = listed(&[Verdict::Ahead]) {
+        let text = format!("Group '{group}' has read further here, and keeps its offsets: {list}.");
+        findings.warn(finding::LOCAL_GROUP, group, text);
+    }
+    if all.iter().any(|one| one.verdict == Verdict::Locked) {
+        let text = format!(
+            "Group '{group}' has members here, so its offsets cannot be copied. Stop them, or wait for their session timeout."
+        );
+        findings.warn(finding::LOCAL_GROUP, group, text);
+    }
+    if mode == Mode::Compare
+        && let Some(list) = listed(&[Verdict::Outdated, Verdict::Locked])
+    {
+        findings.differ(group, format!("The offsets of group '{group}' differ: {list}."));
+    }
+}
+
+pub(super) fn report_other_type(group: &str, findings: &mut Findings) {
+    let text = format!("Group '{group}' has another type here, so its offsets are not copied.");
+    findings.warn(finding::LOCAL_GROUP, group, text);
+}
+
+/// The groups of the source.
+pub(super) struct SourceGroups {
+    /// The committed offsets of consumer groups.
+    offsets: BTreeMap<String, GroupOffsets>,
+    pub shares: Vec<String>,
+    /// The groups of all types that have members.
+    pub members: BTreeMap<String, Members>,
+}
+
+/// Reads the source's groups, and their offsets in `topics`.
 pub(super) async fn read_source(
     pass: &Pass<'_>,
+    topics: &TopicNames,
     require_stable: bool,
-    copied: &mut OffsetSyncResult,
     findings: &mut Findings,
-) -> (BTreeMap<String, Group>, Vec<GroupListing>) {
-    let (listed, error) = list(pass.source).await;
-    copied.check(Side::Source, "list groups", error, findings);
+) -> SourceGroups {
+    let (mut listed, error) = groups::list(pass.source).await;
+    check(Side::Source, "list groups", error, findings);
+    listed.retain(|one| pass.config.includes_group(&one.group));
     // Check for members before reading offsets, so that the offsets of a group found empty include its last commit.
-    let (mut has_members, mut unknown, mut shares) = (BTreeMap::new(), Vec::new(), Vec::new());
-    for one in listed.into_iter().filter(|one| pass.config.includes_group(&one.group)) {
-        if one.kind == GroupType::Share {
-            shares.push(one);
-            continue;
+    let (members, error) = groups::members(pass.source, &listed).await;
+    check(Side::Source, "describe groups", error, findings);
+    let (mut active, mut idle, mut shares) = (Vec::new(), Vec::new(), Vec::new());
+    for GroupListing { group, kind, .. } in listed {
+        match kind {
+            GroupType::Share => shares.push(group),
+            _ if members.contains_key(&group) => active.push(group),
+            _ => idle.push(group),
         }
-        // Before Kafka 2.6, ListGroups returns no group state, so such groups are described separately below.
-        if one.state == GroupState::Other(String::new()) {
-            unknown.push(one.group.clone());
-        }
-        has_members.insert(one.group, !one.state.is_inactive());
     }
-    for names in unknown.chunks(GROUPS_AT_ONCE_MAX) {
-        let (described, error) = existing(pass.source.describe_groups(names.to_vec()).await);
-        copied.check(Side::Source, "describe groups", error, findings);
-        has_members.extend(described.into_iter().map(|(name, it)| (name, !it.members.is_empty())));
+    let mut offsets = BTreeMap::new();
+    // Do not wait for the transactions of a group with members, because its offsets are not final anyway.
+    for (names, require_stable) in [(active, false), (idle, require_stable)] {
+        let (found, error) = groups::offsets(pass.source, &names, topics, require_stable).await;
+        check(Side::Source, "read the offsets of groups", error, findings);
+        offsets.extend(found);
     }
-    let names: Vec<String> = has_members.keys().cloned().collect();
-    let (offsets, error) = read(pass.source, &names, require_stable).await;
-    copied.check(Side::Source, "read the offsets of groups", error, findings);
-    let groups = offsets.into_iter().map(|(name, offsets)| {
-        let has_members = has_members.get(&name) == Some(&true);
-        (name, Group { has_members, offsets })
-    });
-    (groups.collect(), shares)
+    SourceGroups { offsets, shares, members }
 }
 
 /// Copies the source groups' committed offsets for `topics` to this cluster. `ends` holds the local high watermarks.
@@ -110,69 +167,132 @@ pub(super) async fn copy(
     ends: &EndOffsets,
     require_stable: bool,
     findings: &mut Findings,
-) -> OffsetSyncResult {
-    let mut copied = OffsetSyncResult::default();
-    if topics.is_empty() {
-        return copied;
-    }
-    let names: BTreeSet<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-    let (mut groups, shared) = read_source(pass, require_stable, &mut copied, findings).await;
-    shares::copy(pass, &shared, &names, ends, &mut copied, findings).await;
-    groups.retain(|_, group| {
-        group.offsets.retain(|key, _| names.contains(key.topic.as_str()));
-        !group.offsets.is_empty()
-    });
-    for (name, group) in groups.iter().filter(|(_, group)| group.has_members) {
-        copied.report_active_group(name, group.offsets.keys(), findings);
-    }
-    if groups.is_empty() {
-        return copied;
-    }
+) {
+    let mode = if require_stable { Mode::LastCopy } else { Mode::Copy };
+    run(pass, topics, ends, mode, findings).await
+}
 
-    let (local, error) = list(pass.local).await;
-    if error.is_some() {
-        copied.check(Side::Local, "list groups", error, findings);
-        return copied;
+/// Lists the offsets in `topics` that differ between the clusters, and changes nothing.
+pub(super) async fn compare(
+    pass: &Pass<'_>,
+    topics: &[MirrorTopic],
+    ends: &EndOffsets,
+    findings: &mut Findings,
+) {
+    run(pass, topics, ends, Mode::Compare, findings).await;
+}
+
+async fn run(
+    pass: &Pass<'_>,
+    topics: &[MirrorTopic],
+    ends: &EndOffsets,
+    mode: Mode,
+    findings: &mut Findings,
+) {
+    if topics.is_empty() {
+        return;
     }
-    for one in local.iter().filter(|one| is_local(one, pass.mirror.settings.is_reverse())) {
-        if groups.remove(&one.group).is_some() {
-            let text = format!(
-                "Group '{}' has had members here, so its offsets are not copied.",
-                one.group
-            );
-            findings.warn(finding::LOCAL_GROUP, &one.group, text);
+    let topics: TopicNames = Arc::new(topics.iter().map(|topic| topic.name.clone()).collect());
+    let mut source = read_source(pass, &topics, mode != Mode::Copy, findings).await;
+    shares::run(pass, &source, &topics, ends, mode, findings).await;
+    for (name, offsets) in &source.offsets {
+        let Some(members) = source.members.get(name) else { continue };
+        report_active_group(name, members, offsets.keys(), &topics, findings);
+        if members.is_rebalancing
+            && offsets.is_empty()
+            && mode == Mode::Compare
+            && has_no_offsets(pass, name).await
+        {
+            let text =
+                format!("Group '{name}' rebalances at the source, so its topics are unknown.");
+            findings.block(finding::ACTIVE_GROUP, "", text);
         }
     }
-    let names: Vec<String> = groups.keys().cloned().collect();
-    let (existing, error) = read(pass.local, &names, false).await;
-    copied.check(Side::Local, "read the offsets of groups", error, findings);
-    let none = GroupOffsets::new();
-    let commits = groups.into_iter().map(|(name, group)| {
-        let offsets = changes(group.offsets, existing.get(&name).unwrap_or(&none), ends);
-        AlterGroupOffsets { group: name, offsets }
-    });
-    let error = commit(pass, commits.collect()).await;
-    copied.check(Side::Local, "commit offsets", error, findings);
-    copied
+    // The offsets of a group with members keep moving, so a comparison reports only the members.
+    let is_moving = |name: &String| mode == Mode::Compare && source.members.contains_key(name);
+    source.offsets.retain(|name, offsets| !offsets.is_empty() && !is_moving(name));
+    let mut groups = source.offsets;
+    if groups.is_empty() {
+        return;
+    }
+
+    let (local, error) = groups::list(pass.local).await;
+    if error.is_some() {
+        check(Side::Local, "list groups", error, findings);
+        return;
+    }
+    let mut uses = BTreeMap::new();
+    for one in &local {
+        if one.kind == GroupType::Share && groups.remove(&one.group).is_some() {
+            report_other_type(&one.group, findings);
+        }
+        uses.insert(&one.group, local_use(one));
+    }
+    let names: Vec<String> = groups.keys().filter(|it| uses.contains_key(it)).cloned().collect();
+    let (existing, error) = groups::offsets(pass.local, &names, &topics, false).await;
+    let has_all = error.is_none();
+    check(Side::Local, "read the offsets of groups", error, findings);
+    let (none, is_reverse) = (GroupOffsets::new(), pass.mirror.settings.is_reverse());
+    let mut commits = Vec::new();
+    for (group, theirs) in groups {
+        // Skip a group whose local offsets could not be read, because they may be ahead.
+        let Some(ours) =
+            existing.get(&group).or((has_all || !uses.contains_key(&group)).then_some(&none))
+        else {
+            continue;
+        };
+        let local = uses.get(&group).copied().unwrap_or(LocalUse::Never);
+        let (compared, offsets) = changes(theirs, ours, ends, local, is_reverse);
+        report(&group, &compared, mode, findings);
+        commits.push(AlterGroupOffsets { group, offsets });
+    }
+    if mode != Mode::Compare {
+        let error = commit(pass, commits).await;
+        check(Side::Local, "commit offsets", error, findings);
+    }
 }
 
-/// Whether the mirror must not overwrite this local group's offsets. An active group is always protected. Except in a
-/// reverse mirror, so is a group that once had members, which a non-empty protocol type shows.
-fn is_local(group: &GroupListing, is_reverse: bool) -> bool {
-    !group.state.is_inactive() || (!is_reverse && !group.protocol_type.is_empty())
+/// Whether a group has committed nothing at the source, in any topic. Then nothing but its members tells its topics.
+async fn has_no_offsets(pass: &Pass<'_>, group: &str) -> bool {
+    let call = ListGroupOffsets { groups: vec![group.to_owned()], require_stable: false };
+    let outcomes = pass.source.list_group_offsets(call).await;
+    outcomes.into_values().flatten().all(|offsets| offsets.is_empty())
 }
 
-/// Returns the source's group offsets that differ from the local ones. Each is capped at the local high watermark,
-/// because a consumer would reset a position beyond it.
-fn changes(source: GroupOffsets, existing: &GroupOffsets, ends: &EndOffsets) -> GroupOffsets {
-    let changed = source.into_iter().filter_map(|(key, mut committed)| {
-        let end = end_of(ends, &key)?;
+/// A group that has had members has a protocol type.
+fn local_use(group: &GroupListing) -> LocalUse {
+    match (group.state.is_inactive(), group.protocol_type.is_empty()) {
+        (true, true) => LocalUse::Never,
+        (true, false) => LocalUse::Earlier,
+        (false, _) => LocalUse::Now,
+    }
+}
+
+/// Compares a group's offsets, and returns those to commit. Each is capped at the local high watermark, because a
+/// consumer would reset a position beyond it.
+fn changes(
+    source: GroupOffsets,
+    existing: &GroupOffsets,
+    ends: &EndOffsets,
+    local: LocalUse,
+    is_reverse: bool,
+) -> (Vec<Compared>, GroupOffsets) {
+    let (mut compared, mut commits) = (Vec::new(), GroupOffsets::new());
+    // The epoch and the metadata may change while the offset stays.
+    let follows_all = local == LocalUse::Never || (local == LocalUse::Earlier && is_reverse);
+    for (key, mut committed) in source {
+        let Some(end) = end_of(ends, &key) else { continue };
         if committed.offset > end {
             committed = CommittedOffset { offset: end, leader_epoch: None, ..committed };
         }
-        (existing.get(&key) != Some(&committed)).then_some((key, committed))
-    });
-    changed.collect()
+        let (theirs, ours) = (committed.offset, existing.get(&key).map(|ours| ours.offset));
+        let verdict = local.judge(theirs, ours, is_reverse);
+        if verdict == Verdict::Outdated || (follows_all && existing.get(&key) != Some(&committed)) {
+            commits.insert(key.clone(), committed);
+        }
+        compared.push(Compared { key, theirs, ours, verdict });
+    }
+    (compared, commits)
 }
 
 pub(super) fn end_of(ends: &EndOffsets, key: &PartitionKey) -> Option<i64> {
@@ -202,38 +322,6 @@ async fn commit(pass: &Pass<'_>, commits: Vec<AlterGroupOffsets>) -> Option<Admi
     }
 }
 
-pub(super) async fn list(admin: &AdminClient) -> (Vec<GroupListing>, Option<AdminError>) {
-    match admin.list_groups(Vec::new(), Vec::new()).await {
-        Ok(outcomes) => {
-            let (by_broker, error) = split_outcomes(outcomes);
-            (by_broker.into_values().flatten().collect(), error)
-        }
-        Err(error) => (Vec::new(), Some(error)),
-    }
-}
-
-async fn read(
-    admin: &AdminClient,
-    names: &[String],
-    require_stable: bool,
-) -> (BTreeMap<String, GroupOffsets>, Option<AdminError>) {
-    let mut outcomes = Outcomes::new();
-    for groups in names.chunks(GROUPS_AT_ONCE_MAX) {
-        let call = ListGroupOffsets { groups: groups.to_vec(), require_stable };
-        outcomes.extend(admin.list_group_offsets(call).await);
-    }
-    existing(outcomes)
-}
-
-/// As [`split_outcomes`], but a group that does not exist is no error.
-pub(super) fn existing<V>(
-    mut outcomes: Outcomes<String, V>,
-) -> (BTreeMap<String, V>, Option<AdminError>) {
-    let is_gone = |error: &AdminError| error.error_code() == Some(ErrorCode::GroupIdNotFound);
-    outcomes.retain(|_, outcome| !outcome.as_ref().is_err_and(is_gone));
-    split_outcomes(outcomes)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -254,21 +342,21 @@ mod tests {
     fn an_offset_beyond_our_end_is_clamped_and_loses_its_epoch() {
         let source = offsets(&[(0, 10, Some(3)), (1, 11, Some(3)), (2, 4, Some(3)), (3, 1, None)]);
         let ends: EndOffsets = [("orders".to_owned(), vec![10, 10, 10])].into();
-        let changed = changes(source, &offsets(&[(2, 4, Some(3))]), &ends);
+        let (_, changed) =
+            changes(source, &offsets(&[(2, 4, Some(3))]), &ends, LocalUse::Never, false);
         assert_eq!(changed, offsets(&[(0, 10, Some(3)), (1, 10, None)]));
     }
 
     #[test]
-    fn a_group_that_had_local_members_is_overwritten_only_by_a_reverse_mirror() {
-        let group = |protocol_type: &str, state| GroupListing {
-            group: "billing".to_owned(),
-            protocol_type: protocol_type.to_owned(),
-            state,
-            kind: GroupType::Classic,
+    fn only_a_reverse_mirror_undoes_the_progress_of_local_members() {
+        use Verdict::{Ahead, Equal, Locked, Outdated};
+        let judge = |local: LocalUse, is_reverse| {
+            [None, Some(4), Some(5), Some(6)].map(|ours| local.judge(5, ours, is_reverse))
         };
-        assert!(!is_local(&group("", GroupState::Empty), false));
-        assert!(is_local(&group("consumer", GroupState::Empty), false));
-        assert!(!is_local(&group("consumer", GroupState::Empty), true));
-        assert!(is_local(&group("consumer", GroupState::Stable), true));
+        assert_eq!(judge(LocalUse::Never, false), [Outdated, Outdated, Equal, Outdated]);
+        assert_eq!(judge(LocalUse::Earlier, false), [Outdated, Outdated, Equal, Ahead]);
+        assert_eq!(judge(LocalUse::Earlier, true), [Outdated, Outdated, Equal, Outdated]);
+        assert_eq!(judge(LocalUse::Now, false), [Locked, Locked, Equal, Ahead]);
+        assert_eq!(judge(LocalUse::Now, true), [Locked, Locked, Equal, Locked]);
     }
 }

@@ -1,9 +1,8 @@
 //! Runs read-only checks of the source cluster before a mirror is created or altered.
 
 use super::findings::{Findings, Side};
-use super::offsets::{self, OffsetSyncResult};
 use super::topics::{self, TopicAction};
-use super::{Pass, cluster_id, configs, security, split_outcomes};
+use super::{Pass, cluster_id, configs, offsets, security, split_outcomes};
 use crate::config::{Config, connect, connect_locally};
 use crate::shared::Shared;
 use headwater_client::admin::{DescribeCluster, DescribeLogDirs, PartitionKey, TopicListing};
@@ -109,7 +108,8 @@ pub(crate) async fn probe(
     let names: Vec<String> = listing.keys().cloned().collect();
     check_reading(&pass, names.clone(), &mut findings).await;
     configs::read(&pass, names, true, &mut findings).await;
-    offsets::read_source(&pass, false, &mut OffsetSyncResult::default(), &mut findings).await;
+    let none = Arc::default();
+    offsets::read_source(&pass, &none, false, &mut findings).await;
     if security::read_acls(&pass, &mut findings).await.is_some_and(|acls| !acls.is_empty()) {
         check_own_principal(&pass, &mut findings);
     }

@@ -1,7 +1,8 @@
 //! Copies ACLs and quotas from the source cluster, and lists the source's SCRAM users that are missing locally.
 //!
 //! Before creating an ACL or quota, the mirror records in the metadata that it owns that entry. It changes or deletes
-//! only entries that it owns.
+//! only entries that it owns. A reverse mirror also owns the entries that both clusters have, because an earlier mirror
+//! has copied them one way or the other.
 
 use super::findings::{Findings, Side};
 use super::{Pass, fence};
@@ -11,6 +12,7 @@ use headwater_metadata::command::CommandError;
 use headwater_metadata::extension::{
     Extension, MirrorChange, QuotaChange, QuotaEntity, QuotaKey, Reply,
 };
+use headwater_metadata::image::Image;
 use headwater_protocol::extension::mirror::finding;
 use headwater_security::acl::{Acl, AclFilter, Fields};
 use headwater_types::ErrorCode;
@@ -60,15 +62,17 @@ fn plan<T: Clone + PartialEq>(
     source: &Entries<T>,
     local: &Entries<T>,
     marks: &BTreeSet<&str>,
+    is_reverse: bool,
 ) -> Plan<T> {
     let mut plan =
         Plan { mark: Vec::new(), put: Vec::new(), delete: Vec::new(), unmark: Vec::new() };
     for (key, entry) in source {
         let (is_marked, existing) = (marks.contains(key.as_str()), local.get(key));
-        if existing.is_none() && !is_marked {
+        let is_owned = is_marked || is_reverse || existing.is_none();
+        if is_owned && !is_marked {
             plan.mark.push(key.clone());
         }
-        if existing.is_none_or(|existing| is_marked && existing != entry) {
+        if is_owned && existing != Some(entry) {
             plan.put.push(entry.clone());
         }
     }
@@ -81,20 +85,72 @@ fn plan<T: Clone + PartialEq>(
     plan
 }
 
-/// Unwraps the source's response to a list request. Returns `None` if the source lacks the feature, or if the request
-/// failed, which is added to `findings`.
-fn listed<T>(outcome: Result<T, AdminError>, action: &str, findings: &mut Findings) -> Option<T> {
-    match outcome {
-        Ok(value) => Some(value),
-        Err(AdminError::Call(CallError::Send { cause: SendError::Unsupported(_), .. })) => None,
-        Err(error) => {
-            let code = error.error_code();
-            if !matches!(code, Some(ErrorCode::SecurityDisabled | ErrorCode::UnsupportedVersion)) {
-                findings.record_failure(Side::Source, action, &error, false);
+/// Lists the entries in which the clusters differ, each with whether it blocks a cut-over.
+fn differences<T: PartialEq + Entry>(
+    source: &Entries<T>,
+    local: &Entries<T>,
+    marks: &BTreeSet<&str>,
+    is_reverse: bool,
+) -> Vec<(String, bool)> {
+    let mut all = Vec::new();
+    for key in source.keys().chain(local.keys()).collect::<BTreeSet<_>>() {
+        let is_owned = is_reverse || marks.contains(key.as_str());
+        all.push(match (source.get(key), local.get(key)) {
+            (Some(theirs), None) => {
+                (format!("The source has {}, but this cluster does not.", theirs.text()), true)
             }
-            None
-        }
+            (Some(theirs), Some(ours)) if theirs != ours => (
+                format!("The source has {}, but this cluster has {}.", theirs.text(), ours.text()),
+                is_owned,
+            ),
+            // In a reverse mirror, the source may have revoked the entry since the last cut-over.
+            (None, Some(ours)) if is_owned && !ours.is_fence() => {
+                (format!("This cluster has {}, but the source does not.", ours.text()), true)
+            }
+            _ => continue,
+        });
     }
+    all
+}
+
+/// An ACL or a quota.
+trait Entry {
+    fn text(&self) -> String;
+
+    /// Whether this is the ACL of `--fence-source`, which has a finding of its own.
+    fn is_fence(&self) -> bool {
+        false
+    }
+}
+
+impl Entry for Acl {
+    fn text(&self) -> String {
+        format!("the ACL '{self}'")
+    }
+
+    fn is_fence(&self) -> bool {
+        fence::acl(self.resource().name).is_ok_and(|fence| fence == *self)
+    }
+}
+
+impl Entry for Quota {
+    fn text(&self) -> String {
+        let (QuotaEntity { user, client_id, ip }, key, value) = self;
+        let parts = [("user", user), ("client-id", client_id), ("ip", ip)];
+        let parts = parts.iter().filter_map(|(kind, name)| match name.as_deref()? {
+            "" => Some(format!("the default {kind}")),
+            name => Some(format!("{kind} '{name}'")),
+        });
+        format!("the quota {}={value} of {}", key.name(), parts.collect::<Vec<_>>().join(" and "))
+    }
+}
+
+fn is_unsupported(error: &AdminError) -> bool {
+    error.error_code() == Some(ErrorCode::UnsupportedVersion)
+        || matches!(
+            error,
+            AdminError::Call(CallError::Send { cause: SendError::Unsupported(_), .. })
+        )
 }
 
 /// Whether this cluster enforces ACLs.
@@ -103,12 +159,29 @@ pub(super) fn has_authorizer(pass: &Pass<'_>) -> bool {
     class.is_some_and(|class| !class.trim().is_empty())
 }
 
+/// Returns the source's ACLs, unless they are not to be copied or cannot be read.
 pub(super) async fn read_acls(pass: &Pass<'_>, findings: &mut Findings) -> Option<Entries<Acl>> {
+    source_acls(pass, false, findings).await
+}
+
+/// With `is_needed`, a failure to read them blocks the cut-over.
+async fn source_acls(
+    pass: &Pass<'_>,
+    is_needed: bool,
+    findings: &mut Findings,
+) -> Option<Entries<Acl>> {
     if !pass.config.copies_acls {
         return None;
     }
-    let mut all =
-        listed(pass.source.describe_acls(AclFilter::default()).await, "list ACLs", findings)?;
+    let mut all = match pass.source.describe_acls(AclFilter::default()).await {
+        Ok(all) => all,
+        // A source without an authorizer has no ACLs.
+        Err(error) if error.error_code() == Some(ErrorCode::SecurityDisabled) => return None,
+        Err(error) => {
+            findings.record_failure(Side::Source, "list ACLs", &error, is_needed);
+            return None;
+        }
+    };
     fence::exclude_own(pass, &mut all, findings);
     if !all.is_empty() && !has_authorizer(pass) {
         let text =
@@ -118,16 +191,41 @@ pub(super) async fn read_acls(pass: &Pass<'_>, findings: &mut Findings) -> Optio
     Some(all.into_iter().map(keyed_acl).collect())
 }
 
+/// Returns the source's quotas, unless they are not to be copied or cannot be read.
 pub(super) async fn read_quotas(
     pass: &Pass<'_>,
+    findings: &mut Findings,
+) -> Option<Entries<Quota>> {
+    source_quotas(pass, false, findings).await
+}
+
+/// With `is_needed`, a failure to read them blocks the cut-over.
+async fn source_quotas(
+    pass: &Pass<'_>,
+    is_needed: bool,
     findings: &mut Findings,
 ) -> Option<Entries<Quota>> {
     if !pass.config.copies_quotas {
         return None;
     }
-    let all = pass.source.describe_quotas(&admin::QuotaEntity::default()).await;
+    let all = match pass.source.describe_quotas(&admin::QuotaEntity::default()).await {
+        Ok(all) => all,
+        Err(error) if is_unsupported(&error) => {
+            let text = "The source cannot list its quotas, as Kafka before 2.6. Set them here by hand, and then set \
+                mirror.sync.quotas=false.";
+            match is_needed {
+                true => findings.differ("", text.to_owned()),
+                false => findings.warn(finding::UNSUPPORTED, "", text.to_owned()),
+            }
+            return None;
+        }
+        Err(error) => {
+            findings.record_failure(Side::Source, "list quotas", &error, is_needed);
+            return None;
+        }
+    };
     let mut quotas = Entries::new();
-    for (entity, values) in listed(all, "list quotas", findings)? {
+    for (entity, values) in all {
         for (name, value) in values {
             if let Some((own, key)) = own_entity(&entity).zip(QuotaKey::from_name(&name)) {
                 let (mark, quota) = keyed_quota((own, key, value));
@@ -162,9 +260,55 @@ fn own_entity(entity: &admin::QuotaEntity) -> Option<QuotaEntity> {
     Some(own)
 }
 
+fn local_acls(image: &Image) -> Entries<Acl> {
+    image.acls().iter().cloned().map(keyed_acl).collect()
+}
+
+fn local_quotas(image: &Image) -> Entries<Quota> {
+    let mut local = Entries::new();
+    for (entity, values) in image.quotas().iter() {
+        local.extend(values.iter().map(|(key, value)| keyed_quota((entity.clone(), *key, *value))));
+    }
+    local
+}
+
+/// Reports the entries that differ, including those that the mirror leaves alone.
+fn report<T: PartialEq + Entry>(
+    pass: &Pass<'_>,
+    source: &Entries<T>,
+    local: impl Fn(&Image) -> Entries<T>,
+    findings: &mut Findings,
+) {
+    let (image, is_reverse) = (pass.image(), pass.mirror.settings.is_reverse());
+    let marks = image.mirror_marks(&pass.mirror.name).collect();
+    for (text, blocks) in differences(source, &local(&image), &marks, is_reverse) {
+        if blocks {
+            findings.differ("", text);
+        } else {
+            findings.warn(
+                finding::UNSUPPORTED,
+                "",
+                format!("{text} It was set here, so it stays."),
+            );
+        }
+    }
+}
+
+/// Lists the ACLs, quotas and users that differ between the clusters, and changes nothing.
+pub(super) async fn compare(pass: &Pass<'_>, findings: &mut Findings) {
+    if let Some(source) = source_acls(pass, true, findings).await {
+        report(pass, &source, local_acls, findings);
+    }
+    if let Some(source) = source_quotas(pass, true, findings).await {
+        report(pass, &source, local_quotas, findings);
+    }
+    check_users(pass, findings).await;
+}
+
+/// Copies the ACLs and quotas, and reports the differences that remain.
 pub(super) async fn copy(pass: &Pass<'_>, findings: &mut Findings) {
     if let Some(source) = read_acls(pass, findings).await {
-        let local: Entries<Acl> = pass.image().acls().iter().cloned().map(keyed_acl).collect();
+        let local = local_acls(&pass.image());
         let command = |acls: &[Acl], is_set: bool| match is_set {
             true => Extension::CreateAcls(acls.to_vec()),
             false => Extension::DeleteAcls(acls.iter().map(AclFilter::from).collect()),
@@ -172,17 +316,14 @@ pub(super) async fn copy(pass: &Pass<'_>, findings: &mut Findings) {
         if let Err(error) = apply(pass, ACL_PREFIX, &source, &local, command).await {
             findings.warn(finding::ERROR, "", format!("Cannot copy ACLs: {error}"));
         }
+        report(pass, &source, local_acls, findings);
     }
     if let Some(source) = read_quotas(pass, findings).await {
-        let mut local = Entries::new();
-        for (entity, values) in pass.image().quotas().iter() {
-            local.extend(
-                values.iter().map(|(key, value)| keyed_quota((entity.clone(), *key, *value))),
-            );
-        }
+        let local = local_quotas(&pass.image());
         if let Err(error) = apply(pass, QUOTA_PREFIX, &source, &local, alter_quotas).await {
             findings.warn(finding::ERROR, "", format!("Cannot copy quotas: {error}"));
         }
+        report(pass, &source, local_quotas, findings);
     }
 }
 
@@ -212,7 +353,7 @@ async fn apply<T: Clone + PartialEq>(
     }
     let marks: BTreeSet<&str> =
         image.mirror_marks(name).filter(|key| key.starts_with(prefix)).collect();
-    let plan = plan(source, local, &marks);
+    let plan = plan(source, local, &marks, pass.mirror.settings.is_reverse());
     let mark = |keys: &[String], is_set: bool| Extension::Mirror {
         name: name.clone(),
         change: MirrorChange::Mark { keys: keys.to_vec(), is_set },
@@ -243,9 +384,18 @@ async fn execute(pass: &Pass<'_>, command: Extension) -> Result<(), CommandError
 /// Reports the source's SCRAM users that are missing here. Kafka does not reveal credentials, so an operator must
 /// create them.
 pub(super) async fn check_users(pass: &Pass<'_>, findings: &mut Findings) {
-    let users = listed(pass.source.describe_scram_users().await, "list SCRAM users", findings);
+    let users = match pass.source.describe_scram_users().await {
+        Ok(users) => users,
+        Err(error) if is_unsupported(&error) => {
+            let text = "The source cannot list its SCRAM users, as Kafka before 2.7. Create those that you need here.";
+            return findings.warn(finding::UNSUPPORTED, "", text.to_owned());
+        }
+        Err(error) => {
+            return findings.record_failure(Side::Source, "list SCRAM users", &error, false);
+        }
+    };
     let image = pass.image();
-    for (user, hashes) in users.unwrap_or_default() {
+    for (user, hashes) in users {
         if hashes.keys().all(|hash| image.scram(*hash, &user).is_none()) {
             let text = format!("SCRAM user '{user}' is missing here. Passwords cannot be copied.");
             findings.warn(finding::MISSING_USER, &user, text);
@@ -272,7 +422,29 @@ mod tests {
             delete: vec![7],
             unmark: vec!["deleted".to_owned(), "gone".to_owned()],
         };
-        assert_eq!(plan(&source, &local, &marks), expected);
+        assert_eq!(plan(&source, &local, &marks, false), expected);
+        let reverse = plan(&source, &local, &marks, true);
+        assert_eq!(
+            (reverse.mark, reverse.put),
+            (vec!["new".into(), "own".into()], vec![1, 2, 3, 4])
+        );
+    }
+
+    impl Entry for u8 {
+        fn text(&self) -> String {
+            self.to_string()
+        }
+    }
+
+    #[test]
+    fn a_reverse_mirror_names_every_difference() {
+        let source = entries(&[("missing", 1), ("own", 2), ("same", 3)]);
+        let local = entries(&[("extra", 4), ("own", 5), ("same", 3)]);
+        let blocks = |is_reverse| {
+            let all = differences(&source, &local, &BTreeSet::new(), is_reverse);
+            all.into_iter().map(|(_, blocks)| blocks).collect::<Vec<_>>()
+        };
+        assert_eq!((blocks(false), blocks(true)), (vec![true, false], vec![true; 3]));
     }
 
     #[test]

@@ -1,36 +1,42 @@
-//! Copies the start offsets of share groups. Records above the start offset are delivered again, even if they were
-//! completed at the source.
+//! Copies and compares the start offsets of share groups. Unless a group has no lag, records above the start offset
+//! are delivered again, even if they were completed at the source.
 
 use super::ends::EndOffsets;
 use super::findings::{Findings, Side};
-use super::offsets::{GROUPS_AT_ONCE_MAX, OffsetSyncResult, end_of, existing, list};
+use super::groups::{GROUPS_AT_ONCE_MAX, TopicNames, existing, list};
+use super::offsets::{
+    Compared, LocalUse, Mode, SourceGroups, Verdict, check, end_of, report, report_active_group,
+    report_other_type,
+};
 use super::{Pass, split_outcomes};
-use headwater_client::admin::{GroupListing, GroupType, PartitionKey, ShareOffset};
+use headwater_client::admin::{GroupType, PartitionKey, ShareOffset};
 use headwater_client::{AdminClient, AdminError, CallError, SendError};
 use headwater_metadata::version::SHARE_FEATURE;
 use headwater_protocol::extension::mirror::finding;
 use headwater_types::ErrorCode;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 type Offsets = BTreeMap<PartitionKey, ShareOffset>;
 
-/// Copies the start offsets that the source's `listed` groups have in `topics`. `ends` has our high watermarks.
-pub(super) async fn copy(
+/// Copies or compares the start offsets in `topics`. `ends` has our high watermarks from before this call.
+pub(super) async fn run(
     pass: &Pass<'_>,
-    listed: &[GroupListing],
-    topics: &BTreeSet<&str>,
+    source: &SourceGroups,
+    topics: &TopicNames,
     ends: &EndOffsets,
-    copied: &mut OffsetSyncResult,
+    mode: Mode,
     findings: &mut Findings,
 ) {
-    let names: Vec<String> = listed.iter().map(|one| one.group.clone()).collect();
-    let mut groups = read(pass.source, Side::Source, &names, topics, copied, findings).await;
-    groups.retain(|_, offsets| !offsets.is_empty());
-    for one in listed.iter().filter(|one| !one.state.is_inactive()) {
-        if let Some(offsets) = groups.get(&one.group) {
-            copied.report_active_group(&one.group, offsets.keys(), findings);
+    let mut groups = read(pass.source, Side::Source, &source.shares, topics, findings).await;
+    for name in &source.shares {
+        let Some(members) = source.members.get(name) else { continue };
+        let keys = groups.get(name).into_iter().flat_map(Offsets::keys);
+        report_active_group(name, members, keys, topics, findings);
+        if mode == Mode::Compare {
+            groups.remove(name);
         }
     }
+    groups.retain(|_, offsets| !offsets.is_empty());
     if groups.is_empty() {
         return;
     }
@@ -45,18 +51,19 @@ pub(super) async fn copy(
 
     let (local, error) = list(pass.local).await;
     if error.is_some() {
-        copied.check(Side::Local, "list groups", error, findings);
+        check(Side::Local, "list groups", error, findings);
         return;
     }
-    let mut known = Vec::new();
+    let (mut known, mut active) = (Vec::new(), Vec::new());
     for one in local {
-        if one.kind == GroupType::Share && one.state.is_inactive() {
-            known.extend(groups.contains_key(&one.group).then_some(one.group));
+        if one.kind == GroupType::Share && groups.contains_key(&one.group) {
+            active.extend((!one.state.is_inactive()).then(|| one.group.clone()));
+            known.push(one.group);
         } else if groups.remove(&one.group).is_some() {
-            report_local(&one.group, findings);
+            report_other_type(&one.group, findings);
         }
     }
-    let ours = read(pass.local, Side::Local, &known, topics, copied, findings).await;
+    let ours = read(pass.local, Side::Local, &known, topics, findings).await;
     // Do not overwrite the offsets of a local group that could not be read, because consumers in this cluster may
     // already have used it.
     for name in known.iter().filter(|name| !ours.contains_key(*name)) {
@@ -65,20 +72,16 @@ pub(super) async fn copy(
     let none = Offsets::new();
     for (name, theirs) in groups {
         let ours = ours.get(&name).unwrap_or(&none);
-        if !pass.mirror.settings.is_reverse() && ours.values().any(was_fetched) {
-            report_local(&name, findings);
+        let (is_active, is_reverse) = (active.contains(&name), pass.mirror.settings.is_reverse());
+        let (compared, mut starts) = changes(theirs, ours, ends, is_active, is_reverse);
+        report(&name, &compared, mode, findings);
+        if mode == Mode::Compare {
             continue;
         }
-        let mut starts = changes(theirs, ours, ends);
         starts.retain(|key, _| pass.is_copying(&key.topic));
         let error = split_outcomes(pass.local.alter_share_group_offsets(&name, starts).await).1;
-        copied.check(Side::Local, "set the offsets of share groups", error, findings);
+        check(Side::Local, "set the offsets of share groups", error, findings);
     }
-}
-
-fn report_local(group: &str, findings: &mut Findings) {
-    let text = format!("Group '{group}' is in use here, so its offsets are not copied.");
-    findings.warn(finding::LOCAL_GROUP, group, text);
 }
 
 /// Whether a share group member has fetched from the partition since its start offset was last set.
@@ -86,15 +89,36 @@ fn was_fetched(offset: &ShareOffset) -> bool {
     offset.leader_epoch.is_some()
 }
 
-/// Returns the share group start offsets to set in this cluster. If local members have fetched from a partition, its
-/// offset is set even if unchanged. That resets the delivery state, which may refer to records that no longer exist.
-fn changes(source: Offsets, ours: &Offsets, ends: &EndOffsets) -> BTreeMap<PartitionKey, i64> {
-    let changed = source.into_iter().filter_map(|(key, offset)| {
-        let start = offset.start?.min(end_of(ends, &key)?);
-        let is_same = ours.get(&key).is_some_and(|it| it.start == Some(start) && !was_fetched(it));
-        (!is_same).then_some((key, start))
-    });
-    changed.collect()
+/// Compares a share group's start offsets, and returns those to set in this cluster.
+fn changes(
+    source: Offsets,
+    existing: &Offsets,
+    ends: &EndOffsets,
+    is_active: bool,
+    is_reverse: bool,
+) -> (Vec<Compared>, BTreeMap<PartitionKey, i64>) {
+    let (mut compared, mut starts) = (Vec::new(), BTreeMap::new());
+    for (key, offset) in source {
+        let Some((start, end)) = offset.start.zip(end_of(ends, &key)) else { continue };
+        // Kafka's start offset may stay before the last completed batch. Without lag, the group has completed all that
+        // the source had when our end was read.
+        let theirs = if offset.lag == Some(0) { end } else { start.min(end) };
+        let own = existing.get(&key);
+        let local = match own.is_some_and(was_fetched) {
+            _ if is_active => LocalUse::Now,
+            true => LocalUse::Earlier,
+            false => LocalUse::Never,
+        };
+        let ours = own.and_then(|own| own.start);
+        let verdict = local.judge(theirs, ours, is_reverse);
+        // A reverse mirror also sets an equal offset. That resets the delivery state, which may refer to records that
+        // no longer exist.
+        if verdict == Verdict::Outdated || (local == LocalUse::Earlier && is_reverse) {
+            starts.insert(key.clone(), theirs);
+        }
+        compared.push(Compared { key, theirs, ours, verdict });
+    }
+    (compared, starts)
 }
 
 /// Reads these share groups' offsets in `topics`. A group is omitted if it has an error for one of those topics.
@@ -102,8 +126,7 @@ async fn read(
     admin: &AdminClient,
     side: Side,
     names: &[String],
-    topics: &BTreeSet<&str>,
-    copied: &mut OffsetSyncResult,
+    topics: &TopicNames,
     findings: &mut Findings,
 ) -> BTreeMap<String, Offsets> {
     const ACTION: &str = "read the offsets of share groups";
@@ -121,12 +144,12 @@ async fn read(
             !is_off
         });
         let (found, error) = existing(outcomes);
-        copied.check(side, ACTION, error, findings);
+        check(side, ACTION, error, findings);
         for (name, mut partitions) in found {
             partitions.retain(|key, _| topics.contains(key.topic.as_str()));
             match split_outcomes(partitions) {
                 (offsets, None) => drop(groups.insert(name, offsets)),
-                (_, error) => copied.check(side, ACTION, error, findings),
+                (_, error) => check(side, ACTION, error, findings),
             }
         }
     }
@@ -167,6 +190,17 @@ mod tests {
         let ours = offsets(&[(1, Some(4), None), (2, Some(4), Some(0)), (3, Some(2), None)]);
         let ends: EndOffsets = [("jobs".to_owned(), vec![10; 4])].into();
         let expected = BTreeMap::from([(key(0), 10), (key(2), 4)]);
-        assert_eq!(changes(offsets(&source), &ours, &ends), expected);
+        assert_eq!(changes(offsets(&source), &ours, &ends, false, true).1, expected);
+    }
+
+    #[test]
+    fn a_group_without_lag_starts_at_the_end() {
+        let ends: EndOffsets = [("jobs".to_owned(), vec![50])].into();
+        for (lag, start) in [(Some(0), 50), (Some(1), 0), (None, 0)] {
+            let mut source = offsets(&[(0, Some(0), Some(2))]);
+            source.get_mut(&key(0)).unwrap().lag = lag;
+            let (_, starts) = changes(source, &Offsets::new(), &ends, false, false);
+            assert_eq!(starts, [(key(0), start)].into());
+        }
     }
 }

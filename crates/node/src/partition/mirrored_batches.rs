@@ -68,6 +68,30 @@ fn convert(message: &ReceivedBatch) -> Result<Option<ValidBatch>, BatchError> {
     batch.finish().map(Some)
 }
 
+/// Whether the source's batch `theirs` has the same records as our last batch, as far as the two overlap. In a compacted
+/// topic, either may lack some records.
+pub(super) fn ends_alike(
+    ours: &ValidBatch,
+    theirs: &ValidBatch,
+    is_compacted: bool,
+) -> Result<bool, BatchError> {
+    let mut theirs = theirs.records(DECOMPRESSED_BYTES_MAX)?.into_iter();
+    let (mut other, mut has_compared) = (theirs.next().transpose()?, false);
+    for record in ours.records(DECOMPRESSED_BYTES_MAX)? {
+        let record = record?;
+        while other.as_ref().is_some_and(|other| other.offset < record.offset) {
+            other = theirs.next().transpose()?;
+        }
+        match &other {
+            Some(other) if other.offset != record.offset => {}
+            Some(other) if *other != record => return Ok(false),
+            Some(_) => has_compared = true,
+            None => break,
+        }
+    }
+    Ok(has_compared || is_compacted || ours.header().records_count == 0)
+}
+
 /// Collects mirrored batches into a contiguous sequence to append to a log. Its methods return errors as messages for
 /// the operator.
 pub(super) struct ContiguousBatches {
@@ -106,7 +130,9 @@ impl ContiguousBatches {
             return Err(format!("The copy and the source have diverged at offset {}.", self.end));
         }
         if self.latest == LeaderEpoch::NONE {
-            self.latest = epoch;
+            // A leading gap may hide any earlier epoch. With a later epoch here, a consumer whose last record was in the
+            // gap would see a truncation.
+            self.latest = epoch.min(LeaderEpoch(0));
         }
         self.fill_to(header.base_offset.as_end())?;
         self.has_gaps |= header.records_count <= header.last_offset_delta;
@@ -117,7 +143,7 @@ impl ContiguousBatches {
 
     /// Adds empty placeholder batches up to `end`. They get the epoch of the batch before them, because the source may
     /// still begin any later epoch.
-    pub fn fill_to(&mut self, end: EndOffset) -> Result<(), String> {
+    fn fill_to(&mut self, end: EndOffset) -> Result<(), String> {
         if end.0.saturating_sub(self.end.0) > GAP_OFFSETS_MAX {
             return Err(format!("The source's offsets jump from {} to {end}.", self.end));
         }

@@ -3,22 +3,24 @@
 //! Followers replicate a mirrored partition like any other. They get every batch that the leader has, so they do not
 //! mistake an offset gap in the source for a removed tombstone or transaction marker.
 
-use super::mirrored_batches::{ContiguousBatches, parse};
+use super::mirrored_batches::{ContiguousBatches, ends_alike, parse};
 use super::phase::{OpenLog, Phase};
 use super::{Partition, PartitionError, State};
 use crate::events::MirrorAbort;
 use crate::outbox::Outbox;
 use crate::replication::replica_session::Urgency;
 use bytes::Bytes;
-use headwater_log::{AppendError, Log, TransactionEnd};
-use headwater_metadata::config::{Mirroring, TopicConfig};
+use headwater_log::{AppendError, KeptRecords, Log, ReadLimit, ReadSlice, TransactionEnd};
+use headwater_metadata::config::Mirroring;
 use headwater_protocol::records::{BatchError, EndTransactionMarker};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 
-/// A mirror that lags for longer than both `delete.retention.ms` and this many ms is assumed to have missed tombstones.
-/// Without this minimum, a topic with a tiny `delete.retention.ms` could never be mirrored.
-const TOMBSTONE_WINDOW_MIN_MS: i64 = 60_000;
+/// A first copy that takes longer than `delete.retention.ms` continues for this many ms, once the risk of missed
+/// tombstones is recorded. Otherwise a topic with a tiny `delete.retention.ms` could never be mirrored.
+const FIRST_COPY_GRACE_MS: i64 = 60_000;
+/// Of a log that is larger than this, only the last segment is saved before the log restarts.
+const SAVED_LOG_BYTES_MAX: u64 = 256 << 20;
 
 /// The local leader's progress in mirroring a partition from the source cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +51,8 @@ pub struct MirrorFetchData {
     pub source_start: Offset,
     /// The source's high watermark, or -1.
     pub source_end: EndOffset,
-    /// Whether the source has no batch between the local log end and `source_end`. If so, the local log end advances
-    /// across that offset gap.
-    pub fills_gap: bool,
+    /// Whether the caller has recorded [`MirrorError::MayMissTombstones`], so that the copy may continue.
+    pub is_risk_recorded: bool,
 }
 
 /// Why some or all of the batches fetched from the source were not appended.
@@ -62,6 +63,11 @@ pub enum MirrorError {
     /// A source batch has this leader epoch, which is higher than the local leader's. Only the batches before it were
     /// appended.
     NeedsEpoch(LeaderEpoch),
+    /// The source's log starts at this offset, beyond the local log end. The caller must record the missed range, and
+    /// then call [`Partition::skip_mirrored`].
+    Expired(Offset),
+    /// The first copy of a compacted topic has taken longer than `delete.retention.ms`. The caller must record that.
+    MayMissTombstones,
     /// The problem may be transient.
     Retry(String),
     /// Mirroring cannot continue. Holds the message for the operator.
@@ -73,16 +79,31 @@ pub enum MirrorError {
 pub(super) struct MirrorLeaderState {
     /// The last wall-clock time at which the log was either empty or fully caught up with the source.
     complete_ms: Option<i64>,
+    /// Whether the log has not caught up with the source since it was empty.
+    is_first_copy: bool,
     /// The leader epoch in which [`Partition::finish_stop`] prepared the log for writes after mirroring stopped.
     pub finished_in: Option<LeaderEpoch>,
 }
 
 impl MirrorLeaderState {
-    /// Whether the source cluster may have compacted away tombstones before this log fetched them.
-    fn may_miss_tombstones(self, config: &TopicConfig, now: Now) -> bool {
-        let window_ms = config.delete_retention_ms.max(TOMBSTONE_WINDOW_MIN_MS);
-        config.cleanup_policy.compact
-            && self.complete_ms.is_some_and(|at_ms| now.wall_ms.saturating_sub(at_ms) > window_ms)
+    /// Fails if the source may have removed tombstones, which it keeps for `retention_ms`, before this log fetched them.
+    fn check_tombstones(
+        self,
+        retention_ms: i64,
+        is_risk_recorded: bool,
+        now: Now,
+    ) -> Result<(), MirrorError> {
+        let behind_ms = self.complete_ms.map_or(0, |at_ms| now.wall_ms.saturating_sub(at_ms));
+        if behind_ms <= retention_ms {
+            return Ok(());
+        }
+        if self.is_first_copy && behind_ms <= FIRST_COPY_GRACE_MS {
+            return if is_risk_recorded { Ok(()) } else { Err(MirrorError::MayMissTombstones) };
+        }
+        Err(MirrorError::Failed(String::from(
+            "The copy was behind for longer than delete.retention.ms, so it may have missed \
+             tombstones. Raise that config at the source, and run `headwater mirror recover`.",
+        )))
     }
 }
 
@@ -111,7 +132,7 @@ impl Partition {
         now: Now,
         out: &mut Outbox,
     ) -> Result<MirrorPosition, MirrorError> {
-        let MirrorFetchData { records, source_start, source_end, fills_gap } = fetched;
+        let MirrorFetchData { records, source_start, source_end, is_risk_recorded } = fetched;
         let (mut batches, fault) = parse(records);
         batches.retain(|batch| batch.header().end_offset() > at.log_end);
         let newer = batches.iter().position(|batch| batch.header().leader_epoch > at.leader_epoch);
@@ -121,16 +142,19 @@ impl Partition {
         let needed = newer_batches.first().map(|batch| batch.header().leader_epoch);
 
         let state = &mut *self.state.lock();
-        let place = |position: MirrorPosition| (position.leader_epoch, position.log_end);
-        if state.mirror_position().map(place) != Some(place(*at)) {
-            return Err(MirrorError::Stale);
-        }
+        state.check_mirror_position(at)?;
         if source_start > at.log_end.next() && !continues {
-            self.skip_to_source_start(state, source_start, now, out)?;
+            // The first response only tells where the copy begins. After that, skipped offsets are lost records.
+            let has_begun = state.phase.serving().map_err(retry)?.mirrored.complete_ms.is_some();
+            if has_begun || at.log_end > EndOffset(0) {
+                return Err(MirrorError::Expired(source_start));
+            }
+            self.restart_log(state, source_start, false, now, out)?;
         }
         let OpenLog { log, mirrored, .. } = state.phase.serving().map_err(retry)?;
-        if log.log_start().as_end() == log.log_end() {
-            mirrored.complete_ms = Some(now.wall_ms);
+        if at.log_start.max(source_start).as_end() >= at.log_end {
+            // The log has no record that a tombstone at the source could still delete.
+            (mirrored.complete_ms, mirrored.is_first_copy) = (Some(now.wall_ms), true);
         }
         mirrored.complete_ms = mirrored.complete_ms.or(log.last_modified_ms());
         let mut next = ContiguousBatches::of(log);
@@ -145,15 +169,11 @@ impl Partition {
                     return Err(MirrorError::Retry(next.unreadable(&fault)));
                 }
                 Some(fault) => return Err(MirrorError::Failed(next.unreadable(&fault))),
-                None if fills_gap => next.fill_to(source_end).map_err(MirrorError::Failed)?,
                 None => {}
             }
         }
-        if next.has_gaps && mirrored.may_miss_tombstones(&state.config, now) {
-            return Err(MirrorError::Failed(String::from(
-                "The copy was behind for longer than delete.retention.ms, so it may have missed \
-                 tombstones. Copy it again with `headwater mirror recover`.",
-            )));
+        if next.has_gaps && state.config.cleanup_policy.compact {
+            mirrored.check_tombstones(state.config.delete_retention_ms, is_risk_recorded, now)?;
         }
         for set in next.sets {
             let write = |log: &mut Log, epoch| {
@@ -172,6 +192,60 @@ impl Partition {
         }
     }
 
+    /// Deletes all records, as the source has done, and restarts the log at the source's `start`. With `saves_tail`,
+    /// it first copies the newest records to a file.
+    ///
+    /// # Errors
+    /// See [`MirrorError`].
+    pub fn skip_mirrored(
+        &self,
+        at: &MirrorPosition,
+        start: Offset,
+        saves_tail: bool,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<Option<KeptRecords>, MirrorError> {
+        let state = &mut *self.state.lock();
+        state.check_mirror_position(at)?;
+        if start <= at.log_end.next() {
+            return Ok(None);
+        }
+        self.restart_log(state, start, saves_tail, now, out)
+    }
+
+    /// Compares the log's last batch with `records`, which the source has sent for the log's last offset. This replaces
+    /// the check of leader epochs for a source that has none. Returns `None` if `records` has no batch to compare.
+    ///
+    /// # Errors
+    /// See [`MirrorError`].
+    pub fn has_mirrored_end(
+        &self,
+        at: &MirrorPosition,
+        records: Bytes,
+    ) -> Result<Option<bool>, MirrorError> {
+        let (last, (theirs, _)) = (Offset(at.log_end.0 - 1), parse(records));
+        let Some(theirs) = theirs.iter().find(|one| one.header().end_offset().covers(last)) else {
+            return Ok(None);
+        };
+        let ours = {
+            let state = &mut *self.state.lock();
+            state.check_mirror_position(at)?;
+            let log = &state.phase.serving().map_err(retry)?.log;
+            if last < log.log_start() {
+                return Ok(Some(true));
+            }
+            let limit = ReadLimit { max_bytes: 1, at_least_one: true, upper: at.log_end };
+            log.read(last, limit).map_err(retry)?.slices.into_iter().next()
+        };
+        let (ours, _) = parse(match ours {
+            Some(ReadSlice::Memory(bytes)) => bytes,
+            Some(ReadSlice::File(slice)) => slice.read(usize::MAX).map_err(retry)?,
+            None => Bytes::new(),
+        });
+        let Some(ours) = ours.first() else { return Ok(Some(at.is_compacted)) };
+        ends_alike(ours, theirs, at.is_compacted).map(Some).map_err(retry)
+    }
+
     /// Whether all batches from `from` to the log end are empty placeholders, which only fill offset gaps.
     pub fn is_mirror_gap(&self, from: EndOffset) -> bool {
         let Phase::Serving(serving) = &self.state.lock().phase else { return false };
@@ -180,27 +254,31 @@ impl Partition {
 }
 
 impl Partition {
-    /// Handles a source whose log start is beyond this log's end. Only a log that has never had a batch may skip ahead.
-    fn skip_to_source_start(
+    /// Empties the log, and restarts it at `start`. That also drops open transactions, whose markers may be among the
+    /// skipped offsets. Followers and consumers then get OFFSET_OUT_OF_RANGE, as they would at the source.
+    fn restart_log(
         &self,
         state: &mut State,
         start: Offset,
+        saves_tail: bool,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<(), MirrorError> {
+    ) -> Result<Option<KeptRecords>, MirrorError> {
         let serving = state.phase.serving().map_err(retry)?;
-        let tier = serving.tier.as_ref();
-        if tier.is_some_and(|tier| tier.lacks_manifest()) {
-            return Err(MirrorError::Retry(String::from("the manifest is not loaded yet")));
+        let committed = serving.high_watermark().next();
+        if let Some(tier) = &mut serving.tier {
+            if tier.lacks_manifest() {
+                return Err(MirrorError::Retry(String::from("the manifest is not loaded yet")));
+            }
+            // Empty the remote tier first, so that the two tiers never have a hole between them.
+            if tier.manifest.as_ref().is_some_and(|manifest| !manifest.segments.is_empty()) {
+                tier.request_start(committed, self.id);
+                return Err(MirrorError::Retry(String::from(
+                    "its tiered records are being deleted",
+                )));
+            }
         }
-        let manifest = tier.and_then(|tier| tier.manifest.as_ref());
-        let has_remote = manifest.is_some_and(|manifest| !manifest.segments.is_empty());
-        if has_remote || serving.log.size_bytes() > 0 || serving.log.latest_epoch().is_some() {
-            let (first, last) = (serving.log.log_end(), start.0 - 1);
-            return Err(MirrorError::Failed(format!(
-                "The offsets {first} to {last} expired at the source before they were copied."
-            )));
-        }
+        let kept = if saves_tail { save_tail(&serving.log, now)? } else { None };
         self.idleness.record_use();
         serving.log.truncate_fully_and_start_at(start, now.wall_ms).map_err(retry)?;
         if let Some(leader) = serving.role.leader_mut() {
@@ -208,10 +286,13 @@ impl Partition {
             leader.synced(start.as_end());
             leader.records_deleted(start);
         }
+        if let Some(tier) = &mut serving.tier {
+            tier.request_start(start, self.id);
+        }
         state.waiters.high_watermark_moved(serving.high_watermark(), out);
         state.waiters.followers.notify(Urgency::Now, out);
         state.cancel_compaction();
-        Ok(())
+        Ok(kept)
     }
 
     /// Prepares the leader for local writes after mirroring has stopped, once per leader epoch. Aborts the source
@@ -261,6 +342,13 @@ impl State {
         (serving.mirrored.finished_in != Some(epoch)).then_some(epoch)
     }
 
+    /// Fails if the log has changed since it was at `at`.
+    fn check_mirror_position(&self, at: &MirrorPosition) -> Result<(), MirrorError> {
+        let place = |position: MirrorPosition| (position.leader_epoch, position.log_end);
+        let is_current = self.mirror_position().map(place) == Some(place(*at));
+        if is_current { Ok(()) } else { Err(MirrorError::Stale) }
+    }
+
     fn mirror_position(&self) -> Option<MirrorPosition> {
         let (Mirroring::ReadOnly, Phase::Serving(serving)) = (self.config.mirroring, &self.phase)
         else {
@@ -302,6 +390,7 @@ impl State {
         let serving = self.phase.serving()?;
         if (EndOffset(0)..=serving.log.log_end()).contains(&end) {
             serving.mirrored.complete_ms = Some(now.wall_ms);
+            serving.mirrored.is_first_copy = false;
         }
         let limit = serving.high_watermark();
         let start = start.min(limit.next());
@@ -315,6 +404,22 @@ impl State {
         }
         Ok(())
     }
+}
+
+/// Copies the log's newest records to a file, if it has any.
+fn save_tail(log: &Log, now: Now) -> Result<Option<KeptRecords>, MirrorError> {
+    let bases = log.closed_segments().map(|segment| segment.base);
+    let active = log.last_segment().filter(|(_, bytes)| *bytes > 0).map(|(base, _)| Offset(base));
+    let last_base = bases.chain(active).last().filter(|_| log.size_bytes() > SAVED_LOG_BYTES_MAX);
+    let from = last_base.unwrap_or(Offset(0)).max(log.log_start());
+    if !log.log_end().covers(from) {
+        return Ok(None);
+    }
+    log.keep_aside(from, now.wall_ms).map(Some).map_err(|error| {
+        MirrorError::Failed(format!(
+            "The source starts beyond our records, which cannot be saved: {error}."
+        ))
+    })
 }
 
 fn retry(error: impl std::error::Error) -> MirrorError {

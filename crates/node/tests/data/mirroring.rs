@@ -23,6 +23,7 @@ use headwater_protocol::messages::offset_for_leader_epoch::{
 };
 use headwater_protocol::records::{
     BatchBuilder, BatchOptions, NewRecord, ProducerStamp, ReceivedBatches, TimestampType,
+    ValidBatch,
 };
 use headwater_protocol::wire::Records;
 use headwater_types::{
@@ -133,7 +134,7 @@ pub(super) fn answer(batches: &[Bytes]) -> MirrorFetchData {
         records: Bytes::from(batches.concat()),
         source_start: Offset(-1),
         source_end: EndOffset(-1),
-        fills_gap: false,
+        is_risk_recorded: false,
     }
 }
 
@@ -232,9 +233,10 @@ fn placeholders_fill_the_gaps() {
     let mut broker = mirroring(&[]);
     assert_eq!(copy(&mut broker, answer(&[plain(2, 3, "a"), plain(6, 5, "b")])), Ok(7));
     let behind = MirrorFetchData { source_end: EndOffset(10), ..answer(&[]) };
-    assert_eq!(copy(&mut broker, behind.clone()), Ok(7));
-    assert_eq!(copy(&mut broker, MirrorFetchData { fills_gap: true, ..behind }), Ok(10));
-    let expected = [(0, 1, 3, 0), (2, 2, 3, 1), (3, 5, 3, 0), (6, 6, 5, 1), (7, 9, 5, 0)];
+    assert_eq!(copy(&mut broker, behind), Ok(7), "a gap is filled only up to a batch");
+    let last = ValidBatch::placeholder(Offset(7), Offset(9), LeaderEpoch(5)).unwrap();
+    assert_eq!(copy(&mut broker, answer(&[last.into_bytes()])), Ok(10));
+    let expected = [(0, 1, 0, 0), (2, 2, 3, 1), (3, 5, 3, 0), (6, 6, 5, 1), (7, 9, 5, 0)];
     assert_eq!(outline(&mut broker), expected);
     let gaps = [3, 6, 7, 9].map(|from| partition(&broker).is_mirror_gap(EndOffset(from)));
     assert_eq!(gaps, [false, false, true, true]);
@@ -279,7 +281,7 @@ fn each_old_message_becomes_one_batch() {
 }
 
 #[test]
-fn the_copy_follows_the_start_of_the_source_until_records_expire_unread() {
+fn the_copy_follows_the_start_of_the_source_and_skips_only_when_told() {
     let mut broker = mirroring(&[]);
     let starting = |start, batches: &[Bytes]| MirrorFetchData {
         source_start: Offset(start),
@@ -290,10 +292,86 @@ fn the_copy_follows_the_start_of_the_source_until_records_expire_unread() {
     let at = position(&mut broker);
     assert_eq!((at.log_start, at.high_watermark), (Offset(11), EndOffset(14)));
     assert_eq!(copy(&mut broker, starting(13, &[])), Ok(14));
-    let reason = failure(&mut broker, starting(20, &[]));
-    assert_eq!(reason, "The offsets 14 to 19 expired at the source before they were copied.");
+    assert_eq!(copy(&mut broker, starting(20, &[])), Err(MirrorError::Expired(Offset(20))));
     let at = position(&mut broker);
     assert_eq!((at.log_start, at.log_end), (Offset(13), EndOffset(14)));
+    assert_eq!(skip(&mut broker, 20, false), Ok(None));
+    assert_eq!(copy(&mut broker, starting(20, &[plain(20, 4, "e")])), Ok(21));
+    broker.kill_and_restart();
+    assert_eq!(position(&mut broker).log_start, Offset(20));
+    assert_eq!(stored(&mut broker, 20), plain(20, 4, "e"));
+}
+
+/// Restarts the log at `start`, and returns the end of the saved records.
+pub(super) fn skip(
+    broker: &mut Broker,
+    start: i64,
+    saves_tail: bool,
+) -> Result<Option<i64>, MirrorError> {
+    let (at, mut out) = (position(broker), Outbox::new());
+    let kept =
+        partition(broker).skip_mirrored(&at, Offset(start), saves_tail, broker.now, &mut out);
+    out.deliver_to(broker);
+    kept.map(|kept| kept.map(|kept| kept.end.0))
+}
+
+#[test]
+fn records_that_expire_before_the_first_batch_are_missed_too() {
+    let mut broker = mirroring(&[]);
+    let starting = |start| MirrorFetchData { source_start: Offset(start), ..answer(&[]) };
+    assert_eq!(copy(&mut broker, starting(0)), Ok(0));
+    assert_eq!(copy(&mut broker, starting(5)), Err(MirrorError::Expired(Offset(5))));
+}
+
+#[test]
+fn a_skip_ends_open_transactions_and_can_save_the_tail() {
+    let mut broker = mirroring(&[]);
+    copy(&mut broker, open_transaction()).unwrap();
+    assert_eq!(skip(&mut broker, 2, true), Ok(None), "nothing is missed");
+    assert_eq!(skip(&mut broker, 9, true), Ok(Some(2)));
+    assert_eq!(copy(&mut broker, answer(&[plain(9, 3, "c")])), Ok(10));
+    assert_eq!(position(&mut broker).last_stable, EndOffset(10));
+}
+
+#[test]
+fn a_follower_restarts_its_log_after_a_skip() {
+    let mut broker = replicated();
+    copy(&mut broker, answer(&[plain(0, 3, "ab")])).unwrap();
+    skip(&mut broker, 9, false).unwrap();
+    let mut request = FetchRequest { max_wait_ms: 0, ..leader::fetch(&broker, 2, leader::all(2)) };
+    let asked = &mut request.topics[0].partitions[0];
+    asked.current_leader_epoch = position(&mut broker).leader_epoch.0;
+    asked.last_fetched_epoch = 3;
+    let response = broker.request(18, &request);
+    let data = partitions(&response)[0];
+    assert_eq!((data.error_code, data.log_start_offset), (ErrorCode::OffsetOutOfRange.code(), 9));
+}
+
+#[test]
+fn without_epochs_the_last_batch_shows_a_divergence() {
+    for (policy, is_gone_equal) in [("delete", false), ("compact", true)] {
+        let mut broker = mirroring(&[("cleanup.policy", policy)]);
+        copy(&mut broker, answer(&[old_message(0, b'a'), old_message(1, b'b')])).unwrap();
+        let at = position(&mut broker);
+        let check = |records| partition(&broker).has_mirrored_end(&at, records).unwrap();
+        assert_eq!(check(old_message(1, b'b')), Some(true));
+        assert_eq!(check(old_message(1, b'x')), Some(false));
+        assert_eq!(check(old_message(2, b'c')), Some(is_gone_equal));
+        assert_eq!(check(Bytes::new()), None);
+    }
+}
+
+#[test]
+fn a_short_retention_of_tombstones_has_no_grace_after_the_first_copy() {
+    let mut broker = mirroring(&[("cleanup.policy", "compact"), ("delete.retention.ms", "1000")]);
+    assert_eq!(copy(&mut broker, answer(&[plain(0, 3, "a")])), Ok(1));
+    broker.advance_time(2_000);
+    let last = MirrorFetchData { source_end: EndOffset(3), ..answer(&[plain(2, 3, "b")]) };
+    assert_eq!(copy(&mut broker, last.clone()), Err(MirrorError::MayMissTombstones));
+    assert_eq!(copy(&mut broker, MirrorFetchData { is_risk_recorded: true, ..last }), Ok(3));
+    broker.advance_time(2_000);
+    let late = MirrorFetchData { is_risk_recorded: true, ..answer(&[plain(4, 3, "c")]) };
+    assert!(failure(&mut broker, late).contains("may have missed tombstones"));
 }
 
 #[test]

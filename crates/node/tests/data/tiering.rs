@@ -404,8 +404,12 @@ fn a_mirror_leaves_deletions_to_its_uploader() {
     let at = partition(&broker).mirror_position(broker.now, &mut headwater_node::Outbox::new());
     assert_eq!(at.map(|at| at.log_start), Some(Offset(5)), "its records are not deleted");
     let jump = mirroring::copy(&mut broker, answer(&[], 9));
-    assert!(matches!(jump, Err(MirrorError::Failed(_))), "{jump:?}");
+    assert_eq!(jump, Err(MirrorError::Expired(Offset(9))));
+    let jump = mirroring::skip(&mut broker, 9, false);
+    assert!(matches!(jump, Err(MirrorError::Retry(_))), "the remote tier goes first: {jump:?}");
+    let local = partition(&broker).tier_local_state(&lead).expect("it leads");
+    assert_eq!((local.end.0, local.requested_start), (7, Offset(7)));
     reelect(&mut broker);
-    let jump = mirroring::copy(&mut broker, answer(&[], 9));
+    let jump = mirroring::skip(&mut broker, 9, false);
     assert!(matches!(jump, Err(MirrorError::Retry(_))), "{jump:?}");
 }

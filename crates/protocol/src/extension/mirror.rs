@@ -81,9 +81,9 @@ pub mod finding {
     pub const UNSUPPORTED: &str = "unsupported";
     /// A SCRAM user of the source is missing here.
     pub const MISSING_USER: &str = "missing-user";
-    /// A group has members at the source and offsets in the topic in `subject`.
+    /// A group has members at the source, and uses the topic in `subject`.
     pub const ACTIVE_GROUP: &str = "active-group";
-    /// The group in `subject` has had members here, so its offsets are not copied.
+    /// The group in `subject` is used here, so some of its offsets are not copied.
     pub const LOCAL_GROUP: &str = "local-group";
     /// The topic in `subject` is still written to at the source.
     pub const ACTIVE_PRODUCER: &str = "active-producer";
@@ -91,6 +91,10 @@ pub mod finding {
     pub const OPEN_TRANSACTION: &str = "open-transaction";
     /// The topic in `subject` has grown at the source since its stop.
     pub const FORGOTTEN_PRODUCER: &str = "forgotten-producer";
+    /// A group reads the topic in `subject` at the source after its stop.
+    pub const FORGOTTEN_CONSUMER: &str = "forgotten-consumer";
+    /// The source deleted records of the topic in `subject` before they were copied.
+    pub const MISSED_RECORDS: &str = "missed-records";
     /// An ACL in this cluster denies all writes to the topic in `subject`.
     pub const DENIED_WRITES: &str = "denied-writes";
     /// The clusters differ. The message names both values, so that another difference has another id.

@@ -8,8 +8,11 @@ mod responses;
 #[cfg(test)]
 mod tests;
 
-use crate::epochs::needed_epoch;
+use crate::epochs::{EPOCH_HEADROOM, needed_epoch};
+use crate::missed::{Missed, PARTITIONS_PER_COMMAND_MAX};
+use bytes::Bytes;
 use headwater_client::Cluster;
+use headwater_consumer::internal::Session;
 use headwater_metadata::extension::{MirrorChange, MirrorTopic};
 use headwater_node::internal::{MirrorError, MirrorFetchData, MirrorPosition};
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
@@ -17,12 +20,12 @@ use headwater_protocol::messages::list_offsets::{ListOffsetsRequest, ListOffsets
 use headwater_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
-use headwater_protocol::wire::Str;
 use headwater_types::{
-    BrokerId, EndOffset, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, TopicPartition,
+    BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a fetch waits for records. This also bounds how long a change to the fetched partitions takes to apply.
@@ -36,12 +39,14 @@ const BACKOFF_MS_FIRST: u64 = 50;
 const BACKOFF_MS_MAX: u64 = 5_000;
 /// After this many consecutive errors, the problem is reported to the operator.
 const QUIET_ERRORS_MAX: u32 = 5;
-/// How many consecutive responses from the source must show a missing topic, a truncation, an offset gap or a stale
-/// epoch before the fetcher acts on it.
+/// How many consecutive responses from the source must show a missing topic, a truncation or a stale epoch
+/// before the fetcher acts on it.
 const CONFIRMATIONS: u32 = 3;
 /// A topic counts as deleted only after it has been missing from the source for this long and in `CONFIRMATIONS`
 /// responses, because a source broker's metadata may lag.
 const MISSING_MS_MIN: u64 = 5_000;
+/// How long a partition is fetched from a preferred read replica before its leader is asked again.
+const READ_REPLICA_MS: u64 = 10_000;
 /// The maximum number of partitions that one command to the controller changes, unless a single topic has more.
 const CHANGED_PARTITIONS_MAX: usize = 5_000;
 
@@ -54,6 +59,22 @@ pub(super) trait Logs {
         at: &MirrorPosition,
         fetched: MirrorFetchData,
     ) -> Result<MirrorPosition, MirrorError>;
+    /// Deletes all local records, and restarts the log at the source's `start`. `is_confirmed` says that the source is
+    /// known to have had those records.
+    fn skip(
+        &mut self,
+        key: TopicPartition,
+        at: &MirrorPosition,
+        start: Offset,
+        is_confirmed: bool,
+    ) -> Result<(), MirrorError>;
+    /// Whether the source's `records` for our last offset equal our last batch. `None` if they have no such batch.
+    fn has_end(
+        &self,
+        key: TopicPartition,
+        at: &MirrorPosition,
+        records: Bytes,
+    ) -> Result<Option<bool>, MirrorError>;
     /// Whether all local batches from offset `from` on are placeholders, which are empty batches that fill the source's
     /// offset gaps.
     fn is_gap(&self, key: TopicPartition, from: EndOffset) -> bool;
@@ -97,6 +118,9 @@ pub(super) enum CallResponse {
 /// An in-flight call, with each partition's log position and source leader at the time it was sent.
 pub(super) struct InFlightCall {
     kind: CallKind,
+    broker: BrokerId,
+    /// Whether the call is an incremental fetch, whose response leaves out unchanged partitions.
+    is_incremental: bool,
     partitions: BTreeMap<TopicPartition, (MirrorPosition, Leader)>,
 }
 
@@ -105,10 +129,8 @@ pub(super) struct InFlightCall {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CallKind {
     Records,
-    /// A fetch of only those partitions whose source log seems to end in an offset gap.
-    GapCheck,
-    /// Like `GapCheck`, for this partition alone.
-    GapCheckOf(TopicPartition),
+    /// A fetch of the last offset that we have, to compare its batch with ours.
+    LastBatch,
     EpochEnd,
     Range,
 }
@@ -121,7 +143,7 @@ struct Leader {
 }
 
 struct Topic {
-    name: Str,
+    name: Arc<str>,
     source_id: TopicId,
     partition_count: usize,
     /// How many consecutive Metadata responses lacked the topic or some of its partitions, and since when.
@@ -130,15 +152,33 @@ struct Topic {
     failure: Option<String>,
 }
 
-/// Evidence of an offset gap: the source has no batch between the local log end offset and the source's log end offset.
-#[derive(Clone, Copy)]
-struct Gap {
-    from: EndOffset,
-    to: EndOffset,
-    confirmations: u32,
-    /// Whether the gap is checked with a Fetch request for this partition alone. Set once a shared gap check has
-    /// returned old batches for it.
-    is_alone: bool,
+/// The progress of checking that the source's current leader has the records of the local log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Validation {
+    #[default]
+    Due,
+    /// The leader must tell where our last epoch ends.
+    ByEpoch,
+    /// The leader has no epoch for our last batch, so the batch itself must be compared.
+    ByLastBatch,
+    /// The check has passed, or each fetch carries it out.
+    Done,
+}
+
+/// A partition's offsets at the source.
+#[derive(Clone, Copy, Debug)]
+struct SourceOffsets {
+    start: Offset,
+    end: EndOffset,
+}
+
+/// The fetch session with one broker of the source (KIP-227).
+#[derive(Default)]
+struct SourceSession {
+    requests: Session,
+    /// The offsets that the broker last reported in this session. They still hold for a partition that a response
+    /// leaves out.
+    reported: BTreeMap<TopicPartition, SourceOffsets>,
 }
 
 #[derive(Default)]
@@ -152,16 +192,19 @@ struct Partition {
     errors: u32,
     problem: Option<String>,
     last_fetch_ms: u64,
-    /// The sequence numbers of the last request that included this partition, and of the last one that returned records
-    /// for it. They are used to serve partitions fairly.
+    /// The sequence number of the last request that included this partition.
     requested_seq: u64,
-    served_seq: u64,
+    /// The follower that the source's leader prefers for our fetches (KIP-392), and when that preference expires.
+    read_replica: Option<(BrokerId, u64)>,
     /// The local log end offsets before the last two appends, the older one first. While catching up, fetching pauses
     /// until the high watermark reaches the older one.
     earlier_ends: [EndOffset; 2],
     source_end: EndOffset,
-    /// Whether OffsetForLeaderEpoch has confirmed that the local log matches that of the current source leader.
-    is_validated: bool,
+    validation: Validation,
+    /// Whether the source's leader has dropped its epochs, as Kafka does when `message.format.version` is lowered.
+    lacks_epochs: bool,
+    /// Whether the source has accepted a fetch at the local log's end in this local leader epoch.
+    is_confirmed: bool,
     /// How many times this leader has rejected the epoch from the source's metadata with FENCED_LEADER_EPOCH.
     fenced_errors: u32,
     /// While the local log ends at this offset, requests omit its last leader epoch. That epoch is unreliable, because
@@ -171,7 +214,12 @@ struct Partition {
     /// How many consecutive responses showed the local log ending beyond the source's log, which suggests that the
     /// source was truncated.
     truncation_confirmations: u32,
-    gap: Option<Gap>,
+    /// A loss that is not yet stored in this cluster's metadata. The partition waits for that.
+    missed: Option<Missed>,
+    /// The source's log start, once the missed range before it is stored.
+    skip_to: Option<Offset>,
+    /// Whether [`Missed::Tombstones`] is stored.
+    is_risk_recorded: bool,
     /// The value to which the local leader epoch must be raised. Like `failure`, it is not yet recorded in this
     /// cluster's metadata.
     needed_epoch: Option<LeaderEpoch>,
@@ -182,8 +230,35 @@ impl Partition {
     /// Resets the state that a leader change in either cluster invalidates.
     fn reset(&mut self) {
         (self.not_before_ms, self.truncation_confirmations, self.fenced_errors) = (0, 0, 0);
-        (self.is_validated, self.is_out_of_range) = (false, false);
-        (self.unsure_epoch_at, self.gap) = (None, None);
+        (self.validation, self.is_out_of_range) = (Validation::Due, false);
+        (self.unsure_epoch_at, self.read_replica) = (None, None);
+        (self.missed, self.skip_to) = (None, None);
+    }
+
+    /// The broker of the source that gets this partition's next request.
+    fn broker(&self) -> Option<BrokerId> {
+        let leader = self.leader?.id;
+        Some(self.read_replica.map_or(leader, |(replica, _)| replica))
+    }
+
+    /// Handles an error from the local log.
+    fn handle_log_error(&mut self, error: MirrorError, at: &MirrorPosition, now_ms: u64) {
+        match error {
+            MirrorError::Stale => self.not_before_ms = now_ms + WAIT_MS_MIN,
+            MirrorError::NeedsEpoch(epoch) => {
+                let needed = LeaderEpoch(epoch.0.saturating_add(EPOCH_HEADROOM));
+                self.needed_epoch = self.needed_epoch.max(Some(needed));
+                self.back_off(format!("our leader epoch is still below {epoch}"), now_ms);
+            }
+            MirrorError::Expired(start) => {
+                self.missed = Some(Missed::Range { first: at.log_end.next(), start });
+            }
+            MirrorError::MayMissTombstones => self.missed = Some(Missed::Tombstones),
+            MirrorError::Retry(reason) => {
+                self.back_off(format!("its records cannot be appended: {reason}"), now_ms);
+            }
+            MirrorError::Failed(reason) => self.failure = Some(reason),
+        }
     }
 
     fn back_off(&mut self, problem: String, now_ms: u64) {
@@ -202,11 +277,12 @@ impl Partition {
             self.errors = self.errors.max(QUIET_ERRORS_MAX);
         }
         if known == Some(ErrorCode::FencedLeaderEpoch) {
-            (self.fenced_errors, self.is_validated) = (self.fenced_errors.saturating_add(1), false);
+            self.fenced_errors = self.fenced_errors.saturating_add(1);
+            self.validation = Validation::Due;
         }
         let name = known.map_or_else(|| format!("error {code}"), |known| known.name().to_owned());
         self.back_off(format!("the source answers {name}"), now_ms);
-        (self.awaits_metadata, self.gap) = (true, None);
+        (self.awaits_metadata, self.read_replica) = (true, None);
     }
 }
 
@@ -216,6 +292,7 @@ pub(super) struct Fetcher {
     by_name: BTreeMap<String, TopicId>,
     by_source_id: BTreeMap<TopicId, TopicId>,
     partitions: BTreeMap<TopicPartition, Partition>,
+    sessions: BTreeMap<BrokerId, SourceSession>,
     /// The sequence number of the last call.
     call_seq: u64,
     /// Whether a connection has failed since the last metadata refresh.
@@ -228,12 +305,13 @@ impl Fetcher {
     pub fn assign(&mut self, assigned: Vec<AssignedTopic>, now_ms: u64) -> bool {
         let mut old = std::mem::take(self);
         (self.call_seq, self.is_metadata_suspect) = (old.call_seq, old.is_metadata_suspect);
+        self.sessions = old.sessions;
         let mut has_new = false;
         for AssignedTopic { id, name, source_id, partition_count, led } in assigned {
             let known = old.topics.remove(&id);
             let (missing, failure) = known.map_or((None, None), |one| (one.missing, one.failure));
             let topic = Topic {
-                name: Str::from(name.as_str()),
+                name: Arc::from(name.as_str()),
                 source_id,
                 partition_count,
                 missing,
@@ -250,7 +328,7 @@ impl Fetcher {
                     .unwrap_or_else(|| Partition { last_fetch_ms: now_ms, ..Partition::default() });
                 if state.our_epoch != our_epoch {
                     state.our_epoch = our_epoch;
-                    state.earlier_ends = [EndOffset(0); 2];
+                    (state.earlier_ends, state.is_confirmed) = ([EndOffset(0); 2], false);
                     state.reset();
                 }
                 self.partitions.insert(key, state);
@@ -268,10 +346,11 @@ impl Fetcher {
         self.by_name.iter().map(|(name, id)| (*id, name.clone())).unzip()
     }
 
-    pub fn leaders(&self) -> BTreeSet<BrokerId> {
-        let mut leaders = BTreeSet::new();
-        leaders.extend(self.partitions.values().filter_map(|one| Some(one.leader?.id)));
-        leaders
+    /// The source's brokers that get requests.
+    pub fn brokers(&self) -> BTreeSet<BrokerId> {
+        let mut brokers = BTreeSet::new();
+        brokers.extend(self.partitions.values().filter_map(Partition::broker));
+        brokers
     }
 
     pub fn needs_metadata(&self) -> bool {
@@ -279,9 +358,19 @@ impl Fetcher {
             || self.partitions.values().any(|one| one.leader.is_none() || one.awaits_metadata)
     }
 
-    /// Requests a metadata refresh after a connection has failed, because its broker may no longer lead.
-    pub fn request_metadata_update(&mut self) {
+    /// Handles a failed connection. Its broker may no longer lead, or may have restarted with a shorter log.
+    pub fn handle_disconnect(&mut self, broker: BrokerId, now_ms: u64) {
         self.is_metadata_suspect = true;
+        if let Some(session) = self.sessions.get_mut(&broker) {
+            session.requests.handle_error(None);
+        }
+        for state in self.partitions.values_mut().filter(|one| one.broker() == Some(broker)) {
+            state.validation = Validation::Due;
+            if state.read_replica.take().is_some() {
+                let problem = format!("its preferred read replica {broker} cannot be reached");
+                state.back_off(problem, now_ms);
+            }
+        }
     }
 
     /// The oldest of the partitions' last successful fetch times, or `None` if no partition is assigned.
@@ -385,6 +474,22 @@ impl Fetcher {
             }
         }
         (!epochs.is_empty()).then_some(MirrorChange::RaiseEpochs(epochs))
+    }
+
+    /// The losses that must be stored in the local cluster's metadata, as many as fit one command.
+    pub fn missed(&self) -> Vec<(TopicPartition, Missed)> {
+        let all = self.partitions.iter().filter_map(|(key, state)| Some((*key, state.missed?)));
+        all.take(PARTITIONS_PER_COMMAND_MAX).collect()
+    }
+
+    /// Lets a partition continue, because its loss is stored.
+    pub fn missed_stored(&mut self, key: TopicPartition, missed: Missed) {
+        let Some(state) = self.partitions.get_mut(&key) else { return };
+        match state.missed.take_if(|pending| *pending == missed) {
+            Some(Missed::Range { start, .. }) => state.skip_to = Some(start),
+            Some(Missed::Tombstones) => state.is_risk_recorded = true,
+            None => {}
+        }
     }
 
     /// Clears a pending mirroring failure once it is stored in the local cluster's metadata. Storing it removes the

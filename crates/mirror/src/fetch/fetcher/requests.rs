@@ -2,17 +2,21 @@
 
 use super::{
     BACKOFF_MS_FIRST, CONFIRMATIONS, Call, CallKind, Fetcher, InFlightCall, Leader, Logs, Next,
-    Partition, Topic, WAIT_MS_MAX, WAIT_MS_MIN,
+    Partition, Topic, Validation, WAIT_MS_MAX, WAIT_MS_MIN,
 };
+use headwater_consumer::internal::{FetchParams, Session};
 use headwater_node::internal::MirrorPosition;
-use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 use headwater_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 const RESPONSE_BYTES_MAX: i32 = 16 << 20;
 /// The bounds on a partition's fetch size, which is otherwise `RESPONSE_BYTES_MAX` divided by the number of fetched
@@ -24,6 +28,8 @@ const LAST_EPOCH_FROM: i16 = 12;
 const NAMES_UNTIL: i16 = 12;
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
+/// The session epoch of a fetch without a session.
+const NO_SESSION_EPOCH: i32 = -1;
 /// The special ListOffsets timestamps for the earliest and the latest offset.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
@@ -37,15 +43,14 @@ struct ReadyPartition {
     current_epoch: LeaderEpoch,
     last_epoch: LeaderEpoch,
     requested_seq: u64,
-    served_seq: u64,
 }
 
 impl Fetcher {
-    /// Chooses the next request to a source leader whose highest Fetch version is `version`. A fetch requests at most
+    /// Chooses the next request to a source broker whose highest Fetch version is `version`. A fetch requests at most
     /// `bytes_max`.
     pub fn next_call(
         &mut self,
-        leader: BrokerId,
+        broker: BrokerId,
         version: i16,
         bytes_max: i32,
         logs: &mut impl Logs,
@@ -53,8 +58,10 @@ impl Fetcher {
     ) -> Next {
         let (mut ready, mut wait_ms) = (Vec::new(), WAIT_MS_MAX);
         for (&key, state) in &mut self.partitions {
-            let Some(leader) = state.leader.filter(|own| own.id == leader) else { continue };
-            if state.failure.is_some() || state.awaits_metadata {
+            let Some(leader) = state.leader.filter(|_| state.broker() == Some(broker)) else {
+                continue;
+            };
+            if state.failure.is_some() || state.missed.is_some() || state.awaits_metadata {
                 continue;
             }
             match state.ready(key, leader, version, logs, now_ms) {
@@ -83,17 +90,13 @@ impl Fetcher {
                 earliest: self.offsets_request(&ready, EARLIEST),
                 latest: self.offsets_request(&ready, LATEST),
             },
-            // A gap check of one partition ignores `bytes_max`. With a small limit, an already copied batch could fill
-            // the response and hide a new batch after it.
-            CallKind::GapCheckOf(_) => self.fetch(&ready, version, RESPONSE_BYTES_MAX, wait_ms),
-            CallKind::Records | CallKind::GapCheck => {
-                // The source fills the response in order, so the partitions that it has just served go last.
-                ready.sort_by_key(|one| one.served_seq);
-                self.fetch(&ready, version, bytes_max, wait_ms)
+            CallKind::Records | CallKind::LastBatch => {
+                self.fetch(broker, kind, &ready, version, bytes_max, wait_ms)
             }
         };
+        let is_incremental = matches!(&call, Call::Fetch(request, _) if request.session_epoch > 0);
         let partitions = ready.iter().map(|one| (one.key, (one.at, one.leader))).collect();
-        Next::Send(call, InFlightCall { kind, partitions })
+        Next::Send(call, InFlightCall { kind, broker, is_incremental, partitions })
     }
 
     /// Groups consecutive partitions by topic.
@@ -105,30 +108,53 @@ impl Fetcher {
         runs.filter_map(move |run| Some((self.topics.get(&run.first()?.key.topic)?, run)))
     }
 
-    fn fetch(&self, ready: &[ReadyPartition], version: i16, bytes_max: i32, wait_ms: u64) -> Call {
-        let lacks_ids = self.by_topic(ready).any(|(topic, _)| topic.source_id.is_zero());
+    fn fetch(
+        &mut self,
+        broker: BrokerId,
+        kind: CallKind,
+        ready: &[ReadyPartition],
+        version: i16,
+        bytes_max: i32,
+        wait_ms: u64,
+    ) -> Call {
+        let lacks_ids = self.topics.values().any(|topic| topic.source_id.is_zero());
         let version = if lacks_ids { version.min(NAMES_UNTIL) } else { version };
         let share = RESPONSE_BYTES_MAX / i32::try_from(ready.len().max(1)).unwrap_or(i32::MAX);
-        let partition = |one: &ReadyPartition| FetchPartition {
-            partition: one.key.partition.0,
-            current_leader_epoch: one.current_epoch.0,
-            fetch_offset: one.at.log_end.0,
-            last_fetched_epoch: if version >= LAST_EPOCH_FROM { one.last_epoch.0 } else { -1 },
-            partition_max_bytes: share.clamp(PARTITION_BYTES_MIN, PARTITION_BYTES_MAX),
-            ..FetchPartition::default()
+        let is_check = kind == CallKind::LastBatch;
+        let sends_epoch = version >= LAST_EPOCH_FROM && !is_check;
+        let mut params = BTreeMap::new();
+        for (topic, run) in self.by_topic(ready) {
+            params.extend(run.iter().map(|one| {
+                let params = FetchParams {
+                    topic_id: topic.source_id,
+                    offset: one.at.log_end.0 - i64::from(is_check),
+                    leader_epoch: one.current_epoch.0,
+                    last_epoch: if sends_epoch { one.last_epoch.0 } else { -1 },
+                    bytes_max: share.clamp(PARTITION_BYTES_MIN, PARTITION_BYTES_MAX),
+                    generation: 0,
+                    from_follower: false,
+                };
+                let (topic, partition) = (Arc::clone(&topic.name), one.key.partition.0);
+                (headwater_consumer::TopicPartition { topic, partition }, params)
+            }));
+        }
+        let mut listed = if is_check {
+            Session::default().request(params)
+        } else {
+            self.sessions.entry(broker).or_default().requests.request(params)
         };
-        let topics = self.by_topic(ready).map(|(topic, run)| FetchTopic {
-            topic: topic.name.clone(),
-            topic_id: topic.source_id,
-            partitions: run.iter().map(partition).collect(),
-            ..FetchTopic::default()
-        });
-        // The default field values make this a consumer's fetch, with no fetch session and with `read_uncommitted`.
+        if is_check {
+            listed.session_epoch = NO_SESSION_EPOCH;
+        }
+        // The default field values make this a consumer's fetch with `read_uncommitted`.
         let request = FetchRequest {
             max_wait_ms: i32::try_from(wait_ms.max(WAIT_MS_MIN)).unwrap_or(0),
             min_bytes: 1,
             max_bytes: bytes_max.min(RESPONSE_BYTES_MAX),
-            topics: topics.collect(),
+            session_id: listed.session_id,
+            session_epoch: listed.session_epoch,
+            topics: listed.topics,
+            forgotten_topics_data: listed.forgotten,
             ..FetchRequest::default()
         };
         Call::Fetch(Box::new(request), version)
@@ -138,11 +164,11 @@ impl Fetcher {
         let partition = |one: &ReadyPartition| OffsetForLeaderPartition {
             partition: one.key.partition.0,
             current_leader_epoch: one.current_epoch.0,
-            leader_epoch: one.last_epoch.0,
+            leader_epoch: one.at.latest_epoch.0,
             ..OffsetForLeaderPartition::default()
         };
         let topics = self.by_topic(ready).map(|(topic, run)| OffsetForLeaderTopic {
-            topic: topic.name.clone(),
+            topic: Str::from(&*topic.name),
             partitions: run.iter().map(partition).collect(),
             ..OffsetForLeaderTopic::default()
         });
@@ -158,7 +184,7 @@ impl Fetcher {
             ..ListOffsetsPartition::default()
         };
         let topics = self.by_topic(ready).map(|(topic, run)| ListOffsetsTopic {
-            name: topic.name.clone(),
+            name: Str::from(&*topic.name),
             partitions: run.iter().map(partition).collect(),
             ..ListOffsetsTopic::default()
         });
@@ -184,6 +210,13 @@ impl Partition {
             self.not_before_ms = now_ms + BACKOFF_MS_FIRST;
             return None;
         };
+        if let Some(start) = self.skip_to {
+            match logs.skip(key, &at, start, self.is_confirmed) {
+                Ok(()) => (self.skip_to, self.errors, self.problem) = (None, 0, None),
+                Err(error) => self.handle_log_error(error, &at, now_ms),
+            }
+            return None;
+        }
         // Backpressure while catching up: wait until our high watermark is at most two appends behind, so that our disk
         // and followers keep up.
         let [older_end, _] = self.earlier_ends;
@@ -192,31 +225,41 @@ impl Partition {
             return None;
         }
         let is_unsure = self.unsure_epoch_at == Some(at.log_end);
-        let last_epoch = if is_unsure { LeaderEpoch::NONE } else { at.latest_epoch };
-        // A log without a leader epoch needs no validation against the source.
-        self.is_validated |= last_epoch == LeaderEpoch::NONE;
-        self.gap = self.gap.filter(|gap| gap.from == at.log_end);
-        let kind = match self.gap {
-            _ if self.is_out_of_range => CallKind::Range,
-            _ if version < LAST_EPOCH_FROM && !self.is_validated => CallKind::EpochEnd,
-            Some(gap) if gap.is_alone => CallKind::GapCheckOf(key),
-            Some(_) => CallKind::GapCheck,
-            None => CallKind::Records,
+        let omits_epoch = is_unsure || self.lacks_epochs;
+        let last_epoch = if omits_epoch { LeaderEpoch::NONE } else { at.latest_epoch };
+        let is_empty = at.log_start.as_end() == at.log_end;
+        self.validation = match self.validation {
+            _ if is_unsure => Validation::Done,
+            Validation::Due | Validation::ByEpoch if at.latest_epoch == LeaderEpoch::NONE => {
+                Validation::ByLastBatch
+            }
+            Validation::Due if version < LAST_EPOCH_FROM || self.lacks_epochs => {
+                Validation::ByEpoch
+            }
+            Validation::Due => Validation::Done,
+            other => other,
         };
+        if is_empty && self.validation == Validation::ByLastBatch {
+            self.validation = Validation::Done;
+        }
+        let kind = match self.validation {
+            _ if self.is_out_of_range => CallKind::Range,
+            Validation::ByEpoch => CallKind::EpochEnd,
+            Validation::ByLastBatch => CallKind::LastBatch,
+            Validation::Due | Validation::Done => CallKind::Records,
+        };
+        // Only the leader's answers about epochs and offsets count.
+        let is_leader_due = |(_, until_ms): &mut (BrokerId, u64)| {
+            *until_ms <= now_ms || matches!(kind, CallKind::Range | CallKind::EpochEnd)
+        };
+        if self.read_replica.take_if(is_leader_due).is_some() {
+            return None;
+        }
         // Omit the current leader epoch if an old source keeps rejecting it. Before Kafka 2.4, Metadata returns a stale
         // epoch during a whole reassignment (KAFKA-9212).
         let is_stale = version < LAST_EPOCH_FROM && self.fenced_errors >= CONFIRMATIONS;
         let current_epoch = if is_stale { LeaderEpoch::NONE } else { leader.epoch };
-        let (asked_turn, served_turn) = (self.requested_seq, self.served_seq);
-        Some(ReadyPartition {
-            key,
-            at,
-            leader,
-            kind,
-            current_epoch,
-            last_epoch,
-            requested_seq: asked_turn,
-            served_seq: served_turn,
-        })
+        let requested_seq = self.requested_seq;
+        Some(ReadyPartition { key, at, leader, kind, current_epoch, last_epoch, requested_seq })
     }
 }

@@ -1,12 +1,11 @@
 //! Handles the source's responses: appends, backs off, requests a higher epoch, or fails a partition.
 
 use super::{
-    BACKOFF_MS_FIRST, CONFIRMATIONS, CallKind, CallResponse, Fetcher, Gap, InFlightCall, Logs,
-    Partition, QUIET_ERRORS_MAX, WAIT_MS_MAX, WAIT_MS_MIN,
+    BACKOFF_MS_FIRST, CONFIRMATIONS, CallKind, CallResponse, Fetcher, InFlightCall, Logs,
+    Partition, QUIET_ERRORS_MAX, READ_REPLICA_MS, SourceOffsets, Validation, WAIT_MS_MAX,
 };
-use crate::epochs::EPOCH_HEADROOM;
 use bytes::Bytes;
-use headwater_node::internal::{MirrorError, MirrorFetchData, MirrorPosition};
+use headwater_node::internal::{MirrorFetchData, MirrorPosition};
 use headwater_protocol::messages::fetch::{FetchResponse, PartitionData};
 use headwater_protocol::messages::list_offsets::ListOffsetsResponse;
 use headwater_protocol::messages::offset_for_leader_epoch::{
@@ -14,15 +13,17 @@ use headwater_protocol::messages::offset_for_leader_epoch::{
 };
 use headwater_protocol::wire::Records;
 use headwater_types::{
-    EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
+    BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The context for handling one partition of a response.
 struct PartitionHandler<'a, L> {
     key: TopicPartition,
     /// The log position that the request was built from.
     at: MirrorPosition,
+    /// Whether the response comes from a preferred read replica, not from the leader.
+    is_from_follower: bool,
     state: &'a mut Partition,
     logs: &'a mut L,
     now_ms: u64,
@@ -32,7 +33,7 @@ struct PartitionHandler<'a, L> {
 #[derive(Clone, Copy)]
 struct FetchSummary {
     kind: CallKind,
-    call_seq: u64,
+    broker: BrokerId,
     bytes: usize,
     is_throttled: bool,
 }
@@ -86,7 +87,8 @@ impl Fetcher {
         let (&(at, leader), state) =
             (requested.partitions.get(&key)?, self.partitions.get_mut(&key)?);
         let is_current = state.leader == Some(leader) && state.failure.is_none();
-        is_current.then_some(PartitionHandler { key, at, state, logs, now_ms })
+        let is_from_follower = requested.broker != leader.id;
+        is_current.then_some(PartitionHandler { key, at, is_from_follower, state, logs, now_ms })
     }
 
     fn handle_fetch(
@@ -96,8 +98,21 @@ impl Fetcher {
         logs: &mut impl Logs,
         now_ms: u64,
     ) -> usize {
-        if response.error_code != ErrorCode::None.code() {
-            for key in requested.partitions.keys() {
+        let InFlightCall { kind, broker, is_incremental, .. } = *requested;
+        let error = ErrorCode::from_code(response.error_code);
+        let mut reported = BTreeMap::new();
+        if let Some(session) = self.sessions.get_mut(&broker).filter(|_| kind == CallKind::Records)
+        {
+            match error {
+                Some(ErrorCode::None) => session.requests.handle_response(response.session_id),
+                _ => session.requests.handle_error(error),
+            }
+            reported = std::mem::take(&mut session.reported);
+            reported.retain(|key, _| is_incremental && requested.partitions.contains_key(key));
+        }
+        if error != Some(ErrorCode::None) {
+            // A lost session is no problem: the next fetch is a full one.
+            for key in requested.partitions.keys().filter(|_| !is_incremental) {
                 if let Some(one) = self.handler_for(requested, *key, logs, now_ms) {
                     one.state.handle_error(response.error_code, now_ms);
                 }
@@ -107,8 +122,8 @@ impl Fetcher {
         let all = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes = all.filter_map(|data| data.records.as_ref()).map(Records::length).sum();
         let is_throttled = response.throttle_time_ms > 0;
-        let summary =
-            FetchSummary { kind: requested.kind, call_seq: self.call_seq, bytes, is_throttled };
+        let summary = FetchSummary { kind, broker, bytes, is_throttled };
+        let mut listed = BTreeSet::new();
         for topic in response.responses {
             let id = if topic.topic_id.is_zero() {
                 self.by_name.get(&*topic.topic)
@@ -117,12 +132,33 @@ impl Fetcher {
             };
             let Some(&id) = id else { continue };
             for data in topic.partitions {
-                if let Some(mut one) =
-                    self.handler_for(requested, key(id, data.partition_index), logs, now_ms)
-                {
+                let key = key(id, data.partition_index);
+                listed.insert(key);
+                match offsets_of(&data) {
+                    Some(offsets) => reported.insert(key, offsets),
+                    None => reported.remove(&key),
+                };
+                if let Some(mut one) = self.handler_for(requested, key, logs, now_ms) {
                     one.handle_fetch(data, summary);
                 }
             }
+        }
+        // A throttled response leaves out changed partitions too.
+        for (key, offsets) in reported.iter().filter(|_| !is_throttled) {
+            if !listed.contains(key)
+                && let Some(mut one) = self.handler_for(requested, *key, logs, now_ms)
+            {
+                one.handle_records(Bytes::new(), *offsets, summary);
+            }
+        }
+        if let Some(session) = self.sessions.get_mut(&broker).filter(|_| kind == CallKind::Records)
+        {
+            // A partition may be left out although its last response had no offsets. A full fetch gets them.
+            let is_known = |key| listed.contains(key) || reported.contains_key(key);
+            if is_incremental && !is_throttled && !requested.partitions.keys().all(is_known) {
+                session.requests.handle_error(None);
+            }
+            session.reported = reported;
         }
         bytes
     }
@@ -154,11 +190,14 @@ impl Fetcher {
                     one.state.handle_error(end.error_code, now_ms);
                 }
                 Some(end) => {
-                    one.state.is_validated = true;
                     let (epoch, end) = (LeaderEpoch(end.leader_epoch), EndOffset(end.end_offset));
-                    // If the response's epoch or end offset is undefined (-1), do not treat the logs as diverged.
-                    let is_defined = epoch.0 >= 0 && end.0 >= 0;
-                    if is_defined && (end < one.at.log_end || epoch < one.at.latest_epoch) {
+                    one.state.lacks_epochs = epoch.0 < 0 || end.0 < 0;
+                    if one.state.lacks_epochs {
+                        one.state.validation = Validation::ByLastBatch;
+                        continue;
+                    }
+                    one.state.validation = Validation::Done;
+                    if end < one.at.log_end || epoch < one.at.latest_epoch {
                         one.handle_divergence(end);
                     }
                 }
@@ -186,59 +225,64 @@ impl Fetcher {
 
 impl<L: Logs> PartitionHandler<'_, L> {
     fn handle_fetch(&mut self, data: PartitionData, summary: FetchSummary) {
-        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-            self.state.is_out_of_range = true;
-            return;
-        }
-        if data.error_code != ErrorCode::None.code() {
+        let is_out_of_range = data.error_code == ErrorCode::OffsetOutOfRange.code();
+        if data.error_code != ErrorCode::None.code() && !is_out_of_range {
             return self.state.handle_error(data.error_code, self.now_ms);
         }
-        if data.diverging_epoch.end_offset >= 0 {
-            return self.handle_divergence(EndOffset(data.diverging_epoch.end_offset));
-        }
+        let Some(offsets) = offsets_of(&data) else {
+            if self.is_from_follower {
+                // The follower may only lag. The leader must check our epoch now, because it does not when it redirects.
+                (self.state.read_replica, self.state.validation) = (None, Validation::ByEpoch);
+                let problem = "its preferred read replica lacks our last record";
+                self.state.back_off(problem.to_owned(), self.now_ms);
+            } else if is_out_of_range {
+                self.state.is_out_of_range = true;
+            } else {
+                self.handle_divergence(EndOffset(data.diverging_epoch.end_offset));
+            }
+            return;
+        };
         let records = data.records.and_then(Records::into_memory).unwrap_or_default();
-        let (bytes, from) = (records.len(), self.at.log_end);
-        let (source_start, source_end) =
-            (Offset(data.log_start_offset), EndOffset(data.high_watermark));
-        let fetched = MirrorFetchData { records, source_start, source_end, fills_gap: false };
-        let gap = self.state.gap.take();
-        if !self.append(fetched) {
+        let replica = BrokerId(data.preferred_read_replica);
+        if replica.0 >= 0 && replica != summary.broker && records.is_empty() {
+            self.state.read_replica = Some((replica, self.now_ms + READ_REPLICA_MS));
+            if self.is_from_follower {
+                self.state.back_off("the source keeps redirecting its fetches".into(), self.now_ms);
+            } else if summary.kind == CallKind::Records {
+                self.append(records, offsets);
+            }
+        } else if summary.kind == CallKind::LastBatch {
+            self.handle_last_batch(records, summary);
+        } else {
+            self.handle_records(records, offsets, summary);
+        }
+    }
+
+    fn handle_records(&mut self, records: Bytes, mut source: SourceOffsets, summary: FetchSummary) {
+        if self.is_from_follower {
+            // A follower has its own retention, and learns the high watermark late.
+            source =
+                SourceOffsets { start: Offset(-1), end: source.end.max(self.state.source_end) };
+        }
+        let (bytes, from, end) = (records.len(), self.at.log_end, source.end);
+        if !self.append(records, source) {
             return;
         }
-        // The response had room for this partition's records if no other partition returned any and the fetch was not
-        // throttled.
-        let had_room = bytes == summary.bytes && !summary.is_throttled;
-        if self.at.log_end > from {
-            self.state.served_seq = summary.call_seq;
-        } else if from < source_end && self.at.is_compacted {
-            let is_proof = match summary.kind {
-                CallKind::GapCheck => had_room && bytes == 0,
-                CallKind::GapCheckOf(_) => had_room,
-                _ => false,
-            };
-            let mut gap =
-                gap.unwrap_or(Gap { from, to: source_end, confirmations: 0, is_alone: false });
-            gap.to = if gap.confirmations > 0 { gap.to.min(source_end) } else { source_end };
-            gap.confirmations = if is_proof { gap.confirmations + 1 } else { 0 };
-            gap.is_alone |= summary.kind == CallKind::GapCheck && bytes > 0;
-            if gap.confirmations < CONFIRMATIONS {
-                self.state.gap = Some(gap);
-            } else {
-                let (records, source_end) = (Bytes::new(), gap.to);
-                if !self.append(MirrorFetchData {
-                    records,
-                    source_start,
-                    source_end,
-                    fills_gap: true,
-                }) {
-                    return;
+        self.state.is_confirmed |= source.start <= from.next() && from <= end;
+        if self.at.log_end == from && from < end {
+            // Never take silence for a gap that compaction has left. A source is also silent while it reads from a slow
+            // tier. A gap is filled when the batch after it arrives.
+            if summary.had_room(bytes) {
+                let mut problem =
+                    format!("the source sends no batch at offset {from}, but ends at {end}");
+                if self.at.is_compacted {
+                    problem += ". If compaction has removed its last records, write one more there";
                 }
+                self.state.back_off(problem, self.now_ms);
             }
-        } else if from < source_end && had_room {
-            let problem =
-                format!("the source sends no batch at offset {from}, but ends at {source_end}");
-            return self.state.back_off(problem, self.now_ms);
-        } else if source_end < from {
+            return;
+        }
+        if end < from {
             // The source reports an end offset below ours, which happens while a new leader's high watermark lags. Back
             // off, because Kafka answers such fetches at once.
             self.state.not_before_ms = self.now_ms + BACKOFF_MS_FIRST;
@@ -246,11 +290,36 @@ impl<L: Logs> PartitionHandler<'_, L> {
         (self.state.errors, self.state.problem) = (0, None);
     }
 
+    /// Compares the source's batch for our last offset with ours.
+    fn handle_last_batch(&mut self, records: Bytes, summary: FetchSummary) {
+        let (bytes, last) = (records.len(), self.at.log_end.0 - 1);
+        match self.logs.has_end(self.key, &self.at, records) {
+            Ok(Some(true)) => self.state.validation = Validation::Done,
+            Ok(Some(false)) => {
+                let reason =
+                    format!("the source has another record than this cluster at offset {last}");
+                self.state.failure = Some(reason);
+            }
+            Ok(None) if summary.had_room(bytes) => {
+                let problem = format!("the source sends no batch at our last offset {last}");
+                self.state.back_off(problem, self.now_ms);
+            }
+            Ok(None) => {}
+            Err(error) => self.state.handle_log_error(error, &self.at, self.now_ms),
+        }
+    }
+
     /// Appends the records and advances `at`. Returns `false` on an error.
-    fn append(&mut self, fetched: MirrorFetchData) -> bool {
+    fn append(&mut self, records: Bytes, source: SourceOffsets) -> bool {
         let state = &mut *self.state;
-        (state.last_fetch_ms, state.source_end) = (self.now_ms, fetched.source_end);
+        (state.last_fetch_ms, state.source_end) = (self.now_ms, source.end);
         state.truncation_confirmations = 0;
+        let fetched = MirrorFetchData {
+            records,
+            source_start: source.start,
+            source_end: source.end,
+            is_risk_recorded: state.is_risk_recorded,
+        };
         match self.logs.append(self.key, &self.at, fetched) {
             Ok(after) => {
                 if after.log_end > self.at.log_end {
@@ -258,20 +327,13 @@ impl<L: Logs> PartitionHandler<'_, L> {
                     state.earlier_ends = [newer_end, self.at.log_end];
                 }
                 self.at = after;
-                return true;
+                true
             }
-            Err(MirrorError::Stale) => state.not_before_ms = self.now_ms + WAIT_MS_MIN,
-            Err(MirrorError::NeedsEpoch(epoch)) => {
-                let needed = LeaderEpoch(epoch.0.saturating_add(EPOCH_HEADROOM));
-                state.needed_epoch = state.needed_epoch.max(Some(needed));
-                state.back_off(format!("our leader epoch is still below {epoch}"), self.now_ms);
+            Err(error) => {
+                state.handle_log_error(error, &self.at, self.now_ms);
+                false
             }
-            Err(MirrorError::Retry(reason)) => {
-                state.back_off(format!("its records cannot be appended: {reason}"), self.now_ms);
-            }
-            Err(MirrorError::Failed(reason)) => state.failure = Some(reason),
         }
-        false
     }
 
     /// Handles a source that lacks some or all of our last leader epoch. The last epoch that both logs share ends at
@@ -299,8 +361,14 @@ impl<L: Logs> PartitionHandler<'_, L> {
     /// Handles OFFSET_OUT_OF_RANGE, once the source has reported its start and end offsets.
     fn handle_out_of_range(&mut self, source_start: Offset, source_end: EndOffset) {
         if source_start.as_end() > self.at.log_end {
-            let records = Bytes::new();
-            self.append(MirrorFetchData { records, source_start, source_end, fills_gap: false });
+            self.append(Bytes::new(), SourceOffsets { start: source_start, end: source_end });
+            return;
+        }
+        if source_start.as_end() == self.at.log_end
+            && self.state.validation == Validation::ByLastBatch
+        {
+            // The source has deleted all that we have, so nothing is left to compare.
+            self.state.validation = Validation::Done;
             return;
         }
         // The source seems to have been truncated. Wait for several such responses before acting, because a new
@@ -311,10 +379,33 @@ impl<L: Logs> PartitionHandler<'_, L> {
                 (true, self.now_ms + WAIT_MS_MAX);
         } else if source_end < self.at.log_end {
             self.state.failure = Some(local_only_message(source_end, self.at.log_end));
-        } else {
+        } else if self
+            .state
+            .leader
+            .is_some_and(|it| (0..self.at.latest_epoch.0).contains(&it.epoch.0))
+        {
             self.handle_divergence(source_end);
+        } else {
+            // The offset is in range, so the source rejects our epoch. It may have dropped all its epochs.
+            (self.state.validation, self.state.truncation_confirmations) = (Validation::ByEpoch, 0);
+            self.state.back_off("the source answers OFFSET_OUT_OF_RANGE".into(), self.now_ms);
         }
     }
+}
+
+impl FetchSummary {
+    /// Whether the response had room for more than a partition's `bytes`: no other partition got records, and the fetch
+    /// was not throttled.
+    fn had_room(self, bytes: usize) -> bool {
+        bytes == self.bytes && !self.is_throttled
+    }
+}
+
+/// The source's offsets in a response. `None` after an error or a divergence.
+fn offsets_of(data: &PartitionData) -> Option<SourceOffsets> {
+    let (start, end) = (Offset(data.log_start_offset), EndOffset(data.high_watermark));
+    let is_good = data.error_code == ErrorCode::None.code() && data.diverging_epoch.end_offset < 0;
+    is_good.then_some(SourceOffsets { start, end })
 }
 
 /// Builds the error message for records that this cluster has but the source lacks. The source may have lost them or,

@@ -2,7 +2,6 @@
 //! represents one offset.
 
 use super::*;
-use bytes::Bytes;
 use headwater_protocol::messages::fetch::{FetchableTopicResponse, PartitionData};
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -14,7 +13,7 @@ use headwater_protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
 use headwater_protocol::wire::Records;
-use headwater_types::{Offset, Uuid};
+use headwater_types::Uuid;
 
 const LOCAL: TopicId = Uuid([1; 16]);
 const SOURCE: TopicId = Uuid([2; 16]);
@@ -23,6 +22,8 @@ struct MemoryLogs {
     positions: Vec<MirrorPosition>,
     error: Option<MirrorError>,
     gap_from: EndOffset,
+    /// The content of each log's last record.
+    last: u8,
 }
 
 impl Logs for MemoryLogs {
@@ -40,11 +41,33 @@ impl Logs for MemoryLogs {
             return Err(error);
         }
         let at = &mut self.positions[key.partition.0 as usize];
-        at.log_end.0 = at.log_end.0.max(fetched.source_start.0) + fetched.records.len() as i64;
-        if fetched.fills_gap {
-            at.log_end = fetched.source_end;
+        if fetched.source_start > at.log_end.next() {
+            return Err(MirrorError::Expired(fetched.source_start));
         }
+        at.log_end.0 += fetched.records.len() as i64;
         Ok(*at)
+    }
+
+    fn skip(
+        &mut self,
+        key: TopicPartition,
+        _: &MirrorPosition,
+        start: Offset,
+        _: bool,
+    ) -> Result<(), MirrorError> {
+        self.error.take().map_or(Ok(()), Err)?;
+        let at = &mut self.positions[key.partition.0 as usize];
+        (at.log_start, at.log_end, at.high_watermark) = (start, start.as_end(), start.as_end());
+        Ok(())
+    }
+
+    fn has_end(
+        &self,
+        _: TopicPartition,
+        _: &MirrorPosition,
+        records: Bytes,
+    ) -> Result<Option<bool>, MirrorError> {
+        Ok(records.first().map(|first| *first == self.last))
     }
 
     fn is_gap(&self, _: TopicPartition, from: EndOffset) -> bool {
@@ -56,6 +79,8 @@ struct Fixture {
     fetcher: Fetcher,
     logs: MemoryLogs,
     version: i16,
+    /// The source's broker that is asked.
+    broker: BrokerId,
     now_ms: u64,
 }
 
@@ -72,9 +97,14 @@ impl Fixture {
             latest_epoch: LeaderEpoch(3),
             is_compacted: false,
         };
-        let logs =
-            MemoryLogs { positions: vec![at; partitions], error: None, gap_from: at.log_end };
-        let mut fixture = Self { fetcher: Fetcher::default(), logs, version: 17, now_ms: 0 };
+        let logs = MemoryLogs {
+            positions: vec![at; partitions],
+            error: None,
+            gap_from: at.log_end,
+            last: 0,
+        };
+        let mut fixture =
+            Self { fetcher: Fetcher::default(), logs, version: 17, broker: BrokerId(1), now_ms: 0 };
         fixture.assign(SOURCE);
         fixture.update_metadata(topic(SOURCE, partitions, 3));
         fixture
@@ -99,7 +129,7 @@ impl Fixture {
     }
 
     fn poll(&mut self) -> Next {
-        self.fetcher.next_call(BrokerId(1), self.version, i32::MAX, &mut self.logs, self.now_ms)
+        self.fetcher.next_call(self.broker, self.version, i32::MAX, &mut self.logs, self.now_ms)
     }
 
     fn exchange(&mut self, response: CallResponse) -> Call {
@@ -187,7 +217,7 @@ fn named(request: &FetchRequest) -> Vec<i32> {
 }
 
 #[test]
-fn a_fetch_uses_the_source_topic_id_and_puts_served_partitions_last() {
+fn a_fetch_uses_the_source_topic_id_and_rotates_without_a_session() {
     let mut fixture = Fixture::new(2);
     let request = fixture.fetch(vec![data(0, 5, 15), data(1, 0, 15)]);
     assert_eq!((request.replica_id, request.isolation_level, request.max_wait_ms), (-1, 0, 500));
@@ -274,7 +304,7 @@ fn a_log_whose_records_are_all_deleted_may_have_an_epoch_that_the_source_lacks()
 fn an_old_source_is_asked_for_the_end_of_our_epoch_under_each_leader() {
     let mut fixture = Fixture::new(1);
     fixture.version = 10;
-    fixture.epoch_ends(-1, -1);
+    fixture.epoch_ends(3, 10);
     assert_eq!(fixture.fetch(vec![]).topics[0].partitions[0].last_fetched_epoch, -1);
     fixture.update_metadata(topic(SOURCE, 1, 4));
     fixture.epoch_ends(2, 12);
@@ -326,7 +356,15 @@ fn a_lagging_high_watermark_at_the_source_causes_a_backoff() {
 fn a_higher_source_start_advances_the_log_and_a_truncation_needs_three_responses() {
     let mut fixture = Fixture::new(1);
     fixture.out_of_range(40, 50);
-    assert_eq!(fixture.end(), 40);
+    let [(key, missed)] = fixture.fetcher.missed()[..] else { panic!("nothing is missed") };
+    assert_eq!(missed, Missed::Range { first: Offset(10), start: Offset(40) });
+    assert!(matches!(fixture.poll(), Next::Wait(_)) && fixture.end() == 10, "it is stored first");
+    fixture.fetcher.missed_stored(key, missed);
+    fixture.logs.error = Some(MirrorError::Retry("the store is slow".into()));
+    assert!(matches!(fixture.poll(), Next::Wait(50)));
+    fixture.now_ms += 50;
+    assert!(matches!(fixture.poll(), Next::Wait(0)));
+    assert_eq!((fixture.end(), fixture.fetcher.missed()), (40, vec![]));
     for _ in 0..3 {
         assert!(fixture.failures().is_empty());
         fixture.now_ms += 500;
@@ -340,26 +378,105 @@ fn a_higher_source_start_advances_the_log_and_a_truncation_needs_three_responses
 }
 
 #[test]
-fn a_trailing_gap_needs_three_empty_responses_to_dedicated_fetches() {
-    let mut fixture = Fixture::new(2);
+fn silence_never_becomes_a_gap() {
+    let mut fixture = Fixture::new(1);
     fixture.logs.positions[0].is_compacted = true;
-    fixture.fetch(vec![data(0, 0, 20), data(1, 0, 10)]);
-    for source_end in [21, 22, 23] {
-        assert_eq!(fixture.end(), 10);
-        assert_eq!(named(&fixture.fetch(vec![data(0, 0, source_end)])), [0]);
-        assert_eq!(named(&fixture.fetch(vec![data(1, 0, 10)])).last(), Some(&1));
+    for _ in 0..20 {
+        fixture.fetch(vec![data(0, 0, 20)]);
+        fixture.now_ms += BACKOFF_MS_MAX;
     }
-    assert_eq!(fixture.end(), 21);
+    let problem = fixture.fetcher.problem().unwrap();
+    assert!(problem.contains("no batch at offset 10, but ends at 20"), "{problem}");
+    fixture.fetch(vec![data(0, 10, 20)]);
+    assert_eq!((fixture.end(), fixture.fetcher.problem()), (20, None));
 }
 
 #[test]
-fn a_full_response_proves_no_gap() {
+fn a_preferred_read_replica_is_followed_but_only_the_leader_can_fail_a_partition() {
     let mut fixture = Fixture::new(1);
-    fixture.logs.positions[0].is_compacted = true;
-    for _ in 0..10 {
-        fixture.fetch(vec![data(0, 0, 20), data(7, 5, 20)]);
+    let redirect = |fixture: &mut Fixture| {
+        fixture.broker = BrokerId(1);
+        fixture.fetch(vec![PartitionData { preferred_read_replica: 2, ..data(0, 0, 20) }]);
+        assert_eq!(fixture.fetcher.brokers(), [BrokerId(2)].into());
+        fixture.broker = BrokerId(2);
+    };
+    let is_with_leader = |fixture: &Fixture| fixture.fetcher.brokers() == [BrokerId(1)].into();
+    redirect(&mut fixture);
+    fixture.fetch(vec![PartitionData { log_start_offset: 12, ..data(0, 5, 15) }]);
+    assert_eq!(fixture.end(), 15, "a follower's log start does not count");
+    fixture.now_ms += READ_REPLICA_MS;
+    assert!(matches!(fixture.poll(), Next::Wait(0)) && is_with_leader(&fixture));
+
+    redirect(&mut fixture);
+    fixture.fetcher.handle_disconnect(BrokerId(2), fixture.now_ms);
+    assert!(is_with_leader(&fixture));
+    fixture.now_ms += 1_000;
+    redirect(&mut fixture);
+    fixture.fetch(vec![diverging(7)]);
+    assert!(fixture.failures().is_empty() && is_with_leader(&fixture));
+    (fixture.broker, fixture.now_ms) = (BrokerId(1), fixture.now_ms + 1_000);
+    fixture.epoch_ends(3, 7);
+    assert_eq!(fixture.failures().len(), 1);
+}
+
+#[test]
+fn a_session_leaves_out_idle_partitions_which_still_count_as_contacted() {
+    let mut fixture = Fixture::new(3);
+    let exchange = |fixture: &mut Fixture, partitions, error: ErrorCode| {
+        let CallResponse::Fetch(response) = fetch_response(partitions) else { panic!() };
+        let response = FetchResponse { session_id: 9, error_code: error.code(), ..response };
+        fixture.now_ms += 500;
+        let Call::Fetch(request, _) = fixture.exchange(CallResponse::Fetch(response)) else {
+            panic!()
+        };
+        (request.session_id, request.session_epoch, named(&request))
+    };
+    let all = vec![data(0, 0, 10), data(1, 5, 15), data(2, 0, 10)];
+    assert_eq!(exchange(&mut fixture, all, ErrorCode::None), (0, 0, vec![0, 1, 2]));
+    assert_eq!(exchange(&mut fixture, vec![], ErrorCode::None), (9, 1, vec![1]));
+    assert_eq!(exchange(&mut fixture, vec![], ErrorCode::None), (9, 2, vec![]));
+    assert_eq!(fixture.fetcher.oldest_fetch_ms(), Some(1_500));
+    exchange(&mut fixture, vec![], ErrorCode::FetchSessionIdNotFound);
+    assert_eq!(exchange(&mut fixture, vec![], ErrorCode::None), (0, 0, vec![0, 1, 2]));
+    assert_eq!(fixture.fetcher.oldest_fetch_ms(), Some(1_500), "a new session knows no offsets");
+    assert_eq!(exchange(&mut fixture, vec![], ErrorCode::None), (9, 1, vec![]));
+    assert_eq!(exchange(&mut fixture, vec![], ErrorCode::None), (9, 0, vec![0, 1, 2]));
+}
+
+fn fetch_offset(request: &FetchRequest) -> (i64, i32) {
+    let first = &request.topics[0].partitions[0];
+    (first.fetch_offset, first.last_fetched_epoch)
+}
+
+#[test]
+fn without_epochs_the_last_batch_is_compared_after_each_break() {
+    let mut fixture = Fixture::new(1);
+    fixture.logs.positions[0].latest_epoch = LeaderEpoch::NONE;
+    assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 0, 15)])), (9, -1));
+    fixture.now_ms += 50;
+    assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 6, 15)])), (9, -1));
+    assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 5, 15)])), (10, -1));
+    fixture.fetcher.handle_disconnect(BrokerId(1), 0);
+    fixture.logs.last = 1;
+    assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 6, 20)])), (14, -1));
+    let reason = "0: the source has another record than this cluster at offset 14";
+    assert_eq!((fixture.failures(), fixture.end()), (vec![reason.to_owned()], 15));
+}
+
+#[test]
+fn a_source_that_has_dropped_its_epochs_is_fetched_without_ours() {
+    let mut fixture = Fixture::new(1);
+    for _ in 0..3 {
+        fixture.out_of_range(0, 20);
+        fixture.now_ms += 500;
+        fixture.update_metadata(topic(SOURCE, 1, 3));
     }
-    assert_eq!(fixture.end(), 10);
+    fixture.epoch_ends(-1, -1);
+    assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 6, 20)])), (9, -1));
+    assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 5, 20)])), (10, -1));
+    fixture.update_metadata(topic(SOURCE, 1, 4));
+    fixture.epoch_ends(3, 15);
+    assert_eq!(fetch_offset(&fixture.fetch(vec![])), (15, 3), "it has epochs again");
 }
 
 #[test]
@@ -367,7 +484,7 @@ fn a_recreated_topic_fails_at_once_and_a_missing_one_after_five_seconds() {
     let mut fixture = Fixture::new(1);
     fixture.update_metadata(topic(Uuid([3; 16]), 1, 0));
     assert_eq!(fixture.failures(), ["-1: the topic was recreated at the source, with another id"]);
-    assert!(fixture.fetcher.leaders().is_empty());
+    assert!(fixture.fetcher.brokers().is_empty());
 
     let mut fixture = Fixture::new(1);
     let error_code = ErrorCode::UnknownTopicOrPartition.code();

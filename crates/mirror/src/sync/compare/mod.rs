@@ -6,10 +6,10 @@
 mod fetch;
 mod records;
 
-use super::Pass;
 use super::ends::{self, Bound, EndOffsets};
 use super::findings::{Findings, Side};
 use super::topics::{self, Listing};
+use super::{Pass, configs, missed, offsets, security};
 use headwater_client::admin::PartitionKey;
 use headwater_metadata::config::{Layers, TopicConfig};
 use headwater_metadata::extension::{MirrorState, MirrorTopic};
@@ -298,5 +298,14 @@ async fn compare_settings_and_groups(
         return;
     }
     let counts = ends::local_counts(copies, &pass.image());
-    ends::read_or_report(pass, Side::Local, &counts, Bound::End, findings).await;
+    missed::report(
+        &pass.image(),
+        &pass.mirror.name,
+        |id| copies.iter().any(|it| it.id == id),
+        findings,
+    );
+    configs::compare(pass, copies, findings).await;
+    security::compare(pass, findings).await;
+    let ends = ends::read_or_report(pass, Side::Local, &counts, Bound::End, findings).await;
+    offsets::compare(pass, copies, &ends, findings).await;
 }

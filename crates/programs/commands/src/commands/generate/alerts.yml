@@ -236,6 +236,14 @@ groups:
           summary: "Mirror {{ $labels.mirror }} no longer copies {{ $value }} partitions of {{ $labels.topic }}"
           description: "The copy is kept. `headwater mirror describe {{ $labels.mirror }}` shows the reason. Then run `headwater mirror resume` or `recover`."
 
+      - alert: HeadwaterMirrorMissedRecords
+        expr: |
+          max by (mirror, topic) (delta(headwater_mirror_missed_offsets{job="${JOB}"}[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The source of mirror {{ $labels.mirror }} has deleted records of {{ $labels.topic }} before they were copied"
+          description: "Copying continues. `headwater mirror describe {{ $labels.mirror }}` shows the offsets. Raise the throttle, or the retention at the source."
+
       - alert: HeadwaterMirrorForgottenProducer
         expr: |
           max by (mirror) (headwater_mirror_findings{job="${JOB}", kind="forgotten-producer"}) > 0
