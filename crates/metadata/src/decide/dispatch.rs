@@ -45,6 +45,7 @@ pub fn decide_open(
             ));
         }
     };
+    extensions::tiers::record_unclean_elections(&mut out)?;
     Ok(OpenDecision { records: out.records, reply, after: out.image })
 }
 

@@ -15,7 +15,7 @@ mod tier;
 pub use envelope::describe_if_secret;
 pub use mirror::{Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, SourceTopic};
 pub use quota::{QuotaChange, QuotaEntity, QuotaKey, Quotas};
-pub use tier::{TierChange, TierDeletion, TierTopic};
+pub use tier::{TierChange, TierDeletion, TierPartition, TierStore, TierTopic};
 
 use crate::command::ItemResult;
 use crate::command::open::OpenReply;
@@ -23,7 +23,7 @@ use crate::record::Kind;
 use crate::version;
 use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::{ScramCredential, ScramHash};
-use headwater_types::{TopicId, Uuid};
+use headwater_types::{TopicId, TopicPartition, Uuid};
 
 /// A stored metadata record, with any extension unwrapped from its config record. New records are added to [`Record`].
 pub(crate) enum OpenKind<'a> {
@@ -78,7 +78,7 @@ impl Extension {
             | Self::ExpireToken { .. }
             | Self::RemoveExpiredTokens => version::SECURITY,
             Self::Mirror { .. } => version::MIRRORS,
-            Self::Tier(_) => version::TIERS,
+            Self::Tier(change) => change.level(),
         }
     }
 }
@@ -133,6 +133,8 @@ pub(crate) enum Record {
     },
     EarlyProducerIds(i64),
     TierTopic(TierTopic),
+    TierStore(TierStore),
+    TierPartition(TopicPartition, TierPartition),
     RemoveTierTopic(TopicId),
     TierDeletion(TierDeletion),
     /// Removes the pending deletion of remote data with this tier id.
@@ -155,6 +157,9 @@ impl Record {
             | Self::RemoveMirrorTopic(_)
             | Self::MirrorMark { .. }
             | Self::EarlyProducerIds(_) => version::MIRRORS,
+            Self::TierStore(_)
+            | Self::TierPartition(..)
+            | Self::TierTopic(TierTopic { resume_epoch: Some(_), .. }) => version::RECOVERY,
             Self::TierTopic(_)
             | Self::RemoveTierTopic(_)
             | Self::TierDeletion(_)

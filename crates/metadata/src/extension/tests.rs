@@ -16,6 +16,9 @@ use headwater_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uu
 use prost::Message as _;
 
 const ID: Uuid = Uuid([1; 16]);
+const STORE: TierStore = TierStore { id: ID, generation: 3, token: SOURCE_ID, previous_token: ID };
+const PARTITION: TopicPartition =
+    TopicPartition { topic: ID, partition: headwater_types::PartitionIndex(1) };
 const SOURCE_ID: Uuid = Uuid([2; 16]);
 
 fn hex(bytes: &[u8]) -> String {
@@ -173,6 +176,23 @@ fn commands_keep_their_bytes() {
             "c202145212121001010101010101010101010101010101",
         ),
         (
+            Extension::Tier(TierChange::Renew { replaces: ID, store: STORE }),
+            "c20250524e524c0a100101010101010101010101010101010112380a100101010101010101010101010101010110031a1002020202020202020202020202020202221001010101010101010101010101010101",
+        ),
+        (
+            Extension::Tier(TierChange::Resume { topic: ID, epoch: LeaderEpoch(5) }),
+            "c2021852165a140a10010101010101010101010101010101011005",
+        ),
+        (
+            Extension::Tier(TierChange::MoveStart {
+                partition: PARTITION,
+                tier_id: SOURCE_ID,
+                start: headwater_types::Offset(4),
+                epoch: LeaderEpoch(5),
+            }),
+            "c2022e522c622a0a100101010101010101010101010101010110011a100202020202020202020202020202020220042805",
+        ),
+        (
             Extension::Tier(restore),
             "c2022a52281a260a01741210010101010101010101010101010101011802200328053201013a060a016b120176",
         ),
@@ -241,8 +261,27 @@ fn records_keep_their_bytes() {
         ),
         (Record::EarlyProducerIds(1000), "YOgH"),
         (
-            Record::TierTopic(TierTopic { topic_id: ID, tier_id: SOURCE_ID, uploaded: [1].into() }),
+            Record::TierTopic(TierTopic {
+                topic_id: ID,
+                tier_id: SOURCE_ID,
+                uploaded: [1].into(),
+                resume_epoch: None,
+            }),
             "aicKEAEBAQEBAQEBAQEBAQEBAQESEAICAgICAgICAgICAgICAgIaAQE",
+        ),
+        (
+            Record::TierStore(STORE),
+            "ogE4ChABAQEBAQEBAQEBAQEBAQEBEAMaEAICAgICAgICAgICAgICAgIiEAEBAQEBAQEBAQEBAQEBAQE",
+        ),
+        (
+            Record::TierPartition(
+                PARTITION,
+                TierPartition {
+                    unclean_epoch: Some(LeaderEpoch(0)),
+                    start: Some((headwater_types::Offset(4), LeaderEpoch(5))),
+                },
+            ),
+            "qgEaChABAQEBAQEBAQEBAQEBAQEBEAEYACAEKAU",
         ),
         (Record::RemoveTierTopic(ID), "chABAQEBAQEBAQEBAQEBAQEB"),
         (

@@ -626,7 +626,7 @@ pub mod extension_reply {
 pub struct ExtensionRecord {
     #[prost(
         oneof = "extension_record::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 14, 15, 16"
     )]
     pub kind: ::core::option::Option<extension_record::Kind>,
 }
@@ -660,6 +660,10 @@ pub mod extension_record {
         EarlyProducerIds(i64),
         #[prost(message, tag = "13")]
         TierTopic(super::TierTopic),
+        #[prost(message, tag = "20")]
+        TierStore(super::TierStore),
+        #[prost(message, tag = "21")]
+        TierPartition(super::TierPartition),
         #[prost(bytes, tag = "14")]
         RemoveTierTopic(::prost::alloc::vec::Vec<u8>),
         #[prost(message, tag = "15")]
@@ -950,7 +954,7 @@ pub struct MirrorMark {
 /// A change of tiered storage. From `headwater.version` 4 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeTier {
-    #[prost(oneof = "change_tier::Kind", tags = "1, 2, 3")]
+    #[prost(oneof = "change_tier::Kind", tags = "1, 2, 3, 10, 11, 12")]
     pub kind: ::core::option::Option<change_tier::Kind>,
 }
 /// Nested message and enum types in `ChangeTier`.
@@ -963,7 +967,65 @@ pub mod change_tier {
         Deleted(::prost::alloc::vec::Vec<u8>),
         #[prost(message, tag = "3")]
         Restore(super::RestoreTopic),
+        /// From `headwater.version` 5 on.
+        #[prost(message, tag = "10")]
+        Renew(super::RenewTierStore),
+        #[prost(message, tag = "11")]
+        Resume(super::ResumeTierTopic),
+        #[prost(message, tag = "12")]
+        MoveStart(super::MoveTierStart),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewTierStore {
+    #[prost(bytes = "vec", tag = "1")]
+    pub replaces: ::prost::alloc::vec::Vec<u8>,
+    #[prost(message, optional, tag = "2")]
+    pub store: ::core::option::Option<TierStore>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeTierTopic {
+    #[prost(bytes = "vec", tag = "1")]
+    pub topic: ::prost::alloc::vec::Vec<u8>,
+    #[prost(int32, tag = "2")]
+    pub epoch: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveTierStart {
+    #[prost(bytes = "vec", tag = "1")]
+    pub topic: ::prost::alloc::vec::Vec<u8>,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(bytes = "vec", tag = "3")]
+    pub tier_id: ::prost::alloc::vec::Vec<u8>,
+    #[prost(int64, tag = "4")]
+    pub start: i64,
+    #[prost(int32, tag = "5")]
+    pub epoch: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TierStore {
+    #[prost(bytes = "vec", tag = "1")]
+    pub id: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    #[prost(bytes = "vec", tag = "3")]
+    pub token: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    pub previous_token: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TierPartition {
+    #[prost(bytes = "vec", tag = "1")]
+    pub topic: ::prost::alloc::vec::Vec<u8>,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int32, optional, tag = "3")]
+    pub unclean_epoch: ::core::option::Option<i32>,
+    #[prost(int64, optional, tag = "4")]
+    pub start: ::core::option::Option<i64>,
+    #[prost(int32, tag = "5")]
+    pub start_epoch: i32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TierUploads {
@@ -1004,6 +1066,9 @@ pub struct TierTopic {
     pub tier_id: ::prost::alloc::vec::Vec<u8>,
     #[prost(int32, repeated, tag = "3")]
     pub uploaded: ::prost::alloc::vec::Vec<i32>,
+    /// From `headwater.version` 5 on.
+    #[prost(int32, optional, tag = "4")]
+    pub resume_epoch: ::core::option::Option<i32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TierDeletion {

@@ -51,7 +51,9 @@ impl Extensions {
             Record::TierTopic(topic) => {
                 self.tiers.topics.insert_mut(topic.topic_id, Arc::new(topic))
             }
-            Record::RemoveTierTopic(id) => _ = self.tiers.topics.remove_mut(&id),
+            Record::RemoveTierTopic(id) => self.tiers.remove_topic(id),
+            Record::TierStore(store) => self.tiers.store = Some(store),
+            Record::TierPartition(key, one) => self.tiers.partitions.insert_mut(key, one),
             Record::TierDeletion(one) => self.tiers.deletions.insert_mut(one.tier_id, one),
             Record::RemoveTierDeletion(id) => _ = self.tiers.deletions.remove_mut(&id),
         }

@@ -1,8 +1,8 @@
 //! The part of the image that describes tiered storage.
 
 use super::Image;
-use crate::extension::{Record, TierDeletion, TierTopic};
-use headwater_types::{TopicId, Uuid};
+use crate::extension::{Record, TierDeletion, TierPartition, TierStore, TierTopic};
+use headwater_types::{PartitionIndex, TopicId, TopicPartition, Uuid};
 use rpds::RedBlackTreeMapSync;
 use std::sync::Arc;
 
@@ -12,12 +12,27 @@ pub(super) struct Tiers {
     pub topics: RedBlackTreeMapSync<TopicId, Arc<TierTopic>>,
     /// The remote data that awaits deletion, by tier id.
     pub deletions: RedBlackTreeMapSync<Uuid, TierDeletion>,
+    pub store: Option<TierStore>,
+    /// The partitions of `topics` that have a recorded event.
+    pub partitions: RedBlackTreeMapSync<TopicPartition, TierPartition>,
 }
 
 impl Tiers {
+    pub fn remove_topic(&mut self, topic: TopicId) {
+        self.topics.remove_mut(&topic);
+        let key = |index| TopicPartition { topic, partition: PartitionIndex(index) };
+        for (key, _) in self.partitions.clone().range(key(0)..=key(i32::MAX)) {
+            self.partitions.remove_mut(key);
+        }
+    }
+
     pub fn to_records(&self) -> impl Iterator<Item = Record> {
         let topics = self.topics.values().map(|topic| Record::TierTopic(TierTopic::clone(topic)));
-        topics.chain(self.deletions.values().cloned().map(Record::TierDeletion))
+        let partitions = self.partitions.iter().map(|(key, one)| Record::TierPartition(*key, *one));
+        topics
+            .chain(self.deletions.values().cloned().map(Record::TierDeletion))
+            .chain(self.store.map(Record::TierStore))
+            .chain(partitions)
     }
 }
 
@@ -36,6 +51,16 @@ impl Image {
     /// The pending deletions of tiered storage data, sorted by tier id.
     pub fn tier_deletions(&self) -> impl Iterator<Item = &TierDeletion> {
         self.extensions.tiers.deletions.values()
+    }
+
+    /// The cluster's store. `None` until a cluster that supports `version::RECOVERY` has needed one.
+    pub fn tier_store(&self) -> Option<TierStore> {
+        self.extensions.tiers.store
+    }
+
+    /// The recorded events of a tiered partition.
+    pub fn tier_partition(&self, partition: TopicPartition) -> TierPartition {
+        self.extensions.tiers.partitions.get(&partition).copied().unwrap_or_default()
     }
 
     /// The same image without the pending deletions, so that their data stays in the store.

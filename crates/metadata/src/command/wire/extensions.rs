@@ -124,6 +124,8 @@ impl Wire for Record {
                 })
             }
             Self::EarlyProducerIds(end) => RecordKind::EarlyProducerIds(*end),
+            Self::TierStore(store) => RecordKind::TierStore(store.write()),
+            Self::TierPartition(key, one) => RecordKind::TierPartition((*key, *one).write()),
             Self::TierTopic(topic) => RecordKind::TierTopic(topic.write()),
             Self::RemoveTierTopic(id) => RecordKind::RemoveTierTopic(id.write()),
             Self::TierDeletion(deletion) => RecordKind::TierDeletion(deletion.write()),
@@ -148,6 +150,11 @@ impl Wire for Record {
                 Self::MirrorMark { mirror, key, is_set }
             }
             RecordKind::EarlyProducerIds(end) => Self::EarlyProducerIds(end),
+            RecordKind::TierStore(store) => Self::TierStore(Wire::read(store)?),
+            RecordKind::TierPartition(one) => {
+                let (key, one) = Wire::read(one)?;
+                Self::TierPartition(key, one)
+            }
             RecordKind::TierTopic(topic) => Self::TierTopic(Wire::read(topic)?),
             RecordKind::RemoveTierTopic(id) => Self::RemoveTierTopic(Wire::read(id)?),
             RecordKind::TierDeletion(deletion) => Self::TierDeletion(Wire::read(deletion)?),

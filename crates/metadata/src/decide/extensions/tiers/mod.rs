@@ -1,8 +1,11 @@
 //! Handles the controller commands for tiered storage. The command that enables or disables tiering in a topic's config
 //! also creates or removes its [`TierTopic`].
 
+mod partitions;
 #[cfg(test)]
 mod tests;
+
+pub(in crate::decide) use partitions::record_unclean_elections;
 
 use super::{check_record_size, emit, invalid, mirrors};
 use crate::command::{CommandError, ItemResult, NewTopic};
@@ -33,6 +36,15 @@ pub(super) fn decide(
             if is_being_deleted(out.image(), tier_id) {
                 emit(out, &Record::RemoveTierDeletion(tier_id))?;
             }
+        }
+        TierChange::Renew { replaces, store } => {
+            if out.image().tier_store().map_or(Uuid::ZERO, |known| known.token) == replaces {
+                emit(out, &Record::TierStore(store))?;
+            }
+        }
+        TierChange::Resume { topic, epoch } => partitions::resume(out, topic, epoch)?,
+        TierChange::MoveStart { partition, tier_id, start, epoch } => {
+            partitions::move_start(out, partition, tier_id, start, epoch)?;
         }
         TierChange::Restore {
             name,
@@ -77,7 +89,10 @@ pub(in crate::decide) fn handle_config_change(
         return Ok(());
     }
     let tier_id = Uuid::from_random((context.ids)());
-    put(out, TierTopic { topic_id: topic.id, tier_id, uploaded: BTreeSet::new() })
+    put(
+        out,
+        TierTopic { topic_id: topic.id, tier_id, uploaded: BTreeSet::new(), resume_epoch: None },
+    )
 }
 
 /// Ends the tiering of a topic, and schedules the deletion of its remote data. It leaves room in the command's record
@@ -153,5 +168,5 @@ fn restore(
     }
     let mut placer = Placer::new(out.image(), (context.ids)());
     let topic_id = mirrors::create_topic(out, source, &mut placer, context)?;
-    put(out, TierTopic { topic_id, tier_id, uploaded })
+    put(out, TierTopic { topic_id, tier_id, uploaded, resume_epoch: None })
 }

@@ -8,9 +8,9 @@ use crate::command::{
     TopicRef,
 };
 use crate::decide::tests::{TestCluster, broker, create};
-use crate::extension::{Extension, MirrorChange, MirrorSettings, MirrorState};
+use crate::extension::{Extension, MirrorChange, MirrorSettings, MirrorState, TierStore};
 use crate::image::{ConfigResource, FeatureRange, ImageBuilder, apply, delta};
-use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
+use headwater_types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
 const STORED: Uuid = Uuid([7; 16]);
 
@@ -138,7 +138,7 @@ fn an_upload_counts_only_for_the_current_tier_id_and_marks_the_topic_changed() {
 #[test]
 fn a_topic_with_the_most_partitions_fits_its_record() {
     let uploaded = (0..).take(PARTITIONS_PER_TOPIC_MAX).collect();
-    let topic = TierTopic { topic_id: STORED, tier_id: STORED, uploaded };
+    let topic = TierTopic { topic_id: STORED, tier_id: STORED, uploaded, resume_epoch: None };
     assert!(check_record_size(Record::TierTopic(topic)).is_ok());
 }
 
@@ -152,7 +152,8 @@ fn a_restore_creates_the_topic_once() {
     let topic = world.image.topic_named("t").unwrap().clone();
     assert!(topic.partitions().map(|(_, one)| one.leader_epoch.0).eq([9, 9]));
     assert!(topic.configs.keys().map(|name| &**name).eq([REMOTE_STORAGE_ENABLE, "retention.ms"]));
-    let expected = TierTopic { topic_id: topic.id, tier_id: STORED, uploaded: [1].into() };
+    let expected =
+        TierTopic { topic_id: topic.id, tier_id: STORED, uploaded: [1].into(), resume_epoch: None };
     assert_eq!(tier(&world, "t"), Some(expected));
 
     assert_eq!(run(&mut world, restoring("other", STORED, 2)), Err(ErrorCode::InvalidRequest));
@@ -198,4 +199,73 @@ fn a_recovered_mirror_gets_a_new_tier_id_and_keeps_the_old_data() {
     run(&mut world, add).unwrap();
     assert_ne!(tier(&world, "t").unwrap().tier_id, first);
     assert_eq!((world.image.tier_topics().count(), deletions(&world)), (1, Vec::new()));
+}
+
+fn renewal(replaces: Uuid, token: u8) -> Extension {
+    let (generation, token) = (token.into(), Uuid([token; 16]));
+    let store = TierStore { id: STORED, generation, token, previous_token: replaces };
+    Extension::Tier(TierChange::Renew { replaces, store })
+}
+
+/// A cluster with a recorded store, and a tiered partition on the brokers 1 and 2 that allows unclean elections.
+fn replicated() -> (TestCluster, TopicPartition) {
+    let mut world = cluster(version::RECOVERY);
+    let features = vec![(version::FEATURE.into(), version::SUPPORTED)];
+    run(&mut world, Command::RegisterBroker(RegisterBroker { features, ..broker(2) })).unwrap();
+    let assignments = vec![(PartitionIndex(0), vec![BrokerId(1), BrokerId(2)])];
+    let mut topic = NewTopic { assignments, configs: tiered("t").configs, ..create("t") };
+    topic.configs.push(("unclean.leader.election.enable".into(), Some("true".into())));
+    topic.configs.push(("min.insync.replicas".into(), Some("1".into())));
+    run(&mut world, creation(vec![topic])).unwrap();
+    run(&mut world, renewal(Uuid::ZERO, 1)).unwrap();
+    let topic = world.image.topic_id("t").unwrap();
+    (world, TopicPartition { topic, partition: PartitionIndex(0) })
+}
+
+fn state(world: &TestCluster, key: TopicPartition) -> crate::image::PartitionImage {
+    world.image.topic(key.topic).unwrap().partition(key.partition).unwrap().clone()
+}
+
+#[test]
+fn only_the_first_of_two_renewals_is_recorded() {
+    let mut old = cluster(version::TIERS);
+    assert_eq!(run(&mut old, renewal(Uuid::ZERO, 1)), Err(ErrorCode::UnsupportedVersion));
+    let (mut world, _) = replicated();
+    for token in [2, 3] {
+        run(&mut world, renewal(Uuid([1; 16]), token)).unwrap();
+        assert_eq!(world.image.tier_store().unwrap().token, Uuid([2; 16]));
+    }
+}
+
+#[test]
+fn an_unclean_election_is_recorded_until_tiering_ends() {
+    let (mut world, key) = replicated();
+    for id in [1, 2] {
+        run(&mut world, Command::FenceBroker(BrokerId(id))).unwrap();
+    }
+    run(&mut world, Command::UnfenceBroker(BrokerId(2))).unwrap();
+    assert_eq!(world.image.tier_partition(key).unclean_epoch, None);
+    run(&mut world, Command::FenceBroker(BrokerId(2))).unwrap();
+    run(&mut world, Command::UnfenceBroker(BrokerId(1))).unwrap();
+    let elected = state(&world, key);
+    assert_eq!(elected.leader, Some(BrokerId(1)));
+    assert_eq!(world.image.tier_partition(key).unclean_epoch, Some(elected.leader_epoch));
+    run(&mut world, deletion("t")).unwrap();
+    assert_eq!(world.image.tier_partition(key).unclean_epoch, None);
+}
+
+#[test]
+fn a_resumed_partition_has_a_new_epoch_and_ignores_the_old_leaders_start() {
+    let (mut world, key) = replicated();
+    let resume = TierChange::Resume { topic: key.topic, epoch: LeaderEpoch(7) };
+    run(&mut world, Extension::Tier(resume)).unwrap();
+    let (epoch, resumed) = (LeaderEpoch(1_000_007), state(&world, key));
+    assert_eq!((resumed.leader_epoch, resumed.isr), (epoch, vec![BrokerId(1)]));
+    let tier_id = tier(&world, "t").unwrap().tier_id;
+    for (start, epoch) in [(5, epoch), (4, epoch), (9, LeaderEpoch(0))] {
+        let change = TierChange::MoveStart { partition: key, tier_id, start: Offset(start), epoch };
+        run(&mut world, Extension::Tier(change)).unwrap();
+    }
+    assert_eq!(tier(&world, "t").unwrap().resume_epoch, Some(epoch));
+    assert_eq!(world.image.tier_partition(key).start, Some((Offset(5), epoch)));
 }
