@@ -29,7 +29,7 @@ pub fn open(settings: &StoreSettings) -> Result<Arc<dyn Store>, Error> {
     let target = target(settings, &|name| std::env::var(name).ok())?;
     let client = build(target.cloud, &target.options)
         .map_err(|error| refusal(root_cause(&error).to_string(), &target.options))?;
-    Ok(Arc::new(CloudStore::new(client, target.prefix)))
+    Ok(Arc::new(CloudStore::new(client, target.prefix, target.cloud)))
 }
 
 /// Rewrites the library's error text, which quotes an option's value, so that it names the option and hides the value.

@@ -35,7 +35,7 @@ pub(crate) fn explain(failure: &Failure, action: Action, key: &str) -> Error {
     use ErrorKind::{Conflict, Damaged, Misconfigured, NotFound, Unavailable};
     let text = failure.to_string();
     let code = xml_element(&text, "Code");
-    let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3));
+    let status = status_in(&text);
     let reason = match status {
         None if code.is_empty() => root_cause(failure).to_string(),
         _ => format!("{} {code} {}", status.unwrap_or("200"), xml_element(&text, "Message")),
@@ -55,6 +55,10 @@ pub(crate) fn explain(failure: &Failure, action: Action, key: &str) -> Error {
         }
         _ if is_conflict && action == Action::WriteIf => (Conflict, ""),
         ("416", _) => return too_short(key),
+        ("507", _) | (_, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => (
+            Unavailable,
+            "the bucket is full, so raise its quota, lower a topic's retention, or delete a topic",
+        ),
         ("408" | "409" | "412" | "429", _)
         | (_, "RequestTimeout" | "ExpiredToken" | "KMS.ThrottlingException")
         | (_, "NoSuchUpload" | "IncompleteBody" | "BadDigest") => (Unavailable, ""),
@@ -100,6 +104,15 @@ pub(crate) fn explain(failure: &Failure, action: Action, key: &str) -> Error {
     };
     let separator = if fix.is_empty() { "" } else { "; " };
     Error::new(kind, format!("cannot {} {key}: {reason}{separator}{fix}", action.verb()))
+}
+
+/// Whether the store has refused a request because of its rate limit.
+pub(crate) fn is_throttled(failure: &Failure) -> bool {
+    status_in(&failure.to_string()) == Some("429")
+}
+
+fn status_in(text: &str) -> Option<&str> {
+    text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3))
 }
 
 pub(crate) fn too_short(key: &str) -> Error {

@@ -15,6 +15,7 @@ mod buffers;
 mod client;
 mod explain;
 mod options;
+mod pacing;
 mod store;
 
 #[cfg(test)]

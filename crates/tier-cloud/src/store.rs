@@ -1,7 +1,9 @@
 //! Implements the blocking `Store` trait on top of the async `object_store` client, with a deadline for each call.
 
 use crate::buffers::BufferPool;
-use crate::explain::{Action, explain, too_short};
+use crate::explain::{Action, explain, is_throttled, too_short};
+use crate::options::Cloud;
+use crate::pacing::Pacing;
 use bytes::Bytes;
 use headwater_tier::internal::{Error, ErrorKind, Parts, Store, Version};
 use object_store::path::Path;
@@ -27,10 +29,16 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(300);
 /// happen on the callers' threads.
 const THREADS_MAX: usize = 4;
 
+/// The maximum attempts of a change that the store throttles.
+const THROTTLED_TRIES_MAX: usize = 10;
+
 pub(crate) struct CloudStore {
     client: Box<dyn ObjectStore>,
     prefix: String,
     buffers: BufferPool,
+    pacing: Pacing,
+    /// Whether `If-Match` takes a tag only without its quotes, as on Ceph. It is set once a write has shown that.
+    has_bare_tags: OnceLock<bool>,
     runtime: OnceLock<BackgroundRuntime>,
 }
 
@@ -106,14 +114,34 @@ impl Store for CloudStore {
         bytes: Bytes,
         expected: Option<&Version>,
     ) -> Result<Version, Error> {
-        let mode = match expected.cloned() {
-            Some(Version { tag, id }) => PutMode::Update(UpdateVersion { e_tag: tag, version: id }),
-            None => PutMode::Create,
+        let (path, known) = (self.path(key)?, self.has_bare_tags.get().copied());
+        let put = |is_bare: bool| {
+            let mode = expected.cloned().map_or(PutMode::Create, |Version { tag, id }| {
+                let bare =
+                    tag.as_ref().filter(|_| is_bare).map(|it| it.trim_matches('"').to_owned());
+                PutMode::Update(UpdateVersion { e_tag: bare.or(tag), version: id })
+            });
+            let written = self.change(Action::WriteIf, key, || {
+                let options = PutOptions::from(mode.clone());
+                self.client.put_opts(&path, PutPayload::from(bytes.clone()), options)
+            })?;
+            if expected.is_some() {
+                self.has_bare_tags.get_or_init(|| is_bare);
+            }
+            Ok(Version { tag: written.e_tag, id: written.version })
         };
-        let path = self.path(key)?;
-        let put = self.client.put_opts(&path, PutPayload::from(bytes), PutOptions::from(mode));
-        let written = self.run(Action::WriteIf, key, put)?;
-        Ok(Version { tag: written.e_tag, id: written.version })
+        let written: Result<Version, Error> = put(known.unwrap_or(false));
+        let is_conflict = written.as_ref().is_err_and(|error| error.kind == ErrorKind::Conflict);
+        let quoted = expected.and_then(|it| it.tag.as_ref()).filter(|tag| tag.starts_with('"'));
+        // Try the bare form only if the refused tag is the object's, because another store might ignore that form. The
+        // broker's check of the store then tests it with an outdated tag.
+        if is_conflict && known.is_none() && quoted.is_some() {
+            let found = self.run(Action::Read, key, self.client.head(&path));
+            if found.is_ok_and(|found| found.e_tag.as_ref() == quoted) {
+                return put(true);
+            }
+        }
+        written
     }
 
     fn upload(&self, key: &str, parts: &mut Parts<'_>) -> Result<(), Error> {
@@ -121,7 +149,9 @@ impl Store for CloudStore {
         let mut next = || next_part(parts, &mut rest);
         let first = next()?;
         if first.content_length() < PART_BYTES {
-            return self.run(Action::Write, key, self.client.put(&path, first)).map(|_| ());
+            return self
+                .change(Action::Write, key, || self.client.put(&path, first.clone()))
+                .map(drop);
         }
         let mut upload = self.run(Action::Write, key, self.client.put_multipart(&path))?;
         let sent = self.send_parts(key, &mut *upload, first, &mut next);
@@ -146,7 +176,7 @@ impl Store for CloudStore {
 
     fn delete(&self, key: &str) -> Result<(), Error> {
         let path = self.path(key)?;
-        match self.run(Action::Delete, key, self.client.delete(&path)) {
+        match self.change(Action::Delete, key, || self.client.delete(&path)) {
             Err(error) if error.kind == ErrorKind::NotFound => Ok(()),
             other => other,
         }
@@ -154,8 +184,40 @@ impl Store for CloudStore {
 }
 
 impl CloudStore {
-    pub fn new(client: Box<dyn ObjectStore>, prefix: String) -> Self {
-        Self { client, prefix, buffers: BufferPool::default(), runtime: OnceLock::new() }
+    pub fn new(client: Box<dyn ObjectStore>, prefix: String, cloud: Cloud) -> Self {
+        Self {
+            client,
+            prefix,
+            buffers: BufferPool::default(),
+            pacing: Pacing::new(cloud == Cloud::Google),
+            has_bare_tags: if cloud == Cloud::Amazon { OnceLock::new() } else { false.into() },
+            runtime: OnceLock::new(),
+        }
+    }
+
+    /// Writes or deletes an object within the store's rate limit. A throttled request has no effect, so it is repeated.
+    fn change<T, F: Future<Output = object_store::Result<T>>>(
+        &self,
+        action: Action,
+        key: &str,
+        request: impl Fn() -> F,
+    ) -> Result<T, Error> {
+        self.run(action, key, async {
+            let mut tries = 1;
+            loop {
+                let pause = self.pacing.pause(key);
+                if !pause.is_zero() {
+                    tokio::time::sleep(pause).await;
+                }
+                match request().await {
+                    Err(failure) if is_throttled(&failure) && tries < THROTTLED_TRIES_MAX => {
+                        self.pacing.throttled(key);
+                        tries += 1;
+                    }
+                    result => return result.inspect(|_| self.pacing.changed(key)),
+                }
+            }
+        })
     }
 
     fn path(&self, key: &str) -> Result<Path, Error> {

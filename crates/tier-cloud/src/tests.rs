@@ -2,10 +2,10 @@
 
 use crate::explain::{Action, explain};
 use crate::internal::open;
-use crate::options::{Options, target};
+use crate::options::{Cloud, Options, target};
 use crate::store::{CloudStore, PART_BYTES};
 use bytes::Bytes;
-use headwater_tier::internal::{Error, ErrorKind, Store, StoreSettings, Version, check_store};
+use headwater_tier::internal::{Error, ErrorKind, Store, StoreSettings, Version};
 use object_store::memory::InMemory;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -104,8 +104,13 @@ fn the_other_clouds_accept_their_options() {
 
 #[test]
 fn objects_of_any_size_are_written_read_and_listed() {
-    let store = CloudStore::new(Box::new(InMemory::new()), "a/b".to_owned());
-    check_store(&store, "ours", 1).unwrap();
+    let store = CloudStore::new(Box::new(InMemory::new()), "a/b".to_owned(), Cloud::Amazon);
+    let first = store.put_if("cluster.json", "1".into(), None).unwrap();
+    store.put_if("cluster.json", "2".into(), Some(&first)).unwrap();
+    for outdated in [None, Some(&first)] {
+        let error = store.put_if("cluster.json", "3".into(), outdated).unwrap_err();
+        assert_eq!(error.kind, ErrorKind::Conflict);
+    }
     let all = Bytes::from((0..=250u8).collect::<Vec<u8>>().repeat(2 * PART_BYTES / 250));
     for size in [0, 5, PART_BYTES, 2 * PART_BYTES + 1] {
         let mut parts = all[..size].chunks(3 << 20).map(|part| all.slice_ref(part));
@@ -135,6 +140,13 @@ fn objects_of_any_size_are_written_read_and_listed() {
 /// Returns a store backed by a mock HTTP server that always responds with `status` and `body`, and a channel that
 /// receives each HTTP request line.
 fn store_responding_with(status: u16, body: String) -> (Arc<dyn Store>, mpsc::Receiver<String>) {
+    store_with(move |_| (status, body.clone()))
+}
+
+/// The same with a response that depends on the request's head. Each object has the tag `"1"`.
+fn store_with(
+    mut respond: impl FnMut(&[String]) -> (u16, String) + Send + 'static,
+) -> (Arc<dyn Store>, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let (sender, requests) = mpsc::channel();
@@ -147,10 +159,11 @@ fn store_responding_with(status: u16, body: String) -> (Arc<dyn Store>, mpsc::Re
             let mut content = vec![0u8; length.map_or(0, |length| length.parse().unwrap())];
             reader.read_exact(&mut content).unwrap();
             let _ = sender.send(head[0].clone());
+            let (status, body) = respond(&head);
             let length = body.len();
             let answer = format!(
                 "HTTP/1.1 {status} X\r\netag: \"1\"\r\ncontent-length: {length}\r\n\
-                 connection: close\r\n\r\n{body}"
+                 last-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nconnection: close\r\n\r\n{body}"
             );
             let _ = reader.get_mut().write_all(answer.as_bytes());
         }
@@ -170,6 +183,7 @@ fn each_error_response_maps_to_its_kind_and_leaks_no_secret() {
         (409, "ConditionalRequestConflict", Unavailable, Conflict, "409"),
         (416, "InvalidRange", Damaged, Damaged, "cut short"),
         (501, "NotImplemented", Misconfigured, Misconfigured, "conditional writes"),
+        (400, "XMinioAdminBucketQuotaExceeded", Unavailable, Unavailable, "the bucket is full"),
         (503, "SlowDown", Unavailable, Unavailable, "SlowDown Sorry"),
     ] {
         let body =
@@ -216,4 +230,33 @@ fn a_server_that_never_answers_is_unavailable() {
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let store = open(&with_keys(&endpoint, "timeout=50ms")).unwrap();
     assert_eq!(store.get("key", 1).unwrap_err().kind, ErrorKind::Unavailable);
+}
+
+#[test]
+fn a_store_that_takes_only_bare_tags_gets_them_once_the_right_tag_was_refused() {
+    let (store, requests) = store_with(|head| {
+        let tag = head.iter().find_map(|line| line.strip_prefix("if-match: "));
+        (if tag.is_none_or(|tag| tag == "1") { 200 } else { 412 }, String::new())
+    });
+    let put = |tag: &str| {
+        let version = Version { tag: Some(format!("\"{tag}\"")), id: None };
+        let written = store.put_if("key", Bytes::new(), Some(&version));
+        let puts = requests.try_iter().filter(|line| line.starts_with("PUT")).count();
+        (written.map(drop).map_err(|error| error.kind), puts)
+    };
+    let conflict = (Err(ErrorKind::Conflict), 1);
+    assert_eq!(["0", "1", "1", "0"].map(put), [conflict, (Ok(()), 2), (Ok(()), 1), conflict]);
+}
+
+#[test]
+fn a_throttled_write_is_repeated_and_later_ones_are_spaced() {
+    // The client's own retries use up the first three responses.
+    let mut statuses = [429; 3].into_iter();
+    let (store, requests) = store_with(move |_| (statuses.next().unwrap_or(200), String::new()));
+    let began = std::time::Instant::now();
+    for _ in 0..2 {
+        store.put_if("key", Bytes::new(), None).unwrap();
+    }
+    assert!(began.elapsed() >= 2 * crate::pacing::CHANGE_GAP);
+    assert_eq!(requests.try_iter().count(), 5);
 }
