@@ -14,7 +14,7 @@ use object_store::client::HttpConnector;
 use object_store::{
     BackoffConfig, Certificate, ClientOptions, HeaderMap, HeaderValue, RetryConfig,
 };
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// A request may take so many seconds, and as long as a part needs at the slowest rate.
@@ -30,6 +30,8 @@ pub(crate) struct Bucket {
     pub creator: AmazonS3,
     pub tagger: Option<Tagger>,
     pub is_conditional: bool,
+    /// Whether `If-Match` takes a tag only without its quotes, as on Ceph. It is set once a write has shown that.
+    pub has_bare_tags: OnceLock<bool>,
 }
 
 impl Bucket {
@@ -96,7 +98,13 @@ impl Bucket {
             }
             false => None,
         };
-        Ok(Self { client, creator, tagger, is_conditional: settings.flag(CONDITIONAL) })
+        Ok(Self {
+            client,
+            creator,
+            tagger,
+            is_conditional: settings.flag(CONDITIONAL),
+            has_bare_tags: OnceLock::new(),
+        })
     }
 }
 

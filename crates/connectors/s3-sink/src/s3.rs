@@ -30,10 +30,7 @@ impl Store for Bucket {
                 },
                 Ok(_) => {}
             }
-            return Err(Error::fatal(format!(
-                "the server does not honour If-Match and If-None-Match: update it, or set {}=false",
-                CONDITIONAL.name
-            )));
+            return Err(ignores_conditions());
         }
         Ok(())
     }
@@ -63,17 +60,14 @@ impl Store for Bucket {
     }
 
     async fn put(&self, ledger: &Ledger) -> Result<Put, Error> {
-        let mode = match &ledger.tag {
-            _ if !self.is_conditional => PutMode::Overwrite,
-            Some(tag) => PutMode::Update(UpdateVersion { e_tag: Some(tag.clone()), version: None }),
-            None => PutMode::Create,
-        };
-        let json = ledger.json()?;
-        let failed = |error: StoreError| explain(&error, "s3:PutObject", ledger.path.as_ref());
-        match self.creator.put_opts(&ledger.path, json.into(), mode.into()).await {
-            Ok(put) => Ok(Put::Done(put.e_tag)),
-            Err(error) if is_conflict(&error) => Ok(Put::Conflict(failed(error))),
-            Err(error) => Err(failed(error)),
+        let known = self.has_bare_tags.get().copied();
+        let tag = ledger.tag.as_deref().filter(|_| self.is_conditional);
+        let put = self.put_with(ledger, tag, known.unwrap_or(false)).await?;
+        match (put, tag) {
+            (Put::Conflict(error), Some(tag)) if known.is_none() && tag.starts_with('"') => {
+                Ok(self.put_with_bare_tag(ledger, tag).await?.unwrap_or(Put::Conflict(error)))
+            }
+            (put, _) => Ok(put),
         }
     }
 
@@ -131,6 +125,67 @@ impl Store for Bucket {
         let aborted = self.client.abort_multipart(&path, &upload.id).await;
         aborted.map_err(|it| explain(&it, "s3:AbortMultipartUpload", &upload.key))
     }
+}
+
+impl Bucket {
+    async fn put_with(
+        &self,
+        ledger: &Ledger,
+        tag: Option<&str>,
+        is_bare: bool,
+    ) -> Result<Put, Error> {
+        let mode = match tag.map(|tag| if is_bare { tag.trim_matches('"') } else { tag }) {
+            Some(tag) => {
+                PutMode::Update(UpdateVersion { e_tag: Some(tag.to_owned()), version: None })
+            }
+            None if self.is_conditional => PutMode::Create,
+            None => PutMode::Overwrite,
+        };
+        let json = ledger.json()?;
+        let failed = |error: StoreError| explain(&error, "s3:PutObject", ledger.path.as_ref());
+        match self.creator.put_opts(&ledger.path, json.into(), mode.into()).await {
+            Ok(put) => {
+                if tag.is_some() {
+                    self.has_bare_tags.get_or_init(|| is_bare);
+                }
+                Ok(Put::Done(put.e_tag))
+            }
+            Err(error) if is_conflict(&error) => Ok(Put::Conflict(failed(error))),
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    /// Repeats a refused write without the tag's quotes. Returns `None` if the refusal was right, because the object has
+    /// another tag.
+    async fn put_with_bare_tag(&self, ledger: &Ledger, tag: &str) -> Result<Option<Put>, Error> {
+        let has_tag = async || {
+            let found = self.client.get(&ledger.path).await;
+            found.is_ok_and(|found| found.meta.e_tag.as_deref() == Some(tag))
+        };
+        if !has_tag().await {
+            return Ok(None);
+        }
+        // A server that ignores the bare form would let two tasks commit the same records.
+        let stale = UpdateVersion { e_tag: Some(format!("{:032}", 0)), version: None };
+        let (json, mode) = (ledger.json()?, PutMode::Update(stale));
+        match self.creator.put_opts(&ledger.path, json.into(), mode.into()).await {
+            Err(error) if is_conflict(&error) => {}
+            Err(error) => return Err(explain(&error, "s3:PutObject", ledger.path.as_ref())),
+            Ok(_) => return Err(ignores_conditions()),
+        }
+        let put = self.put_with(ledger, Some(tag), true).await?;
+        if matches!(put, Put::Conflict(_)) && has_tag().await {
+            return Err(ignores_conditions());
+        }
+        Ok(Some(put))
+    }
+}
+
+fn ignores_conditions() -> Error {
+    Error::fatal(format!(
+        "the server does not honour If-Match and If-None-Match: update it, or set {}=false",
+        CONDITIONAL.name
+    ))
 }
 
 fn is_conflict(error: &StoreError) -> bool {

@@ -13,6 +13,7 @@ on_both_servers!(
     a_record_of_another_version_stops_the_task,
     a_connection_that_is_closed_after_a_failed_condition_does_no_harm,
     files_get_checksums_and_tags,
+    a_server_that_refuses_quoted_tags_gets_bare_ones_or_fails_the_task,
 );
 
 async fn findings(port: u16, pairs: &str) -> String {
@@ -128,6 +129,26 @@ async fn a_connection_that_is_closed_after_a_failed_condition_does_no_harm() {
     assert_eq!(findings(proxy.port, "topics.dir=reset").await, "");
     for _ in 0..20 {
         assert_eq!(findings(port(), "topics.dir=reset s3.retry.backoff.ms=1").await, "");
+    }
+}
+
+async fn a_server_that_refuses_quoted_tags_gets_bare_ones_or_fails_the_task() {
+    for (refused, folder) in [("\nif-match: \"", "bare"), ("\nif-match: ", "no-tag")] {
+        let fate = move |_, head: &str| match head.contains(refused) {
+            true => Fate::Answer(412, "PreconditionFailed"),
+            false => Fate::Pass,
+        };
+        let proxy = Proxy::start(fate).await;
+        let pairs = format!("topics.dir={folder} flush.size=2");
+        let (mut task, _) = open_with(proxy.port, &pairs, context()).await;
+        let put = task.put(&from_json(&["1", "2"])).await;
+        if folder == "bare" {
+            put.unwrap();
+            assert_eq!(files(folder).await["t/partition=0/t+0+0000000000.json"], "1\n2\n");
+        } else {
+            let error = put.unwrap_err();
+            assert!(!error.is_transient() && error.to_string().contains("If-Match"), "{error}");
+        }
     }
 }
 
