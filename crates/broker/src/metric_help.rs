@@ -87,6 +87,10 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("headwater_tier_errors_total", "Failed uploads, reads and deletions of tiered storage."),
     (
+        "headwater_tier_needs_resume",
+        "1 if the store is ahead of this cluster or of one of its logs.",
+    ),
+    (
         "headwater_tier_oldest_pending_seconds",
         "Age of the oldest closed segment that waits for its upload.",
     ),

@@ -225,6 +225,6 @@ pub mod internal {
     pub use crate::share::{ShareMetrics, ShareNotice};
     pub use crate::share_state::{ShareLag, ShareStateMetrics};
     pub use crate::shell::Shell;
-    pub use crate::storage::remote_tier::{RemoteLookup, RemoteRead, RemoteTier};
+    pub use crate::storage::remote_tier::{Ownership, RemoteLookup, RemoteRead, RemoteTier};
     pub use crate::throttle::Throttle;
 }

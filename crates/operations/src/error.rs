@@ -168,6 +168,9 @@ pub enum Error {
     /// The topic does not exist, is not tiered, or is hidden from the caller.
     #[error("there is no tiered topic {0}")]
     NotTiered(String),
+    /// A broker or a partition does not continue behind the end of the store. The text names it.
+    #[error("tiered storage has not resumed: {0}")]
+    NotResumed(String),
     /// The store lacks a topic that a restore names.
     #[error("the store has no topic {0}")]
     NotStored(String),

@@ -59,6 +59,9 @@ impl Error {
             }
             Error::NoTieredStorage => "use a cluster of a newer Headwater",
             Error::NotTiered(_) => "`headwater tier status` shows the tiered topics",
+            Error::NotResumed(_) => {
+                "fix the cause that `headwater tier status` shows, and repeat the command"
+            }
             Error::NotStored(_) => "`headwater tier restore` shows the stored topics",
             Error::SeveralStored(_) => "name one of them as NAME/TIER_ID",
             Error::NameInUse(_) => "delete that topic first, or restore into another cluster",

@@ -19,7 +19,7 @@ pub(crate) fn drop_snapshots(manifest: &mut Manifest) {
     }
 }
 
-/// The offset at which the manifest diverges from this log after an unclean election, if it does.
+/// The offset at which the manifest diverges from this log, if it does.
 pub(crate) fn divergence(manifest: &Manifest, local: &LocalState) -> Option<Offset> {
     // Find the first local leader epoch that is newer than the manifest's. The manifest's writer cannot have seen that
     // epoch's records, so anything in the manifest from that epoch's start offset on diverges.

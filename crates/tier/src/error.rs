@@ -17,6 +17,8 @@ pub enum ErrorKind {
     Damaged,
     /// A later leader owns the manifest, or this broker no longer leads.
     Fenced,
+    /// The store was written by a later state of this cluster, which is therefore a backup or another older copy.
+    Outdated,
     /// The local log cannot be read.
     Local,
 }

@@ -6,7 +6,9 @@
 //!
 //! - A local segment is deleted only after its copy was read back and a write of the manifest was confirmed.
 //! - An object is deleted only if a manifest whose write was confirmed does not list it, and no later manifest can list
-//!   it.
+//!   it. If the store refuses writes, a start offset in the cluster's metadata takes the place of that write.
+//! - Only the store's current owner writes or deletes (`owner.rs`), and a manifest is cut only after an event that the
+//!   cluster's metadata has recorded (`reconcile.rs`).
 //! - A chain of checksums that starts at the manifest covers every byte that is read.
 //!
 //! Start reading at `uploader.rs`, which carries out the decisions of `decide.rs`. The crate has no threads, and only
@@ -22,14 +24,18 @@
 
 mod batches;
 mod chunk;
+mod cut;
 mod decide;
 mod error;
 mod file;
 mod format;
+mod guard;
 mod index;
 mod local;
 mod manifest;
 mod owner;
+mod probe;
+mod reconcile;
 mod store;
 mod topics;
 mod upload;
@@ -42,16 +48,24 @@ mod tests;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::chunk::{CHUNK_BYTES, CHUNKS_PER_REQUEST, Chunk, replica_start, verify_segment};
+    pub use crate::cut::copy_cut;
     pub use crate::error::{Error, ErrorKind};
     pub use crate::file::open_file_store;
     pub use crate::format::load;
+    pub use crate::guard::Guard;
     pub use crate::index::Index;
     pub use crate::local::{
-        AbortedTxn, LocalLog, LocalSegment, LocalState, Retention, UploadSource,
+        AbortedTxn, Events, LocalLog, LocalSegment, LocalState, Retention, UploadSource,
     };
-    pub use crate::manifest::{BlobDigest, EpochStart, Manifest, RemoteLocation, Segment};
-    pub use crate::owner::{check_owner, check_store, owner, take_over_store};
+    pub use crate::manifest::{
+        BlobDigest, EpochStart, Manifest, RemoteLocation, Segment, TOPIC_ID_CONFIG,
+    };
+    pub use crate::owner::{
+        Generation, Identity, Metadata, check_current, owner, renew, resume_store, take_over_store,
+    };
+    pub use crate::probe::check_store;
+    pub use crate::reconcile::Standing;
     pub use crate::store::{OpenStore, Parts, Store, StoreSettings, Version};
     pub use crate::topics::{delete_topic, stored_manifests, stored_topics, take_over_topic};
-    pub use crate::uploader::{LogMessage, Step, Uploader};
+    pub use crate::uploader::{Access, LogMessage, Step, Uploader};
 }

@@ -3,7 +3,7 @@
 use crate::error::Error;
 use crate::manifest::{EpochStart, Manifest};
 use bytes::Bytes;
-use headwater_types::{EndOffset, Offset, ProducerId};
+use headwater_types::{EndOffset, LeaderEpoch, Offset, ProducerId};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
@@ -61,6 +61,21 @@ pub struct LocalState {
     pub partitions: i32,
     /// The topic-level config overrides.
     pub configs: BTreeMap<String, String>,
+    /// The events in the cluster's metadata that allow the manifest and the log to differ.
+    pub events: Events,
+}
+
+/// The recorded events of a partition. Each has a leader epoch, which tells whether a manifest was written before it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Events {
+    /// The epoch that began with the last unclean election.
+    pub unclean_epoch: Option<LeaderEpoch>,
+    /// The epoch that began when the operator last resumed the topic.
+    pub resume_epoch: Option<LeaderEpoch>,
+    /// The cuts of a mirrored partition: the first removed offset, and the epoch that began with the cut.
+    pub cuts: Vec<(Offset, LeaderEpoch)>,
+    /// A log start offset that the store refused to take, and the epoch of the leader that chose it.
+    pub start: Option<(Offset, LeaderEpoch)>,
 }
 
 /// An aborted transaction.
@@ -93,6 +108,9 @@ pub trait LocalLog {
     /// Opens the closed segment that ends at `end` for upload. Reading starts at the first batch that contains or
     /// follows offset `from`.
     fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error>;
+
+    /// The first batch with records that contains or follows `offset`. It is empty if there is none.
+    fn batch_at(&self, offset: Offset) -> Result<Bytes, Error>;
 
     /// Called when a manifest with a new start offset has been written during an upload, so that DeleteRecords need not
     /// wait for the upload to finish.

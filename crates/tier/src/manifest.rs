@@ -10,6 +10,9 @@ use std::sync::Arc;
 
 pub(crate) const MANIFEST_NAME: &str = "manifest.json";
 
+/// The entry of a manifest's `configs` that holds the topic's id. Manifests of older brokers lack it.
+pub const TOPIC_ID_CONFIG: &str = "headwater.topic.id";
+
 const EXTENSIONS: [&str; 3] = ["log", "chunks", "snapshot"];
 
 /// A segment's base offset and the manifest's `term` at upload. Together they name the segment's objects in the store.
@@ -146,7 +149,7 @@ pub struct Manifest {
     pub segments: Vec<Segment>,
     /// The leader epochs in `segments` with their start offsets, in ascending order.
     pub epochs: Vec<EpochStart>,
-    /// Segments that were truncated after an unclean election. They are kept for the operator.
+    /// Segments that an unclean election or a recorded cut has removed. They are kept for the operator.
     pub cut: Vec<Segment>,
     /// The topic's number of partitions.
     pub partitions: i32,

@@ -4,7 +4,6 @@ use crate::decide::drop_snapshots;
 use crate::error::{Error, ErrorKind, if_found};
 use crate::format::{load, load_with_version, save};
 use crate::manifest::{Manifest, RemoteLocation};
-use crate::owner::check_owner;
 use crate::store::Store;
 use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
 
@@ -43,15 +42,14 @@ pub fn stored_manifests(
     Ok(manifests)
 }
 
-/// Makes this cluster the owner of each of a topic's manifests, which fences the old cluster's leaders. This cluster
-/// must already own the store's prefix. The call is safe to repeat until the topic has been created.
+/// Makes this cluster the owner of each of a topic's manifests, which fences the old cluster's leaders. `store` must
+/// be a `Guard`. The call is safe to repeat until the topic has been created.
 pub fn take_over_topic(
     store: &dyn Store,
     cluster_id: &str,
     name: &str,
     tier_id: Uuid,
 ) -> Result<Vec<Manifest>, Error> {
-    check_owner(store, cluster_id)?;
     // Read all manifests first, so that nothing is written if one of them is unreadable.
     let manifests = stored_manifests(store, name, tier_id)?;
     manifests.iter().map(|manifest| take_over(store, cluster_id, &manifest.location)).collect()
@@ -79,14 +77,13 @@ fn take_over(
 }
 
 /// Deletes all manifests of a topic, and then at most `objects_max` other objects. True if nothing is left.
+/// `store` must be a `Guard`.
 pub fn delete_topic(
     store: &dyn Store,
-    cluster_id: &str,
     name: &str,
     tier_id: Uuid,
     objects_max: usize,
 ) -> Result<bool, Error> {
-    check_owner(store, cluster_id)?;
     let locations = partition_locations(store, name, tier_id)?;
     // Delete the manifests first. That fences the leaders, and ensures that no manifest ever names a deleted object.
     locations.iter().try_for_each(|location| store.delete(&location.manifest_key()))?;

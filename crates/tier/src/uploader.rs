@@ -3,6 +3,9 @@
 //! The uploader claims (takes ownership of) the manifest before anything else, and again after each error. It does so
 //! with a conditional write that increments the manifest's `term`. So an earlier write with an unknown outcome has
 //! either taken effect before the claim, or never will.
+//!
+//! Without a claim it still reads the manifest, so that a full store stays readable. It then frees space by recording
+//! the new start offset in the cluster's metadata, and deletes the objects before that offset afterwards.
 
 use crate::chunk::verify_segment;
 use crate::decide;
@@ -10,7 +13,7 @@ use crate::error::{Error, ErrorKind, if_found};
 use crate::format::{SEGMENTS_MAX, load_with_version, save};
 use crate::local::{LocalLog, LocalSegment, LocalState};
 use crate::manifest::{MANIFEST_NAME, Manifest, RemoteLocation, SegmentName, parse_object_name};
-use crate::owner::check_owner;
+use crate::reconcile::{Standing, reconcile};
 use crate::store::{Store, ThrottleFn, Version};
 use crate::upload::upload;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
@@ -20,11 +23,31 @@ use std::sync::Arc;
 /// The maximum number of segments whose objects one uploader step deletes.
 const DELETIONS_MAX: usize = 16;
 
+/// The same limit for a step without a claim, which has to read the manifest and list the objects each time.
+const UNCLAIMED_DELETIONS_MAX: usize = 256;
+
+/// The changes that a broker may make in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// None, and its partitions take no writes, because its cluster is not current.
+    Outdated,
+    /// None yet.
+    Read,
+    /// Only deletions, because the store refuses writes.
+    Delete,
+    /// All.
+    Write,
+}
+
 /// The result of [`Uploader::step`].
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// The latest manifest that the store has confirmed. Steps return the same `Arc` until the manifest changes.
+    /// The manifest for readers. Steps return the same `Arc` until it changes.
     pub manifest: Arc<Manifest>,
+    /// The relation between the log and the manifest.
+    pub standing: Standing,
+    /// A new start offset that the store cannot take. The broker records it in the cluster's metadata.
+    pub start_to_record: Option<Offset>,
     /// The local log may delete everything before this offset, which is at most the manifest's end.
     pub local_start: Offset,
     /// Whether the next step should follow at once.
@@ -51,6 +74,12 @@ pub struct Uploader {
     cluster_id: String,
     leader_epoch: LeaderEpoch,
     claim: Option<Claim>,
+    /// The manifest of the last step without a claim.
+    loaded: Option<Arc<Manifest>>,
+    /// Whether the last write of the manifest has failed. The next step then only reads and deletes.
+    is_refused: bool,
+    /// Whether the log restarts behind the manifest, so that the next claim must drop the producer snapshots.
+    drops_snapshots: bool,
     /// The manifest's revision after the last confirmed write, or 0.
     revision: u64,
     /// The offsets last reported to the broker: the remote log's start and end, and the offset before which the local
@@ -69,12 +98,21 @@ pub struct Uploader {
 struct Claim {
     manifest: Arc<Manifest>,
     version: Version,
-    /// Whether the uploader is paused until the local log reaches the manifest's end offset. This happens if the local
-    /// log was empty although the partition has uploaded segments.
-    is_waiting: bool,
+    /// `Settled`, or `Restart` while the uploader waits for the log to restart at the manifest's end.
+    standing: Standing,
     is_listed: bool,
     /// Segments that the manifest does not list, but that may still have objects in the remote store.
     orphans: BTreeSet<SegmentName>,
+}
+
+/// A manifest that was read from the store and compared with the log.
+struct Loaded {
+    manifest: Manifest,
+    /// `None` if the store has no manifest yet.
+    version: Option<Version>,
+    /// The manifest's end in the store.
+    stored_end: EndOffset,
+    standing: Standing,
 }
 
 enum Work {
@@ -91,6 +129,9 @@ impl Uploader {
             cluster_id,
             leader_epoch,
             claim: None,
+            loaded: None,
+            is_refused: false,
+            drops_snapshots: false,
             revision: 0,
             reported: None,
             cleans_next: false,
@@ -100,7 +141,7 @@ impl Uploader {
 
     /// Does one of these: claims the manifest, advances its start offset, uploads one segment, or deletes a bounded
     /// number of objects. An idle step does not call the store. `throttle` gets the size of each chunk, index or
-    /// snapshot that is uploaded or verified. It may block, and its error ends the step.
+    /// snapshot that is uploaded or verified. It may block, and its error ends the step. `store` must be a `Guard`.
     ///
     /// After an error, the next step claims the manifest again. If the claim finds no new offsets to report, that step
     /// also retries the work, so that a persistent problem fails every step.
@@ -108,32 +149,51 @@ impl Uploader {
         &mut self,
         store: &dyn Store,
         log: &dyn LocalLog,
+        access: Access,
         now_ms: i64,
         throttle: &mut ThrottleFn<'_>,
     ) -> Result<Step, Error> {
-        let local = log.state()?;
+        let (local, is_refused) = (log.state()?, std::mem::take(&mut self.is_refused));
+        let access = if is_refused && access == Access::Write { Access::Delete } else { access };
         let held = self.claim.take().filter(|claim| {
-            claim.is_waiting || decide::divergence(&claim.manifest, &local).is_none()
+            let is_waiting = claim.standing != Standing::Settled;
+            access == Access::Write
+                && (is_waiting || decide::divergence(&claim.manifest, &local).is_none())
         });
         let is_new = held.is_none();
         let mut claim = match held {
             Some(claim) => claim,
-            None => self.new_claim(store, &local)?,
+            None => {
+                let loaded = self.load(store, log, &local, access)?;
+                if access != Access::Write || matches!(loaded.standing, Standing::Behind(_)) {
+                    let step = self.step_unclaimed(store, loaded, &local, access, now_ms)?;
+                    self.is_refused = is_refused && step.has_more;
+                    return Ok(step);
+                }
+                self.new_claim(store, loaded, &local)?
+            }
         };
+        if local.start >= claim.manifest.end().next() {
+            claim.standing = Standing::Settled;
+        }
         let news = |manifest: &Manifest| {
             (manifest.start, manifest.end(), decide::local_start(manifest, &local, now_ms))
         };
-        let work = if is_new && (claim.is_waiting || self.reported != Some(news(&claim.manifest))) {
+        let work = if claim.standing != Standing::Settled {
+            if is_new { Work::Done } else { Work::Idle }
+        } else if is_new && self.reported != Some(news(&claim.manifest)) {
             Work::Done
         } else {
             self.work(&mut claim, store, log, &local, now_ms, throttle)?
         };
         let (start, end, local_start) = news(&claim.manifest);
-        let manifest = Arc::clone(&claim.manifest);
+        let (manifest, standing) = (Arc::clone(&claim.manifest), claim.standing.clone());
         self.reported = Some((start, end, local_start));
         self.claim = Some(claim);
         Ok(Step {
             manifest,
+            standing,
+            start_to_record: None,
             local_start,
             has_more: !matches!(work, Work::Idle),
             uploaded_bytes: if let Work::Uploaded(bytes) = work { bytes } else { 0 },
@@ -141,20 +201,91 @@ impl Uploader {
         })
     }
 
-    fn new_claim(&mut self, store: &dyn Store, local: &LocalState) -> Result<Claim, Error> {
+    fn load(
+        &mut self,
+        store: &dyn Store,
+        log: &dyn LocalLog,
+        local: &LocalState,
+        access: Access,
+    ) -> Result<Loaded, Error> {
         let (mut manifest, version) = match if_found(load_with_version(store, &self.location))? {
             Some((manifest, version)) => (manifest, Some(version)),
             None => (self.first_manifest(store, local)?, None),
         };
         self.check_claimable(&manifest)?;
-        let (end, is_waiting) = (manifest.end(), decide::is_blank(local));
-        if is_waiting {
+        let stored_end = manifest.end();
+        let standing = match access {
+            Access::Outdated => Standing::Behind(format!(
+                "this cluster is not the store's current owner, so the partition takes no writes. Its \
+                 log ends at {}, and the store at {stored_end}",
+                local.end
+            )),
+            _ => reconcile(store, log, local, self.leader_epoch, &mut manifest)?,
+        };
+        Ok(Loaded { manifest, version, stored_end, standing })
+    }
+
+    /// Gives readers the manifest without writing it. With `Access::Delete` it also applies retention.
+    fn step_unclaimed(
+        &mut self,
+        store: &dyn Store,
+        Loaded { mut manifest, mut standing, .. }: Loaded,
+        local: &LocalState,
+        access: Access,
+        now_ms: i64,
+    ) -> Result<Step, Error> {
+        if matches!(standing, Standing::Restart(_)) && access != Access::Delete {
+            standing = Standing::Waiting;
+        }
+        let (mut local_start, mut start_to_record, mut has_more) = (Offset(0), None, false);
+        match standing {
+            // Readers get only the part before the local log, because the rest may be another copy's.
+            Standing::Waiting | Standing::Behind(_) => {
+                let cut = std::mem::take(&mut manifest.cut);
+                decide::truncate(&mut manifest, local.start);
+                manifest.cut = cut;
+            }
+            Standing::Restart(_) => self.drops_snapshots = true,
+            Standing::Settled if access == Access::Delete => {
+                let requested = local.requested_start.min(local.end.next());
+                let start = decide::retained_start(&manifest, local, now_ms).max(Some(requested));
+                start_to_record = start.filter(|start| *start > manifest.start);
+                local_start = decide::local_start(&manifest, local, now_ms);
+                has_more = delete_before_start(store, &manifest)?;
+            }
+            Standing::Unknown | Standing::Settled | Standing::Unclaimed => {}
+        }
+        if standing == Standing::Settled && self.drops_snapshots {
+            standing = Standing::Unclaimed;
+        }
+        let known = self.loaded.take().filter(|known| **known == manifest);
+        let manifest = Arc::clone(self.loaded.insert(known.unwrap_or_else(|| Arc::new(manifest))));
+        let (uploaded_bytes, messages) = (0, Vec::new());
+        Ok(Step {
+            manifest,
+            standing,
+            start_to_record,
+            local_start,
+            has_more,
+            uploaded_bytes,
+            messages,
+        })
+    }
+
+    fn new_claim(
+        &mut self,
+        store: &dyn Store,
+        Loaded { mut manifest, version, stored_end, mut standing }: Loaded,
+        local: &LocalState,
+    ) -> Result<Claim, Error> {
+        if self.drops_snapshots || matches!(standing, Standing::Restart(_)) {
             decide::drop_snapshots(&mut manifest);
-        } else if let Some(limit) = decide::divergence(&manifest, local) {
-            decide::truncate(&mut manifest, limit);
+        }
+        if manifest.end() < stored_end {
             self.report(LogMessage::Loss(format!(
-                "The offsets {limit}..{end} in the store are not those of this leader's log. The \
-                 manifest keeps their segments as cut, and the start is {}.",
+                "An unclean election or a cut has removed the offsets {}..{stored_end}. The manifest \
+                 keeps their segments as cut, and the start is {}.",
+                manifest.end(),
                 manifest.start
             )));
         }
@@ -163,17 +294,33 @@ impl Uploader {
         }
         manifest.leader_epoch = self.leader_epoch;
         manifest.term += 1;
-        let version = save(store, &mut manifest, version.as_ref())?;
-        self.revision = manifest.revision;
+        let version = self.save(store, &mut manifest, version.as_ref())?;
+        (self.loaded, self.drops_snapshots) = (None, false);
+        if standing == Standing::Unclaimed {
+            standing = Standing::Settled;
+        }
         let manifest = Arc::new(manifest);
-        Ok(Claim { manifest, version, is_waiting, is_listed: false, orphans: BTreeSet::new() })
+        Ok(Claim { manifest, version, standing, is_listed: false, orphans: BTreeSet::new() })
+    }
+
+    fn save(
+        &mut self,
+        store: &dyn Store,
+        manifest: &mut Manifest,
+        expected: Option<&Version>,
+    ) -> Result<Version, Error> {
+        let version = save(store, manifest, expected).inspect_err(|error| {
+            self.is_refused =
+                matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Misconfigured);
+        })?;
+        self.revision = manifest.revision;
+        Ok(version)
     }
 
     /// Creates the partition's first manifest. Fails if a manifest has ever existed, because an empty one would hide
     /// the records in the store and lead to their deletion.
     fn first_manifest(&self, store: &dyn Store, local: &LocalState) -> Result<Manifest, Error> {
         let key = self.location.manifest_key();
-        check_owner(store, &self.cluster_id)?;
         let names = store.list(&self.location.prefix())?;
         if names.iter().any(|name| name == MANIFEST_NAME) {
             return Err(Error::new(ErrorKind::Conflict, format!("{key} has just been created")));
@@ -198,12 +345,9 @@ impl Uploader {
 
     fn check_claimable(&self, manifest: &Manifest) -> Result<(), Error> {
         let key = self.location.manifest_key();
-        let Manifest { cluster_id, leader_epoch, revision, .. } = manifest;
+        let Manifest { cluster_id, revision, .. } = manifest;
         if *cluster_id != self.cluster_id {
             Err(Error::misconfigured(format!("{key} belongs to the cluster {cluster_id}")))
-        } else if *leader_epoch > self.leader_epoch {
-            let message = format!("{key} belongs to the later leader epoch {leader_epoch}");
-            Err(Error::new(ErrorKind::Fenced, message))
         } else if *revision < self.revision {
             let reason = format!("it went back from revision {} to {revision}", self.revision);
             Err(Error::damaged(&key, reason))
@@ -222,10 +366,6 @@ impl Uploader {
         pace: &mut ThrottleFn<'_>,
     ) -> Result<Work, Error> {
         let manifest = Arc::clone(&claim.manifest);
-        claim.is_waiting &= local.end < manifest.end();
-        if claim.is_waiting {
-            return Ok(Work::Idle);
-        }
         if self.apply_requested_start(claim, store, local)? {
             return Ok(Work::Done);
         }
@@ -313,8 +453,7 @@ impl Uploader {
         store: &dyn Store,
         mut next: Manifest,
     ) -> Result<(), Error> {
-        claim.version = save(store, &mut next, Some(&claim.version))?;
-        self.revision = next.revision;
+        claim.version = self.save(store, &mut next, Some(&claim.version))?;
         claim.manifest = Arc::new(next);
         Ok(())
     }
@@ -371,6 +510,20 @@ fn copy_segment(
         let _ = location.delete(store, name);
     }
     copied
+}
+
+/// Deletes some of the objects before the manifest's start. It needs no claim, because that start is in the store or in
+/// the cluster's metadata. Returns whether any are left.
+fn delete_before_start(store: &dyn Store, manifest: &Manifest) -> Result<bool, Error> {
+    let objects = store.list(&manifest.location.prefix())?;
+    let names = objects.iter().filter_map(|object| parse_object_name(object));
+    let expired =
+        names.filter(|name| name.0 < manifest.start && decide::is_garbage(manifest, *name));
+    let mut expired = BTreeSet::from_iter(expired).into_iter();
+    for name in expired.by_ref().take(UNCLAIMED_DELETIONS_MAX) {
+        manifest.location.delete(store, name)?;
+    }
+    Ok(expired.next().is_some())
 }
 
 impl Claim {

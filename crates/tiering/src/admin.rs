@@ -10,14 +10,14 @@ use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::{ConfigResource, Configs, Image, TopicImage};
 use headwater_metadata::version;
 use headwater_node::internal::TierStatus;
-use headwater_protocol::extension::tier::action;
+use headwater_protocol::extension::tier::{action, resume_fields};
 use headwater_protocol::messages::tier::{
     TierPartitionStatus, TierRequest, TierResponse, TierTopicStatus,
 };
 use headwater_protocol::wire::Str;
 use headwater_tier::internal::{
-    Error, ErrorKind, Manifest, RemoteLocation, Segment, Store, load, owner, stored_manifests,
-    stored_topics, take_over_store, take_over_topic, verify_segment,
+    Error, ErrorKind, Manifest, RemoteLocation, Segment, Store, TOPIC_ID_CONFIG, copy_cut, load,
+    owner, stored_manifests, stored_topics, take_over_store, take_over_topic, verify_segment,
 };
 use headwater_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +31,8 @@ pub(super) fn handle(shared: &Arc<Shared>, tier: &Tier, request: &TierRequest) -
         (action::LIST, _) => list(shared, tier, request),
         (action::VERIFY, [name]) => verify(shared, tier, name, request),
         (action::RESTORE, [name]) => restore(shared, tier, name, request),
+        (action::RESUME, _) => resume(shared, tier, request),
+        (action::COPY_CUT, [name, into]) => copy_cut_segment(shared, tier, name, into, request),
         (action::VERIFY | action::RESTORE, _) => Err(invalid("The request must name one topic.")),
         (other, _) => Err(invalid(format!("Unknown action {other}."))),
     };
@@ -46,6 +48,7 @@ fn success(tier: &Tier) -> TierResponse {
         error_message: None,
         url: tier.url().into(),
         store_problem: tier.store_problem().map(Str::from),
+        unknown_tagged_fields: resume_fields(tier.needs_resume()),
         ..TierResponse::default()
     }
 }
@@ -63,10 +66,11 @@ fn status(shared: &Shared, tier: &Tier, request: &TierRequest) -> TierResponse {
         let led = topic.partitions().filter(|(_, one)| one.leader == Some(shared.node.me()));
         let partitions = led.map(|(partition, _)| {
             let found = view.partition(topic.id, partition.0).and_then(|one| one.tier_status());
-            let problem = tier.problem_of(TopicPartition { topic: topic.id, partition });
+            let key = TopicPartition { topic: topic.id, partition };
             TierPartitionStatus {
                 index: partition.0,
-                problem: problem.map(Str::from),
+                problem: tier.problem_of(key).map(Str::from),
+                unknown_tagged_fields: resume_fields(tier.is_behind(key)),
                 ..found.map(|found| local_status(&found, now_ms)).unwrap_or_default()
             }
         });
@@ -195,7 +199,8 @@ fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> Ac
             }
         }
         Err(error) => {
-            let is_due = known.is_some() || entry.uploaded.contains(&index);
+            let is_due =
+                known.is_some_and(|known| known.revision > 0) || entry.uploaded.contains(&index);
             problems.extend((is_due || error.kind != ErrorKind::NotFound).then_some(error.message));
         }
     }
@@ -203,6 +208,57 @@ fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> Ac
     let partitions = vec![TierPartitionStatus { index, problem, ..TierPartitionStatus::default() }];
     response.topics.push(TierTopicStatus { partitions, ..topic_in_use(topic, entry.tier_id) });
     Ok(response)
+}
+
+fn resume(shared: &Shared, tier: &Tier, request: &TierRequest) -> ActionResult {
+    let image = Arc::clone(&shared.node.view().image);
+    check_nodes_support(&image, version::RECOVERY)?;
+    let Some(_alone) = tier.restoring.try_lock() else {
+        return Err(CommandError::new(ErrorCode::ThrottlingQuotaExceeded, "A restore still runs."));
+    };
+    let named: Vec<&str> = request.topics.iter().map(|name| &**name).collect();
+    tier.resume(&image, &named, request.takes_over).map_err(|error| match error.kind {
+        // The store is not this cluster's, so a retry cannot help.
+        ErrorKind::NotFound | ErrorKind::Damaged => {
+            CommandError::new(ErrorCode::InvalidConfig, error.message)
+        }
+        _ => failure(error),
+    })?;
+    Ok(success(tier))
+}
+
+/// Copies one cut segment of the topic `name` to the stored topic `into`. `next_offset` is -1 once all are copied.
+fn copy_cut_segment(
+    shared: &Shared,
+    tier: &Tier,
+    name: &str,
+    into: &str,
+    request: &TierRequest,
+) -> ActionResult {
+    check_topic_name(into)?;
+    let (image, partition) =
+        (Arc::clone(&shared.node.view().image), PartitionIndex(request.partition));
+    if image.topic_named(into).is_some() {
+        let text = format!("Topic '{into}' already exists.");
+        return Err(CommandError::new(ErrorCode::TopicAlreadyExists, text));
+    }
+    let topic = image.topic_named(name).filter(|topic| topic.partition(partition).is_some());
+    let entry = topic.and_then(|topic| image.tier_topic(topic.id));
+    let entry = entry
+        .ok_or_else(|| invalid(format!("There is no tiered partition {name}-{partition}.")))?;
+    let store = tier.guard().map_err(failure)?;
+    let location = RemoteLocation { topic: name.into(), tier_id: entry.tier_id, partition };
+    let manifest = load(&store, &location).map_err(failure)?;
+    if manifest.cut.is_empty() {
+        return Err(invalid(format!("{name}-{partition} has no cut segments.")));
+    }
+    let (tier_id, copied) = copy_cut(&store, &manifest, into).map_err(failure)?;
+    Ok(TierResponse {
+        topics: vec![TierTopicStatus { name: into.into(), tier_id, ..TierTopicStatus::default() }],
+        next_offset: if copied.is_some() { 0 } else { -1 },
+        verified_bytes: copied.map_or(0, signed),
+        ..success(tier)
+    })
 }
 
 /// Verifies one remote segment. Returns the number of bytes checked, or 0 if retention has deleted the segment
@@ -267,11 +323,11 @@ fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest)
     if manifests.is_empty() {
         return Err(absent());
     }
-    if request.takes_over && readable_owner(store).map_err(failure)? != tier.cluster_id() {
-        take_over_store(store, tier.cluster_id()).map_err(failure)?;
+    if request.takes_over {
+        take_over_store(store, tier).map_err(failure)?;
         tracing::warn!(url = tier.url(), "this cluster has taken the store over");
     }
-    tier.check_store_now().map_err(failure)?;
+    let store = &tier.guard_now().map_err(failure)?;
     // Rewrite the manifests only if another cluster owns any of them. The topic may already be restored without this
     // broker knowing yet, and a rewrite would then fence its leaders.
     if manifests.iter().any(|one| one.cluster_id != tier.cluster_id()) {
@@ -329,6 +385,7 @@ fn restored_configs(
     }
     let mut kept: Vec<_> =
         stored.iter().filter(|(name, _)| !name.ends_with(".throttled.replicas")).collect();
+    kept.retain(|(name, _)| *name != TOPIC_ID_CONFIG);
     // Add the `retention.*` configs first, because the rules validate other configs against them.
     kept.sort_by_key(|(name, _)| !name.starts_with("retention."));
     for (name, value) in kept {
@@ -360,7 +417,7 @@ fn is_being_deleted(image: &Image, tier_id: Uuid) -> bool {
 
 fn failure(error: Error) -> CommandError {
     let code = match error.kind {
-        ErrorKind::Misconfigured => ErrorCode::InvalidConfig,
+        ErrorKind::Misconfigured | ErrorKind::Outdated => ErrorCode::InvalidConfig,
         _ => ErrorCode::KafkaStorageError,
     };
     CommandError::new(code, error.message)

@@ -5,7 +5,7 @@ use super::pool::Pool;
 use super::{Tier, backoff_ms};
 use headwater_metadata::extension::{TierChange, TierDeletion};
 use headwater_metadata::image::Image;
-use headwater_tier::internal::delete_topic;
+use headwater_tier::internal::{Access, delete_topic};
 use headwater_types::Uuid;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -32,7 +32,8 @@ struct Progress {
 
 impl Tier {
     pub(super) fn tick_deletions(&self, image: &Image) {
-        if !self.deletions.pool.is_idle() || !self.is_store_up() {
+        let may_delete = matches!(self.bucket.access(), Some(Access::Delete | Access::Write));
+        if !self.deletions.pool.is_idle() || !may_delete {
             return;
         }
         let (now_ms, mut all) = (self.now_ms(), self.deletions.progress.lock());
@@ -53,8 +54,10 @@ impl Tier {
     fn delete_some(&self, deletion: &TierDeletion, before: Progress) -> Progress {
         let (topic, tier_id, settings) =
             (deletion.name.as_str(), deletion.tier_id, self.settings());
-        let pass = self.store().and_then(|store| {
-            delete_topic(&**store, self.cluster_id(), topic, tier_id, OBJECTS_PER_PASS)
+        let pass = self.guarded_store().and_then(|store| {
+            // Prove it first, because a wrong store would look as if all objects were gone.
+            store.prove()?;
+            delete_topic(&store, topic, tier_id, OBJECTS_PER_PASS)
         });
         let failures = if pass.is_ok() { 0 } else { before.failures.saturating_add(1) };
         let interval_ms = settings.remote_task_interval_ms;

@@ -1,10 +1,13 @@
 //! Gives a tiered storage uploader access to its partition's local log.
 
 use super::{Tier, stopping};
-use headwater_metadata::image::TopicImage;
+use bytes::Bytes;
+use headwater_metadata::image::Image;
 use headwater_node::Partition;
 use headwater_node::internal::TierLeadership;
-use headwater_tier::internal::{Error, ErrorKind, LocalLog, LocalState, Manifest, UploadSource};
+use headwater_tier::internal::{
+    Error, ErrorKind, LocalLog, LocalState, Manifest, TOPIC_ID_CONFIG, UploadSource,
+};
 use headwater_types::{EndOffset, Offset, TopicPartition};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -21,14 +24,12 @@ pub(super) struct NodeLog<'a> {
 impl NodeLog<'_> {
     fn with_partition<T>(
         &self,
-        work: impl FnOnce(&Partition, &TopicImage) -> Result<T, Error>,
+        work: impl FnOnce(&Partition, &Image) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let done = self.tier.with_node(|shared| {
             let view = shared.node.view();
-            match (view.partitions.get(&self.key), view.image.topic(self.key.topic)) {
-                (Some(partition), Some(topic)) => work(partition, topic),
-                _ => Err(Error::new(ErrorKind::Fenced, "The partition has left this broker.")),
-            }
+            let gone = || Error::new(ErrorKind::Fenced, "The partition has left this broker.");
+            work(view.partitions.get(&self.key).ok_or_else(gone)?, &view.image)
         });
         done.unwrap_or_else(|| Err(stopping()))
     }
@@ -36,19 +37,29 @@ impl NodeLog<'_> {
 
 impl LocalLog for NodeLog<'_> {
     fn state(&self) -> Result<LocalState, Error> {
-        self.with_partition(|partition, topic| {
+        self.with_partition(|partition, image| {
+            let gone = || Error::new(ErrorKind::Fenced, "The topic was deleted.");
+            let topic = image.topic(self.key.topic).ok_or_else(gone)?;
             let mut local = partition.tier_local_state(self.lead)?;
             local.is_copy_disabled |= !self.may_upload;
             local.partitions = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
             let configs = topic.configs.iter();
             local.configs =
                 configs.map(|(name, text)| (name.to_string(), text.to_string())).collect();
+            local.configs.insert(TOPIC_ID_CONFIG.to_owned(), topic.id.to_string());
+            let recorded = image.tier_partition(self.key);
+            local.events.unclean_epoch = local.events.unclean_epoch.max(recorded.unclean_epoch);
+            local.events.start = recorded.start;
             Ok(local)
         })
     }
 
     fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error> {
         self.with_partition(|partition, _| partition.tier_open(self.lead, from, end))
+    }
+
+    fn batch_at(&self, offset: Offset) -> Result<Bytes, Error> {
+        self.with_partition(|partition, _| partition.tier_batch_at(self.lead, offset))
     }
 
     fn start_moved(&self, manifest: Arc<Manifest>) {
@@ -107,6 +118,10 @@ impl LocalLog for Relay {
 
     fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error> {
         self.call(move |log| log.open(from, end))
+    }
+
+    fn batch_at(&self, offset: Offset) -> Result<Bytes, Error> {
+        self.call(move |log| log.batch_at(offset))
     }
 
     fn start_moved(&self, manifest: Arc<Manifest>) {

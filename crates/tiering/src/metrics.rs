@@ -25,7 +25,7 @@ impl Tier {
     pub(super) fn count_error(&self, operation: &'static str, error: &Error) {
         let kind = match error.kind {
             ErrorKind::Unavailable | ErrorKind::Conflict => "unavailable",
-            ErrorKind::Misconfigured => "misconfigured",
+            ErrorKind::Misconfigured | ErrorKind::Outdated => "misconfigured",
             ErrorKind::Damaged => "damaged",
             ErrorKind::NotFound => "missing",
             ErrorKind::Local => "local",
@@ -58,6 +58,11 @@ impl Tier {
         }
         let counters = &self.counters;
         page.add("headwater_tier_store_up", &[], u8::from(self.is_store_up()));
+        page.add(
+            "headwater_tier_needs_resume",
+            &[],
+            u8::from(self.needs_resume() || self.has_log_behind()),
+        );
         if let Some(seconds) = self.seconds_until_full() {
             page.add("headwater_tier_seconds_until_full", &[], seconds);
         }

@@ -6,6 +6,7 @@
 //! other partitions' uploads.
 
 use super::backoff_ms;
+use super::health::Comparison;
 use super::reader::Key;
 use headwater_metadata::config::BrokerConfig;
 use headwater_node::internal::TierLeadership;
@@ -40,6 +41,10 @@ pub(super) enum Outcome {
         has_more: bool,
         has_uploaded: bool,
     },
+    /// The log is behind the manifest, so the step has changed nothing.
+    Behind(Error),
+    /// The cluster is not current, so the step has compared and changed nothing.
+    Outdated(Error),
     Failed(Error),
 }
 
@@ -68,6 +73,8 @@ struct Entry {
     due: Option<(u64, StepKind)>,
     failures: u32,
     problem: Option<Error>,
+    /// The result of the last comparison of the log with the manifest.
+    comparison: Comparison,
     /// The first missing or damaged object that a read has found.
     damage: Option<(Key, Error)>,
 }
@@ -114,8 +121,24 @@ impl Entry {
                 self.due = after(backoff_ms(settings, 1), StepKind::Quick);
                 None
             }
+            Outcome::Behind(error) => {
+                self.due = after(settings.remote_task_interval_ms, StepKind::Quick);
+                (self.comparison, self.upload.is_wanted) = (Comparison::Behind, false);
+                let before = self.problem.replace(error.clone());
+                before
+                    .is_none_or(|known| known.kind != error.kind)
+                    .then_some(ProblemChange::Began(error))
+            }
+            Outcome::Outdated(error) => {
+                self.due = after(settings.remote_task_interval_ms, StepKind::Quick);
+                (self.comparison, self.upload.is_wanted) = (Comparison::Pending, false);
+                self.problem = Some(error);
+                None
+            }
             Outcome::Done { has_more, has_uploaded } => {
                 self.due = after(settings.remote_task_interval_ms, StepKind::Upload);
+                self.comparison = Comparison::Done;
+                self.problem.take_if(|known| known.kind == ErrorKind::Outdated);
                 if has_more {
                     self.request_mut(kind).is_wanted = true;
                 } else if kind == StepKind::Quick {
@@ -133,6 +156,10 @@ impl Entry {
                 self.failures = self.failures.saturating_add(1);
                 self.due = after(backoff_ms(settings, self.failures), StepKind::Quick);
                 self.upload.is_wanted = false;
+                // A missing or damaged manifest must not hold up the other partitions.
+                if !matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Fenced) {
+                    self.comparison = Comparison::Done;
+                }
                 if error.kind == ErrorKind::Fenced {
                     self.uploader = None;
                 }
@@ -241,6 +268,17 @@ impl Schedule {
 
     pub fn leads(&self, key: TopicPartition, lead: &TierLeadership) -> bool {
         self.entries.get(&key).is_some_and(|entry| entry.lead.as_ref() == Some(lead))
+    }
+
+    /// The result of comparing a partition's log with its manifest in the leader epoch of `lead`.
+    pub fn comparison(&self, key: TopicPartition, lead: &TierLeadership) -> Comparison {
+        let entry = self.entries.get(&key).filter(|entry| entry.lead.as_ref() == Some(lead));
+        entry.map_or(Comparison::Pending, |entry| entry.comparison)
+    }
+
+    /// Whether any log is behind its manifest.
+    pub fn has_log_behind(&self) -> bool {
+        self.entries.values().any(|entry| entry.comparison == Comparison::Behind)
     }
 
     pub fn problem_of(&self, key: TopicPartition) -> Option<&Error> {

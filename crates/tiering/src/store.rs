@@ -1,16 +1,21 @@
 //! Opens the remote store for tiered storage, and periodically checks that it is usable and belongs to this cluster.
 
+use super::health::{Cluster, Comparison, Health};
 use super::pool::Pool;
-use super::{Tier, backoff_ms};
-use headwater_metadata::config::{Layers, ServerConfig, Value};
+use super::{Tier, needs_store};
+use crate::host::Shared;
+use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, Value};
+use headwater_metadata::decide::check_nodes_support;
+use headwater_metadata::version;
+use headwater_node::internal::Ownership;
 use headwater_tier::internal::{
-    Error, ErrorKind, OpenStore, Store, StoreSettings, check_owner, check_store, open_file_store,
+    Access, Error, ErrorKind, Guard, OpenStore, Store, StoreSettings, check_current, check_store,
+    open_file_store, renew,
 };
 use parking_lot::Mutex;
 use std::sync::Arc;
-
-/// The interval between health checks of a working store, and also a check's timeout.
-const CHECK_EVERY_MS: u64 = 60_000;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The broker's object store for tiered storage, if one is configured, and its health state.
 #[derive(Default)]
@@ -18,18 +23,13 @@ pub struct Bucket {
     url: String,
     node_id: i32,
     store: Option<Arc<dyn Store>>,
+    /// Lock order: it is taken before the upload schedule.
     health: Mutex<Health>,
+    /// Whether `Health::ownership` is `Assumed`, so that a write to a partition takes no lock for it.
+    is_assumed: AtomicBool,
+    /// Whether this broker has changed the store since the last tick.
+    has_changed: AtomicBool,
     checks: Pool,
-}
-
-#[derive(Default)]
-struct Health {
-    /// Whether the store has passed `check_store`. Any later error except unavailability resets this.
-    is_checked: bool,
-    problem: Option<Error>,
-    failures: u32,
-    due_ms: u64,
-    running_since_ms: Option<u64>,
 }
 
 impl Bucket {
@@ -76,7 +76,18 @@ impl Bucket {
 
     /// Returns the error from the object store's last health check, if it failed.
     pub(super) fn problem(&self) -> Option<Error> {
-        self.health.lock().problem.clone()
+        self.health.lock().failure().cloned()
+    }
+
+    pub(super) fn access(&self) -> Option<Access> {
+        self.health.lock().access()
+    }
+
+    pub(super) fn ownership(&self) -> Ownership {
+        match self.store.is_none() || self.is_assumed.load(Relaxed) {
+            true => Ownership::Assumed,
+            false => self.health.lock().ownership(),
+        }
     }
 }
 
@@ -97,94 +108,151 @@ impl Tier {
     }
 
     pub(super) fn store_problem(&self) -> Option<String> {
-        self.bucket.problem().map(|error| error.message)
+        self.bucket.health.lock().problem().map(|error| error.message)
+    }
+
+    /// Whether this broker has found that the store is ahead of it.
+    pub(super) fn needs_resume(&self) -> bool {
+        let health = self.bucket.health.lock();
+        health.access() == Some(Access::Outdated)
+            || health.problem().is_some_and(|error| error.kind == ErrorKind::Outdated)
     }
 
     pub(super) fn is_store_up(&self) -> bool {
         let health = self.bucket.health.lock();
-        health.is_checked && health.problem.is_none()
+        health.access() == Some(Access::Write) && health.failure().is_none()
     }
 
-    /// Checks now, on the calling thread, that the store works and belongs to this cluster.
+    /// The store for work that checks [`Bucket::access`] itself.
+    pub(super) fn guarded_store(&self) -> Result<Guard<'_>, Error> {
+        Ok(Guard::new(&**self.store()?, self, &self.bucket.has_changed))
+    }
+
+    /// The store for work that writes. Fails unless this broker may write now.
+    pub(super) fn guard(&self) -> Result<Guard<'_>, Error> {
+        let health = self.bucket.health.lock();
+        if health.access() == Some(Access::Write) {
+            return self.guarded_store();
+        }
+        let waits =
+            || Error::new(ErrorKind::Unavailable, "This broker is still checking the store.");
+        Err(health.problem().unwrap_or_else(waits))
+    }
+
+    /// Like `guard`, but first checks the store on the calling thread.
+    pub(super) fn guard_now(&self) -> Result<Guard<'_>, Error> {
+        self.check_store_now()?;
+        self.guard()
+    }
+
+    /// Checks now, on the calling thread, that the store works and that this cluster is its current owner.
     pub(super) fn check_store_now(&self) -> Result<(), Error> {
-        let checked = check_store(&**self.store()?, self.cluster_id(), self.bucket.node_id);
-        self.record_check(checked.clone());
-        checked
+        let store = &**self.store()?;
+        let read = check_current(store, self);
+        self.update_health(|health, now_ms, settings| {
+            health.read(read.clone().map(drop), now_ms, settings);
+        });
+        let stored = read?.unwrap_or(0);
+        self.with_node(|shared| self.observe_cluster(shared));
+        let (may_write, wants_probe, renewal) = self.update_health(|health, now_ms, settings| {
+            (health.may_write(), health.wants_probe(), health.renewal(stored, now_ms, settings))
+        });
+        if !may_write {
+            return Ok(());
+        }
+        let write = || {
+            if wants_probe {
+                check_store(store, self, self.bucket.node_id)?;
+                self.bucket.health.lock().probed();
+            }
+            if let Some(above) = renewal {
+                renew(store, self, above)?;
+                self.with_node(|shared| self.observe_cluster(shared));
+                self.bucket.health.lock().renewed();
+            }
+            Ok(())
+        };
+        let written = write();
+        self.update_health(|health, now_ms, settings| {
+            health.wrote(written.clone(), now_ms, settings)
+        });
+        written
     }
 
     /// Schedules an early health check if an error may affect the whole store.
     pub(super) fn suspect_store(&self, error: &Error) {
-        if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Misconfigured) {
-            let soon_ms = self.now_ms().saturating_add(backoff_ms(&self.settings(), 1));
-            let mut health = self.bucket.health.lock();
-            if health.problem.is_none() {
-                health.due_ms = health.due_ms.min(soon_ms);
-            }
+        if !matches!(error.kind, ErrorKind::Local | ErrorKind::Conflict | ErrorKind::Fenced) {
+            self.update_health(|health, now_ms, settings| health.suspect(now_ms, settings));
         }
     }
 
-    pub(super) fn tick_store(&self, is_needed: bool) {
-        let (now_ms, mut health) = (self.now_ms(), self.bucket.health.lock());
+    pub(super) fn tick_store(&self, shared: &Shared) {
+        let image = &shared.node.view().image;
         if let Err(error) = self.store() {
-            if is_needed && health.problem.is_none() {
+            let is_needed = needs_store(image) && shared.node.server().is_broker();
+            let mut health = self.bucket.health.lock();
+            if is_needed && health.failure().is_none() {
                 tracing::error!(%error, "the cluster has tiered topics");
             }
-            health.problem = is_needed.then_some(error);
-        } else if let Some(since_ms) = health.running_since_ms {
-            if now_ms >= since_ms + CHECK_EVERY_MS {
-                health.running_since_ms = Some(now_ms);
-                drop(health);
-                let text = "The store has not answered a check for a minute.";
-                self.record_check(Err(Error::new(ErrorKind::Unavailable, text)));
-            }
-        } else if now_ms >= health.due_ms {
-            health.running_since_ms = Some(now_ms);
-            let is_checked = health.is_checked;
-            self.run(&self.bucket.checks, 1, move |tier| {
-                match tier.store() {
-                    Ok(store) if is_checked => {
-                        tier.record_check(check_owner(&**store, tier.cluster_id()))
-                    }
-                    _ => drop(tier.check_store_now()),
-                }
-                tier.bucket.health.lock().running_since_ms = None;
+            return health.set_problem(is_needed.then_some(error));
+        }
+        // Older metadata would make this cluster look like an older copy.
+        if shared.node.own_registration(image).is_none() {
+            return;
+        }
+        self.observe_cluster(shared);
+        if self.update_health(|health, now_ms, settings| health.begin_check(now_ms, settings)) {
+            self.run(&self.bucket.checks, 1, |tier| {
+                // The result is in the health state.
+                let _ = tier.check_store_now();
+                tier.bucket.health.lock().end_check();
+                tier.tick_soon();
             });
         }
     }
 
-    fn record_check(&self, checked: Result<(), Error>) {
+    fn observe_cluster(&self, shared: &Shared) {
+        self.update_health(|health, now_ms, _| {
+            // Take the image under the lock, so that no thread observes an older one after a newer one.
+            let image = &shared.node.view().image;
+            let generation = check_nodes_support(image, version::RECOVERY).ok();
+            let generation = generation.map(|()| image.tier_store().map_or(0, |it| it.generation));
+            let cluster = Cluster { needs_store: needs_store(image), generation };
+            health.observe(cluster, self.bucket.has_changed.swap(false, Relaxed), now_ms);
+            // A broker gets its partitions when it becomes active.
+            let progress = || match image.is_active(shared.node.me()) {
+                true => self.comparison(image, shared.node.me()),
+                false => Comparison::Pending,
+            };
+            health.compare(progress, now_ms);
+        });
+    }
+
+    /// Changes the health state, and then logs and applies the difference.
+    fn update_health<T>(&self, change: impl FnOnce(&mut Health, u64, &BrokerConfig) -> T) -> T {
         let (now_ms, settings, url) = (self.now_ms(), self.settings(), self.url());
         let mut health = self.bucket.health.lock();
-        let was_up = health.is_checked && health.problem.is_none();
-        let before = health.problem.take();
-        let pause_ms = match checked {
-            Ok(()) => {
-                if before.is_some() {
-                    tracing::info!(url, "the store for tiered topics works again");
-                }
-                (health.is_checked, health.failures) = (true, 0);
-                CHECK_EVERY_MS
-            }
-            Err(error) => {
-                if before.is_none_or(|known| known.kind != error.kind) {
-                    tracing::error!(
-                        url,
-                        %error,
-                        "the store for tiered topics cannot be used; local records are still served, and stay on disk"
-                    );
-                }
-                health.is_checked &= error.kind == ErrorKind::Unavailable;
-                health.failures = health.failures.saturating_add(1);
-                health.problem = Some(error);
-                backoff_ms(&settings, health.failures).min(settings.remote_task_interval_ms)
-            }
-        };
-        health.due_ms = now_ms.saturating_add(pause_ms);
-        if !health.is_checked {
-            self.schedule(|schedule, _| schedule.pause());
-        } else if !was_up && health.problem.is_none() {
-            self.schedule(|schedule, out| schedule.resume(out));
+        let (access, before) = (health.access(), health.problem().map(|error| error.kind));
+        let result = change(&mut health, now_ms, &settings);
+        self.bucket.is_assumed.store(health.ownership() == Ownership::Assumed, Relaxed);
+        let problem = health.problem();
+        let has_recovered = before.is_some() && problem.is_none();
+        if has_recovered {
+            tracing::info!(url, "the store for tiered topics works again");
+        } else if let Some(error) = problem.filter(|error| Some(error.kind) != before) {
+            tracing::error!(
+                url,
+                %error,
+                "the store for tiered topics cannot be used; local records are still served, and stay on disk"
+            );
         }
+        if health.access() != access || has_recovered {
+            self.schedule(|schedule, out| match health.access() {
+                Some(_) => schedule.resume(out),
+                None => schedule.pause(),
+            });
+        }
+        result
     }
 }
 

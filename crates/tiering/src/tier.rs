@@ -12,7 +12,7 @@ use headwater_metadata::extension::{Extension, Reply, TierChange};
 use headwater_metadata::image::{Image, Position};
 use headwater_metadata::internal::OpenOutcome;
 use headwater_node::internal::Throttle;
-use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier, Wake};
+use headwater_node::internal::{Ownership, RemoteLookup, RemoteRead, RemoteTier, Wake};
 use headwater_node::{Node, Outbox, Ticket};
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::{TierRequest, TierResponse};
@@ -252,7 +252,7 @@ impl Tier {
             if is_registered && active.min() == Some(me) {
                 self.tick_deletions(image);
             }
-            self.tick_store(needs_store(image) && shared.node.server().is_broker());
+            self.tick_store(shared);
             self.tick_uploads();
             self.tick_reader();
             self.tick_replica_starts();
@@ -311,7 +311,13 @@ impl RemoteTier for Tier {
 
     fn misconfiguration(&self) -> Option<String> {
         let problem = self.bucket.problem();
-        problem.filter(|it| it.kind == ErrorKind::Misconfigured).map(|it| it.message)
+        let is_lasting =
+            |it: &Error| matches!(it.kind, ErrorKind::Misconfigured | ErrorKind::Outdated);
+        problem.filter(is_lasting).map(|it| it.message)
+    }
+
+    fn ownership(&self) -> Ownership {
+        self.bucket.ownership()
     }
 
     fn request(&self, request: TierRequest, ticket: Ticket) {

@@ -1,9 +1,10 @@
 //! Runs the uploaders of the partitions that this broker leads, and gives their results to the node.
 
-use super::Tier;
+use super::health::Comparison;
 use super::local_log::{NodeLog, with_low_priority};
 use super::pool::Pool;
 use super::schedule::{Outcome, ProblemChange, QueuedSteps, RunningStep, Schedule, StepKind};
+use super::{Tier, stopping};
 use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::Image;
 use headwater_metadata::limits::ITEMS_PER_COMMAND_MAX;
@@ -11,7 +12,8 @@ use headwater_node::Outbox;
 use headwater_node::internal::Throttle;
 use headwater_node::internal::TierLeadership;
 use headwater_tier::internal::{
-    Error, ErrorKind, LocalLog, LogMessage, Manifest, RemoteLocation, Step, Uploader,
+    Access, Error, ErrorKind, LocalLog, LogMessage, Manifest, Metadata, RemoteLocation, Standing,
+    Step, Uploader,
 };
 use headwater_types::{BrokerId, Offset, TopicId, TopicPartition, Uuid};
 use parking_lot::Mutex;
@@ -20,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The number of threads for steps that upload nothing: taking ownership of manifests and advancing start offsets.
-const QUICK_THREADS: usize = 2;
+const QUICK_THREADS: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Uploads {
@@ -55,6 +57,22 @@ impl Tier {
         self.uploads.schedule.lock().problem_of(partition).map(Error::to_string)
     }
 
+    pub(super) fn is_behind(&self, partition: TopicPartition) -> bool {
+        let schedule = self.uploads.schedule.lock();
+        schedule.problem_of(partition).is_some_and(|error| error.kind == ErrorKind::Outdated)
+    }
+
+    pub(super) fn has_log_behind(&self) -> bool {
+        self.uploads.schedule.lock().has_log_behind()
+    }
+
+    /// The worst result of comparing the logs that this broker leads in `image` with their manifests.
+    pub(super) fn comparison(&self, image: &Image, me: BrokerId) -> Comparison {
+        let (leads, schedule) = (leads_of(image, me), self.uploads.schedule.lock());
+        let each = leads.iter().map(|(key, lead)| schedule.comparison(*key, lead));
+        each.max().unwrap_or(Comparison::Done)
+    }
+
     /// Tells the upload schedule which tiered partitions this broker leads. If `image` is `None`, it leads none.
     pub(super) fn update_leaderships(&self, image: Option<&Image>, me: BrokerId) {
         let leads = image.map(|image| leads_of(image, me)).unwrap_or_default();
@@ -79,22 +97,23 @@ impl Tier {
         let Some(mut running) = self.schedule(|schedule, _| schedule.begin(key, lane)) else {
             return;
         };
-        let outcome =
-            match self.pending_bytes(&running).map(|bytes| self.step(&mut running, bytes > 0)) {
-                None => Outcome::NotReady,
-                Some(Ok(step)) => {
-                    self.publish(&running, &step);
-                    Outcome::Done { has_more: step.has_more, has_uploaded: step.uploaded_bytes > 0 }
-                }
-                Some(Err(error)) => {
-                    self.count_error("upload", &error);
-                    Outcome::Failed(error)
-                }
-            };
+        let (pending, access) = (self.pending_bytes(&running), self.bucket.access());
+        let stepped = pending.zip(access).map(|(bytes, access)| {
+            let step = self.step(&mut running, access, bytes > 0)?;
+            self.apply(&running, access, &step)
+        });
+        let outcome = stepped.unwrap_or(Ok(Outcome::NotReady)).unwrap_or_else(|error| {
+            self.count_error("upload", &error);
+            Outcome::Failed(error)
+        });
         let (name, settings) = (Arc::clone(&running.lead.location.topic), self.settings());
         let change = self.schedule(|schedule, out| {
             schedule.end(running, outcome, self.now_ms(), &settings, out)
         });
+        if access == Some(Access::Read) {
+            // The broker may be waiting for this comparison.
+            self.tick_soon();
+        }
         let (topic, partition) = (&*name, key.partition.0);
         // A store outage affects all partitions. So `Unavailable` errors are rate-limited, and their end is logged by
         // the store's health check instead of here.
@@ -127,8 +146,13 @@ impl Tier {
         })?
     }
 
-    fn step(&self, running: &mut RunningStep, has_pending: bool) -> Result<Step, Error> {
-        let (store, key, lead) = (self.store()?, running.key, &running.lead);
+    fn step(
+        &self,
+        running: &mut RunningStep,
+        access: Access,
+        has_pending: bool,
+    ) -> Result<Step, Error> {
+        let (store, key, lead) = (self.guarded_store()?, running.key, &running.lead);
         let uploader = running.uploader.get_or_insert_with(|| {
             Uploader::new(lead.location.clone(), self.cluster_id().to_owned(), lead.leader_epoch)
         });
@@ -146,13 +170,71 @@ impl Tier {
             )
         };
         let now_ms = self.runtime.now().wall_ms;
-        let mut step = |log: &dyn LocalLog| uploader.step(&**store, log, now_ms, &mut pace);
+        let mut step = |log: &dyn LocalLog| uploader.step(&store, log, access, now_ms, &mut pace);
         let log = NodeLog { tier: self, key, lead, may_upload: running.kind == StepKind::Upload };
         if log.may_upload && has_pending && self.runtime.has_threads() {
             with_low_priority(&log, step)
         } else {
             step(&log)
         }
+    }
+
+    /// Gives a step's result to the partition and to the cluster's metadata.
+    fn apply(&self, running: &RunningStep, access: Access, step: &Step) -> Result<Outcome, Error> {
+        let (key, lead) = (running.key, &running.lead);
+        self.apply_standing(key, lead, step)?;
+        self.publish(running, step);
+        if let Standing::Behind(reason) = &step.standing {
+            let error = Error::new(ErrorKind::Outdated, reason);
+            if access == Access::Outdated {
+                return Ok(Outcome::Outdated(error));
+            }
+            // A replaced leader is behind too, but that is no problem. It fails to apply the step again.
+            if !self.is_behind(key) {
+                self.catch_up()?;
+                self.apply_standing(key, lead, step)?;
+            }
+            return Ok(Outcome::Behind(error));
+        }
+        let is_recorded = step.start_to_record.is_some_and(|start| {
+            let (tier_id, epoch) = (lead.location.tier_id, lead.leader_epoch);
+            self.record(TierChange::MoveStart { partition: key, tier_id, start, epoch })
+        });
+        if let Some(start) = step.start_to_record.filter(|_| is_recorded) {
+            let (topic, partition) = (&*lead.location.topic, key.partition.0);
+            tracing::info!(
+                topic,
+                partition,
+                "The start moves to {start}, although the store refuses writes."
+            );
+        }
+        Ok(Outcome::Done {
+            has_more: step.has_more || is_recorded,
+            has_uploaded: step.uploaded_bytes > 0,
+        })
+    }
+
+    fn apply_standing(
+        &self,
+        key: TopicPartition,
+        lead: &TierLeadership,
+        step: &Step,
+    ) -> Result<(), Error> {
+        let applied = self.with_node(|shared| {
+            let (view, mut out) = (shared.node.view(), Outbox::new());
+            let (now, end) = (self.runtime.now(), step.manifest.end());
+            let applied = view.partitions.get(&key)?.apply_tier_standing(
+                lead,
+                &step.standing,
+                end,
+                now,
+                &mut out,
+            );
+            shared.node.end_round(&mut out);
+            shared.deliver(&mut out);
+            Some(applied)
+        });
+        applied.flatten().unwrap_or_else(|| Err(stopping()))
     }
 
     fn publish(&self, running: &RunningStep, step: &Step) {

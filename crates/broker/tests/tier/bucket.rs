@@ -27,6 +27,8 @@ pub enum State {
     Up,
     /// Every call to the object store fails.
     Down,
+    /// Every write fails.
+    Full,
     /// Each call blocks until the state changes.
     Hanging,
     /// The next conditional write of a manifest blocks until the test sets the state to [`State::Up`].
@@ -73,6 +75,10 @@ impl Bucket {
         clients::broker(cluster_id, &self.settings())
     }
 
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
     pub fn three_brokers(&self) -> TestCluster {
         clients::three_brokers(&self.settings())
     }
@@ -107,6 +113,15 @@ impl Drop for Bucket {
 }
 
 impl FaultyStore {
+    fn writable(&self) -> Result<&dyn Store, Error> {
+        let is_full = *self.state.lock() == State::Full;
+        if is_full {
+            Err(Error::new(ErrorKind::Unavailable, "The bucket is full."))
+        } else {
+            self.up()
+        }
+    }
+
     fn up(&self) -> Result<&dyn Store, Error> {
         let mut state = self.state.lock();
         self.changed.wait_while(&mut state, |state| *state == State::Hanging);
@@ -139,7 +154,7 @@ impl Store for FaultyStore {
             self.changed.wait_while(&mut state, |state| *state == State::Frozen);
         }
         drop(state);
-        let written = self.up()?.put_if(key, bytes, expected);
+        let written = self.writable()?.put_if(key, bytes, expected);
         if is_frozen {
             let outcome = written.as_ref().map(|_| ()).map_err(|error| error.kind);
             *self.state.lock() = State::Thawed(outcome);
@@ -148,7 +163,7 @@ impl Store for FaultyStore {
     }
 
     fn upload(&self, key: &str, parts: &mut Parts<'_>) -> Result<(), Error> {
-        self.up()?.upload(key, parts)
+        self.writable()?.upload(key, parts)
     }
 
     fn list(&self, dir: &str) -> Result<Vec<String>, Error> {

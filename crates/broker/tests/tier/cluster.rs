@@ -1,10 +1,12 @@
 //! Tests of leader changes and replica reassignments for a tiered partition.
 
 use crate::bucket::{Bucket, State};
-use crate::clients::{Settings, Side, same, write};
+use crate::clients::{Settings, Side, UNCOMMITTED, same, write};
 use crate::support::{TOPIC, numbered, until, until_positive};
 use headwater_broker::testing::TestCluster;
 use headwater_client::admin::{AlterPartitionReassignments, PartitionKey};
+use headwater_consumer::StartAt;
+use headwater_operations::tier;
 use headwater_tier::internal::ErrorKind;
 use headwater_types::BrokerId;
 
@@ -92,4 +94,10 @@ async fn after_an_unclean_election_only_the_new_leaders_records_are_read() {
     wanted.extend((22..70).map(|offset| (offset, (100 + offset).to_string())));
     side.expect(&wanted).await;
     until_positive(cluster.broker(2), "cut_segments").await;
+
+    tier::restore_cut(&side.admin, TOPIC, 0, "saved", drop).await.unwrap();
+    let read = async || side.read_topic("saved", StartAt::Offset(22), UNCOMMITTED).await;
+    let saved = until("the cut records", read).await;
+    assert!(saved.len() >= 18, "{saved:?}");
+    assert_eq!(saved, numbered(22..22 + saved.len() as i64));
 }

@@ -8,6 +8,7 @@
     reason = "tests"
 )]
 
+mod backups;
 mod bucket;
 #[allow(dead_code, reason = "the tests of mirrors use the rest")]
 #[path = "../mirror/support.rs"]

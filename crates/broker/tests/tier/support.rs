@@ -97,9 +97,18 @@ impl Side {
 
     /// Reads the offsets and values from `start` to the end.
     pub async fn read(&self, start: StartAt, isolation: &str) -> CheckResult<Vec<(i64, String)>> {
+        self.read_topic(TOPIC, start, isolation).await
+    }
+
+    pub async fn read_topic(
+        &self,
+        topic: &str,
+        start: StartAt,
+        isolation: &str,
+    ) -> CheckResult<Vec<(i64, String)>> {
         let settings = [("isolation.level", isolation), ("auto.offset.reset", "none")];
         let mut consumer = Consumer::from_properties(self.with(&settings))?;
-        consumer.assign([((TOPIC, 0), start)]);
+        consumer.assign([((topic, 0), start)]);
         let (mut reading, mut seen) = (consumer.until_end().await?, Vec::new());
         while let Some(batch) = reading.next_batch().await? {
             seen.extend(batch.records().iter().map(|record| {

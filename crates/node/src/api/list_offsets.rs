@@ -229,14 +229,22 @@ fn find_in(
 ) -> Result<Option<TimestampAndOffset>, ErrorCode> {
     let spec = offset_spec_of(call, requested)?;
     let epoch = LeaderEpoch(requested.current_leader_epoch);
-    let (found, is_end_unknown) = partition
+    let (found, is_end_unknown, awaits_manifest) = partition
         .with_log(epoch, call.now, |mut view| {
             let is_end_unknown = view.is_end_unknown && isolation != Isolation::LogEnd;
-            (view.search(ticket, |view| look_up(view, spec, isolation, ticket)), is_end_unknown)
+            let found = view.search(ticket, |view| look_up(view, spec, isolation, ticket));
+            (found, is_end_unknown, view.awaits_manifest())
         })
         .map_err(|error| code_of(&error))?;
+    let not_available = match call.api_version >= KNOWS_NOT_AVAILABLE_FROM {
+        true => ErrorCode::OffsetNotAvailable,
+        false => ErrorCode::LeaderNotAvailable,
+    };
     let found = match found {
         Ok(found) => found,
+        // Do not wait for the manifest. The store may be down, and the wait would hold up all other partitions on this
+        // connection.
+        Err(SearchError::Pending) if awaits_manifest => return Err(not_available),
         Err(SearchError::Pending) => return Ok(None),
         Err(SearchError::Failed(error)) => return Err(code_of(&error)),
     };
@@ -244,10 +252,7 @@ fn find_in(
     // Return a retriable error until this new leader's high watermark has caught up. The previous leader may have
     // reported a higher end offset, which must never move back (KIP-207).
     if is_end_unknown && spec.depends_on_high_watermark() && !is_answer {
-        return Err(match call.api_version >= KNOWS_NOT_AVAILABLE_FROM {
-            true => ErrorCode::OffsetNotAvailable,
-            false => ErrorCode::LeaderNotAvailable,
-        });
+        return Err(not_available);
     }
     Ok(Some(found))
 }

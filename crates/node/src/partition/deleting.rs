@@ -28,7 +28,7 @@ impl Partition {
         self.open_if_new(state, now)?;
         let may_be_replaced = self.may_be_stale_leader_locked(state, now);
         let serving = state.phase.serving()?;
-        serving.check_restored()?;
+        serving.check_writable()?;
         let limit = serving.high_watermark();
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         let offset = before.unwrap_or(limit.next());

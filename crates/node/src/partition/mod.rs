@@ -430,7 +430,7 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let State { phase, waiters, image, .. } = state;
         let serving = phase.serving()?;
-        serving.check_restored()?;
+        serving.check_writable()?;
         check_epoch(serving.role.leader(), epoch)?;
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         if self.idleness.is_idle() {

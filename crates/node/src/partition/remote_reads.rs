@@ -176,6 +176,11 @@ impl LogView<'_> {
         found
     }
 
+    /// Whether the partition is tiered, and its manifest is not loaded yet.
+    pub(crate) fn awaits_manifest(&self) -> bool {
+        self.tier.is_some_and(|tier| tier.manifest.is_none())
+    }
+
     /// The log start offset that clients see.
     pub(crate) fn known_start(&self) -> Result<Offset, SearchError> {
         let Some(tier) = self.tier else { return Ok(self.log.log_start()) };

@@ -5,12 +5,12 @@
 
 use super::phase::OpenLog;
 use super::{FollowError, Partition, PartitionError};
-use crate::storage::remote_tier::{RemoteLookup, TierSlot};
+use crate::storage::remote_tier::{Ownership, RemoteLookup, TierSlot};
 use bytes::Bytes;
 use headwater_log::Log;
 use headwater_metadata::config::TopicConfig;
 use headwater_replication::Leader;
-use headwater_tier::internal::{Manifest, RemoteLocation};
+use headwater_tier::internal::{Manifest, RemoteLocation, Standing};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 
@@ -24,6 +24,10 @@ pub(super) struct TierState {
     pub has_uploads: bool,
     /// The latest manifest that is confirmed to be in the store. `None` until it is loaded.
     pub manifest: Option<Arc<Manifest>>,
+    /// The result of the uploader's last comparison of the log with the manifest.
+    pub standing: Standing,
+    /// The leader epoch that began when the operator last resumed the topic.
+    pub resume_epoch: Option<LeaderEpoch>,
     /// The requested log start offset. Earlier records are to be deleted from both tiers.
     pub requested_start: Offset,
 }
@@ -45,6 +49,21 @@ impl TierState {
     /// Whether the partition has uploaded segments, but this replica has not loaded the manifest.
     pub fn lacks_manifest(&self) -> bool {
         self.has_uploads && self.manifest.is_none()
+    }
+
+    fn is_held(&self) -> bool {
+        matches!(self.standing, Standing::Waiting | Standing::Behind(_))
+    }
+
+    /// Whether the topic was resumed, and this leader's log may still have to restart behind the manifest.
+    fn awaits_resume(&self, log: &Log) -> bool {
+        self.resume_epoch.is_some_and(|resumed| {
+            let mut with_records = log.epoch_starts().filter(|(_, at)| log.log_end().covers(*at));
+            self.leader_epoch >= Some(resumed)
+                && (self.is_held() || self.standing == Standing::Unknown)
+                && log.epoch_before_start() < Some(resumed)
+                && with_records.all(|(epoch, _)| epoch < resumed)
+        })
     }
 
     /// Asks the uploader to delete the records before an offset.
@@ -78,7 +97,8 @@ impl TierState {
     /// manifest with its log. After an unclean election the follower might otherwise start at a segment that is about
     /// to be truncated.
     pub fn check_start_for_replica(&self) -> Result<(), PartitionError> {
-        match self.lacks_manifest() && self.slot.remote().is_some() {
+        let differs = self.is_held() || self.standing == Standing::Unclaimed;
+        match (self.lacks_manifest() || differs) && self.slot.remote().is_some() {
             true => Err(PartitionError::Offline(Arc::from("its manifest is not loaded yet"))),
             false => Ok(()),
         }
@@ -95,7 +115,7 @@ impl Partition {
         if let Some(tier) = &mut serving.tier
             && (tier.location.tier_id, tier.leader_epoch) == (topic.tier_id, leader_epoch)
         {
-            tier.has_uploads = has_uploads;
+            (tier.has_uploads, tier.resume_epoch) = (has_uploads, topic.resume_epoch);
             return false;
         }
         serving.tier = Some(Box::new(TierState {
@@ -108,6 +128,8 @@ impl Partition {
             leader_epoch,
             has_uploads,
             manifest: None,
+            standing: Standing::Unknown,
+            resume_epoch: topic.resume_epoch,
             requested_start: Offset(0),
         }));
         true
@@ -143,18 +165,41 @@ impl OpenLog {
         self.is_remote(offset) || manifest.is_some_and(|manifest| manifest.end().covers(offset))
     }
 
-    /// Fails if the local log is empty and the tiered storage manifest is not loaded yet. The log must resume at the
-    /// end of the uploaded records, and only the manifest has that offset.
+    /// Fails while the log may have to restart at the end of the uploaded records, which only the manifest knows. That
+    /// is so if the log is empty, or if the topic was just resumed.
     ///
     /// # Errors
     /// The manifest is not loaded yet. Clients and followers retry.
     pub fn check_restored(&self) -> Result<(), PartitionError> {
-        match &self.tier {
-            Some(tier) if tier.lacks_manifest() && self.log.log_end() == EndOffset(0) => {
-                Err(PartitionError::NotLeader)
-            }
-            _ => Ok(()),
+        let Some(tier) = &self.tier else { return Ok(()) };
+        let is_blank = tier.has_uploads && self.log.log_end() == EndOffset(0);
+        if (is_blank && (tier.manifest.is_none() || tier.is_held()))
+            || (tier.resume_epoch == tier.leader_epoch && tier.awaits_resume(&self.log))
+        {
+            return Err(PartitionError::NotLeader);
         }
+        Ok(())
+    }
+
+    /// Like `check_restored`, and also fails if the store may have records at the log's next offsets.
+    ///
+    /// # Errors
+    /// The log is behind the store, or has not been compared with it yet. Clients retry.
+    pub fn check_writable(&self) -> Result<(), PartitionError> {
+        let Some(tier) = self.tier.as_ref().filter(|tier| tier.leader_epoch.is_some()) else {
+            return self.check_restored();
+        };
+        let ownership = tier.slot.remote().map_or(Ownership::Assumed, |remote| remote.ownership());
+        if ownership == Ownership::Outdated || matches!(tier.standing, Standing::Behind(_)) {
+            let text = "the log is behind tiered storage; see `headwater tier status`";
+            return Err(PartitionError::Offline(Arc::from(text)));
+        }
+        let is_unverified =
+            ownership == Ownership::Unverified && tier.standing == Standing::Unknown;
+        if is_unverified || tier.is_held() || tier.awaits_resume(&self.log) {
+            return Err(PartitionError::NotLeader);
+        }
+        self.check_restored()
     }
 }
 

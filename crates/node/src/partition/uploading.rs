@@ -5,15 +5,16 @@ use super::lifecycle::role_of;
 use super::phase::{OpenLog, Phase};
 use super::tiering::TierState;
 use super::{Partition, State};
-use crate::events::NodeEvent;
+use crate::events::{NodeEvent, TruncatedRecords};
 use crate::outbox::Outbox;
 use crate::replication::replica_session::Urgency;
 use crate::settings::retentions;
-use headwater_log::{ChangeError, Log};
+use bytes::Bytes;
+use headwater_log::{ChangeError, Log, ReadLimit, ReadSlice};
 use headwater_metadata::config::TopicConfig;
 use headwater_tier::internal::{
-    AbortedTxn, EpochStart, Error, ErrorKind, LocalSegment, LocalState, Manifest, RemoteLocation,
-    UploadSource,
+    AbortedTxn, EpochStart, Error, ErrorKind, Events, LocalSegment, LocalState, Manifest,
+    RemoteLocation, Standing, UploadSource,
 };
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset};
 use parking_lot::MutexGuard;
@@ -72,8 +73,8 @@ impl Partition {
         Some(leadership)
     }
 
-    /// Describes the local log for the tiered storage uploader. It does not fill in the result's `partitions` and
-    /// `configs`. It may block on the disk.
+    /// Describes the local log for the tiered storage uploader. It does not fill in the result's `partitions`,
+    /// `configs` and recorded `events`. It may block on the disk.
     ///
     /// # Errors
     /// `leadership` is out of date, or the log cannot be read.
@@ -114,6 +115,11 @@ impl Partition {
             local_retention,
             is_copy_disabled: state.config.remote_log_copy_disable,
             has_uploads: tier.has_uploads,
+            events: Events {
+                unclean_epoch: self.tier_slot.unclean_epoch(self.id),
+                resume_epoch: tier.resume_epoch,
+                ..Events::default()
+            },
             ..LocalState::default()
         })
     }
@@ -146,6 +152,62 @@ impl Partition {
         });
         let snapshot = reader.snapshot().map_err(local_error)?;
         Ok(UploadSource { batches: Box::new(reader), aborted: aborted.collect(), snapshot })
+    }
+
+    /// Reads the first batch with records that contains or follows `offset`. It may block on the disk.
+    ///
+    /// # Errors
+    /// `leadership` is out of date, or the log cannot be read.
+    pub fn tier_batch_at(
+        &self,
+        leadership: &TierLeadership,
+        offset: Offset,
+    ) -> Result<Bytes, Error> {
+        let state = self.state.lock();
+        let log = &state.leader_log(leadership)?.0.log;
+        let limit = ReadLimit { max_bytes: 1, at_least_one: true, upper: log.log_end() };
+        match log.read_records(offset, limit).map_err(local_error)?.slices.pop() {
+            Some(ReadSlice::Memory(bytes)) => Ok(bytes),
+            Some(ReadSlice::File(slice)) => slice.read(usize::MAX).map_err(local_error),
+            None => Ok(Bytes::new()),
+        }
+    }
+
+    /// Applies the uploader's comparison of the log with a manifest that ends at `end`. Call it before
+    /// [`Partition::apply_tier_step`].
+    ///
+    /// # Errors
+    /// `leadership` is out of date, or the log cannot restart. It then takes no writes.
+    pub fn apply_tier_standing(
+        self: &Arc<Self>,
+        leadership: &TierLeadership,
+        standing: &Standing,
+        end: EndOffset,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), Error> {
+        let state = &mut *self.state.lock();
+        let (serving, _) = state.leader_log(leadership)?;
+        let (standing, restarted) = match standing {
+            Standing::Restart(_) if !end.covers(serving.log.log_start()) => {
+                (Standing::Unclaimed, Ok(()))
+            }
+            Standing::Restart(first) => {
+                let saved = first.map_or(Ok(()), |first| self.save_records(serving, first, now));
+                let restarted = saved.and_then(|()| {
+                    self.restore(state, end.next(), now, out).map_err(|error| {
+                        self.record_failed_restore(&error, now);
+                        Error::new(ErrorKind::Local, format!("The log cannot restart: {error}."))
+                    })
+                });
+                (if restarted.is_ok() { Standing::Unclaimed } else { Standing::Waiting }, restarted)
+            }
+            other => (other.clone(), Ok(())),
+        };
+        if let Ok(OpenLog { tier: Some(tier), .. }) = state.phase.serving() {
+            tier.standing = standing;
+        }
+        restarted
     }
 
     /// Applies the result of an uploader step, unless `leadership` is out of date. The log may delete all records before
@@ -205,7 +267,7 @@ impl Partition {
             log.closed_segments().filter(|one| copies && one.end > uploaded).collect();
         Some(TierStatus {
             is_leader: tier.leader_epoch.is_some(),
-            manifest: tier.manifest.clone(),
+            manifest: tier.manifest.clone().filter(|_| tier.standing != Standing::Waiting),
             local_start: log.log_start(),
             local_bytes: log.size_bytes(),
             pending_bytes: pending.iter().map(|one| one.bytes).sum(),
@@ -215,7 +277,29 @@ impl Partition {
 }
 
 impl Partition {
-    /// Restarts an empty local log at `start`, the offset after the records in tiered storage. The leader's epoch and
+    /// Copies all records from `first` on beside the log, and reports them.
+    fn save_records(&self, serving: &OpenLog, first: Offset, now: Now) -> Result<(), Error> {
+        let (log, high_watermark) = (&serving.log, serving.high_watermark());
+        let mut first = first.max(log.log_start());
+        while log.log_end().covers(first) {
+            let kept = log.keep_aside(first, now.wall_ms).map_err(|error| {
+                let text = format!("The records from offset {first} on cannot be saved: {error}.");
+                Error::new(ErrorKind::Local, text)
+            })?;
+            let (replica, end, kept) = (self.replica(), kept.end, Ok(kept));
+            self.events.record_truncation(TruncatedRecords {
+                replica,
+                first,
+                end,
+                high_watermark,
+                kept,
+            });
+            first = end.next();
+        }
+        Ok(())
+    }
+
+    /// Restarts the local log at `start`, the offset after the records in tiered storage. The leader's epoch and
     /// high watermark then begin at that offset.
     fn restore(
         &self,

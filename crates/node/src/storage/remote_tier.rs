@@ -2,10 +2,13 @@
 
 use crate::node::{Node, View};
 use bytes::Bytes;
+use headwater_metadata::extension::TierPartition;
 use headwater_metadata::image::Image;
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_tier::internal::{AbortedTxn, Error, Manifest, RemoteLocation};
 use headwater_types::{EndOffset, LeaderEpoch, Offset, Ticket, TopicPartition};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -30,6 +33,17 @@ pub struct RemoteRead {
     pub next: Offset,
     /// The aborted transactions that overlap the batches.
     pub aborted: Vec<AbortedTxn>,
+}
+
+/// A broker's knowledge of whether its cluster is the store's current owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ownership {
+    /// The broker has just started. A partition takes writes once its log was compared with its manifest.
+    Unverified,
+    /// The cluster is current, or the store cannot be asked.
+    Assumed,
+    /// The cluster is an older copy, so its tiered partitions take no writes.
+    Outdated,
 }
 
 /// The shell's tiered storage. No method may block or lock a partition, because the node calls them under a partition's lock.
@@ -79,6 +93,11 @@ pub trait RemoteTier: Send + Sync {
         None
     }
 
+    /// Whether this cluster is the store's current owner. Each write to a tiered partition asks this.
+    fn ownership(&self) -> Ownership {
+        Ownership::Assumed
+    }
+
     /// Handles a tiered storage request that the node has authorized and copied out of its frame. The shell resumes the
     /// ticket with `Wake::Tier`.
     fn request(&self, request: TierRequest, ticket: Ticket);
@@ -90,11 +109,37 @@ pub(crate) struct TierSlot {
     /// `remote.log.manager.task.interval.ms`.
     pub interval_ms: u64,
     has_caught_up: AtomicBool,
+    /// The unclean elections that this broker has seen while its cluster could not record them, in a rolling upgrade.
+    unclean_epochs: Mutex<BTreeMap<TopicPartition, LeaderEpoch>>,
 }
 
 impl TierSlot {
     pub fn new(interval_ms: u64) -> Self {
-        Self { remote: OnceLock::new(), interval_ms, has_caught_up: AtomicBool::new(false) }
+        Self {
+            remote: OnceLock::new(),
+            interval_ms,
+            has_caught_up: AtomicBool::new(false),
+            unclean_epochs: Mutex::default(),
+        }
+    }
+
+    pub fn unclean_epoch(&self, partition: TopicPartition) -> Option<LeaderEpoch> {
+        self.unclean_epochs.lock().get(&partition).copied()
+    }
+
+    fn note_unclean_elections(&self, old: &Image, new: &Image) {
+        let mut epochs = self.unclean_epochs.lock();
+        epochs.retain(|key, _| new.tier_topic(key.topic).is_some());
+        let unrecorded = new.tier_topics().filter(|_| old.tier_store().is_none());
+        let topics = unrecorded.filter_map(|it| old.topic(it.topic_id).zip(new.topic(it.topic_id)));
+        for (before, after) in topics.filter(|(before, after)| !Arc::ptr_eq(before, after)) {
+            for (partition, now) in after.partitions() {
+                let was = before.partition(partition);
+                if was.is_some_and(|was| TierPartition::is_unclean_election(was, now)) {
+                    epochs.insert(TopicPartition { topic: after.id, partition }, now.leader_epoch);
+                }
+            }
+        }
     }
 
     pub fn remote(&self) -> Option<&Arc<dyn RemoteTier>> {
@@ -129,6 +174,7 @@ impl Node {
     /// Notifies tiered storage of a new metadata image.
     pub(crate) fn apply_tier_metadata(&self, old: &Image, view: &View) {
         self.storage.tier.has_caught_up.store(view.has_caught_up, Ordering::Release);
+        self.storage.tier.note_unclean_elections(old, &view.image);
         let has_tiers = |image: &Image| {
             image.tier_topics().next().is_some() || image.tier_deletions().next().is_some()
         };

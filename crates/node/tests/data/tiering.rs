@@ -259,9 +259,7 @@ fn a_new_leader_reports_no_offset_out_of_range_before_it_has_the_manifest() {
 
     assert_eq!(write(&mut broker, "d"), (OK, 3));
     assert_eq!(fetch(&mut broker, 2), Some((OK, 0, "cd".into())));
-    assert_eq!(list(&mut broker, -2), None);
-    broker.advance_time(30_000);
-    assert_eq!(listed(&mut broker), Some((ErrorCode::RequestTimedOut, -1, -1)));
+    assert_eq!(list(&mut broker, -2), Some((ErrorCode::OffsetNotAvailable, -1, -1)));
     assert_eq!(fetch(&mut broker, 0), None);
     record(&mut broker, &manifest, 2);
     assert_eq!(fetched(&mut broker), Some((OK, 0, "ab".into())));

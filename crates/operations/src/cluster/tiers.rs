@@ -7,11 +7,18 @@ use std::collections::BTreeSet;
 /// A closed segment that waits longer is late.
 const PENDING_MS_MAX: u64 = 15 * 60 * 1_000;
 
-pub fn findings(status: &Status) -> [Finding; 4] {
+pub fn findings(status: &Status) -> [Finding; 6] {
     let failing = status.brokers.iter().filter(|one| one.problem.is_some());
     let failing: BTreeSet<_> = failing.map(|one| Some(one.broker)).collect();
     // A problem of the store explains those of the partitions.
     let others = status.partitions.iter().filter(|one| !failing.contains(&one.leader));
+    let others = others.filter(|one| !one.needs_resume);
+    let outdated = status.brokers.iter().filter(|one| one.needs_resume);
+    let outdated = outdated.filter_map(|one| Some(format!("broker {}", store_problem(one)?)));
+    let behind =
+        status.partitions.iter().filter(|it| it.needs_resume && !failing.contains(&it.leader));
+    let behind = behind.map(|one| format!("{}-{}", one.topic, one.partition));
+    let cut = status.partitions.iter().filter(|one| one.cut_segments > 0);
     let late =
         others.clone().filter(|it| it.problem.is_none() && it.pending_age_ms > PENDING_MS_MAX);
     let problems = others
@@ -25,9 +32,9 @@ pub fn findings(status: &Status) -> [Finding; 4] {
             severity: Severity::Warning,
             kind: "tier_store",
             message: "brokers that cannot use the store of tiered topics",
-            subjects: status.brokers.iter().filter_map(store_problem).collect(),
-            remedy: "fix the store or the settings remote.log.storage.*. Until then old records cannot be read, and \
-                new ones stay on disk".into(),
+            subjects: status.brokers.iter().filter(|one| !one.needs_resume).filter_map(store_problem).collect(),
+            remedy: "fix the store or the settings remote.log.storage.*. Until then new records stay on disk, \
+                and old ones may be unreadable".into(),
         },
         Finding {
             severity: Severity::Warning,
@@ -51,6 +58,21 @@ pub fn findings(status: &Status) -> [Finding; 4] {
             remedy: "`headwater tier status` shows the backlog. Look for a rate limit, a slow network or an open \
                 transaction".into(),
         },
+        Finding {
+            severity: Severity::Critical,
+            kind: "tier_outdated",
+            message: "tiered partitions take no writes, because the store is ahead of them",
+            subjects: outdated.chain(behind).collect(),
+            remedy: "if no other copy of this cluster runs, `headwater tier resume` continues behind the store's end"
+                .into(),
+        },
+        Finding {
+            severity: Severity::Advice,
+            kind: "tier_cut",
+            message: "tiered partitions with segments that an unclean election or a failback has cut",
+            subjects: cut.map(|one| format!("{}-{}", one.topic, one.partition)).collect(),
+            remedy: "`headwater tier restore-cut` copies them to a new topic. Retention deletes them".into(),
+        },
     ]
 }
 
@@ -72,6 +94,7 @@ mod tests {
             url: Some(url.into()),
             seconds_until_full: Some(11_000),
             problem: (broker == 1).then(|| "It is down.".into()),
+            needs_resume: false,
         };
         let partition =
             |partition, leader, problem: Option<&str>, pending_age_ms| PartitionStatus {
@@ -94,7 +117,13 @@ mod tests {
         };
         let store = "1 (It is down; the disks of broker 1 last about 3 h)";
         let told = findings(&status).map(|one| one.subjects.join(","));
-        assert_eq!(told, [store, "1 (a),2 (b)", "t-1 (damaged)", "t-2"]);
+        assert_eq!(told, [store, "1 (a),2 (b)", "t-1 (damaged)", "t-2", "", ""]);
+        let mut outdated = status.clone();
+        outdated.brokers[0].needs_resume = true;
+        outdated.partitions[..2].iter_mut().for_each(|one| one.needs_resume = true);
+        outdated.partitions[3].cut_segments = 1;
+        let told = findings(&outdated).map(|one| one.subjects.join(","));
+        assert_eq!(told, ["", "1 (a),2 (b)", "", "t-2", &format!("broker {store},t-1"), "t-3"]);
         status.brokers = vec![broker(2, "b"), BrokerStatus::default()];
         assert!(findings(&status)[1].subjects.is_empty(), "a rolling restart adds the setting");
     }

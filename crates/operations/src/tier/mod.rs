@@ -12,11 +12,15 @@
 //! }
 //! ```
 
+mod cut;
 mod restore;
+mod resume;
 mod status;
 mod verify;
 
+pub use cut::restore_cut;
 pub use restore::{RestorePlan, StoredTopic, plan_restore};
+pub use resume::resume;
 pub use status::{BrokerStatus, PartitionStatus, Status, status};
 pub use verify::{Verified, verify};
 

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use headwater_client::AdminClient;
 use headwater_client::core::AdminError;
 use headwater_protocol::ApiKey;
-use headwater_protocol::extension::tier::action;
+use headwater_protocol::extension::tier::{action, needs_resume};
 use headwater_protocol::messages::tier::{TierPartitionStatus, TierResponse};
 use headwater_types::BrokerId;
 use serde::Serialize;
@@ -38,6 +38,8 @@ pub struct BrokerStatus {
     pub problem: Option<String>,
     /// The time until a log directory is full at the recent growth. `None` if nothing grows.
     pub seconds_until_full: Option<u64>,
+    /// Whether the store is ahead of this cluster, as after the restore of a backup. See [`resume`](super::resume()).
+    pub needs_resume: bool,
 }
 
 /// One partition, as its leader sees it. An offset is `None` while the leader does not know it.
@@ -68,10 +70,12 @@ pub struct PartitionStatus {
     pub pending_bytes: u64,
     /// The time since the last write to the oldest of them.
     pub pending_age_ms: u64,
-    /// The number of segments that an unclean election has taken out of the log.
+    /// The number of segments that an unclean election or a failback has taken out of the log.
     pub cut_segments: u64,
     /// The last error of an upload, or an object that a read has found missing or damaged.
     pub problem: Option<String>,
+    /// Whether the partition takes no writes, because the store is ahead of it.
+    pub needs_resume: bool,
 }
 
 /// Describes the store and the tiered partitions. No broker calls the store for it.
@@ -119,6 +123,7 @@ impl Status {
                 url: Some(response.url.to_string()).filter(|url| !url.is_empty()),
                 problem: response.store_problem.as_deref().map(str::to_owned),
                 seconds_until_full: u64::try_from(response.seconds_until_full).ok(),
+                needs_resume: needs_resume(&response.unknown_tagged_fields),
             });
             for topic in &response.topics {
                 let led: BTreeMap<_, _> =
@@ -182,6 +187,7 @@ impl PartitionStatus {
         self.pending_bytes = unsigned(told.pending_bytes);
         self.pending_age_ms = unsigned(told.pending_age_ms);
         self.cut_segments = unsigned(told.cut_segments.into());
+        self.needs_resume = needs_resume(&told.unknown_tagged_fields);
         self.problem = told.problem.as_deref().filter(|text| !text.is_empty()).map(str::to_owned);
     }
 }

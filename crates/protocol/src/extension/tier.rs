@@ -1,5 +1,25 @@
 //! The constants of the `Tier` API.
 
+use crate::wire::TaggedFields;
+
+/// The tag of an empty field in a response or in one of its partitions. It says that the cluster or the log is behind
+/// the store.
+const NEEDS_RESUME_TAG: u32 = 0;
+
+/// The tagged fields of a response or a partition, with or without the mark that it is behind the store.
+pub fn resume_fields(needs_resume: bool) -> TaggedFields {
+    let mut fields = TaggedFields::default();
+    if needs_resume {
+        fields.insert(NEEDS_RESUME_TAG, bytes::Bytes::new());
+    }
+    fields
+}
+
+/// Whether a response or a partition is marked as behind the store.
+pub fn needs_resume(fields: &TaggedFields) -> bool {
+    fields.get(NEEDS_RESUME_TAG).is_some()
+}
+
 /// The `Mirror` API names this as the mirror of a topic that was restored from the store. No mirror can have the name.
 #[doc(hidden)]
 pub const RESTORE_ORIGIN: &str = "(restore)";
@@ -14,4 +34,9 @@ pub mod action {
     pub const LIST: i8 = 2;
     /// Creates a topic from its data in the store.
     pub const RESTORE: i8 = 3;
+    /// Lets the named topics continue behind the end of their data in the store. If the cluster is not current, it
+    /// resumes all topics, and makes this cluster the current one.
+    pub const RESUME: i8 = 4;
+    /// Copies the next cut segment of a partition of the first topic to a stored topic with the second name.
+    pub const COPY_CUT: i8 = 5;
 }

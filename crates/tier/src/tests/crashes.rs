@@ -1,12 +1,15 @@
 //! Tests tiered storage under faults. It replays a seeded workload of three replicas, injecting each kind of fault at
-//! each store call in turn.
+//! each store call in turn. Backups are taken throughout, also between the two writes of a renewal, and then started.
 
 use super::log::Log;
 use super::memory::{HookedStore, MemoryStore, Outcome};
-use super::{Leader, assert_no_orphans, new_store, read_all, test_location};
+use super::metadata::MemoryMetadata;
+use super::{CLUSTER, Leader, assert_no_orphans, new_store, read_all, test_location};
+use crate::decide::move_start;
 use crate::error::if_found;
-use crate::internal::{AbortedTxn, ErrorKind, Index, load};
-use headwater_types::{Offset, ProducerId, SplitMix64};
+use crate::internal::{AbortedTxn, ErrorKind, Index, check_current, delete_topic, load, renew};
+use headwater_types::{LeaderEpoch, Offset, ProducerId, SplitMix64};
+use std::sync::Arc;
 
 const ROUNDS: usize = 12;
 
@@ -25,7 +28,18 @@ enum Fault {
     Freeze,
 }
 
+/// A copy of the metadata and of the leader's log.
+struct Backup {
+    metadata: MemoryMetadata,
+    log: Log,
+    epoch: i32,
+}
+
 struct Cluster {
+    metadata: Arc<MemoryMetadata>,
+    backups: Vec<Backup>,
+    /// The number of backups that were taken before the last successful renewal began.
+    outdated: usize,
     random: SplitMix64,
     logs: Vec<Log>,
     /// The current leader, whose log is `logs[epoch % 3]`. It is `None` while that leader runs a step.
@@ -45,6 +59,9 @@ impl Cluster {
         log.local.retention.ms = Some(RETAINED as u64 * 10);
         log.local.local_retention.ms = Some(60);
         let mut cluster = Self {
+            metadata: Arc::new(MemoryMetadata::of(CLUSTER)),
+            backups: Vec::new(),
+            outdated: 0,
             random: SplitMix64::new(seed),
             logs: vec![log; 3],
             leader: None,
@@ -67,7 +84,8 @@ impl Cluster {
         for log in &mut self.logs {
             log.begin(self.epoch);
         }
-        let leader = Leader::new(self.epoch, Log::new());
+        let leader =
+            Leader { metadata: Arc::clone(&self.metadata), ..Leader::new(self.epoch, Log::new()) };
         self.deposed.extend(self.leader.replace(leader));
     }
 
@@ -96,6 +114,60 @@ impl Cluster {
         for log in &mut self.logs {
             log.local.requested_start = log.local.requested_start.max(Offset(start));
         }
+    }
+
+    fn back_up(&mut self) {
+        let log = self.logs[self.epoch as usize % 3].clone();
+        self.backups.push(Backup { metadata: self.metadata.backup(), log, epoch: self.epoch });
+    }
+
+    /// Renews the generation, and takes a backup before each store call of that.
+    fn renew(&mut self, store: &MemoryStore) {
+        self.back_up();
+        let (metadata, before) = (Arc::clone(&self.metadata), self.backups.len());
+        let hooked = HookedStore::new(store, || {
+            self.calls += 1;
+            self.back_up();
+            match self.fault.1 {
+                _ if self.calls != self.fault.0 => Outcome::Succeeds,
+                Fault::Error(outcome) => outcome,
+                Fault::Crash => Outcome::FailsAfterEffect,
+                Fault::Freeze => {
+                    renew(store, &*metadata, metadata.generation()).unwrap();
+                    Outcome::Succeeds
+                }
+            }
+        });
+        let renewed = renew(&hooked, &*metadata, metadata.generation());
+        drop(hooked);
+        match renewed {
+            Ok(_) => self.outdated = before,
+            Err(error) => assert_eq!(error.kind, ErrorKind::Unavailable, "{error}"),
+        }
+    }
+
+    /// Starts a backup beside the cluster, with a leader that wants to delete everything. An outdated one must change
+    /// nothing. A later one may pass as a restart, but must leave a manifest alone that is ahead of its log.
+    fn start_backup(&self, store: &MemoryStore, number: usize) {
+        let (Backup { metadata, log, epoch }, fault) = (&self.backups[number], self.fault);
+        let (before, is_outdated) = (store.snapshot(), number < self.outdated);
+        let manifest = if_found(load(store, &test_location())).unwrap();
+        if !is_outdated && manifest.is_none_or(|manifest| manifest.end() <= log.local.end) {
+            return;
+        }
+        let mut leader = Leader::new(epoch + 1, log.clone());
+        (leader.metadata, leader.log.local.retention.bytes) =
+            (Arc::new(metadata.backup()), Some(0));
+        for _ in 0..3 {
+            let kind = leader.step(store).unwrap_err().kind;
+            assert_eq!(kind, ErrorKind::Outdated, "{fault:?}");
+        }
+        if is_outdated {
+            let (guard, location) = (metadata.guard(store), test_location());
+            assert_eq!(renew(store, metadata, u64::MAX).unwrap_err().kind, ErrorKind::Outdated);
+            let _ = delete_topic(&guard, &location.topic, location.tier_id, usize::MAX);
+        }
+        assert!(store.snapshot() == before, "{fault:?}");
     }
 
     /// Runs one step of the current leader's uploader. Returns whether there is more to do.
@@ -135,6 +207,12 @@ impl Cluster {
                 log.local.start = log.local.start.max(leader.log.local.start);
             }
         }
+        let start = result.as_ref().ok().and_then(|step| step.start_to_record);
+        if let Some(start) = start.filter(|_| self.epoch == epoch) {
+            self.logs
+                .iter_mut()
+                .for_each(|log| log.local.events.start = Some((start, LeaderEpoch(epoch))));
+        }
         if is_dead {
             self.elect();
         } else if self.epoch == epoch {
@@ -159,15 +237,20 @@ impl Cluster {
         // Drop deposed leaders that are fenced, and those that never ran a step and so have no log.
         self.deposed.retain_mut(|leader| {
             let result = (leader.log.local.end.0 > 0).then(|| leader.step(store));
-            result
-                .is_some_and(|step| step.err().is_none_or(|error| error.kind != ErrorKind::Fenced))
+            result.is_some_and(|step| {
+                step.err().is_none_or(|error| error.kind != ErrorKind::Outdated)
+            })
         });
     }
 
     /// Asserts that each replica can serve every offset from the log start offset on.
     fn check(&self, store: &MemoryStore) {
         let (log, fault) = (&self.logs[0], self.fault);
-        let manifest = if_found(load(store, &test_location())).unwrap();
+        check_current(store, &*self.metadata).unwrap();
+        let mut manifest = if_found(load(store, &test_location())).unwrap();
+        if let Some((manifest, (start, _))) = manifest.as_mut().zip(log.local.events.start) {
+            move_start(manifest, start.max(manifest.start));
+        }
         let end = manifest.as_ref().map_or(0, |manifest| manifest.end().0);
         assert!(self.logs.iter().all(|log| log.local.start.0 <= end), "{fault:?}");
         let Some(manifest) = manifest else { return };
@@ -193,6 +276,7 @@ fn run(seed: u64, fault: (usize, Fault)) -> usize {
     for _ in 0..ROUNDS {
         cluster.produce();
         match cluster.random.draw() % 6 {
+            3 | 4 => cluster.renew(&store),
             0 => cluster.delete_records(),
             1 | 2 => cluster.elect(),
             _ => {}
@@ -204,6 +288,11 @@ fn run(seed: u64, fault: (usize, Fault)) -> usize {
         store.apply_late_writes();
         if cluster.calls >= fault.0 {
             cluster.check(&store);
+        }
+        // The backups draw no numbers, so that each run of a seed makes the same calls.
+        let number = (cluster.calls + fault.0) % cluster.backups.len().max(1);
+        if number < cluster.backups.len() {
+            cluster.start_backup(&store, number);
         }
     }
     let (calls, end) = (cluster.calls, cluster.end());
@@ -217,6 +306,8 @@ fn run(seed: u64, fault: (usize, Fault)) -> usize {
     let manifest = load(&store, &test_location()).unwrap();
     assert!(manifest.end().0 >= end, "{fault:?}");
     assert_no_orphans(&store, &manifest);
+    assert!(fault.0 > 0 || cluster.outdated > 0);
+    (0..cluster.backups.len()).for_each(|number| cluster.start_backup(&store, number));
     calls
 }
 

@@ -125,6 +125,10 @@ impl LocalLog for Log {
         })
     }
 
+    fn batch_at(&self, offset: Offset) -> Result<Bytes, Error> {
+        Ok(self.bytes(offset.0, offset.0 + 1).into())
+    }
+
     fn start_moved(&self, _: Arc<Manifest>) {
         panic!("this log does not change during a step");
     }

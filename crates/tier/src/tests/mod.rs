@@ -1,19 +1,22 @@
 //! Tests the whole crate with an in-memory object store and an in-memory log.
 
+mod copies;
 mod crashes;
 mod log;
 mod memory;
+mod metadata;
 mod reads;
 mod stores;
 mod uploads;
 
 use crate::internal::{
-    Chunk, Error, Index, LogMessage, Manifest, RemoteLocation, Segment, Step, Store, Uploader,
-    check_store,
+    Access, Chunk, Error, ErrorKind, Index, LogMessage, Manifest, RemoteLocation, Segment,
+    Standing, Step, Store, Uploader, check_store,
 };
 use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
 use log::Log;
 use memory::MemoryStore;
+use metadata::MemoryMetadata;
 use std::sync::Arc;
 
 const CLUSTER: &str = "ours";
@@ -24,12 +27,14 @@ fn test_location() -> RemoteLocation {
 
 fn new_store() -> MemoryStore {
     let store = MemoryStore::default();
-    check_store(&store, CLUSTER, 1).unwrap();
+    check_store(&store, &MemoryMetadata::of(CLUSTER), 1).unwrap();
     store
 }
 
 struct Leader {
     uploader: Uploader,
+    metadata: Arc<MemoryMetadata>,
+    access: Access,
     log: Log,
     now_ms: i64,
     losses: Vec<String>,
@@ -39,7 +44,14 @@ impl Leader {
     fn new(epoch: i32, mut log: Log) -> Self {
         log.begin(epoch);
         let uploader = Uploader::new(test_location(), CLUSTER.to_owned(), LeaderEpoch(epoch));
-        Self { uploader, log, now_ms: 0, losses: Vec::new() }
+        let metadata = Arc::new(MemoryMetadata::of(CLUSTER));
+        Self { uploader, metadata, access: Access::Write, log, now_ms: 0, losses: Vec::new() }
+    }
+
+    /// Creates the leader of a recorded unclean election.
+    fn unclean(epoch: i32, mut log: Log) -> Self {
+        log.local.events.unclean_epoch = Some(LeaderEpoch(epoch));
+        Self::new(epoch, log)
     }
 
     /// Creates a leader in epoch 1, whose log has one closed segment for each end offset in `ends`.
@@ -50,14 +62,19 @@ impl Leader {
     }
 
     fn step(&mut self, store: &dyn Store) -> Result<Step, Error> {
-        let step = self.uploader.step(store, &self.log, self.now_ms, &mut |_| Ok(()))?;
+        let guard = self.metadata.guard(store);
+        let step =
+            self.uploader.step(&guard, &self.log, self.access, self.now_ms, &mut |_| Ok(()))?;
+        if let Standing::Behind(reason) = &step.standing {
+            return Err(Error::new(ErrorKind::Outdated, reason));
+        }
         assert!(step.local_start <= step.manifest.end().next());
         for message in &step.messages {
             if let LogMessage::Loss(text) = message {
                 self.losses.push(text.clone());
             }
         }
-        if self.log.local.end.0 > 0 {
+        if step.standing == Standing::Settled {
             self.log.local.start = self.log.local.start.max(step.local_start);
         }
         self.log.local.has_uploads |= !step.manifest.segments.is_empty();

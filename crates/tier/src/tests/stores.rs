@@ -1,9 +1,10 @@
 //! Tests of the `Store` contract and of `check_store`.
 
 use super::memory::MemoryStore;
+use super::metadata::MemoryMetadata;
 use super::{CLUSTER, Leader, new_store, read_all};
 use crate::internal::{
-    Error, ErrorKind, Store, StoreSettings, check_owner, check_store, open_file_store, owner,
+    Error, ErrorKind, Store, StoreSettings, check_current, check_store, open_file_store, owner,
 };
 use bytes::Bytes;
 use std::fs::{self, File};
@@ -41,7 +42,7 @@ fn keeps_the_contract(store: &dyn Store) {
     }
     assert!(store.list("a/").unwrap().is_empty());
 
-    check_store(store, CLUSTER, 1).unwrap();
+    check_store(store, &MemoryMetadata::of(CLUSTER), 1).unwrap();
     assert_eq!(store.list("").unwrap(), ["cluster.json"]);
     let mut leader = Leader::first(&[10, 20]);
     assert_eq!(read_all(store, &leader.settle(store)).unwrap(), leader.log.bytes(0, 20));
@@ -112,7 +113,7 @@ fn a_store_that_ignores_write_conditions_is_rejected() {
         MemoryStore { ignores_absence: true, ..MemoryStore::default() },
         MemoryStore { ignores_versions: true, ..MemoryStore::default() },
     ] {
-        let error = check_store(&store, CLUSTER, 1).unwrap_err();
+        let error = check_store(&store, &MemoryMetadata::of(CLUSTER), 1).unwrap_err();
         assert_eq!(error.kind, ErrorKind::Misconfigured);
         assert!(error.message.contains("conditional writes"), "{error}");
         assert!(store.snapshot().is_empty());
@@ -123,13 +124,14 @@ fn a_store_that_ignores_write_conditions_is_rejected() {
 fn the_prefix_of_another_cluster_is_left_alone() {
     let store = new_store();
     let before = store.snapshot();
-    for result in [check_store(&store, "other", 1), check_owner(&store, "other")] {
+    let other = MemoryMetadata::of("other");
+    for result in [check_store(&store, &other, 1), check_current(&store, &other).map(drop)] {
         let error = result.unwrap_err();
         assert!(error.kind == ErrorKind::Misconfigured && error.message.contains(CLUSTER));
     }
     assert_eq!(store.snapshot(), before);
     assert_eq!(owner(&store), Ok(Some(CLUSTER.to_owned())));
-    store.set("cluster.json", r#"{"version":2}"#);
+    store.set("cluster.json", r#"{"version":3}"#);
     assert_eq!(owner(&store).unwrap_err().kind, ErrorKind::Misconfigured);
     store.set("cluster.json", "{");
     assert_eq!(owner(&store).unwrap_err().kind, ErrorKind::Damaged);

@@ -2,10 +2,12 @@
 
 use super::log::{Log, batch};
 use super::memory::{HookedStore, Outcome};
-use super::{CLUSTER, Leader, assert_no_orphans, new_store, read_all, spans, test_location};
+use super::metadata::MemoryMetadata;
+use super::{Leader, assert_no_orphans, new_store, read_all, spans, test_location};
 use crate::internal::{
-    Error, ErrorKind, LocalLog, LocalState, Manifest, Store, UploadSource, Uploader, delete_topic,
-    load, replica_start, stored_manifests, stored_topics, take_over_store, take_over_topic,
+    Access, Error, ErrorKind, LocalLog, LocalState, Manifest, Store, UploadSource, Uploader,
+    delete_topic, load, replica_start, stored_manifests, stored_topics, take_over_store,
+    take_over_topic,
 };
 use bytes::Bytes;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
@@ -95,7 +97,7 @@ fn future_timestamps_keep_a_segment_in_the_store_but_not_on_disk() {
 fn two_unclean_elections_truncate_the_manifest_and_keep_the_objects() {
     let (store, mut first) = (new_store(), Leader::first(&[10, 20, 30]));
     first.settle(&store);
-    let mut second = Leader::new(2, first.log.replica(14));
+    let mut second = Leader::unclean(2, first.log.replica(14));
     second.log.fill(&[24]);
     let manifest = second.settle(&store);
     assert_eq!(spans(&manifest.segments), [(0, 10), (10, 14), (14, 24)]);
@@ -105,9 +107,9 @@ fn two_unclean_elections_truncate_the_manifest_and_keep_the_objects() {
     assert!(second.losses[0].contains("14..30"), "{:?}", second.losses);
     first.log.local.requested_start = Offset(30);
     assert_eq!(first.step(&store).unwrap_err().kind, ErrorKind::Conflict);
-    assert_eq!(first.step(&store).unwrap_err().kind, ErrorKind::Fenced);
+    assert_eq!(first.step(&store).unwrap_err().kind, ErrorKind::Outdated);
 
-    let mut third = Leader::new(3, first.log.replica(18));
+    let mut third = Leader::unclean(3, first.log.replica(18));
     third.log.fill(&[26]);
     let manifest = third.settle(&store);
     assert_eq!(spans(&manifest.segments), [(0, 10), (10, 14), (14, 26)]);
@@ -124,17 +126,17 @@ fn two_unclean_elections_truncate_the_manifest_and_keep_the_objects() {
 
     // A new leader's log ends below the remote start offset. That offset must move back, or the leader's next records
     // would count as deleted.
-    assert_eq!(Leader::new(4, first.log.replica(4)).settle(&store).start, Offset(4));
+    assert_eq!(Leader::unclean(4, first.log.replica(4)).settle(&store).start, Offset(4));
 }
 
 #[test]
 fn a_leader_that_has_deleted_the_diverged_offsets_leaves_a_gap() {
     let (store, mut first) = (new_store(), Leader::first(&[10, 20, 30]));
     first.settle(&store);
-    let mut second = Leader::new(2, first.log.replica(14));
+    let mut second = Leader::unclean(2, first.log.replica(14));
     second.log.fill(&[18]);
     second.settle(&store);
-    let mut third = Leader::new(3, first.log.clone());
+    let mut third = Leader::unclean(3, first.log.clone());
     third.log.local.start = Offset(20);
     assert_eq!(spans(&third.settle(&store).segments), [(0, 10), (10, 14), (20, 30)]);
     assert!(third.losses.iter().any(|message| message.contains("14..20 are in neither tier")));
@@ -150,16 +152,18 @@ fn another_cluster_takes_a_topic_over_with_a_blank_log() {
     assert_eq!(stored_topics(&store).unwrap(), [("clicks".to_owned(), tier_id)]);
     let mut new = Leader::new(3, Log::new());
     new.uploader = Uploader::new(test_location(), "new".to_owned(), LeaderEpoch(3));
+    let metadata = Arc::new(MemoryMetadata::of("new"));
+    new.metadata = Arc::clone(&metadata);
     (new.log.local.has_uploads, new.log.local.retention.bytes) = (true, Some(0));
     assert_eq!(new.step(&store).unwrap_err().kind, ErrorKind::Misconfigured);
-    let take_over = || take_over_topic(&store, "new", "clicks", tier_id);
+    let take_over = || take_over_topic(&metadata.guard(&store), "new", "clicks", tier_id);
     assert_eq!(take_over().unwrap_err().kind, ErrorKind::Misconfigured);
-    take_over_store(&store, "new").unwrap();
+    take_over_store(&store, &*metadata).unwrap();
     assert_eq!(take_over().unwrap()[0].leader_epoch, LeaderEpoch(2));
     old.log.local.requested_start = Offset(20);
-    assert_eq!(old.step(&store).unwrap_err().kind, ErrorKind::Conflict);
     assert_eq!(old.step(&store).unwrap_err().kind, ErrorKind::Misconfigured);
-    let refused = delete_topic(&store, CLUSTER, "clicks", tier_id, 9);
+    assert_eq!(old.step(&store).unwrap_err().kind, ErrorKind::Misconfigured);
+    let refused = delete_topic(&old.metadata.guard(&store), "clicks", tier_id, 9);
     assert_eq!(refused.unwrap_err().kind, ErrorKind::Misconfigured);
 
     assert_eq!(spans(&new.settle(&store).segments), [(0, 10), (10, 20)]);
@@ -173,14 +177,14 @@ fn another_cluster_takes_a_topic_over_with_a_blank_log() {
     // snapshots.
     let mut blank = Leader::new(4, Log::new());
     blank.uploader = Uploader::new(test_location(), "new".to_owned(), LeaderEpoch(4));
-    blank.log.local.has_uploads = true;
+    (blank.metadata, blank.log.local.has_uploads) = (Arc::clone(&metadata), true);
     let manifest = blank.settle(&store);
     assert_eq!(manifest.end(), EndOffset(24));
     assert!(manifest.segments.iter().all(|one| one.snapshot.is_none()));
 
-    assert_eq!(delete_topic(&store, "new", "clicks", tier_id, 8), Ok(false));
+    assert_eq!(delete_topic(&metadata.guard(&store), "clicks", tier_id, 8), Ok(false));
     assert_eq!(store.list(&test_location().prefix()).unwrap().len(), 1);
-    assert_eq!(delete_topic(&store, "new", "clicks", tier_id, 1), Ok(true));
+    assert_eq!(delete_topic(&metadata.guard(&store), "clicks", tier_id, 1), Ok(true));
     assert_eq!(store.list("").unwrap(), ["cluster.json"]);
 }
 
@@ -264,7 +268,8 @@ fn a_copy_that_does_not_read_back_or_is_stopped_is_not_recorded() {
     });
     assert_eq!(leader.step(&damaging).unwrap_err().kind, ErrorKind::Damaged);
     let stop = Error::new(ErrorKind::Fenced, "stopped");
-    let stopped = leader.uploader.step(&store, &leader.log, 0, &mut |_| Err(stop.clone()));
+    let stopped =
+        leader.uploader.step(&store, &leader.log, Access::Write, 0, &mut |_| Err(stop.clone()));
     assert_eq!(stopped.unwrap_err(), stop);
     assert!(load(&store, &test_location()).unwrap().segments.is_empty());
     assert_no_orphans(&store, &claimed);
@@ -284,6 +289,10 @@ impl LocalLog for ChangingLog<'_> {
 
     fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error> {
         self.log.open(from, end)
+    }
+
+    fn batch_at(&self, offset: Offset) -> Result<Bytes, Error> {
+        self.log.batch_at(offset)
     }
 
     fn start_moved(&self, manifest: Arc<Manifest>) {
@@ -315,7 +324,11 @@ fn the_start_moves_during_an_upload() {
                 }
                 Ok(())
             };
-            let manifest = leader.uploader.step(&store, &log, 0, &mut throttle).unwrap().manifest;
+            let manifest = leader
+                .uploader
+                .step(&store, &log, Access::Write, 0, &mut throttle)
+                .unwrap()
+                .manifest;
             assert_eq!(log.moves.take(), [(start, end_meanwhile)]);
             assert_eq!((manifest.start.0, spans(&manifest.segments)), (start, left.clone()));
             assert_eq!(load(&store, &test_location()).unwrap(), *manifest);

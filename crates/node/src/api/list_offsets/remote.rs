@@ -11,7 +11,7 @@ use headwater_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffse
 use headwater_types::Ticket;
 use std::sync::Arc;
 
-/// One partition's offset lookup that must wait for its tiered storage manifest or for a download.
+/// One partition's offset lookup that must wait for a download from tiered storage.
 pub(super) struct Search {
     /// Where the result goes in the response, as indexes into the topic list and that topic's partition list.
     pub position: (usize, usize),

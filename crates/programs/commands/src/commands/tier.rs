@@ -1,5 +1,7 @@
 //! `headwater tier`.
 
+mod repair;
+
 use crate::connect::with_admin;
 use crate::exit::{FAILED, Failures};
 use crate::options::{Format, Global};
@@ -22,6 +24,10 @@ pub enum Command {
     Verify(Topics),
     /// Create topics from their data in the store; without --execute it only shows a plan
     Restore(Restore),
+    /// Let a restored backup continue behind the end of the store; without --execute it only shows a plan
+    Resume(repair::Resume),
+    /// Copy the cut segments of a partition to a new topic
+    RestoreCut(repair::RestoreCut),
 }
 
 /// Some tiered topics, or all.
@@ -65,6 +71,8 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
                 conclude(format, failures_of(&status.errors), &status, write_status)
             }
             Command::Verify(Topics { topics }) => verify(&admin, format, &topics).await,
+            Command::Resume(command) => command.run(&admin, format).await,
+            Command::RestoreCut(command) => command.run(&admin, format).await,
             Command::Restore(command) => command.run(&admin, format).await,
         }
     })
@@ -116,7 +124,8 @@ fn write_status(status: &tier::Status, out: &mut dyn Write) -> io::Result<()> {
             waiting.unwrap_or_default(),
         ]);
         let cut = (one.cut_segments > 0).then(|| {
-            format!("an unclean election has cut {}", counted(one.cut_segments, "segment"))
+            let segments = counted(one.cut_segments, "cut segment");
+            format!("{segments}; `headwater tier restore-cut` copies the records to a new topic")
         });
         let texts = one.problem.iter().chain(&cut);
         problems.extend(texts.map(|text| format!("{}-{}: {text}", one.topic, one.partition)));

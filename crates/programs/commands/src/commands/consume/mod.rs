@@ -152,6 +152,7 @@ impl Consume {
     ) -> Result<Vec<(TopicPartition, StartAt)>, Failures> {
         let all = Isolation::ReadUncommitted;
         let begins = match self.from.needs_ends() {
+            true if self.is_local(client, &partitions).await => BTreeMap::new(),
             true => look_up(client, &partitions, OffsetSpec::Earliest, all).await?,
             false => BTreeMap::new(),
         };
@@ -174,6 +175,15 @@ impl Consume {
             starts = last::starts(client, settings, logs, count) => Ok(starts?),
             () = outages::report(client) => Ok(Vec::new()),
         }
+    }
+
+    /// Whether reading begins at an offset on the brokers' disks. The first offset is not needed then, and a tiered
+    /// partition may not know it while its store is down.
+    async fn is_local(&self, client: &Client, partitions: &[TopicPartition]) -> bool {
+        let From::Offset(offset) = self.from else { return false };
+        let starts =
+            look_up(client, partitions, OffsetSpec::EarliestLocal, Isolation::ReadUncommitted);
+        starts.await.is_ok_and(|starts| starts.values().all(|start| *start <= offset))
     }
 
     /// Prints records until there are enough, a signal comes or the reader of the output goes away.

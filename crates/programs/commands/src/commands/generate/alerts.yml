@@ -261,6 +261,15 @@ groups:
           summary: "{{ $labels.instance }} cannot use the store of tiered topics"
           description: "Old records cannot be read, and new ones stay on disk. `headwater tier status` shows the cause."
 
+      - alert: HeadwaterTierNeedsResume
+        expr: |
+          headwater_tier_needs_resume{job="${JOB}"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} is behind the store, so its tiered partitions take no writes"
+          description: "If no other copy of this cluster runs, run `headwater tier resume`."
+
       - alert: HeadwaterTierDiskFills
         expr: |
           headwater_tier_seconds_until_full{job="${JOB}"} < 21600
