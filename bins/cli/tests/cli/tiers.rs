@@ -77,6 +77,9 @@ fn verify_names_each_bad_object_and_health_a_lost_store() {
     let objects = store.join(fill(&broker));
     expect(&broker, "tier status", 0, "REMOTE-END");
     expect(&broker, "tier status absent", 1, "no tiered topic absent");
+    expect(&broker, "tier resume", 0, "No broker has found");
+    expect(&broker, "tier resume --execute", 0, "current owner");
+    expect(&broker, "tier restore-cut t -p 0 --into saved", 1, "t-0 has no cut segments");
     expect(&broker, "tier verify", 0, "1 partition: 3 sound segments");
 
     let names = std::fs::read_dir(&objects).unwrap().map(|it| it.unwrap().file_name());
