@@ -218,6 +218,10 @@ impl RunningBroker {
         reload::refresh(&shared);
         crate::mirror::start(&shared);
         shared.tier.start(&shared.node, &cluster_id);
+        if let Err(error) = crate::tier::start_backups(&shared) {
+            tracing::error!(%error, "the thread for backups in tiered storage cannot be started");
+            shared.set_fatal_error("the thread for backups in tiered storage cannot be started");
+        }
         for index in 0..shared.mailboxes.len() {
             let index = u16::try_from(index).unwrap_or(u16::MAX);
             let shared = Arc::clone(&shared);

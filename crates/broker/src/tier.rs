@@ -3,6 +3,7 @@
 use crate::clock::Clock;
 use crate::options::BrokerOptions;
 use crate::shared::Shared;
+use headwater_client::{Address, AdminClient, ClientConfig};
 use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_node::{Node, Now, Outbox};
 use headwater_tiering::internal::{Host, Runtime};
@@ -11,6 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use headwater_tiering::internal::{Bucket, Tier};
+
+const BACKUP_CLIENT_ID: &str = "headwater-backup";
+const BACKUP_CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Validates the object store's settings as startup does, without contacting the store.
 ///
@@ -80,4 +84,26 @@ impl Runtime for Threads {
     fn wait(&self, timeout: Duration, poll: &mut dyn FnMut(Duration) -> bool) {
         poll(timeout);
     }
+}
+
+/// Starts the thread that saves topics, schemas and offsets in the store. It ends by itself when the broker stops.
+pub(crate) fn start_backups(shared: &Arc<Shared>) -> io::Result<()> {
+    if !shared.tier.has_store() {
+        return Ok(());
+    }
+    let (tier, node) = (Arc::clone(&shared.tier), Arc::downgrade(&shared.node));
+    let security = shared.peer_security.brokers.clone();
+    let connect = move || -> Result<AdminClient, String> {
+        let address = node.upgrade().and_then(|node| node.address_of(node.me()));
+        let (host, port) = address.ok_or("this broker has no address for other brokers")?;
+        let config = ClientConfig::new(vec![Address { host, port }]).client_id(BACKUP_CLIENT_ID);
+        Ok(AdminClient::with_security(config.call_timeout(BACKUP_CALL_TIMEOUT), security.clone()))
+    };
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
+    let run = move || {
+        runtime.block_on(tier.save_backups(connect));
+        runtime.shutdown_background();
+    };
+    std::thread::Builder::new().name("headwater-backup".to_owned()).spawn(run).map(drop)
 }

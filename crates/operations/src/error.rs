@@ -183,6 +183,12 @@ pub enum Error {
     /// A restore needs a take-over from this cluster.
     #[error("the store belongs to cluster '{0}': nothing was changed")]
     ForeignStore(String),
+    /// A restore's plan has problems, which the caller has not accepted.
+    #[error("the restore would be incomplete, so nothing was changed: {}", .0.join("; "))]
+    IncompleteRestore(Vec<String>),
+    /// A step of a restore has failed. The text says why.
+    #[error("{0}")]
+    NotRestored(String),
 }
 
 fn counted(count: usize, noun: &str) -> String {

@@ -66,6 +66,7 @@ impl Error {
             Error::SeveralStored(_) => "name one of them as NAME/TIER_ID",
             Error::NameInUse(_) => "delete that topic first, or restore into another cluster",
             Error::ForeignStore(_) => "if that cluster is gone for good, give --take-over",
+            Error::IncompleteRestore(_) => "solve that, or give --partial to restore all else",
             _ => return None,
         };
         Some(text.to_owned())

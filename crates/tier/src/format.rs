@@ -65,6 +65,11 @@ pub(crate) fn with_checksum(rest: &str) -> Bytes {
     Bytes::from(head(crc32c(rest.as_bytes())) + rest)
 }
 
+pub(crate) fn has_checksum(bytes: &[u8]) -> bool {
+    let parts = bytes.split_at_checked(head(0).len());
+    parts.is_some_and(|(first, rest)| first == head(crc32c(rest)).as_bytes())
+}
+
 /// Encodes the manifest as JSON, with one line per segment.
 pub(crate) fn encode(manifest: &Manifest) -> Bytes {
     let Manifest { location, leader_epoch, term, revision, start, partitions, .. } = manifest;
@@ -105,8 +110,7 @@ fn encode_segment(segment: &Segment) -> String {
 
 pub(crate) fn decode(bytes: &[u8], location: &RemoteLocation) -> Result<Manifest, Error> {
     let key = location.manifest_key();
-    let parts = bytes.split_at_checked(head(0).len());
-    if parts.is_none_or(|(first, rest)| first != head(crc32c(rest)).as_bytes()) {
+    if !has_checksum(bytes) {
         return Err(Error::damaged(&key, "its checksum is wrong"));
     }
     let json: Value = serde_json::from_slice(bytes).map_err(|error| Error::damaged(&key, error))?;

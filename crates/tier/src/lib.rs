@@ -22,6 +22,7 @@
 //! assert_eq!(location.manifest_key(), "topics/clicks/AAAAAAAAAAAAAAAAAAAAAA/3/manifest.json");
 //! ```
 
+mod backup;
 mod batches;
 mod chunk;
 mod cut;
@@ -47,6 +48,10 @@ mod tests;
 /// Items for Headwater's own crates. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::backup::{
+        BackupIndex, BackupPage, Entry, ForeignBackup, PAGE_BYTES, PAGE_BYTES_MAX, SavedOffset,
+        SavedRecord, SavedTopic, Section, foreign_backups, mark_restored, read_page,
+    };
     pub use crate::chunk::{CHUNK_BYTES, CHUNKS_PER_REQUEST, Chunk, replica_start, verify_segment};
     pub use crate::cut::copy_cut;
     pub use crate::error::{Error, ErrorKind};
@@ -66,6 +71,8 @@ pub mod internal {
     pub use crate::probe::check_store;
     pub use crate::reconcile::Standing;
     pub use crate::store::{OpenStore, Parts, Store, StoreSettings, Version};
-    pub use crate::topics::{delete_topic, stored_manifests, stored_topics, take_over_topic};
+    pub use crate::topics::{
+        ORIGIN_CONFIG, delete_topic, stored_manifests, stored_topics, take_over_topic,
+    };
     pub use crate::uploader::{Access, LogMessage, Step, Uploader};
 }

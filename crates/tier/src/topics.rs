@@ -10,6 +10,9 @@ use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
 /// The maximum attempts to take over a manifest from a leader that still writes it.
 const TAKE_OVER_TRIES_MAX: usize = 5;
 
+/// A manifest's configs have the id of the cluster that a topic was first restored from under this name.
+pub const ORIGIN_CONFIG: &str = "headwater.restored.from";
+
 /// The names and tier ids of the topics in the store. It only lists object keys, and reads no manifest.
 pub fn stored_topics(store: &dyn Store) -> Result<Vec<(String, Uuid)>, Error> {
     let mut topics = Vec::new();
@@ -63,7 +66,8 @@ fn take_over(
     let mut tries = 1;
     loop {
         let (mut manifest, version) = load_with_version(store, location)?;
-        manifest.cluster_id = cluster_id.to_owned();
+        let lost = std::mem::replace(&mut manifest.cluster_id, cluster_id.to_owned());
+        manifest.configs.entry(ORIGIN_CONFIG.to_owned()).or_insert(lost);
         manifest.term += 1;
         manifest.leader_epoch = LeaderEpoch(manifest.leader_epoch.0.saturating_add(1));
         drop_snapshots(&mut manifest);

@@ -10,30 +10,44 @@ use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::{ConfigResource, Configs, Image, TopicImage};
 use headwater_metadata::version;
 use headwater_node::internal::TierStatus;
-use headwater_protocol::extension::tier::{action, resume_fields};
+use headwater_protocol::extension::tier::{action, backup_tag, resume_fields};
 use headwater_protocol::messages::tier::{
     TierPartitionStatus, TierRequest, TierResponse, TierTopicStatus,
 };
 use headwater_protocol::wire::Str;
 use headwater_tier::internal::{
-    Error, ErrorKind, Manifest, RemoteLocation, Segment, Store, TOPIC_ID_CONFIG, copy_cut, load,
-    owner, stored_manifests, stored_topics, take_over_store, take_over_topic, verify_segment,
+    Error, ErrorKind, Manifest, ORIGIN_CONFIG, RemoteLocation, Segment, Store, TOPIC_ID_CONFIG,
+    copy_cut, load, owner, stored_manifests, stored_topics, take_over_store, take_over_topic,
+    verify_segment,
 };
 use headwater_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// A restored topic begins so many leader epochs after the last one in the store. The lost cluster may have had later
+/// ones, and readers find lost records only if no epoch is used twice.
+const EPOCH_HEADROOM: i32 = 1_000;
+
 type ActionResult = Result<TierResponse, CommandError>;
 
 pub(super) fn handle(shared: &Arc<Shared>, tier: &Tier, request: &TierRequest) -> TierResponse {
     let answered = match (request.action, request.topics.as_slice()) {
-        (action::STATUS, _) => Ok(status(shared, tier, request)),
+        (action::STATUS, _) => {
+            let mut status = status(shared, tier, request);
+            if let Some(problem) = tier.backup_problem() {
+                status.unknown_tagged_fields.insert(backup_tag::PROBLEM, problem.into());
+            }
+            Ok(status)
+        }
         (action::LIST, _) => list(shared, tier, request),
         (action::VERIFY, [name]) => verify(shared, tier, name, request),
         (action::RESTORE, [name]) => restore(shared, tier, name, request),
         (action::RESUME, _) => resume(shared, tier, request),
         (action::COPY_CUT, [name, into]) => copy_cut_segment(shared, tier, name, into, request),
         (action::VERIFY | action::RESTORE, _) => Err(invalid("The request must name one topic.")),
+        (action::LIST_BACKUPS | action::READ_BACKUP | action::MARK_RESTORED, _) => {
+            crate::backups::requests::handle(shared, tier, request, success(tier))
+        }
         (other, _) => Err(invalid(format!("Unknown action {other}."))),
     };
     answered.unwrap_or_else(|error| TierResponse {
@@ -123,12 +137,13 @@ fn list(shared: &Shared, tier: &Tier, request: &TierRequest) -> ActionResult {
     let mut topics = Vec::new();
     for (name, tier_id) in stored.into_iter().filter(|(_, id)| !is_being_deleted(&image, *id)) {
         if let Some(topic) = topic_using(&image, tier_id).filter(|topic| *topic.name == *name) {
-            topics.push(topic_in_use(topic, tier_id));
+            topics.push(with_id(topic_in_use(topic, tier_id), Some(topic.id)));
             continue;
         }
         let is_asked = request.topics.iter().any(|asked| **asked == *name)
             && (request.tier_id.is_zero() || request.tier_id == tier_id);
         let found = if is_asked { stored_manifests(store, &name, tier_id) } else { Ok(vec![]) };
+        let topic_id = found.as_deref().ok().and_then(stored_id);
         let (partition_count, partitions) = match finding(found)? {
             Ok(all) => (partition_count(&all), all.iter().map(remote_status).collect()),
             // Report the error for this topic only, because other topics can still be restored.
@@ -137,13 +152,10 @@ fn list(shared: &Shared, tier: &Tier, request: &TierRequest) -> ActionResult {
                 (0, vec![TierPartitionStatus { index: -1, problem, ..Default::default() }])
             }
         };
-        topics.push(TierTopicStatus {
-            name: name.into(),
-            tier_id,
-            partition_count,
-            partitions,
-            ..TierTopicStatus::default()
-        });
+        let name = name.into();
+        let listed =
+            TierTopicStatus { name, tier_id, partition_count, partitions, ..Default::default() };
+        topics.push(with_id(listed, topic_id));
     }
     Ok(TierResponse { store_cluster_id, topics, ..success(tier) })
 }
@@ -323,6 +335,10 @@ fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest)
     if manifests.is_empty() {
         return Err(absent());
     }
+    let identity = stored_identity(&manifests);
+    if identity.is_some() {
+        check_nodes_support(&image, version::RECOVERY)?;
+    }
     if request.takes_over {
         take_over_store(store, tier).map_err(failure)?;
         tracing::warn!(url = tier.url(), "this cluster has taken the store over");
@@ -339,18 +355,39 @@ fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest)
     let uploaded =
         manifests.iter().filter(|one| one.end().0 > 0).map(|one| one.location.partition.0);
     let rules = TableRules::of((**shared.node.server()).clone());
+    let mut configs = restored_configs(name, &newest.configs, &rules);
+    configs.extend(identity.map(|it| (TierChange::IDENTITY.to_owned(), it)));
     let change = TierChange::Restore {
         name: name.to_owned(),
         tier_id,
         partitions: partition_count(&manifests),
         replication_factor: request.replication_factor,
-        epoch: LeaderEpoch(epoch.0.saturating_add(1)),
+        epoch: LeaderEpoch(epoch.0.saturating_add(EPOCH_HEADROOM)),
         uploaded: uploaded.collect(),
-        configs: restored_configs(name, &newest.configs, &rules),
+        configs,
     };
     tier.change(shared, change)?;
     tracing::info!(topic = name, %tier_id, "a topic was restored from the store");
     Ok(success(tier))
+}
+
+/// The id of a stored topic. Release 0.1.2 has stored none.
+fn stored_id(manifests: &[Manifest]) -> Option<Uuid> {
+    manifests.iter().find_map(|it| it.configs.get(TOPIC_ID_CONFIG)?.parse().ok())
+}
+
+/// The value of [`TierChange::IDENTITY`].
+fn stored_identity(manifests: &[Manifest]) -> Option<String> {
+    let origin = manifests.iter().find_map(|it| it.configs.get(ORIGIN_CONFIG));
+    let cluster_id = origin.or(manifests.first().map(|it| &it.cluster_id))?;
+    Some(format!("{}@{cluster_id}", stored_id(manifests)?))
+}
+
+fn with_id(mut topic: TierTopicStatus, id: Option<Uuid>) -> TierTopicStatus {
+    if let Some(id) = id {
+        topic.unknown_tagged_fields.insert(backup_tag::TOPIC_ID, id.to_string().into());
+    }
+    topic
 }
 
 /// Checks a restore's replication factor before the store is taken over. The controller checks it too, but by then the
@@ -385,7 +422,7 @@ fn restored_configs(
     }
     let mut kept: Vec<_> =
         stored.iter().filter(|(name, _)| !name.ends_with(".throttled.replicas")).collect();
-    kept.retain(|(name, _)| *name != TOPIC_ID_CONFIG);
+    kept.retain(|(name, _)| ![TOPIC_ID_CONFIG, ORIGIN_CONFIG].contains(&name.as_str()));
     // Add the `retention.*` configs first, because the rules validate other configs against them.
     kept.sort_by_key(|(name, _)| !name.starts_with("retention."));
     for (name, value) in kept {
@@ -415,7 +452,7 @@ fn is_being_deleted(image: &Image, tier_id: Uuid) -> bool {
     image.tier_deletions().any(|deletion| deletion.tier_id == tier_id)
 }
 
-fn failure(error: Error) -> CommandError {
+pub(crate) fn failure(error: Error) -> CommandError {
     let code = match error.kind {
         ErrorKind::Misconfigured | ErrorKind::Outdated => ErrorCode::InvalidConfig,
         _ => ErrorCode::KafkaStorageError,

@@ -19,6 +19,7 @@
 //! ```
 
 mod admin;
+mod backups;
 mod cache;
 mod deletions;
 mod growth;

@@ -5,8 +5,9 @@ use bytes::Bytes;
 use headwater_metadata::image::Image;
 use headwater_node::Partition;
 use headwater_node::internal::TierLeadership;
+use headwater_protocol::extension::tier::RESTORE_ORIGIN;
 use headwater_tier::internal::{
-    Error, ErrorKind, LocalLog, LocalState, Manifest, TOPIC_ID_CONFIG, UploadSource,
+    Error, ErrorKind, LocalLog, LocalState, Manifest, ORIGIN_CONFIG, TOPIC_ID_CONFIG, UploadSource,
 };
 use headwater_types::{EndOffset, Offset, TopicPartition};
 use std::sync::Arc;
@@ -47,6 +48,12 @@ impl LocalLog for NodeLog<'_> {
             local.configs =
                 configs.map(|(name, text)| (name.to_string(), text.to_string())).collect();
             local.configs.insert(TOPIC_ID_CONFIG.to_owned(), topic.id.to_string());
+            // The positions of sinks keep the first cluster's id through any number of restores.
+            let origin =
+                image.mirror_topic_by_id(topic.id).filter(|it| it.mirror == RESTORE_ORIGIN);
+            local
+                .configs
+                .extend(origin.map(|it| (ORIGIN_CONFIG.to_owned(), it.source_cluster_id.clone())));
             let recorded = image.tier_partition(self.key);
             local.events.unclean_epoch = local.events.unclean_epoch.max(recorded.unclean_epoch);
             local.events.start = recorded.start;

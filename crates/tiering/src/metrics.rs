@@ -70,6 +70,7 @@ impl Tier {
         page.add("headwater_tier_oldest_pending_seconds", &[], oldest_ms / 1_000);
         page.add("headwater_tier_remote_bytes", &[], remote_bytes);
         page.add("headwater_tier_cut_segments", &[], cut_segments);
+        page.add("headwater_tier_backup_failing_seconds", &[], self.backup_failing_ms() / 1_000);
         page.add("headwater_tier_cache_bytes", &[], self.reader.cache_bytes());
         page.add("headwater_tier_uploaded_bytes_total", &[], counters.uploaded_bytes.load(Relaxed));
         page.add(

@@ -59,6 +59,7 @@ pub struct Tier {
     /// Held during a restore.
     pub(crate) restoring: Mutex<()>,
     pub(crate) bucket: Bucket,
+    pub(crate) backups: crate::backups::Backups,
     pub(crate) uploads: uploads::Uploads,
     pub(crate) reader: reader::Reader,
     pub(crate) replica_starts: replica_starts::ReplicaStarts,
@@ -92,6 +93,7 @@ impl Tier {
             requests: Pool::default(),
             restoring: Mutex::new(()),
             bucket,
+            backups: crate::backups::Backups::default(),
             uploads: uploads::Uploads::default(),
             replica_starts: replica_starts::ReplicaStarts::default(),
             deletions: deletions::Deletions::default(),

@@ -89,7 +89,10 @@ const EDGES: &[(&str, &[&str])] = &[
     ("headwater-launch", &["broker", "metadata", "tier-cloud"]),
     ("headwater-server", &["broker", "launch", "service"]),
     ("headwater-service", &[]),
-    ("headwater-operations", &["client", "consumer", "metadata", "protocol", "security", "types"]),
+    (
+        "headwater-operations",
+        &["client", "consumer", "metadata", "protocol", "security", "tier", "types"],
+    ),
     (
         "headwater-offline",
         &["client", "controller", "log", "metadata", "protocol", "security", "types"],

@@ -17,4 +17,5 @@ mod cluster;
 mod failures;
 mod lifecycle;
 mod records;
+mod restore;
 mod support;

@@ -89,6 +89,11 @@ pub enum TierChange {
 }
 
 impl TierChange {
+    /// Under this name, the configs of a `Restore` may have `TOPIC_ID@CLUSTER_ID`: the topic's identity in the lost
+    /// cluster. It is not stored as a config, and an earlier controller rejects it.
+    #[doc(hidden)]
+    pub const IDENTITY: &'static str = "headwater.restored.identity";
+
     /// The minimum `headwater.version` at which a controller can read this change.
     pub(super) fn level(&self) -> i16 {
         match self {

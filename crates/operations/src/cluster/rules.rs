@@ -52,6 +52,7 @@ impl Survey {
         let all = all
             .chain(sites::findings(self))
             .chain(tiers::findings(&self.tier))
+            .chain([tiers::backup_finding(&self.tier)])
             .chain(self.advice());
         let all = all.chain(self.services.findings()).chain(more);
         let mut all: Vec<_> = all.filter(|finding| !finding.subjects.is_empty()).collect();

@@ -7,6 +7,18 @@ use std::collections::BTreeSet;
 /// A closed segment that waits longer is late.
 const PENDING_MS_MAX: u64 = 15 * 60 * 1_000;
 
+/// A problem of the store explains this one too.
+pub fn backup_finding(status: &Status) -> Finding {
+    let is_store_up = status.brokers.iter().all(|one| one.problem.is_none());
+    Finding {
+        severity: Severity::Warning,
+        kind: "tier_backup",
+        message: "a restore from the store would lack recent schemas or offsets",
+        subjects: status.backup_problem.iter().filter(|_| is_store_up).cloned().collect(),
+        remedy: "fix the cause that it names. The broker then saves them by itself".to_owned(),
+    }
+}
+
 pub fn findings(status: &Status) -> [Finding; 6] {
     let failing = status.brokers.iter().filter(|one| one.problem.is_some());
     let failing: BTreeSet<_> = failing.map(|one| Some(one.broker)).collect();
@@ -113,7 +125,7 @@ mod tests {
                 partition(2, 2, None, PENDING_MS_MAX + 1),
                 partition(3, 2, None, PENDING_MS_MAX),
             ],
-            errors: Vec::new(),
+            ..Status::default()
         };
         let store = "1 (It is down; the disks of broker 1 last about 3 h)";
         let told = findings(&status).map(|one| one.subjects.join(","));

@@ -73,7 +73,7 @@ pub fn dead_letter_topic(topic: &str) -> String {
     format!("{topic}.iceberg-dlq")
 }
 
-fn group_name(topic: &str) -> String {
+pub(crate) fn group_name(topic: &str) -> String {
     format!("connect-{}", connector_name(topic))
 }
 

@@ -12,12 +12,16 @@
 //! }
 //! ```
 
+mod backup;
 mod cut;
+mod offsets;
 mod restore;
 mod resume;
+mod schemas;
 mod status;
 mod verify;
 
+pub use backup::{BackupPlan, RegistryPlan};
 pub use cut::restore_cut;
 pub use restore::{RestorePlan, StoredTopic, plan_restore};
 pub use resume::resume;

@@ -1,11 +1,11 @@
 //! Creates topics from their data in the store. No record is copied: the new topics read from the store.
 
-use super::{explained, request, unsigned};
+use super::{BackupPlan, explained, request, unsigned};
 use crate::layout::{LOOK_EVERY, Layout};
 use crate::{Error, Status};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{ListOffsets, OffsetSpec, PartitionKey};
-use headwater_protocol::extension::tier::action;
+use headwater_protocol::extension::tier::{action, backup_tag, needs_resume};
 use headwater_protocol::messages::tier::{TierRequest, TierTopicStatus};
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 use serde::Serialize;
@@ -31,9 +31,13 @@ pub struct RestorePlan {
     pub needs_take_over: bool,
     /// The chosen topics, by name.
     pub topics: Vec<StoredTopic>,
+    /// The schemas, committed offsets and other topics that come with them.
+    pub backup: BackupPlan,
     /// One broker does all, so that repeated requests cannot overlap.
     #[serde(skip)]
-    broker: BrokerId,
+    pub(super) broker: BrokerId,
+    #[serde(skip)]
+    accepts_problems: bool,
 }
 
 /// A topic in the store.
@@ -44,6 +48,8 @@ pub struct StoredTopic {
     pub name: String,
     /// The name of its folder.
     pub tier_id: String,
+    /// The topic id that it keeps. A store of release 0.1.2 has none.
+    pub topic_id: Option<String>,
     /// `Planned`, `Done` if the cluster uses this data, `Spared` if another topic has the name, or `Failed` if it has a
     /// problem.
     pub status: Status,
@@ -66,7 +72,8 @@ pub struct StoredTopic {
 /// topics of one name.
 pub async fn plan_restore(admin: &AdminClient, topics: &[String]) -> Result<RestorePlan, Error> {
     let own_id = admin.describe_cluster(Default::default()).await?.cluster_id;
-    let broker = Layout::read_brokers(admin).await?.active().next().unwrap_or(BrokerId(-1));
+    let brokers = Vec::from_iter(Layout::read_brokers(admin).await?.active());
+    let broker = brokers.first().copied().unwrap_or(BrokerId(-1));
     let listed = admin.tier(broker, request(action::LIST, &[])).await.map_err(explained)?;
     let existing: BTreeSet<String> =
         admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
@@ -91,13 +98,19 @@ pub async fn plan_restore(admin: &AdminClient, topics: &[String]) -> Result<Rest
         chosen.push(topic);
     }
     check_choice(&chosen, topics)?;
-    Ok(RestorePlan {
+    let mut plan = RestorePlan {
         url: listed.url.to_string(),
         store_cluster_id: listed.store_cluster_id.to_string(),
-        needs_take_over: own_id.as_deref() != Some(&*listed.store_cluster_id),
+        // A new cluster may have the id of the lost one.
+        needs_take_over: own_id.as_deref() != Some(&*listed.store_cluster_id)
+            || needs_resume(&listed.unknown_tagged_fields),
         topics: chosen,
+        backup: BackupPlan::default(),
         broker,
-    })
+        accepts_problems: false,
+    };
+    plan.backup = BackupPlan::read(admin, &plan, topics.is_empty(), brokers.len()).await?;
+    Ok(plan)
 }
 
 fn check_choice(chosen: &[StoredTopic], named: &[String]) -> Result<(), Error> {
@@ -133,7 +146,9 @@ impl StoredTopic {
         let expected = if status == Status::Planned { stored.partition_count } else { 0 };
         let missing = (0..expected).filter(|index| !present.contains(index));
         let sizes = stored.partitions.iter().map(|one| unsigned(one.remote_bytes));
+        let topic_id = stored.unknown_tagged_fields.get(backup_tag::TOPIC_ID);
         Self {
+            topic_id: topic_id.map(|it| String::from_utf8_lossy(it).into_owned()),
             name: stored.name.to_string(),
             tier_id: stored.tier_id.to_string(),
             status,
@@ -158,15 +173,22 @@ impl StoredTopic {
 }
 
 impl RestorePlan {
-    /// Creates the planned topics, and returns when each partition answers. It is safe to repeat, and needs CREATE on
-    /// each topic. It leaves out those with a [`StoredTopic::problem`].
+    /// Lets [`RestorePlan::execute`] leave out the schemas and offsets that have [`BackupPlan::problems`].
+    pub fn accept_problems(&mut self) {
+        self.accepts_problems = true;
+    }
+
+    /// Restores the schemas, creates the planned topics, waits until each partition answers, and then commits the
+    /// offsets. It is safe to repeat. It leaves out the topics with a [`StoredTopic::problem`].
+    ///
+    /// It needs CREATE on each topic, READ and WRITE on the registry's topic, and READ on the groups and their topics.
     ///
     /// `takes_over` makes this cluster the owner of the whole store, so the old cluster must be gone. Without a
     /// `replication_factor` the cluster's default counts.
     ///
     /// # Errors
-    /// The store belongs to another cluster and `takes_over` is false, a topic cannot be created, or a partition does not
-    /// answer. The topics before it stay restored.
+    /// The store belongs to another cluster and `takes_over` is false, the backup has problems, a topic cannot be
+    /// created, a partition does not answer, or a group refuses its offsets. All that came before stays restored.
     pub async fn execute(
         &self,
         admin: &AdminClient,
@@ -177,6 +199,10 @@ impl RestorePlan {
         if is_planned && self.needs_take_over && !takes_over {
             return Err(Error::ForeignStore(self.store_cluster_id.clone()));
         }
+        if !self.backup.problems.is_empty() && !self.accepts_problems {
+            return Err(Error::IncompleteRestore(self.backup.problems.clone()));
+        }
+        self.backup.restore_schemas(admin, replication_factor).await?;
         // Only the first request takes over, and only as planned. A cluster that becomes the owner later keeps the store.
         let mut takes_over = self.needs_take_over;
         let mut waiting = BTreeMap::new();
@@ -210,7 +236,7 @@ impl RestorePlan {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         }
-        Ok(())
+        self.backup.restore_rest(admin, self.broker, replication_factor).await
     }
 }
 

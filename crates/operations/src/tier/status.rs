@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use headwater_client::AdminClient;
 use headwater_client::core::AdminError;
 use headwater_protocol::ApiKey;
-use headwater_protocol::extension::tier::{action, needs_resume};
+use headwater_protocol::extension::tier::{action, backup_tag, needs_resume};
 use headwater_protocol::messages::tier::{TierPartitionStatus, TierResponse};
 use headwater_types::BrokerId;
 use serde::Serialize;
@@ -21,6 +21,8 @@ pub struct Status {
     pub brokers: Vec<BrokerStatus>,
     /// The tiered partitions, sorted.
     pub partitions: Vec<PartitionStatus>,
+    /// The reason why topics, schemas and offsets are not being saved in the store.
+    pub backup_problem: Option<String>,
     /// The errors of the other active brokers.
     #[serde(skip)]
     pub errors: Vec<Error>,
@@ -118,6 +120,9 @@ impl Status {
                     continue;
                 }
             };
+            if let Some(text) = response.unknown_tagged_fields.get(backup_tag::PROBLEM) {
+                status.backup_problem = Some(String::from_utf8_lossy(text).into_owned());
+            }
             status.brokers.push(BrokerStatus {
                 broker,
                 url: Some(response.url.to_string()).filter(|url| !url.is_empty()),

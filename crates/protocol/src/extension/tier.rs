@@ -20,6 +20,17 @@ pub fn needs_resume(fields: &TaggedFields) -> bool {
     fields.get(NEEDS_RESUME_TAG).is_some()
 }
 
+/// The tagged fields of a response that concern backups and restores.
+#[doc(hidden)]
+pub mod backup_tag {
+    /// In a listed backup, its index. In the response itself, the page that was read.
+    pub const CONTENT: u32 = 10;
+    /// In a listed topic, the text of the id that it gets or has.
+    pub const TOPIC_ID: u32 = 11;
+    /// In a status, the reason why the broker cannot save the backup.
+    pub const PROBLEM: u32 = 12;
+}
+
 /// The `Mirror` API names this as the mirror of a topic that was restored from the store. No mirror can have the name.
 #[doc(hidden)]
 pub const RESTORE_ORIGIN: &str = "(restore)";
@@ -39,4 +50,14 @@ pub mod action {
     pub const RESUME: i8 = 4;
     /// Copies the next cut segment of a partition of the first topic to a stored topic with the second name.
     pub const COPY_CUT: i8 = 5;
+    /// Lists the backups of other clusters in the store. Each is a topic of the response, with its id in `tier_id`.
+    /// `is_in_use` says that it is restored already.
+    #[doc(hidden)]
+    pub const LIST_BACKUPS: i8 = 10;
+    /// Reads a page of the backup `tier_id`. The page's name is the only one in `topics`.
+    #[doc(hidden)]
+    pub const READ_BACKUP: i8 = 11;
+    /// Records that this cluster has restored the backup `tier_id`.
+    #[doc(hidden)]
+    pub const MARK_RESTORED: i8 = 12;
 }

@@ -45,9 +45,10 @@ async fn a_sink_rewinds_to_the_end_of_the_copy_after_a_forced_stop() {
     first.until_committed(10).await;
     task.handle.stop().await;
     first.feed(10..20).await;
-    let second = Rig::new("").await;
-    let standby = admin(&second.broker);
+    let target = TestBroker::start();
+    let standby = admin(&target);
     create_mirror(first.broker.bootstrap(), &standby).await;
+    let second = Rig::on(target, "").await;
     second.until_committed(10).await;
     pause_at(&standby, "in", 20).await;
     force_stop(&standby).await;

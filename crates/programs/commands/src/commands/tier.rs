@@ -8,7 +8,7 @@ use crate::options::{Format, Global};
 use crate::output::{NOT_EXECUTED, Table, alarming, conclude, counted, print, printable};
 use crate::progress::{Progress, shown_bytes};
 use crate::remedies::failures_of;
-use crate::time::{age, before_now_ms};
+use crate::time::{age, before_now_ms, span};
 use clap::{Args, Subcommand};
 use headwater_client::AdminClient;
 use headwater_operations::Status;
@@ -53,6 +53,10 @@ pub struct Restore {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
 
+    /// Go on without the schemas or offsets that the plan names as problems
+    #[arg(long)]
+    partial: bool,
+
     /// Carry the plan out; without this nothing changes
     #[arg(long)]
     execute: bool,
@@ -93,6 +97,7 @@ fn write_status(status: &tier::Status, out: &mut dyn Write) -> io::Result<()> {
             problems.extend(one.outlook());
         }
     }
+    problems.extend(status.backup_problem.clone());
     brokers.write(out)?;
     let mut partitions = Table::new([
         "TOPIC",
@@ -164,10 +169,49 @@ async fn verify(admin: &AdminClient, format: Format, topics: &[String]) -> Resul
     if verified.problems.is_empty() { printed } else { Err(Failures::Told(FAILED)) }
 }
 
+fn write_backup(backup: &tier::BackupPlan, out: &mut dyn Write) -> io::Result<()> {
+    let mut lines = Vec::new();
+    for tier::RegistryPlan { topic, versions, next_id, .. } in &backup.registries {
+        let versions = counted(*versions, "version");
+        lines.push(format!(
+            "Schemas: {versions} in {topic}, with their ids. New ids begin at {next_id}."
+        ));
+    }
+    if let Some((saved_ms, interval_ms)) = backup.offsets_saved_ms.zip(backup.offsets_interval_ms) {
+        lines.push(format!(
+            "Offsets: {}, last saved {} ago. The lost cluster looked for changes every {}.",
+            counted(backup.groups.len(), "group"),
+            age(saved_ms),
+            span(interval_ms.div_ceil(1000)),
+        ));
+    }
+    if !backup.kept_groups.is_empty() {
+        lines.push(format!(
+            "These groups keep the offsets that they have here: {}",
+            backup.kept_groups.join(", ")
+        ));
+    }
+    if !lines.is_empty() {
+        writeln!(out)?;
+    }
+    lines.iter().try_for_each(|line| writeln!(out, "{}", printable(line)))?;
+    let empty = (!backup.empty_topics.is_empty()).then(|| {
+        format!(
+            "the store has no records of these topics, so they start empty: {}",
+            backup.empty_topics.join(", ")
+        )
+    });
+    let mut warnings = empty.iter().chain(&backup.warnings);
+    warnings.try_for_each(|it| writeln!(out, "\n{}: {}", alarming("warning"), printable(it)))
+}
+
 impl Restore {
     async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
         let mut plan = tier::plan_restore(admin, &self.topics).await?;
         let is_planned = plan.topics.iter().any(|topic| topic.status == Status::Planned);
+        if self.partial {
+            plan.accept_problems();
+        }
         if self.execute {
             plan.execute(admin, self.take_over, self.replication_factor).await?;
             plan.needs_take_over &= !is_planned;
@@ -176,7 +220,8 @@ impl Restore {
             }
         }
         let printed = print(format, &plan, |plan, out| self.write(plan, is_planned, out));
-        let has_problem = plan.topics.iter().any(|topic| topic.problem.is_some());
+        let has_problem = plan.topics.iter().any(|topic| topic.problem.is_some())
+            || !(self.partial || plan.backup.problems.is_empty());
         if has_problem { Err(Failures::Told(FAILED)) } else { printed }
     }
 
@@ -205,9 +250,13 @@ impl Restore {
                 printable(&topic.name)
             )?;
         }
-        let problems = Vec::from_iter(plan.topics.iter().filter_map(|it| it.problem.clone()));
+        write_backup(&plan.backup, out)?;
+        let mut problems = Vec::from_iter(plan.topics.iter().filter_map(|it| it.problem.clone()));
+        problems.extend(plan.backup.problems.iter().cloned());
         write_problems(&problems, out)?;
-        if !is_planned && !problems.is_empty() {
+        if !is_planned && !plan.backup.is_empty() {
+            return if self.execute { Ok(()) } else { writeln!(out, "\n{NOT_EXECUTED}") };
+        } else if !is_planned && !problems.is_empty() {
             return Ok(());
         } else if !is_planned {
             return writeln!(out, "\n{} has nothing to restore", printable(&plan.url));
@@ -217,6 +266,7 @@ impl Restore {
             "\nA topic's own retention.ms and retention.bytes apply at once, also in the store."
         )?;
         writeln!(out, "A topic without them gets no limit.")?;
+        writeln!(out, "The store has no ACLs, users, quotas or connectors.")?;
         if plan.needs_take_over {
             let advice = match self.take_over {
                 true => "That cluster loses all of it, also the topics that are not listed.",

@@ -1,6 +1,7 @@
 //! Handles the controller commands for tiered storage. The command that enables or disables tiering in a topic's config
 //! also creates or removes its [`TierTopic`].
 
+mod origin;
 mod partitions;
 #[cfg(test)]
 mod tests;
@@ -56,14 +57,17 @@ pub(super) fn decide(
             configs,
         } => {
             if !is_restored(out.image(), &name, tier_id)? {
+                let (identity, configs) = origin::split(out.image(), configs)?;
                 let mut configs: Vec<_> =
                     configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
                 // Append `remote.storage.enable=true` last, so that it overrides any value in the request.
                 configs.push((REMOTE_STORAGE_ENABLE.to_owned(), Some("true".to_owned())));
                 let assignments = Vec::new();
                 let topic = NewTopic { name, partitions, replication_factor, assignments, configs };
-                let source = SourceTopic { topic, source_id: TopicId::ZERO, epoch };
+                let source_id = identity.as_ref().map_or(TopicId::ZERO, |it| it.topic_id);
+                let source = SourceTopic { topic, source_id, epoch };
                 restore(out, &source, tier_id, uploaded.into_iter().collect(), context)?;
+                identity.map_or(Ok(()), |it| it.record(out, &source))?;
             }
         }
     }

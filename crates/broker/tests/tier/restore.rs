@@ -1,0 +1,153 @@
+//! A restore brings back topic ids, schemas, committed offsets and the definitions of the other topics.
+
+use crate::bucket::Bucket;
+use crate::clients::{Side, same};
+use crate::support::{TOPIC, start, until};
+use headwater_client::admin::{
+    AlterGroupOffsets, CommittedOffset, DeleteGroups, ListGroupOffsets, PartitionKey,
+};
+use headwater_consumer::{Checkpoint, Consumer, Isolation, StartAt, TopicIdentity, Verdict};
+use headwater_operations::{Error, tier};
+use headwater_producer::Record;
+
+const SCHEMAS: &str = "_schemas";
+const AT_ONCE: [(&str, &str); 1] = [("local.retention.bytes", "0")];
+
+impl Side {
+    async fn create_compacted(&self, name: &str) {
+        self.create_topic(name, 1, &[("cleanup.policy", "compact")]).await;
+    }
+
+    async fn register(&self, subject: &str, id: i32) {
+        let key = format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":1,"magic":1}}"#);
+        let value = format!(r#"{{"id":{id},"schema":"{subject}"}}"#);
+        let producer = self.producer(&[]);
+        let sent = producer.send(Record::to(SCHEMAS).key(&key).value(&value)).await;
+        sent.unwrap().await.unwrap();
+    }
+
+    async fn records_of(&self, topic: &str) -> Vec<headwater_consumer::Record> {
+        let mut consumer = Consumer::from_properties(self.with(&[])).unwrap();
+        consumer.assign([((topic, 0), StartAt::Earliest)]);
+        let (mut rest, mut records) = (consumer.until_end().await.unwrap(), Vec::new());
+        while let Some(batch) = rest.next_batch().await.unwrap() {
+            records.extend(batch);
+        }
+        records
+    }
+
+    async fn commit_with_note(&self, group: &str, offset: i64) {
+        let committed = CommittedOffset { metadata: "note".into(), ..CommittedOffset::new(offset) };
+        let offsets = [(PartitionKey::new(TOPIC, 0), committed)].into();
+        let call = AlterGroupOffsets { group: group.to_owned(), offsets };
+        assert!(self.admin.alter_group_offsets(call).await.values().all(Result::is_ok));
+    }
+
+    async fn offset_with_note(&self, group: &str) -> Option<(i64, String)> {
+        let call = ListGroupOffsets { groups: vec![group.to_owned()], require_stable: false };
+        let offsets = self.admin.list_group_offsets(call).await.remove(group)?.ok()?;
+        offsets.into_values().next().map(|it| (it.offset, it.metadata))
+    }
+}
+
+/// Waits until the pages that an index lists have all these texts. Returns the folder of that backup.
+async fn until_saved(bucket: &Bucket, texts: &[&str]) -> std::path::PathBuf {
+    until("the backup", async || {
+        let folder = std::fs::read_dir(bucket.path("backups"))?.next().ok_or("no backup")??.path();
+        let (index, mut pages) =
+            (std::fs::read_to_string(folder.join("index.json"))?, String::new());
+        for entry in std::fs::read_dir(&folder)? {
+            let path = entry?.path();
+            let name = path.file_name().unwrap().to_string_lossy().into_owned();
+            let crc = name.split('-').nth(1).and_then(|it| u32::from_str_radix(it, 16).ok());
+            if crc.is_some_and(|crc| index.contains(&crc.to_string())) {
+                pages += &std::fs::read_to_string(path)?;
+            }
+        }
+        same(texts.iter().all(|it| pages.contains(it)), true).map(|()| folder)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_restore_brings_back_ids_schemas_and_offsets_and_readers_find_the_lost_records() {
+    let (bucket, first, side) = start(&AT_ONCE).await;
+    side.write(TOPIC, 0..60).await;
+    side.until_local_start(60).await;
+    side.set("local.retention.bytes", "-2").await;
+    side.set("internal.segment.bytes", "1000000").await;
+    for topic in [SCHEMAS, "plain"] {
+        side.create_compacted(topic).await;
+    }
+    side.register("a", 7).await;
+    side.write(TOPIC, 60..63).await;
+    side.commit_with_note("behind", 20).await;
+    side.commit_with_note("ahead", 63).await;
+    let identity = TopicIdentity::fetch(side.admin.client(), TOPIC).await.unwrap();
+    let records = side.records_of(TOPIC).await;
+    let [kept, lost] = [59, 62].map(|it| Checkpoint::after(identity, &records[it]));
+    until_saved(&bucket, &["plain", "behind", "ahead", "SCHEMA"]).await;
+    drop(first);
+
+    let second = bucket.broker("second");
+    let side = Side::new(second.bootstrap(), Vec::new());
+    side.create_compacted(SCHEMAS).await;
+    let plan = tier::plan_restore(&side.admin, &[]).await.unwrap();
+    assert_eq!(
+        (&plan.backup.empty_topics[..], plan.backup.warnings.len()),
+        (&["plain".into()][..], 0)
+    );
+    plan.execute(&side.admin, true, None).await.unwrap();
+    assert_eq!(side.write(TOPIC, 100..110).await, Vec::from_iter(60..70));
+    // An interrupted restore is repeated after new records have come.
+    side.admin.delete_groups(DeleteGroups { groups: vec!["ahead".into()] }).await;
+    plan.execute(&side.admin, true, None).await.unwrap();
+
+    assert_eq!(side.offset_with_note("behind").await, Some((20, "note".into())));
+    assert_eq!(side.offset_with_note("ahead").await, Some((60, "note".into())));
+    assert_eq!(side.config("plain", "cleanup.policy").await.unwrap(), "compact");
+    let schemas = side.records_of(SCHEMAS).await;
+    let values =
+        Vec::from_iter(schemas.iter().map(|it| str::from_utf8(it.value().unwrap()).unwrap()));
+    assert_eq!(values, [r#"{"format":1,"highestId":100007}"#, r#"{"id":7,"schema":"a"}"#]);
+    let (client, at) = (side.admin.client(), (TOPIC, 0).into());
+    let verify =
+        async |it: Checkpoint| it.verify(client, &at, Isolation::ReadUncommitted).await.unwrap();
+    assert_eq!([verify(kept).await, verify(lost).await], [Verdict::Valid, Verdict::Diverged]);
+    let divergence = lost.divergence(client, &at).await.unwrap().unwrap();
+    assert_eq!((divergence.offset, divergence.is_certain), (60, true));
+
+    side.admin.delete_groups(DeleteGroups { groups: vec!["behind".into()] }).await;
+    assert!(tier::plan_restore(&side.admin, &[]).await.unwrap().backup.is_empty());
+}
+
+#[tokio::test]
+async fn a_restore_refuses_a_used_schema_id_and_a_damaged_backup() {
+    let (bucket, first, side) = start(&[]).await;
+    side.fill(0..40).await;
+    side.create_compacted(SCHEMAS).await;
+    side.register("a", 1).await;
+    let folder = until_saved(&bucket, &["SCHEMA"]).await;
+    drop(first);
+
+    let second = bucket.broker("second");
+    let side = Side::new(second.bootstrap(), Vec::new());
+    side.create_compacted(SCHEMAS).await;
+    side.register("b", 1).await;
+    let refusal = async || {
+        let plan = tier::plan_restore(&side.admin, &[]).await.unwrap();
+        match plan.execute(&side.admin, true, None).await {
+            Err(Error::IncompleteRestore(problems)) => problems.concat(),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert!(refusal().await.contains("has registered id 1"));
+    std::fs::write(folder.join("index.json"), "{}").unwrap();
+    assert!(refusal().await.contains("index.json is damaged"));
+    let mut plan = tier::plan_restore(&side.admin, &[]).await.unwrap();
+    assert!(plan.needs_take_over, "the refusals have changed nothing");
+    plan.accept_problems();
+    plan.execute(&side.admin, true, None).await.unwrap();
+    assert_eq!(side.records_of(SCHEMAS).await.len(), 1);
+    assert!(!side.records_of(TOPIC).await.is_empty());
+}

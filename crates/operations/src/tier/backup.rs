@@ -1,0 +1,321 @@
+//! The part of a restore that does not come from tiered topics: schemas, committed offsets and the other topics.
+//!
+//! Each step adds only what this cluster lacks, so it is safe to repeat. A complete restore marks the backup.
+
+use super::offsets::{self, Group, Groups};
+use super::schemas::{self, SchemaLog};
+use super::{RestorePlan, request};
+use crate::{Error, Status};
+use headwater_client::AdminClient;
+use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_protocol::extension::tier::{action, backup_tag};
+use headwater_protocol::messages::tier::TierRequest;
+use headwater_protocol::wire::TaggedFields;
+use headwater_tier::internal::{BackupIndex, Entry, SavedTopic};
+use headwater_types::{BrokerId, ErrorCode, Uuid};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// The schemas, offsets and empty topics of a [`RestorePlan`].
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct BackupPlan {
+    /// The topics of the lost cluster's schema registries.
+    pub registries: Vec<RegistryPlan>,
+    /// The groups that get committed offsets.
+    pub groups: Vec<String>,
+    /// The groups that already have offsets here. They keep those, and get only the missing ones.
+    pub kept_groups: Vec<String>,
+    /// The time at which the lost cluster last saved changed offsets, in milliseconds since 1970.
+    pub offsets_saved_ms: Option<i64>,
+    /// It looked for changed offsets so often, while it could write to the store.
+    pub offsets_interval_ms: Option<u64>,
+    /// The topics that have no records in the store. They are created empty, with their settings and a new id.
+    pub empty_topics: Vec<String>,
+    /// The things that the store lacks.
+    pub warnings: Vec<String>,
+    /// The reasons why something in the store cannot be restored. See [`RestorePlan::accept_problems`].
+    pub problems: Vec<String>,
+    #[serde(skip)]
+    saved: Saved,
+}
+
+/// The schemas of one registry.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct RegistryPlan {
+    /// The registry's topic.
+    pub topic: String,
+    /// The saved versions of all subjects.
+    pub versions: usize,
+    /// The first id of a new schema. The ids before it are reserved for schemas that the backup may lack.
+    pub next_id: i32,
+}
+
+/// The content of the backups. A later one overrides an earlier one.
+#[derive(Clone, Debug, Default)]
+struct Saved {
+    ids: Vec<Uuid>,
+    /// By name.
+    topics: BTreeMap<String, SavedTopic>,
+    schemas: BTreeMap<String, SchemaLog>,
+    groups: Groups,
+    /// The names of the topics that get offsets, by their ids in the lost cluster.
+    names: BTreeMap<String, String>,
+    /// Whether the restore takes everything.
+    is_whole: bool,
+    brokers: usize,
+}
+
+impl BackupPlan {
+    /// Whether it changes nothing.
+    pub fn is_empty(&self) -> bool {
+        self.registries.is_empty() && self.groups.is_empty() && self.empty_topics.is_empty()
+    }
+
+    /// `is_whole` is false if the caller has named topics.
+    pub(super) async fn read(
+        admin: &AdminClient,
+        plan: &RestorePlan,
+        is_whole: bool,
+        brokers: usize,
+    ) -> Result<Self, Error> {
+        let mut this = Self { saved: Saved { brokers, ..Saved::default() }, ..Self::default() };
+        let has = |status: Status| plan.topics.iter().any(|it| it.status == status);
+        let is_planned = has(Status::Planned);
+        if !is_planned && (plan.needs_take_over || !has(Status::Done)) {
+            return Ok(this);
+        }
+        this.load(admin, plan.broker, is_planned && (is_whole || plan.needs_take_over)).await?;
+        this.saved.is_whole = is_whole && !has(Status::Failed) && !has(Status::Spared);
+        for topic in
+            plan.topics.iter().filter(|it| matches!(it.status, Status::Planned | Status::Done))
+        {
+            match &topic.topic_id {
+                Some(id) => _ = this.saved.names.insert(id.clone(), topic.name.clone()),
+                None if topic.status == Status::Done => {}
+                None => this.warnings.push(format!(
+                    "the store lacks the id of topic {}, so it gets a new one: its sinks and its table get all records \
+                     again, unless you set their offsets",
+                    topic.name
+                )),
+            }
+        }
+        let listed = admin.list_topics().await?.into_iter();
+        let counts = BTreeMap::from_iter(listed.map(|it| (it.name, it.partitions)));
+        let is_stored = |name: &str| plan.topics.iter().any(|it| it.name == name);
+        for topic in this.saved.topics.values().filter(|it| is_whole && !is_stored(&it.name)) {
+            if this.saved.schemas.contains_key(&topic.name) {
+                continue;
+            }
+            // A topic with the same partitions may come from an earlier attempt.
+            let count = counts.get(&topic.name).map(|it| i32::try_from(*it));
+            if count.is_none_or(|count| count == Ok(topic.partitions)) {
+                this.saved.names.insert(topic.id.clone(), topic.name.clone());
+            }
+            this.empty_topics.extend(count.is_none().then(|| topic.name.clone()));
+        }
+        this.plan_schemas(admin, &counts).await?;
+        this.plan_offsets(admin).await?;
+        Ok(this)
+    }
+
+    async fn load(
+        &mut self,
+        admin: &AdminClient,
+        broker: BrokerId,
+        warns: bool,
+    ) -> Result<(), Error> {
+        let listed = match admin.tier(broker, request(action::LIST_BACKUPS, &[])).await {
+            Err(error) if error.error_code() == Some(ErrorCode::InvalidRequest) => {
+                let text =
+                    "the brokers are too old to restore topic ids, schemas and committed offsets";
+                self.warnings.extend(warns.then(|| text.to_owned()));
+                return Ok(());
+            }
+            listed => listed?.topics,
+        };
+        let mut indexes = Vec::new();
+        for one in listed.iter().filter(|it| !it.is_in_use) {
+            match BackupIndex::decode(one.tier_id, content(&one.unknown_tagged_fields)) {
+                Ok(index) => indexes.push((one.tier_id, index)),
+                Err(error) => self.problems.push(error.message),
+            }
+        }
+        indexes.sort_by_key(|(_, index)| index.saved_ms());
+        for (id, index) in &indexes {
+            match self.saved.load(admin, broker, *id, index).await? {
+                Ok(()) => self.saved.ids.push(*id),
+                Err(problem) => self.problems.push(problem),
+            }
+            if let Some(offsets) = &index.offsets {
+                self.offsets_saved_ms = Some(offsets.saved_ms);
+                self.offsets_interval_ms = Some(index.interval_ms);
+            }
+        }
+        if warns && (listed.is_empty() || !indexes.is_empty()) {
+            let lacks = [
+                (
+                    self.saved.schemas.is_empty(),
+                    "the store has no schemas. If the lost cluster had a registry, import them under their ids, and \
+                     set schema.id.min before any client registers one",
+                ),
+                (
+                    self.offsets_saved_ms.is_none(),
+                    "the store has no committed offsets, so each group starts at its auto.offset.reset",
+                ),
+                (
+                    self.saved.topics.is_empty(),
+                    "the store does not list the topics that were not tiered",
+                ),
+            ];
+            self.warnings.extend(lacks.iter().filter(|it| it.0).map(|it| it.1.to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn plan_schemas(
+        &mut self,
+        admin: &AdminClient,
+        existing: &BTreeMap<String, usize>,
+    ) -> Result<(), Error> {
+        for (topic, saved) in &self.saved.schemas {
+            let present = match existing.contains_key(topic) {
+                true => SchemaLog::read(admin, topic).await?,
+                false => SchemaLog::default(),
+            };
+            match saved.missing_in(&present, topic) {
+                Ok(missing) if missing.is_empty() => {}
+                Ok(_) => self.registries.push(RegistryPlan {
+                    topic: topic.clone(),
+                    versions: saved.versions(),
+                    next_id: saved.reserved_id().saturating_add(1),
+                }),
+                Err(problem) => self.problems.push(problem),
+            }
+        }
+        Ok(())
+    }
+
+    async fn plan_offsets(&mut self, admin: &AdminClient) -> Result<(), Error> {
+        let Saved { groups, names, .. } = &mut self.saved;
+        offsets::retain_topics(groups, names);
+        self.kept_groups = offsets::retain_missing(admin, groups, names).await?;
+        for name in offsets::active(admin, groups).await? {
+            self.problems.push(format!(
+                "group {name} has members, which would start without their offsets: stop them until the restore has ended"
+            ));
+            groups.retain(|group, _| group.name != name);
+        }
+        self.groups = groups.keys().map(|Group { name, .. }| name.clone()).collect();
+        Ok(())
+    }
+
+    /// It comes before the tiered topics, because their sinks need the schemas at once.
+    pub(super) async fn restore_schemas(
+        &self,
+        admin: &AdminClient,
+        factor: Option<i16>,
+    ) -> Result<(), Error> {
+        for RegistryPlan { topic, .. } in &self.registries {
+            let mut new = self.saved.new_topic(topic, factor);
+            new.configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "compact".to_owned());
+            create(admin, [(topic.clone(), new)].into()).await?;
+            if let Some(saved) = self.saved.schemas.get(topic) {
+                schemas::restore(admin, topic, saved).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// It comes after the tiered topics.
+    pub(super) async fn restore_rest(
+        &self,
+        admin: &AdminClient,
+        broker: BrokerId,
+        factor: Option<i16>,
+    ) -> Result<(), Error> {
+        let Saved { ids, groups, names, is_whole, .. } = &self.saved;
+        let topics = self
+            .empty_topics
+            .iter()
+            .map(|it| (it.clone(), self.saved.new_topic(it, factor)))
+            .collect();
+        // A topic that this cluster rejects must not cost the groups their offsets in the others.
+        let created = create(admin, topics).await;
+        created.and(offsets::restore(admin, groups, names).await)?;
+        if !is_whole || !self.problems.is_empty() {
+            return Ok(());
+        }
+        for id in ids {
+            let mark = TierRequest { tier_id: *id, ..request(action::MARK_RESTORED, &[]) };
+            admin.tier(broker, mark).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Saved {
+    /// Adds a backup. A damaged or missing page is the inner error.
+    async fn load(
+        &mut self,
+        admin: &AdminClient,
+        broker: BrokerId,
+        id: Uuid,
+        index: &BackupIndex,
+    ) -> Result<Result<(), String>, Error> {
+        let mut registry = String::new();
+        for page in Vec::from_iter(index.pages()) {
+            let read = TierRequest { tier_id: id, ..request(action::READ_BACKUP, &[page.name()]) };
+            let entries = match admin.tier(broker, read).await {
+                Err(error) if error.error_code() == Some(ErrorCode::ResourceNotFound) => {
+                    return Ok(Err(error.to_string()));
+                }
+                response => page.entries(id, content(&response?.unknown_tagged_fields)),
+            };
+            let entries = match entries {
+                Ok(entries) => entries,
+                Err(error) => return Ok(Err(error.message)),
+            };
+            for entry in entries {
+                match entry {
+                    Entry::Topic(topic) => _ = self.topics.insert(topic.name.clone(), topic),
+                    Entry::Offset(offset) => offsets::add(&mut self.groups, offset),
+                    Entry::Registry(name) => {
+                        self.schemas.entry(name.clone()).or_default();
+                        registry = name;
+                    }
+                    Entry::Record(record) => {
+                        self.schemas.entry(registry.clone()).or_default().add(record)
+                    }
+                }
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    fn new_topic(&self, name: &str, factor: Option<i16>) -> NewTopic {
+        let saved = self.topics.get(name);
+        let brokers = i16::try_from(self.brokers).unwrap_or(i16::MAX);
+        let mut configs = saved.map(|it| it.configs.clone()).unwrap_or_default();
+        configs.retain(|name, _| !name.ends_with(".throttled.replicas"));
+        NewTopic {
+            partitions: Some(saved.map_or(1, |it| it.partitions)),
+            replication_factor: factor.or(saved.map(|it| it.replication_factor.min(brokers))),
+            configs,
+            ..NewTopic::default()
+        }
+    }
+}
+
+fn content(fields: &TaggedFields) -> &[u8] {
+    fields.get(backup_tag::CONTENT).map_or(&[], |bytes| bytes)
+}
+
+/// A topic that exists already is no error.
+async fn create(admin: &AdminClient, topics: BTreeMap<String, NewTopic>) -> Result<(), Error> {
+    let outcomes = admin.create_topics(CreateTopics { topics, ..CreateTopics::default() }).await;
+    let mut errors = outcomes.into_values().filter_map(Result::err);
+    let error = errors.find(|it| it.error_code() != Some(ErrorCode::TopicAlreadyExists));
+    error.map_or(Ok(()), |error| Err(error.into()))
+}
