@@ -7,7 +7,7 @@ use super::layers::{Layers, Overrides, default_value};
 use super::spec::Value;
 use super::table::ConfigTable;
 use super::typed::{Source, Typed, typed_config};
-use crate::extension::TierTopic;
+use crate::extension::{TierTopic, TopicCuts};
 use headwater_types::LeaderEpoch;
 use std::sync::Arc;
 
@@ -159,6 +159,9 @@ typed_config! {
         /// it changes together with the configs.
         #[doc(hidden)]
         mirroring: Mirroring = "mirroring", not_mirrored;
+        /// The topic's recorded cuts. This is not a real config either.
+        #[doc(hidden)]
+        cuts: TopicCuts = "cuts", |_, _| TopicCuts::default();
         /// The topic's tiered storage state. This is not a real config: the node sets it if the topic is tiered.
         #[doc(hidden)]
         tier: Option<Arc<TierTopic>> = "tier", |_, _| None;

@@ -1,5 +1,6 @@
 //! Mirrors: read-only copies of another cluster's topics, with the same offsets.
 
+use super::Cut;
 use crate::command::NewTopic;
 use headwater_types::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::collections::BTreeMap;
@@ -27,7 +28,8 @@ pub enum MirrorState {
     Stopping = 2,
     /// Mirroring has ended for good, and the local topic accepts writes.
     Stopped = 3,
-    /// The topic is about to be replaced by a new copy. Only a topic can have this state, never a whole mirror.
+    /// The topic's diverged tail is being cut off, or the topic is about to be replaced by a new copy. Only a topic can
+    /// have this state, never a whole mirror.
     Recovering = 4,
 }
 
@@ -172,6 +174,11 @@ impl MirrorTopic {
         self.source_id != source_id
     }
 
+    /// Whether the cuts of a recovery are recorded, and the topic waits for its leaders to apply them.
+    pub fn is_being_cut(&self) -> bool {
+        self.state == MirrorState::Recovering && self.failures.is_empty()
+    }
+
     /// Whether the partition's leader is to fetch from the source.
     pub fn is_fetched(&self, partition: PartitionIndex) -> bool {
         self.state.is_copying() && self.failure(partition).is_none()
@@ -229,4 +236,13 @@ pub enum MirrorChange {
         keys: Vec<String>,
         is_set: bool,
     },
+    /// Records the cuts of one `Recovering` topic, all or none, and clears its failures. Each cut's `leader_epoch` must
+    /// be the partition's next one. With `shrinks_isr`, only the leaders stay in sync, because replicas may have to
+    /// discard their logs.
+    Cut {
+        cuts: Vec<Cut>,
+        shrinks_isr: bool,
+    },
+    /// Ends the recovery of a topic whose leaders have applied its cuts.
+    Recovered(TopicId),
 }

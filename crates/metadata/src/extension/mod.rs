@@ -5,6 +5,7 @@
 //! replies travel as `OpenCommand` and `OpenReply`, and `envelope` wraps records for the log.
 //! `docs/contributing/recipes.md` lists the steps for a new variant.
 
+mod cut;
 mod envelope;
 mod mirror;
 mod quota;
@@ -12,6 +13,7 @@ mod quota;
 mod tests;
 mod tier;
 
+pub use cut::{Cut, TopicCuts};
 pub use envelope::describe_if_secret;
 pub use mirror::{Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, SourceTopic};
 pub use quota::{QuotaChange, QuotaEntity, QuotaKey, Quotas};
@@ -77,6 +79,9 @@ impl Extension {
             | Self::RenewToken { .. }
             | Self::ExpireToken { .. }
             | Self::RemoveExpiredTokens => version::SECURITY,
+            Self::Mirror {
+                change: MirrorChange::Cut { .. } | MirrorChange::Recovered(_), ..
+            } => version::RECOVERY,
             Self::Mirror { .. } => version::MIRRORS,
             Self::Tier(change) => change.level(),
         }
@@ -132,6 +137,7 @@ pub(crate) enum Record {
         is_set: bool,
     },
     EarlyProducerIds(i64),
+    Cut(Cut),
     TierTopic(TierTopic),
     TierStore(TierStore),
     TierPartition(TopicPartition, TierPartition),
@@ -157,7 +163,8 @@ impl Record {
             | Self::RemoveMirrorTopic(_)
             | Self::MirrorMark { .. }
             | Self::EarlyProducerIds(_) => version::MIRRORS,
-            Self::TierStore(_)
+            Self::Cut(_)
+            | Self::TierStore(_)
             | Self::TierPartition(..)
             | Self::TierTopic(TierTopic { resume_epoch: Some(_), .. }) => version::RECOVERY,
             Self::TierTopic(_)

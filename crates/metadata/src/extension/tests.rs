@@ -12,7 +12,9 @@ use crate::decide::{DecideContext, Policy};
 use crate::image::Image;
 use crate::record::{ConfigRecord, MetadataRecord};
 use headwater_security::acl::Fields;
-use headwater_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
+use headwater_types::{
+    EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid,
+};
 use prost::Message as _;
 
 const ID: Uuid = Uuid([1; 16]);
@@ -74,6 +76,18 @@ fn token() -> DelegationToken {
         issued_ms: 1,
         expiry_ms: 2,
         max_ms: 3,
+    }
+}
+
+fn cut() -> Cut {
+    Cut {
+        partition: TopicPartition { topic: ID, partition: PartitionIndex(1) },
+        offset: Offset(7),
+        old_end: EndOffset(9),
+        epochs: vec![(LeaderEpoch(2), Offset(7))],
+        leader_epoch: LeaderEpoch(5),
+        saved_in: "s".into(),
+        records: 2,
     }
 }
 
@@ -168,6 +182,14 @@ fn commands_keep_their_bytes() {
             "c2020c4a0a0a016d52050a016b1001",
         ),
         (
+            mirror(MirrorChange::Cut { cuts: vec![cut()], shrinks_isr: true }),
+            "c202324a300a016d5a2b0a270a140a1001010101010101010101010101010101100110071809220408021007280532017338021001",
+        ),
+        (
+            mirror(MirrorChange::Recovered(ID)),
+            "c202174a150a016d621001010101010101010101010101010101",
+        ),
+        (
             Extension::Tier(TierChange::Uploaded(vec![(ID, SOURCE_ID, 1)])),
             "c2022c522a0a280a260a10010101010101010101010101010101011210020202020202020202020202020202021801",
         ),
@@ -260,6 +282,7 @@ fn records_keep_their_bytes() {
             "WggKAW0SAWsYAQ",
         ),
         (Record::EarlyProducerIds(1000), "YOgH"),
+        (Record::Cut(cut()), "igEnChQKEAEBAQEBAQEBAQEBAQEBAQEQARAHGAkiBAgCEAcoBTIBczgC"),
         (
             Record::TierTopic(TierTopic {
                 topic_id: ID,

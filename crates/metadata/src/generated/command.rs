@@ -626,7 +626,7 @@ pub mod extension_reply {
 pub struct ExtensionRecord {
     #[prost(
         oneof = "extension_record::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 14, 15, 16, 17"
     )]
     pub kind: ::core::option::Option<extension_record::Kind>,
 }
@@ -670,6 +670,8 @@ pub mod extension_record {
         TierDeletion(super::TierDeletion),
         #[prost(bytes, tag = "16")]
         RemoveTierDeletion(::prost::alloc::vec::Vec<u8>),
+        #[prost(message, tag = "17")]
+        Cut(super::Cut),
     }
 }
 /// An ACL or a filter, with Kafka's numbers. Only a filter may lack a text.
@@ -799,7 +801,7 @@ pub struct Token {
 pub struct ChangeMirror {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    #[prost(oneof = "change_mirror::Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "change_mirror::Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub kind: ::core::option::Option<change_mirror::Kind>,
 }
 /// Nested message and enum types in `ChangeMirror`.
@@ -824,6 +826,10 @@ pub mod change_mirror {
         Stop(super::StopMirror),
         #[prost(message, tag = "10")]
         Mark(super::MirrorMarks),
+        #[prost(message, tag = "11")]
+        Cut(super::Cuts),
+        #[prost(bytes, tag = "12")]
+        Recovered(::prost::alloc::vec::Vec<u8>),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -950,6 +956,38 @@ pub struct MirrorMark {
     pub key: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub is_set: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Cuts {
+    #[prost(message, repeated, tag = "1")]
+    pub cuts: ::prost::alloc::vec::Vec<Cut>,
+    #[prost(bool, tag = "2")]
+    pub shrinks_isr: bool,
+}
+/// The removal of a partition's diverged tail. From `headwater.version` 5 on.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Cut {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<Partition>,
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    #[prost(int64, tag = "3")]
+    pub old_end: i64,
+    #[prost(message, repeated, tag = "4")]
+    pub epochs: ::prost::alloc::vec::Vec<CutEpoch>,
+    #[prost(int32, tag = "5")]
+    pub leader_epoch: i32,
+    #[prost(string, tag = "6")]
+    pub saved_in: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "7")]
+    pub records: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CutEpoch {
+    #[prost(int32, tag = "1")]
+    pub epoch: i32,
+    #[prost(int64, tag = "2")]
+    pub start: i64,
 }
 /// A change of tiered storage. From `headwater.version` 4 on.
 #[derive(Clone, PartialEq, ::prost::Message)]

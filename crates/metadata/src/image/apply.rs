@@ -226,6 +226,7 @@ impl ImageBuilder {
         let Some(topic) = self.image.topics.get(&id).map(Arc::clone) else { return };
         self.changes.topics.insert(id);
         self.image.topics.remove_mut(&id);
+        self.image.extensions.mirrors.cuts.remove_mut(&id);
         self.image.topic_ids.remove_mut(&*topic.name);
         if has_collision_chars(&topic.name) {
             self.update_colliding_names(&topic.name, |names| names.remove(&topic.name));

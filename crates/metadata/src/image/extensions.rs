@@ -48,6 +48,7 @@ impl Extensions {
             Record::RemoveMirrorTopic(name) => _ = self.mirrors.topics.remove_mut(&name),
             Record::MirrorMark { mirror, key, is_set } => self.mirrors.mark(mirror, key, is_set),
             Record::EarlyProducerIds(end) => self.mirrors.early_producer_ids_end = end,
+            Record::Cut(cut) => self.mirrors.add_cut(cut),
             Record::TierTopic(topic) => {
                 self.tiers.topics.insert_mut(topic.topic_id, Arc::new(topic))
             }

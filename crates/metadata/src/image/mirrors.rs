@@ -1,7 +1,7 @@
 //! The part of the image that describes mirrors.
 
 use super::Image;
-use crate::extension::{Mirror, MirrorTopic, Record};
+use crate::extension::{Cut, Mirror, MirrorTopic, Record, TopicCuts};
 use headwater_types::TopicId;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
@@ -14,6 +14,8 @@ pub(super) struct Mirrors {
     /// The keys of the ACLs and quotas that each mirror has copied. No set is empty.
     marks: RedBlackTreeMapSync<String, RedBlackTreeSetSync<String>>,
     pub early_producer_ids_end: i64,
+    /// The cuts by topic id. They outlive the mirror, and are removed with their topic.
+    pub cuts: RedBlackTreeMapSync<TopicId, TopicCuts>,
 }
 
 impl Mirrors {
@@ -36,8 +38,15 @@ impl Mirrors {
         }
     }
 
+    pub fn add_cut(&mut self, cut: Cut) {
+        let topic = cut.partition.topic;
+        let mut cuts = self.cuts.get(&topic).cloned().unwrap_or_default();
+        cuts.push(cut);
+        self.cuts.insert_mut(topic, cuts);
+    }
+
     pub fn to_records(&self) -> impl Iterator<Item = Record> {
-        let Self { all, topics, marks, early_producer_ids_end: end } = self;
+        let Self { all, topics, marks, early_producer_ids_end: end, cuts } = self;
         let marks = marks.iter().flat_map(|(mirror, keys)| {
             keys.iter().map(move |key| Record::MirrorMark {
                 mirror: mirror.clone(),
@@ -50,6 +59,7 @@ impl Mirrors {
         mirrors
             .chain(topics)
             .chain(marks)
+            .chain(cuts.values().flat_map(TopicCuts::iter).cloned().map(Record::Cut))
             .chain((*end > 0).then_some(Record::EarlyProducerIds(*end)))
     }
 }
@@ -98,6 +108,11 @@ impl Image {
     pub fn mirror_marks(&self, mirror: &str) -> impl Iterator<Item = &str> + use<'_> {
         let keys = self.extensions.mirrors.marks.get(mirror);
         keys.into_iter().flat_map(|keys| keys.iter()).map(String::as_str)
+    }
+
+    /// A topic's recorded cuts, or `None` if it has none.
+    pub fn cuts(&self, topic: TopicId) -> Option<&TopicCuts> {
+        self.extensions.mirrors.cuts.get(&topic)
     }
 
     /// Producer ids below this value were assigned before the first mirror was created, so a source cluster may have

@@ -124,6 +124,7 @@ impl Wire for Record {
                 })
             }
             Self::EarlyProducerIds(end) => RecordKind::EarlyProducerIds(*end),
+            Self::Cut(cut) => RecordKind::Cut(cut.write()),
             Self::TierStore(store) => RecordKind::TierStore(store.write()),
             Self::TierPartition(key, one) => RecordKind::TierPartition((*key, *one).write()),
             Self::TierTopic(topic) => RecordKind::TierTopic(topic.write()),
@@ -150,6 +151,7 @@ impl Wire for Record {
                 Self::MirrorMark { mirror, key, is_set }
             }
             RecordKind::EarlyProducerIds(end) => Self::EarlyProducerIds(end),
+            RecordKind::Cut(cut) => Self::Cut(Wire::read(cut)?),
             RecordKind::TierStore(store) => Self::TierStore(Wire::read(store)?),
             RecordKind::TierPartition(one) => {
                 let (key, one) = Wire::read(one)?;

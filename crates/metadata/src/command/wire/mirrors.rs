@@ -2,9 +2,9 @@
 
 use super::{Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::extension::{
-    Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, SourceTopic,
+    Cut, Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, SourceTopic,
 };
-use headwater_types::{LeaderEpoch, TopicId, TopicPartition};
+use headwater_types::{EndOffset, LeaderEpoch, Offset, TopicId, TopicPartition};
 use message::change_mirror::Kind;
 
 impl Wire for MirrorChange {
@@ -51,6 +51,10 @@ impl Wire for MirrorChange {
             Self::Mark { keys, is_set } => {
                 Kind::Mark(message::MirrorMarks { keys: keys.clone(), is_set: *is_set })
             }
+            Self::Cut { cuts, shrinks_isr } => {
+                Kind::Cut(message::Cuts { cuts: write_all(cuts), shrinks_isr: *shrinks_isr })
+            }
+            Self::Recovered(topic) => Kind::Recovered(topic.write()),
         }
     }
 
@@ -79,6 +83,10 @@ impl Wire for MirrorChange {
                 Self::Stop { topics: topics.collect::<Result<_, _>>()?, is_forced, is_whole }
             }
             Kind::Mark(message::MirrorMarks { keys, is_set }) => Self::Mark { keys, is_set },
+            Kind::Cut(message::Cuts { cuts, shrinks_isr }) => {
+                Self::Cut { cuts: read_all(cuts)?, shrinks_isr }
+            }
+            Kind::Recovered(topic) => Self::Recovered(TopicId::read(topic)?),
         })
     }
 }
@@ -198,6 +206,38 @@ impl Wire for MirrorTopic {
             failures: failures.map(|(at, reason)| (at.partition, reason)).collect(),
             stop_epoch: LeaderEpoch(message.stop_epoch),
             end_sum: message.end_sum,
+        })
+    }
+}
+
+impl Wire for Cut {
+    type Message = message::Cut;
+
+    fn write(&self) -> Self::Message {
+        let epochs = self.epochs.iter();
+        message::Cut {
+            partition: Some(self.partition.write()),
+            offset: self.offset.0,
+            old_end: self.old_end.0,
+            epochs: epochs
+                .map(|(epoch, start)| message::CutEpoch { epoch: epoch.0, start: start.0 })
+                .collect(),
+            leader_epoch: self.leader_epoch.0,
+            saved_in: self.saved_in.clone(),
+            records: self.records,
+        }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        let epochs = message.epochs.iter();
+        Ok(Self {
+            partition: required(message.partition, "partition")?,
+            offset: Offset(message.offset),
+            old_end: EndOffset(message.old_end),
+            epochs: epochs.map(|one| (LeaderEpoch(one.epoch), Offset(one.start))).collect(),
+            leader_epoch: LeaderEpoch(message.leader_epoch),
+            saved_in: message.saved_in,
+            records: message.records,
         })
     }
 }

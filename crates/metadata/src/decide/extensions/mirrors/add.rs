@@ -1,7 +1,7 @@
 //! Creates, takes over and replaces the topics of a mirror, and adds partitions to them.
 
 use super::{epoch_above, invalid, put_topic, raise_epochs};
-use crate::command::{CommandError, ItemResult, MorePartitions};
+use crate::command::{CommandError, ItemResult, MorePartitions, NewTopic};
 use crate::decide::configs::ElectionRules;
 use crate::decide::extensions::tiers;
 use crate::decide::topic_changes::plan_new_partitions;
@@ -66,13 +66,19 @@ fn add_one(
     };
     match (entry.filter(|entry| entry.mirror == mirror.name), image.topic_named(name)) {
         (Some(own), _) if !own.is_read_only() => Ok(()),
-        (Some(own), _) if own.state == MirrorState::Recovering => {
+        // The command is from before the cut.
+        (Some(own), _) if own.is_being_cut() => Ok(()),
+        (Some(own), old) if own.state == MirrorState::Recovering => {
             // Recreate the topic with leader epochs above its old ones, because clients ignore metadata with a lower
             // epoch than they have seen.
             let epoch = source.epoch.max(epoch_above(&image, own.id, 1)?);
             tiers::keep_data(out, own.id)?;
             out.emit(Kind::RemoveTopic(RemoveTopicRecord { topic_id: Some(own.id.into()) }))?;
-            let id = create_topic(out, &SourceTopic { epoch, ..source.clone() }, placer, context)?;
+            let mut source = SourceTopic { epoch, ..source.clone() };
+            if let Some(old) = old {
+                keep_settings(old, &mut source.topic);
+            }
+            let id = create_topic(out, &source, placer, context)?;
             put_topic(out, new_entry(id, mirror.state))
         }
         (Some(own), Some(topic)) if own.source_id == source.source_id => {
@@ -100,6 +106,21 @@ fn add_one(
             let id = create_topic(out, source, placer, context)?;
             put_topic(out, new_entry(id, mirror.state))
         }
+    }
+}
+
+/// Gives a new copy those settings of the old one that the mirror does not set.
+fn keep_settings(old: &TopicImage, new: &mut NewTopic) {
+    for (name, value) in old.configs.iter() {
+        if new.configs.iter().all(|(known, _)| **known != **name) {
+            new.configs.push((name.to_string(), Some(value.to_string())));
+        }
+    }
+    if new.replication_factor == -1
+        && let Some((_, first)) = old.partitions().next()
+    {
+        let count = first.replicas.len().saturating_sub(first.adding_replicas.len());
+        new.replication_factor = i16::try_from(count).unwrap_or(-1);
     }
 }
 

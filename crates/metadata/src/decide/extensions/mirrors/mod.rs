@@ -2,6 +2,7 @@
 //! its leader epochs.
 
 mod add;
+mod cut;
 #[cfg(test)]
 mod tests;
 
@@ -59,6 +60,8 @@ pub(super) fn decide(
         MirrorChange::Stop { topics, is_forced, is_whole } => {
             stop(out, mirror?, &topics, is_forced, is_whole)?;
         }
+        MirrorChange::Cut { cuts, shrinks_isr } => cut::record(out, &mirror?, cuts, shrinks_isr)?,
+        MirrorChange::Recovered(topic) => cut::finish(out, &mirror?, topic)?,
         MirrorChange::Mark { keys, is_set } => {
             let mirror = mirror?.name;
             check_item_count(keys.len())?;
@@ -234,7 +237,9 @@ fn fail(
 ) -> Result<(), CommandError> {
     check_item_count(failures.len())?;
     for (at, reason) in failures {
-        let topic = read_only(out.image(), mirror, at.topic);
+        // A recovering topic is not fetched, so such a failure is from before the recovery.
+        let topic = read_only(out.image(), mirror, at.topic)
+            .filter(|one| one.state != MirrorState::Recovering);
         // The first reason stays, unless a deleted topic has appeared at the source again.
         let is_news = |one: &MirrorTopic| {
             one.failure(at.partition).is_none()

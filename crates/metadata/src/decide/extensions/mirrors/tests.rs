@@ -7,9 +7,9 @@ use crate::command::{
     MorePartitions, NewTopic, TopicRef,
 };
 use crate::decide::tests::{TestCluster, broker, create as new_topic};
-use crate::extension::{Extension, SourceTopic};
+use crate::extension::{Cut, Extension, SourceTopic};
 use crate::image::apply;
-use headwater_types::{BrokerId, PartitionIndex, Uuid};
+use headwater_types::{BrokerId, EndOffset, Offset, PartitionIndex, Uuid};
 
 const SOURCE_ID: TopicId = Uuid([7; 16]);
 
@@ -147,6 +147,77 @@ fn recovery_replaces_the_topic_or_keeps_it() {
     run(&mut cluster, failure(0)).unwrap();
     assert!(cluster.image.was_deleted(SOURCE_ID) && entry(&cluster).is_fetched(PartitionIndex(0)));
     assert_eq!((entry(&cluster).source_id, epochs(&cluster)), (SOURCE_ID, vec![41, 41]));
+}
+
+fn cut(leader_epoch: i32, shrinks_isr: bool) -> MirrorChange {
+    let cut = Cut {
+        partition: TopicPartition { topic: SOURCE_ID, partition: PartitionIndex(0) },
+        offset: Offset(7),
+        old_end: EndOffset(9),
+        epochs: vec![(LeaderEpoch(2), Offset(7))],
+        leader_epoch: LeaderEpoch(leader_epoch),
+        saved_in: "saved".into(),
+        records: 2,
+    };
+    MirrorChange::Cut { cuts: vec![cut], shrinks_isr }
+}
+
+fn begin_recovery(cluster: &mut TestCluster) {
+    run(cluster, failure(0)).unwrap();
+    run(cluster, state(MirrorState::Recovering)).unwrap();
+}
+
+#[test]
+fn a_cut_is_recorded_once_and_late_commands_do_not_disturb_it() {
+    let mut cluster = mirroring();
+    assert_eq!(run(&mut cluster, cut(41, false)), Err(ErrorCode::InvalidRequest));
+    begin_recovery(&mut cluster);
+    run(&mut cluster, MirrorChange::Recovered(SOURCE_ID)).unwrap();
+    assert_eq!(run(&mut cluster, cut(40, false)), Err(ErrorCode::InvalidRequest));
+    run(&mut cluster, cut(41, false)).unwrap();
+    assert_eq!(run(&mut cluster, cut(42, false)), Err(ErrorCode::InvalidRequest));
+    run(&mut cluster, failure(1)).unwrap();
+    run(&mut cluster, orders(2, SOURCE_ID)).unwrap();
+    assert!(entry(&cluster).is_being_cut());
+    run(&mut cluster, MirrorChange::Recovered(SOURCE_ID)).unwrap();
+    assert!(entry(&cluster).is_fetched(PartitionIndex(0)));
+    assert_eq!((entry(&cluster).id, epochs(&cluster)), (SOURCE_ID, vec![41, 40]));
+}
+
+#[test]
+fn the_latest_cuts_outlive_the_mirror_but_not_the_topic() {
+    let mut cluster = mirroring();
+    for epoch in 41..=60 {
+        begin_recovery(&mut cluster);
+        run(&mut cluster, cut(epoch, false)).unwrap();
+        run(&mut cluster, MirrorChange::Recovered(SOURCE_ID)).unwrap();
+    }
+    run(&mut cluster, stopping(true)).unwrap();
+    run(&mut cluster, MirrorChange::Delete).unwrap();
+    let kept = cluster.image.cuts(SOURCE_ID).unwrap().iter().map(|cut| cut.leader_epoch.0);
+    assert_eq!(kept.collect::<Vec<_>>(), (45..=60).collect::<Vec<_>>());
+    delete_orders(&mut cluster).unwrap();
+    assert_eq!(cluster.image.cuts(SOURCE_ID), None);
+}
+
+#[test]
+fn a_new_copy_keeps_the_settings_that_the_mirror_does_not_set() {
+    let mut cluster = one_broker();
+    run(&mut cluster, creation(&[])).unwrap();
+    let with = |configs: &[(&str, &str)], source_id| {
+        let configs = configs.iter().map(|&(name, value)| (name.into(), Some(value.into())));
+        let topic = NewTopic { configs: configs.collect(), ..new_topic("orders") };
+        let topic = NewTopic { partitions: 1, ..topic };
+        MirrorChange::AddTopics(vec![SourceTopic { topic, source_id, epoch: LeaderEpoch(0) }])
+    };
+    let old = [("min.insync.replicas", "3"), ("retention.ms", "5")];
+    run(&mut cluster, with(&old, SOURCE_ID)).unwrap();
+    begin_recovery(&mut cluster);
+    run(&mut cluster, with(&[("retention.ms", "6")], Uuid([8; 16]))).unwrap();
+    let topic = cluster.image.topic_named("orders").unwrap();
+    let configs: Vec<_> = topic.configs.iter().map(|(name, value)| (&**name, &**value)).collect();
+    assert_eq!(topic.id, Uuid([8; 16]));
+    assert_eq!(configs, [("min.insync.replicas", "3"), ("retention.ms", "6")]);
 }
 
 #[test]
