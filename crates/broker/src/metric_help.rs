@@ -22,6 +22,10 @@ const HELP: &[(&str, &str)] = &[
     ("headwater_log_evicted_bytes_total", "Unread bytes that were evicted from the page cache."),
     ("headwater_log_scrubbed_bytes_total", "Bytes of closed segments that were checked again."),
     ("headwater_mirror_bytes_total", "Bytes of records that were fetched from a mirror's source."),
+    (
+        "headwater_mirror_diverged_records_total",
+        "Records that a recovery has saved and cut off, because the mirror's source lacks them.",
+    ),
     ("headwater_mirror_failed_partitions", "Failed partitions of a mirror that this broker leads."),
     ("headwater_mirror_findings", "Findings of a mirror that `headwater mirror describe` shows."),
     (

@@ -44,6 +44,9 @@ const BROKER_TOPICS: [&str; 7] = [
     "_confluent-telemetry",
 ];
 
+/// The topics that hold saved tails begin with this. They are not mirrored, because they belong to one cluster's history.
+pub(crate) const SAVED_PREFIX: &str = "__diverged.";
+
 const INTERVAL_MS: u32 = 5_000;
 const INTERVAL_MS_MIN: u32 = 50;
 const QUIET_MS: u32 = 10_000;
@@ -106,6 +109,7 @@ impl Config {
 
     pub fn includes_topic(&self, name: &str) -> bool {
         !INTERNAL_TOPICS.contains(&name)
+            && !name.starts_with(SAVED_PREFIX)
             && !BROKER_TOPICS.iter().any(|prefix| name.starts_with(prefix))
             && self.topics.includes(name)
     }

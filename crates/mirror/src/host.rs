@@ -63,6 +63,8 @@ impl Status {
 pub struct FetchStats {
     /// The record bytes fetched so far.
     pub bytes: u64,
+    /// The records that this broker has saved from diverged tails, to cut them off.
+    pub diverged_records: u64,
     /// The oldest of the partitions' last successful fetch times. `None` while there is nothing to fetch.
     pub oldest_fetch_ms: Option<u64>,
 }

@@ -228,6 +228,11 @@ pub enum DiscardReason {
     CannotBeCut,
     #[error("the topic was deleted before this start")]
     TopicDeleted,
+    #[doc(hidden)]
+    #[error(
+        "the log has diverged from its mirror's source where it is compacted or deleted, so it is copied again"
+    )]
+    Diverged,
 }
 
 /// A range of records that a replica truncates because its leader lacks them, even though they were or may have been

@@ -6,6 +6,8 @@
 #[doc(hidden)]
 pub mod mirror;
 #[doc(hidden)]
+pub mod recovery;
+#[doc(hidden)]
 pub mod share;
 #[doc(hidden)]
 pub mod tier;

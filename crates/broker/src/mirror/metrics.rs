@@ -16,6 +16,7 @@ pub(crate) fn render(page: &mut Page, shared: &Shared) {
         let silence_ms = stats.oldest_fetch_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms));
         let labels = [("mirror", name)];
         page.add("headwater_mirror_bytes_total", &labels, stats.bytes);
+        page.add("headwater_mirror_diverged_records_total", &labels, stats.diverged_records);
         page.add("headwater_mirror_source_silence_seconds", &labels, silence_ms / 1_000);
         // Report the number of paused topics, because other metrics hide them: they do not affect
         // `headwater_mirror_source_silence_seconds`, and their lag is frozen or unknown.

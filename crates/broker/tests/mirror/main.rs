@@ -10,6 +10,7 @@
 
 mod comparison;
 mod cut_over;
+mod failback;
 mod failures;
 mod groups;
 mod log_start;

@@ -56,6 +56,25 @@ impl Log {
         Ok(only && self.damage().is_none())
     }
 
+    /// Whether the leader epoch of `from` has a batch at or after `from` that is not a placeholder.
+    ///
+    /// # Errors
+    /// The files cannot be read.
+    pub fn has_batch_in_epoch_from(&self, from: Offset) -> Result<bool, ReadError> {
+        let (end, mut found) = (self.epochs.next_start(from).unwrap_or(self.log_end.0), false);
+        let holds = |(base, _): &(i64, u64)| *base < end && self.segment_end(*base).covers(from);
+        for (segment, _) in self.segments().filter(holds) {
+            if !found && let Some(first) = self.find_batch(segment, from)? {
+                self.walk(segment, first.position, |batch, _| {
+                    let head = &batch.head;
+                    found = head.base < end && (head.count != 0 || head.producer >= 0);
+                    Ok(if found || head.base >= end { Walk::Stop } else { Walk::Continue })
+                })?;
+            }
+        }
+        Ok(found)
+    }
+
     /// The producers whose transaction was open when mirroring stopped, and is still open.
     pub fn mirrored_transactions(&self, stop_epoch: LeaderEpoch) -> Vec<ActiveProducer> {
         self.producers.open_before(self.stop_offset(stop_epoch).0)

@@ -13,6 +13,7 @@ mod groups;
 mod missed;
 mod offsets;
 mod probe;
+mod recovery;
 mod security;
 mod shares;
 mod stopping;
@@ -140,6 +141,7 @@ struct Task {
     clients: Option<(AdminClient, AdminClient)>,
     stray_producers: StrayProducers,
     stopping: Stopping,
+    recoveries: recovery::Recoveries,
     /// The topic name conflicts from the last read of the source, so that a failover can report them.
     conflicts: Vec<String>,
     /// The findings from the last copy of configs, ACLs and quotas, kept because a pass may skip that step.
@@ -221,6 +223,7 @@ impl Task {
     }
 
     async fn copy(&mut self, pass: &Pass<'_>, listing: &Listing, findings: &mut Findings) {
+        self.recoveries.advance(pass, findings);
         let has_all_topics = topics::add(pass, listing, findings).await;
         self.conflicts = topics::conflicts(pass, listing);
         let image = pass.image();

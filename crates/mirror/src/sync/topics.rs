@@ -53,7 +53,7 @@ pub(super) fn copying(image: &Image, mirror: &str, listing: &Listing) -> Vec<Mir
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TopicAction {
     Nothing,
-    /// Start mirroring the topic. This may replace a failed copy, or reuse an existing local topic.
+    /// Start mirroring the topic. This may reuse an existing local topic.
     Copy,
     /// Add partitions to the existing copy. The field is the topic's id at the source.
     Partitions(TopicId),
@@ -102,7 +102,6 @@ fn decide(
     match (entry.filter(is_own), local) {
         // The source is still creating the topic.
         _ if topic.partitions == 0 => TopicAction::Nothing,
-        (Some(own), _) if own.state == MirrorState::Recovering => TopicAction::Copy,
         (Some(own), Some((_, count)))
             if is_copying(own) && is_original(own, topic) && count < topic.partitions =>
         {
@@ -235,16 +234,6 @@ pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, findings: &mut Findi
             }
         }
     }
-    for entry in image.topics_of_mirror(&pass.mirror.name) {
-        if entry.state == MirrorState::Recovering && !listing.contains_key(&entry.name) {
-            let text = format!(
-                "Topic '{0}' cannot recover: the source lacks it. To keep the copy, run \
-                 `headwater mirror stop {1} --topic {0} --force --execute`.",
-                entry.name, entry.mirror
-            );
-            findings.block(finding::ERROR, &entry.name, text);
-        }
-    }
     fail_recreated(pass, &image, listing, findings).await;
     for topic in uncopied(pass, &image, listing) {
         let name = &topic.name;
@@ -298,6 +287,19 @@ pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, findings: &mut Findi
         }
     }
     false
+}
+
+/// Replaces a recovering topic by a new copy.
+pub(super) async fn copy_again(pass: &Pass<'_>, name: &str) -> Result<(), String> {
+    let mut findings = Findings::default();
+    let topics =
+        describe(pass, &[(name.to_owned(), TopicAction::Copy)].into(), &mut findings).await;
+    if topics.is_empty() {
+        let blocker = findings.finish().into_iter().find(|one| one.is_blocker);
+        return Err(blocker.map_or_else(|| "the source lacks it".to_owned(), |one| one.message));
+    }
+    let results = change(pass.shared, &pass.mirror.name, MirrorChange::AddTopics(topics)).await;
+    results.and_then(|all| all.into_iter().collect()).map_err(|error| error.to_string())
 }
 
 async fn describe(
@@ -424,7 +426,7 @@ pub(super) mod tests {
             |state, id| decide(&paused, &listed(id), false, Some(&entry(state)), Some((ID, 2)));
         assert_eq!(need(MirrorState::Mirroring, ID), TopicAction::Partitions(ID));
         assert_eq!(need(MirrorState::Mirroring, OTHER_ID), TopicAction::Nothing);
-        assert_eq!(need(MirrorState::Recovering, OTHER_ID), TopicAction::Copy);
+        assert_eq!(need(MirrorState::Recovering, OTHER_ID), TopicAction::Nothing);
         assert_eq!(need(MirrorState::Paused, ID), TopicAction::Nothing);
         assert_eq!(need(MirrorState::Stopped, ID), TopicAction::Nothing);
     }

@@ -97,7 +97,8 @@ fn find(
                     .map(|()| end_offset_for(&view, requested)),
                 Err(_) => None,
             };
-            (view.epoch, end)
+            let cut = view.cut_of(requested);
+            (view.epoch, end.map(|(epoch, end)| (epoch, cut.map_or(end, |cut| end.min(cut)))))
         })
         .map_err(|error| code_of(&error))?;
     // If this broker may have lost leadership, the requested epoch may be the new leader's. Do not report it as

@@ -60,16 +60,22 @@ impl Partition {
             None if state.needs_repair(self.me) => {
                 Some(MaintenanceAction::ReportDirectory(DirectoryId::LOST))
             }
+            None if state.due_cut().is_some() && !log_dir.has_failed() => {
+                Some(MaintenanceAction::Discard)
+            }
             None => (state.image.directory_of(self.me)? != log_dir.id()).then_some(tell),
         }
     }
 
-    /// Discards the log if that is due and nothing else uses its files. Blocks on the disk.
+    /// Discards the log, or only the tail of a cut, if that is due and nothing else uses its files. Blocks on the disk.
     pub(crate) fn discard(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let no_renames = self.move_end.lock();
         let mut state = self.state.lock();
         let is_due = self.due_maintenance(&state) == Some(MaintenanceAction::Discard);
-        let Some(reason) = state.discard.filter(|_| is_due) else { return };
+        if !is_due || state.discard.is_none() && self.apply_cut(&mut state, now, out) {
+            return;
+        }
+        let reason = state.discard.unwrap_or(DiscardReason::Diverged);
         self.cancel_tasks(&mut state);
         if state.are_files_in_use() {
             return;

@@ -1,5 +1,6 @@
 //! A partition's lifecycle: changes of leadership and configuration, retention, deletion, failure and the clean stop.
 
+use super::cutting::due_cut;
 use super::leading::{isr_metadata_of, update_leader};
 use super::mirroring::MirrorLeaderState;
 use super::phase::{LongTask, Phase};
@@ -90,7 +91,7 @@ impl Partition {
         }
     }
 
-    fn apply(
+    pub(super) fn apply(
         self: &Arc<Self>,
         state: &mut State,
         new_image: &PartitionImage,
@@ -478,8 +479,9 @@ pub(super) fn role_of(
     known: EndOffset,
 ) -> Role {
     let me = partition.me;
-    // A replica that is no longer in the partition's assignment follows no leader.
-    let mut leader = image.leader.filter(|_| image.replicas.contains(&me));
+    // A replica follows no leader if it is no longer in the partition's assignment, or has yet to apply a cut.
+    let mut leader =
+        image.leader.filter(|_| image.replicas.contains(&me) && due_cut(log, config).is_none());
     if leader == Some(me) {
         match begin_leading(image, config, log) {
             // The log has a newer epoch, so this metadata is stale and an update will follow.

@@ -3,6 +3,7 @@
 //! Followers replicate a mirrored partition like any other. They get every batch that the leader has, so they do not
 //! mistake an offset gap in the source for a removed tombstone or transaction marker.
 
+use super::cutting::resembles_tail;
 use super::mirrored_batches::{ContiguousBatches, ends_alike, parse};
 use super::phase::{OpenLog, Phase};
 use super::{Partition, PartitionError, State};
@@ -159,6 +160,12 @@ impl Partition {
         mirrored.complete_ms = mirrored.complete_ms.or(log.last_modified_ms());
         let mut next = ContiguousBatches::of(log);
         for batch in batches {
+            if resembles_tail(state.config.cuts.of(self.id.partition), batch.header()) {
+                return Err(MirrorError::Failed(format!(
+                    "The source's batch at offset {} has the leader epoch of records that were cut off.",
+                    batch.header().base_offset
+                )));
+            }
             next.add(batch).map_err(MirrorError::Failed)?;
         }
         // Report a parse error only if no valid batch precedes it. Otherwise append the valid batches first; the error

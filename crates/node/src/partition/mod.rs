@@ -6,6 +6,7 @@
 
 mod cleaning;
 mod counters;
+mod cutting;
 mod damage;
 mod deleting;
 mod discarding;

@@ -159,7 +159,10 @@ impl Partition {
         if let OpenError::Disk(error) = error {
             self.handle_disk_error(&state.image, error);
         }
-        let problem = error.to_string();
+        self.unusable_because(error.to_string())
+    }
+
+    pub(super) fn unusable_because(&self, problem: String) -> Phase {
         self.events
             .record(NodeEvent::LogUnusable { replica: self.replica(), problem: problem.clone() });
         Phase::offline(&problem)

@@ -6,6 +6,7 @@ use super::waiters::Waiters;
 use super::{LogOffsets, Partition, PartitionError, State, check_epoch, leading};
 use headwater_log::{AbortedTransaction, Log, Read, ReadError, ReadLimit};
 use headwater_metadata::config::Mirroring;
+use headwater_metadata::extension::Cut;
 use headwater_replication::EpochEnd;
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, buggify};
 
@@ -137,7 +138,8 @@ impl Partition {
         let mut state = self.state.lock();
         self.open_if_new(&mut state, now)?;
         let is_read_only = state.config.mirroring == Mirroring::ReadOnly;
-        let State { phase, waiters, .. } = &mut *state;
+        let State { phase, waiters, config, .. } = &mut *state;
+        let cuts = config.cuts.of(self.id.partition);
         let serving = phase.serving()?;
         serving.check_restored()?;
         let leader = check_epoch(serving.role.leader(), current_epoch)?;
@@ -145,7 +147,7 @@ impl Partition {
         let is_end_unknown = leader.lags_behind_its_start();
         let offsets = serving.offsets();
         let (log, tier) = (&mut serving.log, serving.tier.as_deref());
-        Ok(f(LogView { log, offsets, epoch, is_end_unknown, is_read_only, tier, waiters }))
+        Ok(f(LogView { log, offsets, epoch, is_end_unknown, is_read_only, cuts, tier, waiters }))
     }
 }
 
@@ -228,6 +230,7 @@ pub struct LogView<'a> {
     /// Whether the partition is a read-only mirror. If so, the log has the source cluster's leader epochs, and no entry
     /// for the start of `epoch`.
     pub(crate) is_read_only: bool,
+    pub(super) cuts: &'a [Cut],
     pub(super) tier: Option<&'a TierState>,
     pub(super) waiters: &'a mut Waiters,
 }

@@ -11,6 +11,7 @@ mod closing;
 mod cold;
 mod commit_delay;
 mod compat;
+mod cuts;
 mod damage;
 mod discarding;
 mod durability;

@@ -32,20 +32,20 @@ use headwater_types::{
 };
 use std::sync::Arc;
 
-const ID: TopicId = Uuid([77; 16]);
+pub(super) const ID: TopicId = Uuid([77; 16]);
 /// The first leader epoch of the mirrored topic in this cluster.
 const EPOCH: i32 = 100;
 const TIME_MS: i64 = 1_700_000_000_000;
 
-fn change(broker: &mut Broker, change: MirrorChange) {
+pub(super) fn change(broker: &mut Broker, change: MirrorChange) {
     broker.command(Command::from(Extension::Mirror { name: "old".into(), change }));
 }
 
-fn set_state(broker: &mut Broker, state: MirrorState) {
+pub(super) fn set_state(broker: &mut Broker, state: MirrorState) {
     change(broker, MirrorChange::SetState { topics: Vec::new(), state, fences_source: false });
 }
 
-fn force_stop(broker: &mut Broker) {
+pub(super) fn force_stop(broker: &mut Broker) {
     let topics = vec![(id(broker), -1)];
     change(broker, MirrorChange::Stop { topics, is_forced: true, is_whole: true });
 }
@@ -68,7 +68,7 @@ pub(super) fn create_mirror(broker: &mut Broker) {
     change(broker, MirrorChange::Create { source_cluster_id: "source".into(), settings });
 }
 
-fn mirroring(configs: &[(&str, &str)]) -> Broker {
+pub(super) fn mirroring(configs: &[(&str, &str)]) -> Broker {
     let mut broker = Broker::start();
     create_mirror(&mut broker);
     add_topic(&mut broker, configs);
@@ -94,11 +94,11 @@ fn id(broker: &Broker) -> TopicId {
     broker.image.topic_id("t").unwrap_or(ID)
 }
 
-fn partition(broker: &Broker) -> Arc<Partition> {
+pub(super) fn partition(broker: &Broker) -> Arc<Partition> {
     Arc::clone(broker.node.view().partition(id(broker), 0).expect("held"))
 }
 
-fn position(broker: &mut Broker) -> MirrorPosition {
+pub(super) fn position(broker: &mut Broker) -> MirrorPosition {
     let mut out = Outbox::new();
     // Call twice, because the first call returns no position if it has to open the log first.
     partition(broker).mirror_position(broker.now, &mut out);
@@ -147,7 +147,7 @@ pub(super) fn copy(broker: &mut Broker, fetched: MirrorFetchData) -> Result<i64,
     outcome.map(|next| next.log_end.0)
 }
 
-fn failure(broker: &mut Broker, fetched: MirrorFetchData) -> String {
+pub(super) fn failure(broker: &mut Broker, fetched: MirrorFetchData) -> String {
     match copy(broker, fetched) {
         Err(MirrorError::Failed(reason)) => reason,
         other => format!("no failure: {other:?}"),
@@ -160,7 +160,7 @@ fn stored(broker: &mut Broker, from: i64) -> Bytes {
 }
 
 /// First offset, last offset, epoch and number of records of each batch.
-fn outline(broker: &mut Broker) -> Vec<(i64, i64, i32, i32)> {
+pub(super) fn outline(broker: &mut Broker) -> Vec<(i64, i64, i32, i32)> {
     let batches = ReceivedBatches::parse_fetched(stored(broker, 0)).batches;
     let headers = batches.iter().map(|batch| batch.header().expect("format 2"));
     headers
@@ -168,7 +168,7 @@ fn outline(broker: &mut Broker) -> Vec<(i64, i64, i32, i32)> {
         .collect()
 }
 
-fn write(broker: &mut Broker, producer: Option<(i64, i16, i32)>) -> (ErrorCode, i64) {
+pub(super) fn write(broker: &mut Broker, producer: Option<(i64, i16, i32)>) -> (ErrorCode, i64) {
     let request = produce_request(-1, vec![(0, batch(broker, &["w"], producer))]);
     let (_, error, offset) = outcomes(&broker.request(9, &request))[0];
     (error, offset)

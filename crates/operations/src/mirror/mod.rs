@@ -14,11 +14,13 @@
 //! }
 //! ```
 
+mod recover;
 mod report;
 mod stop;
 mod survey;
 mod verify;
 
+pub use recover::{Cut, NewCopy, RecoveryPlan, RecoveryReport, plan_recovery};
 pub use report::{CheckReport, Finding, MirrorReport, PartitionReport, State, TopicReport};
 pub use stop::{Abort, StopOptions, StopPlan, StopReport, plan_stop};
 pub use verify::{VerifyOptions, VerifyReport, accept, revoke, verify};
@@ -120,7 +122,7 @@ pub async fn resume(admin: &AdminClient, name: &str, topics: &[String]) -> Resul
     set_state(admin, action::RESUME, name, topics).await
 }
 
-/// Copies those of the topics again that have failed. The brokers set the old files aside.
+/// Begins the recovery of those of the topics that have failed. [`plan_recovery`] tells what it does, and can wait for it.
 ///
 /// # Errors
 /// Those of [`pause`].

@@ -58,6 +58,10 @@ pub fn difference_id(kind: &str, subject: &str, message: &str) -> Option<String>
         let checksum = crc_fast::crc64_nvme(text.as_bytes());
         format!("{:0DIFFERENCE_ID_DIGITS$x}", checksum >> 16)
     })
+    /// Reports what `RECOVER` would do to the named topics, as [steps](crate::extension::recovery).
+    pub const PLAN_RECOVERY: i8 = 20;
+    /// Lists the recorded cuts of the mirror's topics, as steps.
+    pub const DESCRIBE_CUTS: i8 = 21;
 }
 
 /// The states of a mirror and of its topics.
@@ -117,6 +121,8 @@ pub mod finding {
     pub const FORCED_STOP: &str = "forced-stop";
     /// A reverse mirror makes local topics read-only.
     pub const READ_ONLY: &str = "read-only";
+    /// The diverged tail of the topic in `subject` is being saved.
+    pub const RECOVERY: &str = "recovery";
     /// A step of the copying has failed, and is retried.
     pub const ERROR: &str = "error";
 }

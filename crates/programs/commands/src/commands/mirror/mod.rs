@@ -2,6 +2,7 @@
 
 mod change;
 mod create;
+mod recover;
 mod show;
 mod stop;
 mod verify;
@@ -32,8 +33,8 @@ pub enum Command {
     Pause(Selection),
     /// Resume the copying, retry failed partitions, or call off a cut-over
     Resume(Selection),
-    /// Copy failed topics again; without --execute it only shows a plan
-    Recover(change::Recover),
+    /// Save and cut off what the source lacks, or copy failed topics again; without --execute it only shows a plan
+    Recover(recover::Recover),
     /// Wait for the last record, compare both clusters, and make the topics writable; without --execute it only shows a plan
     Stop(stop::Stop),
     /// Delete a mirror that has stopped; its topics stay

@@ -1,0 +1,257 @@
+//! The recovery of failed topics. The brokers carry it out themselves, so the caller only begins and watches it.
+
+use super::report::{Finding, MirrorReport, State, TopicReport};
+use super::survey::Survey;
+use super::{check_topics, recover, request, send};
+use crate::Error;
+use headwater_client::AdminClient;
+use headwater_protocol::extension::mirror::{action, finding};
+use headwater_protocol::extension::recovery::Step;
+use headwater_types::ErrorCode;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const POLL_EVERY: Duration = Duration::from_millis(100);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a plan waits for the first fetches of a new mirror, which show whether a partition has diverged.
+const FIRST_FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The diverged tail of a partition: records that this cluster has and the source lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Cut {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: i32,
+    /// The first offset that is cut off.
+    pub offset: i64,
+    /// The partition's end before the cut.
+    pub end: i64,
+    /// The topic for the tail's records. It is `None` if the tail turned out to have none.
+    pub saved_in: Option<String>,
+    /// The number of saved records. It is `None` in a plan.
+    pub records: Option<u64>,
+    #[serde(skip)]
+    leader_epoch: i32,
+}
+
+/// A topic that no cut can repair. It is replaced by a new copy, with a new id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct NewCopy {
+    /// The topic's name.
+    pub topic: String,
+    /// Why it cannot be cut.
+    pub reason: String,
+}
+
+/// A recovery that has not begun.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct RecoveryPlan {
+    /// The mirror's name.
+    pub name: String,
+    /// The chosen topics that have failed, or are recovering already.
+    pub topics: Vec<TopicReport>,
+    /// The tails that will be saved and cut off.
+    pub cuts: Vec<Cut>,
+    /// The groups that will be moved back to the cuts.
+    pub groups: Vec<String>,
+    /// The topics that will be copied again.
+    pub copies: Vec<NewCopy>,
+    /// The cuts of earlier recoveries whose saved records still exist.
+    pub earlier_cuts: Vec<Cut>,
+    /// The reasons why topics cannot recover now.
+    pub findings: Vec<Finding>,
+    /// How long [`execute`](Self::execute) waits. Set it to change the default of 5 minutes.
+    #[serde(skip)]
+    pub timeout: Duration,
+    #[serde(skip)]
+    recorded: Vec<Cut>,
+}
+
+/// The outcome of a recovery.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct RecoveryReport {
+    /// The tails that were saved and cut off.
+    pub cuts: Vec<Cut>,
+    /// If the recovery is not complete, these say why.
+    pub findings: Vec<Finding>,
+    /// Whether all topics are mirrored again. They may still have a lag. Otherwise the brokers keep trying.
+    pub is_complete: bool,
+}
+
+/// Tells what a recovery of these topics, or of all failed ones, would do. It compares them with the source, and changes
+/// nothing.
+///
+/// # Errors
+/// No broker answers, or the mirror does not exist or lacks one of the topics.
+pub async fn plan_recovery(
+    admin: &AdminClient,
+    name: &str,
+    topics: &[String],
+) -> Result<RecoveryPlan, Error> {
+    let deadline = Instant::now() + FIRST_FETCH_TIMEOUT;
+    let mut mirror = Survey::take(admin, name).await?.report(name, topics)?;
+    while awaits_first_fetch(&mirror) && Instant::now() < deadline {
+        tokio::time::sleep(POLL_EVERY).await;
+        mirror = Survey::take(admin, name).await?.report(name, topics)?;
+    }
+    check_topics(&mirror, topics)?;
+    let MirrorReport { topics: mut failed, mut findings, .. } = mirror;
+    failed.retain(|topic| matches!(topic.state, State::Failed | State::Recovering));
+    findings.retain(|one| [finding::DELETED_TOPIC, finding::SOURCE].contains(&one.kind.as_str()));
+    let recorded = recorded_cuts(admin, name).await?;
+    let mut plan = RecoveryPlan {
+        name: name.to_owned(),
+        topics: failed,
+        cuts: Vec::new(),
+        groups: Vec::new(),
+        copies: Vec::new(),
+        earlier_cuts: still_saved(admin, &recorded).await?,
+        findings,
+        timeout: DEFAULT_TIMEOUT,
+        recorded,
+    };
+    let mut groups = BTreeSet::new();
+    for (topic, step) in planned_steps(admin, name, &plan.names()).await? {
+        match step {
+            Step::Cut { .. } => plan.cuts.extend(cut_of(topic, step)),
+            Step::Rewind { group } => drop(groups.insert(group)),
+            Step::Copy { reason } => plan.copies.push(NewCopy { topic, reason }),
+            Step::Wait { reason } => {
+                let message = format!("Topic '{topic}' cannot recover yet: {reason}.");
+                plan.findings.push(Finding::new(finding::ERROR, &topic, message, true));
+            }
+        }
+    }
+    plan.groups = groups.into_iter().collect();
+    Ok(plan)
+}
+
+impl RecoveryPlan {
+    /// Begins the recovery, and waits until the topics are mirrored again. `progress` gets each new description.
+    ///
+    /// If the future is dropped, the recovery goes on.
+    ///
+    /// # Errors
+    /// The cluster refuses or does not answer. A blocker is no error: see [`RecoveryReport::is_complete`].
+    pub async fn execute(
+        &self,
+        admin: &AdminClient,
+        mut progress: impl FnMut(&MirrorReport) + Send,
+    ) -> Result<RecoveryReport, Error> {
+        let (name, topics) = (self.name.as_str(), self.names());
+        if topics.is_empty() {
+            return Ok(RecoveryReport {
+                cuts: Vec::new(),
+                findings: Vec::new(),
+                is_complete: true,
+            });
+        }
+        recover(admin, name, &topics).await?;
+        let began = Instant::now();
+        let now = loop {
+            let outcome = Survey::take(admin, name).await;
+            let is_late = began.elapsed() >= self.timeout;
+            match outcome {
+                Err(Error::Admin(error)) if error.is_unreachable() && !is_late => {}
+                outcome => {
+                    let now = outcome?.report(name, &topics)?;
+                    progress(&now);
+                    if is_late || now.topics.iter().all(|one| one.state != State::Recovering) {
+                        break now;
+                    }
+                }
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        };
+        let is_unfinished =
+            |one: &TopicReport| matches!(one.state, State::Recovering | State::Failed);
+        let is_complete = !now.topics.iter().any(is_unfinished);
+        let mut cuts = recorded_cuts(admin, name).await?;
+        cuts.retain(|cut| topics.contains(&cut.topic) && !self.recorded.contains(cut));
+        let mut findings = now.findings;
+        let kinds = [finding::ERROR, finding::FAILURE, finding::RECOVERY, finding::SOURCE];
+        findings.retain(|one| !is_complete && kinds.contains(&one.kind.as_str()));
+        Ok(RecoveryReport { cuts, findings, is_complete })
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.topics.iter().map(|topic| topic.name.clone()).collect()
+    }
+}
+
+/// Whether a partition may still fail because it has diverged.
+fn awaits_first_fetch(mirror: &MirrorReport) -> bool {
+    let is_untried = |topic: &TopicReport| {
+        topic.state == State::Mirroring
+            && topic.partitions.iter().any(|one| one.contact_age_ms.is_none())
+    };
+    mirror.state == State::Mirroring
+        && mirror.findings.iter().all(|one| one.kind != finding::SOURCE)
+        && (mirror.topics.is_empty() || mirror.topics.iter().any(is_untried))
+}
+
+async fn planned_steps(
+    admin: &AdminClient,
+    name: &str,
+    topics: &[String],
+) -> Result<Vec<(String, Step)>, Error> {
+    if topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    let for_all = |step: Step| topics.iter().map(|topic| (topic.clone(), step.clone())).collect();
+    Ok(match steps(admin, action::PLAN_RECOVERY, name, topics).await {
+        Ok(Some(steps)) => steps,
+        Ok(None) => for_all(Step::Copy { reason: "a broker is too old to cut a log".to_owned() }),
+        Err(Error::Admin(error)) if error.error_code() == Some(ErrorCode::InvalidConfig) => {
+            for_all(Step::Wait { reason: error.to_string() })
+        }
+        Err(error) => return Err(error),
+    })
+}
+
+async fn recorded_cuts(admin: &AdminClient, name: &str) -> Result<Vec<Cut>, Error> {
+    let steps = steps(admin, action::DESCRIBE_CUTS, name, &[]).await?;
+    Ok(steps.into_iter().flatten().filter_map(|(topic, step)| cut_of(topic, step)).collect())
+}
+
+async fn still_saved(admin: &AdminClient, cuts: &[Cut]) -> Result<Vec<Cut>, Error> {
+    if cuts.is_empty() {
+        return Ok(Vec::new());
+    }
+    let names: BTreeSet<String> =
+        admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
+    let exists = |cut: &&Cut| cut.saved_in.as_ref().is_some_and(|name| names.contains(name));
+    Ok(cuts.iter().filter(exists).cloned().collect())
+}
+
+/// Returns `None` if the broker does not know the action.
+async fn steps(
+    admin: &AdminClient,
+    action: i8,
+    name: &str,
+    topics: &[String],
+) -> Result<Option<Vec<(String, Step)>>, Error> {
+    let response = match send(admin, request(action, name, topics)).await {
+        Err(Error::Admin(error)) if error.error_code() == Some(ErrorCode::InvalidRequest) => {
+            return Ok(None);
+        }
+        response => response?,
+    };
+    let steps = response.mirrors.iter();
+    Ok(Some(steps.filter_map(|one| Some((one.name.to_string(), Step::read(one)?))).collect()))
+}
+
+fn cut_of(topic: String, step: Step) -> Option<Cut> {
+    let Step::Cut { partition, offset, end, saved_in, records, leader_epoch } = step else {
+        return None;
+    };
+    let saved_in = Some(saved_in).filter(|name| !name.is_empty());
+    Some(Cut { topic, partition, offset, end, saved_in, records, leader_epoch })
+}

@@ -1,0 +1,128 @@
+//! `headwater mirror recover`.
+
+use super::show::write_findings;
+use super::{Selection, remark};
+use crate::exit::{FAILED, Failures};
+use crate::options::Format;
+use crate::output::{NOT_EXECUTED, Table, joined, print};
+use crate::time::parse_duration;
+use clap::Args;
+use headwater_client::AdminClient;
+use headwater_operations::mirror::{self, Cut, MirrorReport, RecoveryPlan, RecoveryReport};
+use serde::Serialize;
+use std::io::{self, Write};
+use std::time::Duration;
+
+/// Repairs failed topics.
+#[derive(Debug, Args)]
+pub struct Recover {
+    #[command(flatten)]
+    chosen: Selection,
+
+    /// How long to wait for the recovery [default: 5m]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    wait: Option<Duration>,
+
+    /// Carry the plan out; without this nothing changes
+    #[arg(long)]
+    execute: bool,
+}
+
+#[derive(Serialize)]
+struct Report {
+    /// After the execution, it has the cuts and findings of the outcome.
+    #[serde(flatten)]
+    plan: RecoveryPlan,
+    executed: bool,
+    is_complete: bool,
+}
+
+impl Recover {
+    pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        let mut plan = mirror::plan_recovery(admin, &self.chosen.name, &self.chosen.topics).await?;
+        plan.timeout = self.wait.unwrap_or(plan.timeout);
+        let executed = self.execute && !plan.topics.is_empty();
+        let mut is_complete = plan.topics.is_empty();
+        if executed {
+            let outcome = plan.execute(admin, waiting()).await?;
+            let RecoveryReport { cuts, findings, .. } = outcome;
+            (plan.cuts, plan.findings, is_complete) = (cuts, findings, outcome.is_complete);
+        }
+        let printed = print(format, &Report { plan, executed, is_complete }, write_report);
+        if executed && !is_complete { Err(Failures::Told(FAILED)) } else { printed }
+    }
+}
+
+/// Tells each new reason for the wait, and the progress of a long save.
+fn waiting() -> impl FnMut(&MirrorReport) + Send {
+    let mut told = String::new();
+    move |now| {
+        let mut findings = now.findings.iter();
+        let reason = findings.find(|one| ["error", "recovery", "source"].contains(&&*one.kind));
+        if let Some(reason) = reason.filter(|one| one.message != told) {
+            remark(&format!("waiting: {}", reason.message));
+            told.clone_from(&reason.message);
+        }
+    }
+}
+
+fn write_report(report: &Report, out: &mut dyn Write) -> io::Result<()> {
+    let Report { plan, executed, is_complete } = report;
+    if plan.topics.is_empty() {
+        writeln!(out, "No topic has failed.")?;
+        if !plan.earlier_cuts.is_empty() {
+            writeln!(out, "\nEarlier recoveries have saved these records:")?;
+            write_cuts(&plan.earlier_cuts, out)?;
+        }
+        return write_findings(&plan.findings, out);
+    }
+    let verb = if *executed && *is_complete { "were" } else { "will be" };
+    if !plan.cuts.is_empty() {
+        write_cuts(&plan.cuts, out)?;
+        let verb = if *executed { "were" } else { verb };
+        writeln!(out, "\nThe source lacks these offsets. They {verb} saved and cut off.")?;
+    }
+    if !plan.groups.is_empty() {
+        writeln!(out, "These groups {verb} moved back to the cuts: {}.", joined(&plan.groups))?;
+    }
+    if let Some(saved) =
+        plan.cuts.iter().find_map(|cut| cut.saved_in.as_ref()).filter(|_| *executed)
+    {
+        writeln!(
+            out,
+            "To read saved records, run `headwater consume {saved} --until-end --format '%h %k %s\\n'`."
+        )?;
+    }
+    for copy in &plan.copies {
+        let verb = if *executed && *is_complete { "is" } else { "will be" };
+        writeln!(
+            out,
+            "Topic {} {verb} copied again, because {}.\n\
+             Its old files stay as stray partitions. It gets a new id, so sinks write its records again.",
+            copy.topic, copy.reason
+        )?;
+    }
+    write_findings(&plan.findings, out)?;
+    match (executed, is_complete) {
+        (false, _) => writeln!(out, "\n{NOT_EXECUTED}"),
+        (true, true) => writeln!(out, "\nThe topics are mirrored again."),
+        (true, false) => {
+            writeln!(out, "\nThe recovery is not complete. Run this command again to continue.")
+        }
+    }
+}
+
+fn write_cuts(cuts: &[Cut], out: &mut dyn Write) -> io::Result<()> {
+    let mut table = Table::new(["TOPIC", "PARTITION", "FROM", "TO", "RECORDS", "SAVED-IN"]);
+    for cut in cuts {
+        table.row([
+            cut.topic.clone(),
+            cut.partition.to_string(),
+            cut.offset.to_string(),
+            (cut.end - 1).to_string(),
+            cut.records.map_or_else(|| "-".to_owned(), |count| count.to_string()),
+            cut.saved_in.clone().unwrap_or_else(|| "-".to_owned()),
+        ]);
+    }
+    table.write(out)
+}
