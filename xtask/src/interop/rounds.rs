@@ -361,6 +361,12 @@ pub const ROUNDS: &[Round] = &[
         limit_s: 14_400,
         ..PIPELINES
     },
+    Round {
+        name: "failback",
+        bounded: false,
+        program: Program::Connectors { script: "round_failback.py" },
+        ..CONNECTORS
+    },
     system("streams-under-fire", "round_streams.py"),
     system("connect-under-fire", "round_connect.py"),
     system("rust-streams", "round_rust_streams.py"),

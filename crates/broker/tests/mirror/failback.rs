@@ -32,7 +32,7 @@ async fn execute(pair: &Pair, plan: &RecoveryPlan) -> RecoveryReport {
 }
 
 async fn reverse(back: &Pair) {
-    back.create(&[("mirror.reverse", "true"), ("mirror.cutover.quiet.ms", "200")]).await;
+    back.create(&[("mirror.reverse", "true")]).await;
 }
 
 /// Reverses the mirror, recovers, and waits until the records are equal.

@@ -1,6 +1,7 @@
 //! Runs read-only checks of the source cluster before a mirror is created or altered.
 
 use super::findings::{Findings, Side};
+use super::recovery;
 use super::topics::{self, TopicAction};
 use super::{Pass, cluster_id, configs, offsets, security, split_outcomes};
 use crate::config::{Config, connect, connect_locally};
@@ -44,6 +45,16 @@ pub(crate) async fn probe(
         Ok(Err(error)) => return Err(unreadable(error.to_string())),
         Err(_) => return Err(unreadable(format!("no answer within {SOURCE_TIMEOUT:?}"))),
     };
+    if !probe.recovering.is_empty() {
+        let image = Arc::clone(&shared.node.view().image);
+        let mirror =
+            image.mirror(&probe.name).filter(|it| it.source_cluster_id == source_cluster_id);
+        let mirror = mirror.ok_or_else(|| unreadable("it is another cluster".to_owned()))?;
+        let local = connect_locally(shared).map_err(unusable)?;
+        let pass = Pass { shared, mirror, config: &config, source: &source, local: &local };
+        let recovery = recovery::describe(&pass, &probe.recovering).await;
+        return Ok(MirrorProbeResult { recovery, ..MirrorProbeResult::default() });
+    }
     let may_take_over = probe.is_creation && probe.settings.is_reverse();
     if !probe.is_thorough && !may_take_over {
         return Ok(MirrorProbeResult { source_cluster_id, ..MirrorProbeResult::default() });
@@ -124,6 +135,7 @@ pub(crate) async fn probe(
         source_cluster_id,
         topics: topics.collect(),
         diagnostics: findings.finish(),
+        recovery: Vec::new(),
     })
 }
 

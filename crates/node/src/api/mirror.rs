@@ -3,6 +3,7 @@
 //! The request may hold secrets, so error messages never quote a setting. Queries to the source cluster are left to the
 //! broker's I/O layer (the shell): see `mirror_state.rs`.
 
+use super::mirror_recovery;
 use super::support::{
     CLUSTER_NOT_ALLOWED, early_refusal, extension_outcome, refusal_of, refusal_of_size,
 };
@@ -34,7 +35,7 @@ use std::collections::BTreeSet;
 /// source cluster.
 const TEXT_CHARS_MAX: usize = 2_000;
 
-type ActionResult = Result<HandlerResult<MirrorResponse>, CommandError>;
+pub(super) type ActionResult = Result<HandlerResult<MirrorResponse>, CommandError>;
 
 pub(super) fn handle(call: &mut Call<'_>, request: MirrorRequest) -> HandlerResult<MirrorResponse> {
     let items = request.topics.len() + request.settings.len();
@@ -78,6 +79,8 @@ fn run_action(call: &mut Call<'_>, request: &MirrorRequest) -> ActionResult {
             keys: request.topics.iter().map(|id| accepted_key(id)).collect::<Result<_, _>>()?,
             is_set: request.action == action::ACCEPT,
         },
+        action::PLAN_RECOVERY => return mirror_recovery::plan(call, request),
+        action::DESCRIBE_CUTS => return mirror_recovery::describe_cuts(call, &name),
         action::DELETE => MirrorChange::Delete,
         action::PAUSE => set_state(MirrorState::Paused),
         action::RESUME => set_state(MirrorState::Mirroring),
@@ -205,7 +208,8 @@ impl PendingProbe {
         let (name, is_thorough) = (self.name.clone(), self.action == action::CHECK);
         let Some(ticket) = call.ticket() else { return Ok(HandlerResult::Close) };
         let is_creation = self.action != action::ALTER;
-        let probe = MirrorProbe { name, settings, is_thorough, is_creation, ticket };
+        let recovering = Vec::new();
+        let probe = MirrorProbe { name, settings, is_thorough, is_creation, recovering, ticket };
         if !call.node.mirror_state().queue_probe(probe) {
             let text = "Too many requests wait for the source of a mirror.";
             return Err(CommandError::new(ErrorCode::ThrottlingQuotaExceeded, text));
@@ -409,13 +413,13 @@ fn topic_of(image: &Image, entry: &MirrorTopic) -> DescribedMirrorTopic {
     }
 }
 
-fn find<'i>(image: &'i Image, name: &str) -> Result<&'i Mirror, CommandError> {
+pub(super) fn find<'i>(image: &'i Image, name: &str) -> Result<&'i Mirror, CommandError> {
     image.mirror(name).ok_or_else(|| {
         CommandError::new(ErrorCode::ResourceNotFound, format!("There is no mirror '{name}'."))
     })
 }
 
-fn respond(outcome: Result<Vec<DescribedMirror>, CommandError>) -> MirrorResponse {
+pub(super) fn respond(outcome: Result<Vec<DescribedMirror>, CommandError>) -> MirrorResponse {
     match outcome.map_err(refusal_of) {
         Ok(mirrors) => MirrorResponse { error_message: None, mirrors, ..Default::default() },
         Err((error, message)) => MirrorResponse {

@@ -46,6 +46,7 @@ mod list_partition_reassignments;
 mod members;
 mod metadata;
 mod mirror;
+mod mirror_recovery;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;

@@ -8,6 +8,7 @@ use crate::internal::MirrorPosition;
 use crate::outbox::{Outbox, Wake};
 use headwater_metadata::command::CommandError;
 use headwater_metadata::extension::MirrorSettings;
+use headwater_protocol::extension::recovery::Step;
 use headwater_types::{EndOffset, Ticket, TopicPartition};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +54,8 @@ pub struct MirrorProbe {
     pub is_thorough: bool,
     /// Whether the settings are those of a new mirror, and not a change to an existing one.
     pub is_creation: bool,
+    /// The failed topics of an existing mirror whose recovery the probe plans.
+    pub recovering: Vec<String>,
     /// Identifies the waiting request. The shell passes it to [`SharedMirrorState::complete_probe`].
     pub ticket: Ticket,
 }
@@ -66,6 +69,8 @@ pub struct MirrorProbeResult {
     pub topics: Vec<(String, i32)>,
     /// The diagnostics that the probe produced.
     pub diagnostics: Vec<MirrorDiagnostic>,
+    /// The planned steps of a recovery, each with its topic.
+    pub recovery: Vec<(String, Step)>,
 }
 
 #[derive(Default)]

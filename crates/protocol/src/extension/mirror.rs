@@ -29,6 +29,10 @@ pub mod action {
     pub const ACCEPT: i8 = 13;
     /// Undoes `ACCEPT`.
     pub const REVOKE: i8 = 14;
+    /// Reports what `RECOVER` would do to the named topics, as [steps](crate::extension::recovery).
+    pub const PLAN_RECOVERY: i8 = 20;
+    /// Lists the recorded cuts of the mirror's topics, as steps.
+    pub const DESCRIBE_CUTS: i8 = 21;
 }
 
 /// The names of the settings that carry the arguments and results of `VERIFY` and `POLL_VERIFY`. All values are
@@ -58,10 +62,6 @@ pub fn difference_id(kind: &str, subject: &str, message: &str) -> Option<String>
         let checksum = crc_fast::crc64_nvme(text.as_bytes());
         format!("{:0DIFFERENCE_ID_DIGITS$x}", checksum >> 16)
     })
-    /// Reports what `RECOVER` would do to the named topics, as [steps](crate::extension::recovery).
-    pub const PLAN_RECOVERY: i8 = 20;
-    /// Lists the recorded cuts of the mirror's topics, as steps.
-    pub const DESCRIBE_CUTS: i8 = 21;
 }
 
 /// The states of a mirror and of its topics.

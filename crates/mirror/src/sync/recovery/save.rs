@@ -297,7 +297,10 @@ async fn last_saved(pass: &Pass<'_>, key: &PartitionKey) -> Result<Option<(i32, 
         }
     }
     // If somebody has deleted records, all are saved again.
-    let [0, end @ 1..] = bounds else { return Ok(None) };
+    let [start, end] = bounds;
+    if start > 0 || end == 0 {
+        return Ok(None);
+    }
     let batches = Reader::new(key, Offset(end - 1), EndOffset(end)).next(pass).await?;
     let Some(batch) = batches.into_iter().flatten().next() else { return Ok(None) };
     let records = batch.records(DECOMPRESSED_BYTES_MAX).map_err(|error| unreadable(key, &error))?;
