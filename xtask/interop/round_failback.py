@@ -14,7 +14,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    KafkaError,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from brokers import FIRST_PORT
@@ -139,7 +145,7 @@ class Services:
             return found
 
         for query in until(queries):
-            until(lambda query=query: self.sql.run(f"RESET QUERY {query};"))  # type: ignore[misc]
+            until(lambda query=query: self.sql.run(f"RESET QUERY {query};"))
 
     def end(self, number: int = signal.SIGKILL) -> None:
         for part in (self.sql, self.worker, self.registry):
