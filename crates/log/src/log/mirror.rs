@@ -75,6 +75,13 @@ impl Log {
         Ok(found)
     }
 
+    /// The largest timestamp of the batch before an offset. `None` if the log has no such batch, or cannot read it.
+    pub fn timestamp_before(&self, offset: Offset) -> Option<i64> {
+        let last = Some(Offset(offset.0 - 1)).filter(|last| *last >= self.log_start)?;
+        let segment = self.segments().map(|(base, _)| base).rfind(|base| *base <= last.0)?;
+        Some(self.find_batch(segment, last).ok()??.head.largest_timestamp())
+    }
+
     /// The producers whose transaction was open when mirroring stopped, and is still open.
     pub fn mirrored_transactions(&self, stop_epoch: LeaderEpoch) -> Vec<ActiveProducer> {
         self.producers.open_before(self.stop_offset(stop_epoch).0)

@@ -31,6 +31,15 @@ fn has_tail(log: &Log, cut: &Cut) -> bool {
     first.as_end() == log.log_end() || log.has_batch_in_epoch_from(first).unwrap_or(false)
 }
 
+/// Whether the source may have removed tombstones since the divergence. After a truncation the mirror could not tell,
+/// because it takes the time of the log's last change for that of its last copy.
+fn may_miss_tombstones(log: &Log, offset: Offset, config: &TopicConfig, now: Now) -> bool {
+    let is_recent = |at_ms: i64| now.wall_ms.saturating_sub(at_ms) <= config.delete_retention_ms;
+    config.cleanup_policy.compact
+        && offset > log.log_start()
+        && !log.timestamp_before(offset).is_some_and(is_recent)
+}
+
 /// Whether a batch of the source has the epoch that a removed tail had at the same offset. Such a batch must not be
 /// copied, because replicas and consumers would take it for that tail.
 pub(super) fn resembles_tail(cuts: &[Cut], batch: &BatchHeader) -> bool {
@@ -86,6 +95,10 @@ impl Partition {
         let has_origin = config.mirroring == Mirroring::ReadOnly || image.leader != Some(self.me);
         let log = &mut serving.log;
         if offset < log.log_start() || has_origin && log.may_be_compacted_behind(offset.as_end()) {
+            return false;
+        }
+        if config.mirroring == Mirroring::ReadOnly && may_miss_tombstones(log, offset, &config, now)
+        {
             return false;
         }
         if log.has_background_work() {

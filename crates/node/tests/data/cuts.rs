@@ -121,6 +121,18 @@ fn a_log_that_starts_after_the_cut_is_discarded() {
 }
 
 #[test]
+fn a_compacted_log_is_discarded_if_the_source_may_have_removed_tombstones_since() {
+    for (age_ms, end) in [(5_000, 2), (15_000, 0)] {
+        let mut broker =
+            diverged(3, &[("cleanup.policy", "compact"), ("delete.retention.ms", "10000")]);
+        broker.advance_time(age_ms);
+        cut(&mut broker, 3);
+        settle(&mut broker);
+        assert_eq!(position(&mut broker).log_end, EndOffset(end));
+    }
+}
+
+#[test]
 fn readers_of_a_removed_epoch_learn_the_cut_also_if_the_source_has_an_older_epoch() {
     let mut broker = diverged(50, &[]);
     cut(&mut broker, 50);
