@@ -103,6 +103,7 @@ impl Partition {
         let segments = segments.collect::<Result<_, Error>>()?;
         let epochs = log.epoch_starts().map(|(epoch, start)| EpochStart { epoch, start }).collect();
         let (retention, local_retention) = retentions(&state.config);
+        let cuts = state.config.cuts.of(self.id.partition).iter();
         Ok(LocalState {
             start: log.log_start(),
             end: log.log_end(),
@@ -118,6 +119,7 @@ impl Partition {
             events: Events {
                 unclean_epoch: self.tier_slot.unclean_epoch(self.id),
                 resume_epoch: tier.resume_epoch,
+                cuts: cuts.map(|cut| (cut.offset, cut.leader_epoch)).collect(),
                 ..Events::default()
             },
             ..LocalState::default()
