@@ -111,7 +111,7 @@ async fn groups_go_back_to_the_cut_once_they_have_no_members() {
     let starts = pair.source.admin.alter_share_group_offsets("jobs", [(key.clone(), 5)]).await;
     starts.into_values().next().unwrap().unwrap();
     let mut member = pair.source.member("ahead", TOPIC);
-    while pair.must("a record", member.poll()).await.is_empty() {}
+    pair.must("a record", member.poll_one()).await;
 
     reverse(&back).await;
     let plan = plan(&back).await;
