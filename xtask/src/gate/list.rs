@@ -31,6 +31,9 @@ const SIMULATIONS: [(&str, &str, &str, &str, &[&str]); 8] = [
     ("simulate 3 shares", "3", "0", "8", &["--shares"]),
 ];
 
+/// The number of seeds with two clusters, mirrors and tiered storage.
+const MIRROR_SEEDS: &str = "12";
+
 /// Runs of each protocol of the log whose crash states are tried.
 const CRASH_RUNS: &str = "2";
 
@@ -155,7 +158,7 @@ pub fn own() -> Result<Vec<Check>> {
         search(
             "simulator build",
             &["optimised build"],
-            optimised_build(&["--example", "simulate"])?,
+            optimised_build(&["--example", "simulate", "--example", "mirrors"])?,
         ),
     ];
     let simulation =
@@ -166,6 +169,8 @@ pub fn own() -> Result<Vec<Check>> {
         command.args(options);
         checks.push(simulation(name, command));
     }
+    let mirrors = chore(&["simulate", "--mirrors", "--twice", "--seeds", MIRROR_SEEDS])?;
+    checks.push(simulation("simulate mirrors", mirrors));
     checks.push(simulation("simulate ledger", chore(&["simulate", "--ledger"])?));
     Ok(checks)
 }

@@ -1,7 +1,7 @@
 //! Whether two builds of the same sources do the same: what depends on the optimiser, on debug
 //! assertions or on addresses is no replay.
 
-use super::EXAMPLE;
+use super::{EXAMPLE, example_of};
 use crate::commands;
 use anyhow::{Context, Result, bail};
 use std::path::Path;
@@ -17,8 +17,8 @@ const SEEDS: u64 = 4;
 /// They differ, or one of them cannot be run.
 pub fn compare(optimised: &Path, from: u64, words: &[String]) -> Result<()> {
     let mut build = commands::cargo(&["build"])?;
-    commands::run(build.args(EXAMPLE))?;
-    let debug = commands::target_folder()?.join("debug/examples/simulate");
+    commands::run(build.args(EXAMPLE).arg(example_of(words)))?;
+    let debug = commands::target_folder()?.join("debug/examples").join(example_of(words));
     let (debug, optimised) = (hashes(&debug, from, words)?, hashes(optimised, from, words)?);
     for (debug, optimised) in debug.iter().zip(&optimised) {
         if debug != optimised {

@@ -38,11 +38,13 @@ impl Job {
     }
 }
 
-/// The options for runs that the ledger and the list of planted bugs name as `3`, `3 long` or `3 shares`.
+/// The options for runs that the ledger and the list of planted bugs name as `3`, `3 long`, `3 shares` or `mirrors`.
 pub fn options_of(machines: &str) -> Vec<String> {
-    let mut words = machines.split(' ');
-    let count = ["--machines"].into_iter().chain(words.next()).map(str::to_owned);
-    count.chain(words.map(|flag| format!("--{flag}"))).collect()
+    let options = machines.split(' ').flat_map(|word| match word.parse::<u8>() {
+        Ok(_) => vec!["--machines".to_owned(), word.to_owned()],
+        Err(_) => vec![format!("--{word}")],
+    });
+    options.collect()
 }
 
 /// The output of a process.

@@ -1,10 +1,11 @@
 //! `cargo xtask simulate --ledger`: runs every seed that once found a bug. The table in `xtask/simulate/ledger.md` lists them.
 
 use super::jobs::options_of;
-use super::{Options, simulate};
+use super::{Options, build, example_of, simulate};
 use crate::commands;
 use anyhow::{Context, Result, ensure};
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 const HEADING: &str = "# Seeds that found a bug";
 
@@ -13,8 +14,13 @@ const HEADING: &str = "# Seeds that found a bug";
 /// # Errors
 ///
 /// A seed fails, or the table cannot be read.
-pub fn run(program: &Path) -> Result<()> {
+pub fn run() -> Result<()> {
+    let mut programs = BTreeMap::new();
     for (words, from) in seeds()? {
+        let program = match programs.entry(example_of(&words)) {
+            Entry::Occupied(built) => built.into_mut(),
+            Entry::Vacant(missing) => missing.insert(build(example_of(&words))?),
+        };
         simulate(
             program,
             &Options { seeds: 1, from, minutes: None, jobs: 1, words, builds: false },

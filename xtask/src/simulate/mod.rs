@@ -27,6 +27,7 @@ cargo xtask simulate [OPTIONS]
   --calm          without faults
   --long          ten times as long, under a light load
   --shares        with a share group, in place of most other clients
+  --mirrors       two clusters with mirrors and tiered storage, and an operator; the seed draws the machines
   --without K     without faults of these kinds, for example Kill,Rot
   --with K        only the seeds that draw a fault of this kind
   --part D        only the first D-th part of each run's faults
@@ -44,8 +45,16 @@ cargo xtask simulate [OPTIONS]
   --mutant-seconds 600  how long a bug is looked for at most
 ";
 
-/// The program that runs seeds.
-const EXAMPLE: [&str; 4] = ["--locked", "--workspace", "--example", "simulate"];
+/// Cargo's options for building a program that runs seeds. Its name follows.
+const EXAMPLE: [&str; 3] = ["--locked", "--workspace", "--example"];
+
+/// The option that selects the runs with two clusters.
+const MIRRORS: &str = "--mirrors";
+
+/// The name of the program that runs seeds with these options.
+fn example_of(words: &[String]) -> &'static str {
+    if words.iter().any(|word| word == MIRRORS) { "mirrors" } else { "simulate" }
+}
 
 /// The options of the command.
 struct Options {
@@ -84,11 +93,11 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     }
     if arguments.flag("--ledger") {
         arguments.finish()?;
-        return ledger::run(&build()?);
+        return ledger::run();
     }
     let seeds = number(arguments, "--seeds")?.unwrap_or(100);
     let (from, minutes) = (number(arguments, "--from")?, number(arguments, "--minutes")?);
-    let handed_on = ["--twice", "--shrink", "--trace", "--calm", "--long", "--shares"];
+    let handed_on = ["--twice", "--shrink", "--trace", "--calm", "--long", "--shares", MIRRORS];
     let words = handed_on.into_iter().filter(|word| arguments.flag(word));
     let mut words: Vec<String> = words.map(str::to_owned).collect();
     for name in ["--machines", "--machine", "--part", "--with", "--without", "--expect"] {
@@ -102,7 +111,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let is_traced = words.iter().any(|word| word == "--trace");
     let jobs = if is_traced { 1 } else { jobs.min(seeds.max(1)) };
     let options = Options { seeds, from: from.unwrap_or(0), minutes, jobs, words, builds };
-    let program = build()?;
+    let program = build(example_of(&options.words))?;
     if options.builds {
         builds::compare(&program, options.from, &options.words)?;
     }
@@ -113,10 +122,10 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
 const SILENCE_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// Builds the example, optimised and with its debug assertions; where it lies.
-fn build() -> Result<PathBuf> {
+fn build(example: &str) -> Result<PathBuf> {
     let mut command = commands::cargo(&["build", "--profile", "simulate"])?;
-    commands::run(command.args(EXAMPLE))?;
-    Ok(commands::target_folder()?.join("simulate/examples/simulate"))
+    commands::run(command.args(EXAMPLE).arg(example))?;
+    Ok(commands::target_folder()?.join("simulate/examples").join(example))
 }
 
 fn simulate(program: &std::path::Path, options: &Options) -> Result<()> {

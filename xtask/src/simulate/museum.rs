@@ -3,15 +3,15 @@
 //!
 //! The list is `xtask/simulate/mutants.toml`. Nothing of it is known to the simulation, which draws
 //! faults and loads as always. An entry only says how many machines its bug needs, and whether it needs long
-//! runs or a share group: `machines`, else one.
+//! runs, a share group or mirrors: `machines`, else one.
 
-use super::EXAMPLE;
 use super::jobs::{self, Ended, Job, Line};
+use super::{EXAMPLE, example_of};
 use crate::commands;
 use crate::mutants::{self, Copy, Mutant};
 use anyhow::{Result, bail};
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// Where the list is.
@@ -39,9 +39,8 @@ pub fn run(names: &[String], jobs: u64, time: Duration) -> Result<()> {
         mutants::list(&root.join(LIST))?.into_iter().filter(is_asked).collect();
     let copy = Copy::make(&root, "simulate-mutants")?;
     println!("{} mutants in {}", mutants.len(), copy.source.display());
-    let program = copy.built("examples/simulate");
-    build(&copy)?;
     for machines in mutants.iter().map(machines_of).collect::<BTreeSet<_>>() {
+        let program = build(&copy, machines)?;
         let (found, runs) =
             hunt(&program, machines, jobs, SOUND_SEEDS.div_ceil(jobs), SOUND_TIME_MAX)?;
         match found {
@@ -51,7 +50,7 @@ pub fn run(names: &[String], jobs: u64, time: Duration) -> Result<()> {
         }
     }
     mutants::try_all(&copy, &mutants, |mutant| {
-        build(&copy)?;
+        let program = build(&copy, machines_of(mutant))?;
         let began = Instant::now();
         let (found, runs) = hunt(&program, machines_of(mutant), jobs, SEEDS_MAX, time)?;
         let seconds = began.elapsed().as_secs();
@@ -66,11 +65,14 @@ fn machines_of(mutant: &Mutant) -> &str {
     mutant.field("machines").unwrap_or("1")
 }
 
-fn build(copy: &Copy) -> Result<()> {
+/// Builds the program that runs such seeds, and returns its path.
+fn build(copy: &Copy, machines: &str) -> Result<PathBuf> {
+    let example = example_of(&jobs::options_of(machines));
     let mut command = copy.cargo(&["build", "--release", "--quiet"], OPT_LEVEL)?;
     // As in the profile `simulate`: rare branches are taken.
-    command.args(EXAMPLE).env("CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS", "true");
-    mutants::build(command)
+    command.args(EXAMPLE).arg(example).env("CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS", "true");
+    mutants::build(command)?;
+    Ok(copy.built(&format!("examples/{example}")))
 }
 
 /// Runs seeds until one fails; what was found, and how many were run.
