@@ -88,8 +88,12 @@ impl Operator {
             ledger.entry(key).or_default().extend(entries);
         }
         self.history.borrow_mut().ledger = ledger.clone();
-        self.may_diverge = true;
-        with_bucket(site.index, |bucket| bucket.is_ahead = bucket.has_grown);
+        (self.may_diverge, self.was_restored) = (true, true);
+        with_bucket(site.index, |bucket| {
+            bucket.is_ahead = bucket.has_grown;
+            // An earlier failback is no reason to cut a bucket that has grown since.
+            bucket.may_cut &= !bucket.has_grown;
+        });
         act(Action::RollBack(site.index)).await;
         act(Action::Start(site.index)).await;
         pause(SETTLING_TIME / 2).await;
@@ -98,7 +102,7 @@ impl Operator {
                 .await?;
         }
         with_bucket(site.index, |bucket| bucket.is_ahead = false);
-        // RESUME
+        retry("resume tiered storage", async || tier::resume(&site.admin(), false).await).await?;
         // The bucket may have lost this topic since the backup.
         self.delete_passing().await?;
         context::count("starts from a backup");
@@ -130,12 +134,18 @@ impl Operator {
         pause(SETTLING_TIME / 2).await;
         let ledger = self.uploaded();
         self.history.borrow_mut().ledger = ledger.clone();
-        (self.may_diverge, self.backup) = (true, None);
+        (self.may_diverge, self.was_restored, self.backup) = (true, true, None);
         act(Action::Wipe(site.index)).await;
         act(Action::Start(site.index)).await;
         let restore = async || -> Result<(), Error> {
             let admin = site.admin();
-            let plan = tier::plan_restore(&admin, &[TIERED.to_owned()]).await?;
+            let plan = match tier::plan_restore(&admin, &[]).await {
+                // The bucket may still have a deleted topic beside its successor.
+                Err(Error::SeveralStored(_)) => {
+                    tier::plan_restore(&admin, &[TIERED.to_owned()]).await?
+                }
+                plan => plan?,
+            };
             plan.execute(&admin, true, None).await
         };
         retry("restore from the bucket", restore).await?;

@@ -3,13 +3,16 @@
 use crate::context::{self, Checked, ensure, pause, violation};
 use crate::load::{FIRST_DELETED_KEY, GROUPS, Ledger, SharedHistory};
 use crate::site::{Entry, Log, Logs, Site};
-use crate::topics::{AGING, LOSSY, TABLE};
+use crate::topics::{AGING, CONSUMED, LOSSY, TABLE};
 use headwater_client::admin::PartitionKey;
 use headwater_simulation::agenda::{Micros, SECOND};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub const KEEPS_RECORDS: &str = "each acknowledged record within retention is readable";
 const SKIPS_NOTHING: &str = "no group offset skips a record";
+const SAVES_TAIL: &str = "a failback saves the records that it cuts off";
+
+const DIVERGED_PREFIX: &str = "__diverged.";
 
 /// The time in which faults end, and the clusters elect new leaders.
 pub const SETTLING_TIME: Micros = 12 * SECOND;
@@ -62,7 +65,9 @@ pub async fn check_site(site: Site, history: &SharedHistory, ledger: &Ledger) ->
 
 /// Checks that the logs have all records of the ledger that were not deleted on purpose.
 pub fn check_ledger(rule: &'static str, ledger: &Ledger, logs: &Logs) -> Checked {
-    for (key, entries) in ledger.iter().filter(|(key, _)| key.topic != LOSSY) {
+    for (key, entries) in
+        ledger.iter().filter(|(key, entries)| key.topic != LOSSY && !entries.is_empty())
+    {
         let log = logs.get(key).ok_or_else(|| violation(rule, format!("{key} is missing")))?;
         let deleted = context::with(|context| context.deleted_before.get(key).copied());
         let first =
@@ -82,6 +87,20 @@ pub fn check_ledger(rule: &'static str, ledger: &Ledger, logs: &Logs) -> Checked
                 format!("{key} has {range:?}, and {found:?} at {offset} instead of {entry:?}")
             })?;
         }
+    }
+    Ok(())
+}
+
+/// Checks that a failback has kept the old primary's records: in their topic, or in a topic of diverged records.
+pub async fn check_saved(site: Site, ledger: &Ledger) -> Checked {
+    let is_wanted = |topic: &str| CONSUMED.contains(&topic) || topic.starts_with(DIVERGED_PREFIX);
+    let logs = site.read_topics(is_wanted).await?;
+    let kept: BTreeSet<_> = logs.values().flat_map(|log| log.entries.values()).collect();
+    for (key, entries) in ledger.iter().filter(|(key, _)| CONSUMED.contains(&&*key.topic)) {
+        let deleted = context::with(|context| context.deleted_before.get(key).copied());
+        let mut records = entries.range(deleted.unwrap_or(0)..);
+        let lost = records.find(|(_, it)| matches!(it, Entry::Record { .. }) && !kept.contains(it));
+        ensure(lost.is_none(), SAVES_TAIL, || format!("{key} has lost {lost:?}"))?;
     }
     Ok(())
 }

@@ -108,6 +108,16 @@ pub fn report(violation: Violation) {
     with(|context| context.violations.push(violation));
 }
 
+/// Fails the run, also if the panic has interrupted a user of the context.
+pub fn report_panic(what: String) {
+    let _ = CONTEXT.try_with(|context| {
+        if let Ok(mut context) = context.try_borrow_mut() {
+            let at = context.now;
+            context.violations.push(Violation { at, rule: "nothing panics", what });
+        }
+    });
+}
+
 /// Returns a violation of `rule` unless `holds`.
 pub fn ensure(holds: bool, rule: &'static str, what: impl FnOnce() -> String) -> Checked {
     if holds { Ok(()) } else { Err(violation(rule, what())) }

@@ -63,9 +63,8 @@ impl Load {
     pub async fn stop(self) {
         self.is_stopping.set(true);
         for task in self.tasks {
-            if let Err(error) = task.await {
-                context::report(context::violation("nothing panics", error.to_string()));
-            }
+            // The panic hook reports a panic.
+            drop(task.await);
         }
     }
 

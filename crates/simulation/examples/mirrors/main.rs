@@ -101,6 +101,12 @@ fn run(options: &Options) -> Result<ExitCode, Box<dyn Error>> {
         let lines = tracing_subscriber::fmt().with_timer(time).with_target(false);
         lines.with_max_level(tracing::Level::DEBUG).with_writer(std::io::stderr).init();
     }
+    // Tokio catches the panics of tasks, and the broker restarts them.
+    let print_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        print_panic(panic);
+        context::report_panic(panic.to_string());
+    }));
     let (began, mut totals) = (Instant::now(), Totals::default());
     for seed in options.from..options.from.saturating_add(options.seeds) {
         if options.minutes.is_some_and(|minutes| began.elapsed().as_secs() / 60 >= minutes) {

@@ -1,13 +1,17 @@
 //! The operator's commands for mirrors. Each success is checked against the data.
 
-use crate::checks::{check_equal, check_ledger, confirmed};
+use crate::checks::{SETTLING_TIME, check_equal, check_ledger, check_saved, confirmed};
 use crate::context::{self, Action, Checked, act, below, chance, ensure, pause};
+use crate::load::Ledger;
 use crate::operator::{Operator, definite};
-use crate::site::{Site, retry};
+use crate::site::{Entry, Site, retry};
 use crate::store::with_bucket;
-use crate::topics::{AGING, PLAIN, TIERED};
+use crate::topics::{self, AGING, CONSUMED, LASTING, PASSING, PLAIN, TIERED};
 use headwater_operations::Error;
-use headwater_operations::mirror::{self, Finding, MirrorReport, State, StopOptions, StopReport};
+use headwater_operations::mirror::{
+    self, Finding, MirrorReport, State, StopOptions, StopReport, VerifyOptions,
+};
+use headwater_protocol::extension::mirror::finding;
 use headwater_simulation::agenda::SECOND;
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
@@ -17,6 +21,8 @@ use std::time::Duration;
 const NAME: &str = "other";
 
 const CUTOVER_IS_EQUAL: &str = "after a cut-over the target equals the source";
+const VERIFY_IS_TRUE: &str = "a verified copy equals its source";
+const REPEAT_IS_TRUE: &str = "a repeated stop succeeds only with all records of the source";
 const SURVIVES: &str = "a normal event does not fail a mirror";
 
 /// The result of a cut-over. The error lists its blockers.
@@ -55,6 +61,7 @@ impl Operator {
     pub async fn create(&mut self) -> Checked {
         let mut settings = BTreeMap::from([
             ("bootstrap.servers".to_owned(), self.active.bootstrap()),
+            ("mirror.cutover.quiet.ms".to_owned(), "2000".to_owned()),
             ("mirror.sync.interval.ms".to_owned(), "1000".to_owned()),
         ]);
         if self.has_switched {
@@ -84,14 +91,97 @@ impl Operator {
 
     pub async fn recover(&mut self) -> Checked {
         if self.may_diverge {
-            with_bucket(self.standby.index, |it| (it.may_cut, it.may_delete) = (true, true));
+            with_bucket(self.standby.index, |it| {
+                it.may_cut = true;
+                // Without leader epochs that show the divergence, the topic is replaced.
+                it.may_delete |= self.was_restored;
+            });
         }
         let recover = async || mirror::recover(&self.standby.admin(), NAME, &[]).await;
         definite("recover", recover).await.map(drop)
     }
 
     pub async fn verify(&mut self) -> Checked {
-        self.describe().await.map(drop)
+        if self.describe().await?.is_none() || self.is_mirror_stopped {
+            return Ok(());
+        }
+        self.stop_load().await;
+        let mut options = VerifyOptions::default();
+        (options.is_deep, options.wait) = (chance(500), Some(Duration::from_secs(4)));
+        let outcome = mirror::verify(&self.standby.admin(), NAME, options, |_, _| {}).await;
+        tracing::info!("OPERATOR verifies: {outcome:?}");
+        if outcome.is_ok_and(|report| report.is_equal) {
+            // The mirror goes on, so a repeated check could miss a false success.
+            if self.compare(VERIFY_IS_TRUE).await.is_err() {
+                act(Action::Separate(2 * SETTLING_TIME)).await;
+                confirmed(async || self.compare(VERIFY_IS_TRUE).await).await?;
+            }
+            context::count("copies verified");
+        }
+        Ok(())
+    }
+
+    async fn compare(&self, rule: &'static str) -> Checked {
+        check_equal(rule, self.active, self.standby, |topic| self.accepted.contains(topic)).await
+    }
+
+    /// Accepts differences, except in the topics that groups read.
+    pub async fn accept(&mut self) -> Checked {
+        for Finding { id, subject, .. } in std::mem::take(&mut self.blockers) {
+            let is_known = topics::is_known(&subject) && !CONSUMED.contains(&&*subject);
+            let Some(id) = id.filter(|_| is_known) else { continue };
+            let ids = [id];
+            self.accepted.insert(subject);
+            drop(
+                definite("accept", async || {
+                    mirror::accept(&self.standby.admin(), NAME, &ids).await
+                })
+                .await?,
+            );
+            context::count("differences accepted");
+        }
+        Ok(())
+    }
+
+    /// Repeats the stop of a site's mirror. It may succeed only if the site has the other's records.
+    pub async fn stop_again(&mut self) -> Checked {
+        let (site, other) = match self.is_mirror_stopped && chance(500) {
+            true => (self.standby, self.active),
+            false => (self.active, self.standby),
+        };
+        self.stop_load().await;
+        let Ok(report) = stop(site, &[], false).await? else { return Ok(()) };
+        if !report.is_complete || report.findings.iter().any(|it| it.kind == finding::NOT_COMPARED)
+        {
+            return Ok(());
+        }
+        let check = async || {
+            let originals = other.read_topics(|topic| CONSUMED.contains(&topic)).await?;
+            let mut ledger: Ledger =
+                originals.into_iter().map(|(key, log)| (key, log.entries)).collect();
+            for entries in ledger.values_mut() {
+                entries.retain(|_, entry| matches!(entry, Entry::Record { .. }));
+            }
+            check_ledger(REPEAT_IS_TRUE, &ledger, &site.read_all().await?)
+        };
+        context::count("stops repeated");
+        confirmed(check).await
+    }
+
+    /// Removes the standby's mirror and its topics.
+    pub async fn discard_copies(&mut self) -> Checked {
+        force(self.standby, &[]).await?;
+        (self.has_switched, self.is_mirror_stopped) = (true, true);
+        self.delete(self.standby).await?;
+        for topic in LASTING.into_iter().chain([PASSING]) {
+            self.delete_copy(topic).await?;
+        }
+        Ok(())
+    }
+
+    async fn delete_copy(&mut self, topic: &str) -> Checked {
+        self.abandoned.retain(|key, _| key.topic != topic);
+        self.standby.delete_topic(topic).await
     }
 
     /// Describes the standby's mirror, and checks that its topics have not failed without a reason.
@@ -134,17 +224,18 @@ impl Operator {
         let listed = retry("list topics", async || self.active.admin().list_topics().await).await?;
         let mut has_failure = false;
         for topic in &report.topics {
-            let is_stuck = matches!(topic.state, State::Failed | State::Recovering);
+            let is_stuck =
+                matches!(topic.state, State::Failed | State::Recovering | State::Deleted);
             if is_stuck && listed.iter().all(|original| original.name != topic.name) {
                 force(self.standby, std::slice::from_ref(&topic.name)).await?;
-                self.standby.delete_topic(&topic.name).await?;
+                self.delete_copy(&topic.name).await?;
             } else {
                 has_failure |= topic.state == State::Failed;
             }
         }
-        for finding in report.findings.iter().filter(|finding| finding.kind == "conflict") {
+        for finding in report.findings.iter().filter(|finding| finding.kind == finding::CONFLICT) {
             if !finding.subject.is_empty() {
-                self.standby.delete_topic(&finding.subject).await?;
+                self.delete_copy(&finding.subject).await?;
             }
         }
         if has_failure {
@@ -161,7 +252,15 @@ impl Operator {
         }
         let blockers = match stop(self.standby, &[], false).await? {
             Ok(report) if report.is_complete => return Ok(Ok(())),
-            Ok(report) => blockers(&report.findings),
+            // An earlier forced stop has taken effect, although it has returned an error.
+            Ok(report) if report.had_stopped => {
+                (self.is_mirror_stopped, self.has_switched, self.may_diverge) = (true, true, true);
+                return Ok(Err(blockers(&report.findings)));
+            }
+            Ok(report) => {
+                self.blockers = report.findings;
+                blockers(&self.blockers)
+            }
             Err(error) => vec![error.to_string()],
         };
         tracing::info!("OPERATOR is blocked by {blockers:?}");
@@ -180,14 +279,13 @@ impl Operator {
         if let Err(blockers) = self.try_stop().await? {
             return Ok(Err(blockers));
         }
-        let is_exempt = |topic: &str| self.accepted.contains(topic);
-        confirmed(async || {
-            check_equal(CUTOVER_IS_EQUAL, self.active, self.standby, is_exempt).await
-        })
-        .await?;
+        confirmed(async || self.compare(CUTOVER_IS_EQUAL).await).await?;
+        if !self.was_restored && !self.abandoned.is_empty() {
+            confirmed(async || check_saved(self.standby, &self.abandoned).await).await?;
+            context::count("failbacks after a failover");
+        }
         context::count(if self.has_switched { "failbacks" } else { "first cut-overs" });
         self.may_diverge = !self.accepted.is_empty();
-        with_bucket(self.standby.index, |bucket| bucket.may_cut = false);
         self.switch().await.map(Ok)
     }
 
@@ -223,10 +321,11 @@ impl Operator {
         }
         if force(self.standby, &[]).await? {
             self.kill_load();
-            self.history.borrow_mut().ledger.clear();
+            let abandoned = std::mem::take(&mut self.history.borrow_mut().ledger);
             self.may_diverge = true;
             context::count("failovers");
             self.switch().await?;
+            self.abandoned = abandoned;
         }
         if is_lost {
             act(Action::Start(old.index)).await;
@@ -239,6 +338,8 @@ impl Operator {
         std::mem::swap(&mut self.active, &mut self.standby);
         self.is_mirror_stopped = true;
         (self.has_switched, self.backup) = (true, None);
+        self.abandoned.clear();
+        self.blockers.clear();
         let accepted = std::mem::take(&mut self.accepted);
         self.history.borrow_mut().ledger.retain(|key, _| !accepted.contains(&key.topic));
         self.adopt_records().await

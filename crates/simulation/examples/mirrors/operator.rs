@@ -4,13 +4,14 @@
 use crate::backups::Backup;
 use crate::checks::{SETTLING_TIME, check_site, confirmed};
 use crate::context::{self, Action, Checked, SITES, act, below, chance, ensure, pause, pick};
-use crate::load::{Load, SharedHistory, write_once};
+use crate::load::{Ledger, Load, SharedHistory, write_once};
 use crate::site::{self, Logs, Site, all_ok, retry};
 use crate::topics::{self, CONSUMED, LASTING, LOSSY, PASSING, TIERED};
 use headwater_client::admin::{
     CreatePartitions, DeleteRecords, ElectLeaders, ElectionType, MorePartitions, PartitionKey,
 };
 use headwater_operations::Error;
+use headwater_operations::mirror::Finding;
 use headwater_simulation::agenda::{MS, SECOND};
 use headwater_types::{EndOffset, ErrorCode};
 use std::collections::BTreeSet;
@@ -25,6 +26,10 @@ enum Command {
     /// The steps of the manual that make the standby a current copy.
     Repair,
     Verify,
+    /// Accepts the differences that have blocked the last cut-over.
+    Accept,
+    /// Stops a mirror that has stopped.
+    StopAgain,
     Stop,
     /// A cut-over while the applications run.
     StopUnderLoad,
@@ -42,7 +47,7 @@ enum Command {
 }
 
 /// The commands, with their weights. Each seed leaves some out.
-const COMMANDS: [(Command, usize); 20] = [
+const COMMANDS: [(Command, usize); 22] = [
     (Command::Create, 3),
     (Command::Pause, 2),
     (Command::Resume, 2),
@@ -50,6 +55,8 @@ const COMMANDS: [(Command, usize); 20] = [
     (Command::Delete, 1),
     (Command::Repair, 4),
     (Command::Verify, 2),
+    (Command::Accept, 1),
+    (Command::StopAgain, 1),
     (Command::Stop, 5),
     (Command::StopUnderLoad, 1),
     (Command::Force, 3),
@@ -74,10 +81,16 @@ pub struct Operator {
     pub backup: Option<Backup>,
     /// Whether the standby has been active.
     pub has_switched: bool,
-    /// Whether the standby's last mirror has stopped, and no `create` has succeeded since.
+    /// Whether the standby has taken writes, and no `create` has succeeded there since.
     pub is_mirror_stopped: bool,
     /// Whether the sites may have different records at one offset.
     pub may_diverge: bool,
+    /// Whether a site has gone back in time, so that one leader epoch may have had different records.
+    pub was_restored: bool,
+    /// The records that the standby had acknowledged before the last failover.
+    pub abandoned: Ledger,
+    /// The blockers of the last cut-over.
+    pub blockers: Vec<Finding>,
     /// The topics with a difference that the operator has accepted.
     pub accepted: BTreeSet<String>,
 }
@@ -92,6 +105,9 @@ pub async fn run([first, second]: [usize; SITES]) -> Checked {
         has_switched: false,
         is_mirror_stopped: false,
         may_diverge: false,
+        was_restored: false,
+        abandoned: Ledger::new(),
+        blockers: Vec::new(),
         accepted: BTreeSet::new(),
     };
     operator.create_topics().await?;
@@ -145,6 +161,8 @@ impl Operator {
             }
             Command::Repair => self.repair().await,
             Command::Verify => self.verify().await,
+            Command::Accept => self.accept().await,
+            Command::StopAgain => self.stop_again().await,
             Command::Stop => self.cut_over().await.map(drop),
             Command::StopUnderLoad => self.cut_over_under_load().await,
             Command::Force => self.fail_over().await,
@@ -290,7 +308,13 @@ impl Operator {
     /// Follows the manual without faults. A cut-over must then succeed.
     async fn finish_with_cutover(&mut self) -> Checked {
         let mut blockers = Vec::new();
-        for _ in 0..5 {
+        for round in 0..6 {
+            if round >= 2 {
+                self.accept().await?;
+            }
+            if round == 3 && self.was_restored {
+                self.discard_copies().await?;
+            }
             self.repair().await?;
             match self.cut_over().await? {
                 Ok(()) => return Ok(()),

@@ -30,7 +30,7 @@ const BYTES_MAX: usize = 1 << 20;
 
 pub type Attempt<T = ()> = Result<T, Box<dyn Error>>;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Entry {
     /// A record, whose value is a number that no other record has, or a tombstone.
     Record { key: u8, value: Option<u64> },
@@ -161,24 +161,23 @@ impl Site {
 
     /// Reads all records of the run's topics.
     pub async fn read_all(self) -> Checked<Logs> {
-        let listed = retry("list topics", async || self.admin().list_topics().await).await?;
-        let (mut logs, mut admin) = (Logs::new(), self.admin());
-        for topic in listed.iter().filter(|topic| topics::is_known(&topic.name)) {
-            for index in 0..i32::try_from(topic.partitions).unwrap_or(0) {
-                let key = PartitionKey::new(&topic.name, index);
-                let what = format!("read {key} at site {}", self.index);
-                let attempt = async || {
-                    let log = read(&admin, &key, 0).await;
-                    if log.is_err() {
-                        admin = self.admin();
-                    }
-                    log
-                };
-                let log = retry(&what, attempt).await?;
-                logs.insert(key, log);
+        self.read_topics(topics::is_known).await
+    }
+
+    pub async fn read_topics(self, is_wanted: impl Fn(&str) -> bool) -> Checked<Logs> {
+        let attempt = async || -> Attempt<Logs> {
+            let (mut logs, admin) = (Logs::new(), self.admin());
+            for topic in admin.list_topics().await?.iter().filter(|topic| is_wanted(&topic.name)) {
+                for index in 0..i32::try_from(topic.partitions)? {
+                    let key = PartitionKey::new(&topic.name, index);
+                    let log =
+                        read(&admin, &key, 0).await.map_err(|error| format!("{key}: {error}"))?;
+                    logs.insert(key, log);
+                }
             }
-        }
-        Ok(logs)
+            Ok(logs)
+        };
+        retry(&format!("read site {}", self.index), attempt).await
     }
 
     pub async fn offsets(self, group: &str) -> Checked<BTreeMap<PartitionKey, i64>> {

@@ -4,6 +4,7 @@ use super::{Event, World};
 use crate::context::{self, Call, Reply};
 use crate::hosts::{Life, TierHost, micros};
 use crate::store;
+use headwater_client::{Address, AdminClient, ClientConfig};
 use headwater_metadata::internal::OpenCommand;
 use headwater_mirror::internal::{Status, supervise};
 use headwater_node::Outbox;
@@ -39,7 +40,8 @@ struct Shell {
     tier: Arc<Tier>,
     /// The time of the next tick of tiered storage, once the broker has joined its cluster.
     tick_at: Option<Micros>,
-    mirrors: Option<(ClientId, Arc<Status>)>,
+    /// The program with the mirror tasks and the backups.
+    tasks: Option<(ClientId, Arc<Status>)>,
     /// The callbacks of the commands in flight.
     replies: BTreeMap<u64, Reply>,
 }
@@ -192,21 +194,33 @@ impl World {
         self.servers.get_mut(&life.machine)?.shell.as_mut().filter(|_| !life.has_ended())
     }
 
-    /// Starts a broker's mirror tasks on demand, as the real broker does.
     pub(super) fn wake_mirrors(&mut self, life: &Life) {
-        let Some(shell) = self.shell_of(life) else { return };
-        if let Some((program, status)) = shell.mirrors.clone() {
+        if let Some((program, status)) = self.shell_of(life).and_then(|shell| shell.tasks.clone()) {
             status.notify();
-            return self.wake(program);
+            self.wake(program);
         }
-        let (node, status) = (Arc::clone(&shell.host.node), Arc::<Status>::default());
-        let tasks = supervise(node, Box::new(life.clone()), Arc::clone(&status));
+    }
+
+    /// Starts the async tasks of a broker that has joined its cluster.
+    fn start_tasks(&mut self, life: &Life) {
+        let Some(shell) = self.shell_of(life) else { return };
+        let (node, tier) = (Arc::clone(&shell.host.node), Arc::clone(&shell.tier));
+        let (status, own) = (Arc::<Status>::default(), life.clone());
+        node.mirror_state()
+            .on_change(Box::new(move || context::call(Call::WakeMirrors(own.clone()))));
+        tier.start(&node, node.view().image.cluster_id().map_or("", |id| &**id));
+        let mirrors = supervise(Arc::clone(&node), Box::new(life.clone()), Arc::clone(&status));
+        let backups = tier.save_backups(move || {
+            let (host, port) = node.address_of(node.me()).ok_or("this broker has no address")?;
+            Ok(AdminClient::new(ClientConfig::new(vec![Address { host, port }])))
+        });
         let program = self.start_program(Some(life.machine), Some(life.clone()), async {
-            tasks.await;
+            tokio::task::spawn_local(backups);
+            mirrors.await;
             Ok(())
         });
         if let Some(shell) = self.shell_of(life) {
-            shell.mirrors = Some((program, status));
+            shell.tasks = Some((program, status));
         }
     }
 
@@ -226,16 +240,12 @@ impl World {
             let (weak, settings) = (Arc::downgrade(&host), Arc::clone(&node.view().settings));
             let tier = Tier::new(weak, Arc::new(life.clone()), settings, bucket);
             node.set_remote_tier(Arc::clone(&tier) as _);
-            Shell { life, host, tier, tick_at: None, mirrors: None, replies: BTreeMap::new() }
+            Shell { life, host, tier, tick_at: None, tasks: None, replies: BTreeMap::new() }
         });
-        if shell.tick_at.is_none() && machine.process().is_some_and(|process| process.serves()) {
-            let (view, life) = (node.view(), shell.life.clone());
-            let wake = move || context::call(Call::WakeMirrors(life.clone()));
-            if view.image.mirrors().next().is_some() {
-                wake();
-            }
-            node.mirror_state().on_change(Box::new(wake));
-            shell.tier.start(&node, view.image.cluster_id().map_or("", |id| &**id));
+        if shell.tasks.is_none() && machine.process().is_some_and(|process| process.serves()) {
+            let life = shell.life.clone();
+            self.start_tasks(&life);
+            return self.update_shell(id);
         }
         if shell.tier.take_tick_request() {
             shell.tick_at = Some(now);
@@ -246,7 +256,7 @@ impl World {
             has_replies = true;
             shell.replies.remove(&number).into_iter().for_each(|reply| reply(outcome.clone()));
         }
-        if let Some(&(program, _)) = shell.mirrors.as_ref().filter(|_| has_replies) {
+        if let Some(&(program, _)) = shell.tasks.as_ref().filter(|_| has_replies) {
             self.wake(program);
         }
     }
@@ -268,7 +278,7 @@ impl World {
         };
         shell.life.end();
         shell.tier.stop();
-        if let Some((program, _)) = shell.mirrors {
+        if let Some((program, _)) = shell.tasks {
             self.end_program(program);
         }
     }

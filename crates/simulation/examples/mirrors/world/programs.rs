@@ -8,7 +8,7 @@ use crate::operator;
 use crate::plan::MACHINES_MAX;
 use headwater_simulation::agenda::{MS, Micros};
 use headwater_simulation::client::NetworkAction;
-use headwater_simulation::internal::{Exit, Process, System};
+use headwater_simulation::internal::{Process, System};
 use headwater_simulation::network::{ClientId, Ends, MachineId, Party, Piece, PipeId, Port, Side};
 use headwater_simulation::random::Random;
 
@@ -109,10 +109,7 @@ impl World {
                 NetworkAction::Close(pipe) => self.close(pipe, Side::Client),
             }
         }
-        if let Some(exit) = exit {
-            if let Exit::Panicked(message) = exit {
-                context::report(context::violation("nothing panics", message));
-            }
+        if exit.is_some() {
             self.has_ended |= machine.is_none();
             self.end_program(id);
         }
