@@ -61,11 +61,13 @@ pub(super) async fn members(
             match outcome {
                 Ok(group) if group.members.is_empty() => {}
                 Ok(group) => drop(all.insert(name, Members::of(&group))),
-                Err(error) if error.error_code() == Some(ErrorCode::GroupIdNotFound) => {}
                 Err(error) => {
-                    // A group cannot be described if it also reads a topic that the mirror may not see. Then only its
-                    // offsets tell its topics.
-                    if error.error_code() != Some(ErrorCode::TopicAuthorizationFailed) {
+                    // A group cannot be described if it also reads a topic that the mirror may not see. A share or
+                    // streams group looks missing after any error. Then only its offsets tell its topics.
+                    if !matches!(
+                        error.error_code(),
+                        Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupIdNotFound)
+                    ) {
                         first = first.or(Some(error));
                     }
                     all.insert(name, Members::default());
