@@ -20,15 +20,19 @@ pub(super) fn due_cut(log: &Log, config: &TopicConfig) -> Option<Offset> {
     cuts.iter().filter(|cut| has_tail(log, cut)).map(|cut| cut.offset).min()
 }
 
+/// Checks every epoch of the tail, because compaction may have removed all batches of the first one.
 fn has_tail(log: &Log, cut: &Cut) -> bool {
-    let first = cut.offset.max(log.log_start());
-    let epoch = cut.epoch_at(first);
-    if !log.log_end().covers(cut.offset) || epoch.is_none() || log.epoch_of(first) != epoch {
-        return false;
-    }
-    // Placeholders prove nothing. Those that fill a gap in the source's log get the epoch of the batch before them,
-    // which may be the tail's first epoch too.
-    first.as_end() == log.log_end() || log.has_batch_in_epoch_from(first).unwrap_or(false)
+    let is_empty = log.log_start().as_end() == log.log_end();
+    let has_part = |first: Offset| {
+        let epoch = cut.epoch_at(first);
+        // Placeholders prove nothing. Those that fill a gap in the source's log get the epoch of the batch before them,
+        // which may be the tail's first epoch too.
+        epoch.is_some()
+            && log.epoch_of(first) == epoch
+            && (is_empty || log.has_batch_in_epoch_from(first).unwrap_or(false))
+    };
+    log.log_end().covers(cut.offset)
+        && cut.epochs.iter().any(|(_, start)| has_part(log.log_start().max(*start)))
 }
 
 /// Whether the source may have removed tombstones since the divergence. After a truncation the mirror could not tell,

@@ -23,6 +23,11 @@ fn diverged(tail_epoch: i32, configs: &[(&str, &str)]) -> Broker {
 }
 
 fn cut(broker: &mut Broker, tail_epoch: i32) {
+    cut_epochs(broker, &[(tail_epoch, 2)]);
+}
+
+/// Records a cut of the offsets 2 to 4. Each of their epochs comes with its first offset.
+fn cut_epochs(broker: &mut Broker, epochs: &[(i32, i64)]) {
     change(broker, MirrorChange::Fail(vec![(KEY, "diverged".into())]));
     set_state(broker, MirrorState::Recovering);
     let epoch = broker.image.topic(ID).unwrap().partition(KEY.partition).unwrap().leader_epoch;
@@ -30,7 +35,7 @@ fn cut(broker: &mut Broker, tail_epoch: i32) {
         partition: KEY,
         offset: Offset(2),
         old_end: EndOffset(5),
-        epochs: vec![(LeaderEpoch(tail_epoch), Offset(2))],
+        epochs: epochs.iter().map(|&(epoch, start)| (LeaderEpoch(epoch), Offset(start))).collect(),
         leader_epoch: LeaderEpoch(epoch.0 + 1),
         saved_in: "saved".into(),
         records: 3,
@@ -104,6 +109,15 @@ fn a_gap_at_the_source_is_not_taken_for_the_tail() {
     lose_power(&mut broker);
     assert_eq!(position(&mut broker).log_end, EndOffset(5));
     assert_eq!(epoch_end(&mut broker, 3), 2);
+}
+
+#[test]
+fn a_tail_is_cut_off_although_its_first_epoch_has_no_record_left() {
+    let mut broker = mirroring(&[]);
+    copy(&mut broker, answer(&[plain(0, 3, "ab"), plain(4, 4, "z")])).unwrap();
+    cut_epochs(&mut broker, &[(3, 2), (4, 4)]);
+    settle(&mut broker);
+    assert_eq!(position(&mut broker).log_end, EndOffset(2));
 }
 
 #[test]
