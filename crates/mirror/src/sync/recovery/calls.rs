@@ -22,8 +22,6 @@ use std::collections::BTreeMap;
 /// The last version of Fetch and of Produce that identifies topics by name.
 const NAMES_UNTIL: i16 = 12;
 const FETCH_BYTES_MAX: i32 = 4 << 20;
-/// How long a fetch waits for records from tiered storage.
-const FETCH_WAIT_MS: i32 = 1_000;
 const PRODUCE_TIMEOUT_MS: i32 = 5_000;
 
 /// Looks up an epoch in each partition. Each comes with the leader epoch that the leader must have, or `NONE`.
@@ -38,11 +36,17 @@ pub(super) async fn epoch_ends(
     outcomes.into_iter().map(|(index, outcome)| Ok((index, outcome?))).collect()
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct FetchOptions {
+    pub read_committed: bool,
+    pub max_wait_ms: i32,
+}
+
 pub(super) async fn fetch(
     admin: &AdminClient,
     key: &PartitionKey,
     offset: Offset,
-    read_committed: bool,
+    FetchOptions { read_committed, max_wait_ms }: FetchOptions,
 ) -> Result<PartitionData, AdminError> {
     let partition = FetchPartition {
         partition: key.partition,
@@ -52,7 +56,7 @@ pub(super) async fn fetch(
     };
     let topic = key.topic.as_str().into();
     let request = FetchRequest {
-        max_wait_ms: FETCH_WAIT_MS,
+        max_wait_ms,
         min_bytes: 1,
         isolation_level: i8::from(read_committed),
         topics: vec![FetchTopic { topic, partitions: vec![partition], ..Default::default() }],

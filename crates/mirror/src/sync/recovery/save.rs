@@ -3,7 +3,7 @@
 //! That topic has one partition, and gets the records in the order of their partitions and offsets. So its last record
 //! tells a later attempt where to continue. A retried write may save a record twice, but none is left out.
 
-use super::calls::{fetch, produce};
+use super::calls::{FetchOptions, fetch, produce};
 use super::plan::Cuts;
 use super::{Pass, at_source, here};
 use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
@@ -33,6 +33,8 @@ const BATCH_BYTES: usize = 1 << 20;
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// How many fetches in a row may return nothing, as they do while the records come from tiered storage.
 const EMPTY_FETCHES_MAX: usize = 60;
+/// How long a fetch waits for records from tiered storage.
+const FETCH_WAIT_MS: i32 = 1_000;
 
 /// The saved records never expire, and no default of the cluster rejects or changes one.
 const CONFIGS: [(&str, &str); 9] = [
@@ -114,12 +116,26 @@ async fn aborted_at_source(
     key: &PartitionKey,
     offset: Offset,
 ) -> Result<BTreeMap<ProducerId, Offset>, String> {
-    let aborted = match fetch(pass.source, key, offset, true).await {
-        Err(error) if error.error_code() == Some(ErrorCode::OffsetOutOfRange) => None,
-        data => data.map_err(at_source)?.aborted_transactions,
-    };
-    let earlier = aborted.into_iter().flatten().filter(|one| one.first_offset < offset.0);
-    Ok(earlier.map(|one| (ProducerId(one.producer_id), Offset(one.first_offset))).collect())
+    // The first fetch does not wait, because the source may have written nothing since the failover.
+    let mut options = FetchOptions { read_committed: true, max_wait_ms: 0 };
+    for _ in 0..EMPTY_FETCHES_MAX {
+        let data = match fetch(pass.source, key, offset, options).await {
+            Err(error) if error.error_code() == Some(ErrorCode::OffsetOutOfRange) => {
+                return Ok(BTreeMap::new());
+            }
+            data => data.map_err(at_source)?,
+        };
+        let has_records = data.records.as_ref().is_some_and(|records| records.length() > 0);
+        if has_records || data.last_stable_offset <= offset.0 {
+            let aborted = data.aborted_transactions.into_iter().flatten();
+            let earlier = aborted.filter(|one| one.first_offset < offset.0);
+            return Ok(earlier
+                .map(|one| (ProducerId(one.producer_id), Offset(one.first_offset)))
+                .collect());
+        }
+        options.max_wait_ms = FETCH_WAIT_MS;
+    }
+    Err(format!("the source returns no records of {key} at offset {offset}"))
 }
 
 /// Reads a range of a local partition.
@@ -139,8 +155,9 @@ impl<'a> Reader<'a> {
         if !self.end.covers(self.next) {
             return Ok(None);
         }
+        let options = FetchOptions { read_committed: false, max_wait_ms: FETCH_WAIT_MS };
         for _ in 0..EMPTY_FETCHES_MAX {
-            let data = fetch(pass.local, self.key, self.next, false).await.map_err(here)?;
+            let data = fetch(pass.local, self.key, self.next, options).await.map_err(here)?;
             let bytes = data.records.and_then(Records::into_memory).unwrap_or_default();
             let (fetched, mut batches) = (ReceivedBatches::parse_fetched(bytes), Vec::new());
             for batch in fetched.batches {
