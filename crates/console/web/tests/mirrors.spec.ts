@@ -19,6 +19,8 @@ test("a mirror shows its lag, a failure and its stop", async ({ page, demo }) =>
     await expect(page.getByText(`Source: ${demo.parts.broker}`)).toBeVisible();
 
     await demo.shell("headwater topic delete mirrored-lost");
+    await expect(cells("mirrored-lost").nth(1)).toHaveText("DELETED");
+    await createTopic(demo, "mirrored-lost", "-p 1");
     await expect(cells("mirrored-lost").nth(1)).toHaveText("FAILED");
     await expect(cells("mirrored-lost").last()).toContainText("source");
     await expect(rows.first()).toContainText("mirrored-lost");
