@@ -229,6 +229,13 @@ async fn topics_that_come_and_go_are_kept_copied_or_reported() {
 
     pair.source.create_topic("late", 1, &[]).await;
     assert_eq!(pair.until_finding(finding::NEW_TOPIC).await.subject, "late");
+    pair.source.create_topic("gone", 1, &[]).await;
+    pair.until("both new topics", async || {
+        let findings = pair.describe().await?.findings;
+        let new = findings.iter().filter(|one| one.kind == finding::NEW_TOPIC);
+        same(new.map(|one| one.subject.as_str()).collect(), vec!["gone", "late"])
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -101,6 +101,7 @@ async fn a_name_conflict_blocks_the_whole_cut_over_until_the_local_topic_is_dele
     let report = pair.try_stop(|options| options.timeout = Some(Duration::from_secs(3))).await;
     assert!(!report.is_complete, "{report:#?}");
     assert_eq!(conflicts(&report.findings), [("_schemas", true)]);
+    assert_eq!(report.topics[0].state, State::Stopping, "no topic stops alone");
 
     let topics = vec![TopicKey::Name("_schemas".to_owned())];
     let deleted = pair.target.admin.delete_topics(DeleteTopics { topics, timeout_ms: 0 }).await;

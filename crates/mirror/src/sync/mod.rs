@@ -249,7 +249,8 @@ impl Task {
             findings.block(finding::ACTIVE_PRODUCER, name, text);
         }
         offsets::copy(pass, &copying, &positions.local, false, findings).await;
-        if is_stopping {
+        // If the cut-over began during this pass, the pass would take that of the whole mirror for one of single topics.
+        if is_stopping && image.mirror(&pass.mirror.name) == Some(pass.mirror) {
             self.stopping.advance(pass, &stopping, &positions, has_all_topics, findings).await;
         }
     }

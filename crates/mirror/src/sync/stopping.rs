@@ -128,12 +128,14 @@ impl Stopping {
         let ends_after = read_again(pass, &topics.live, &mut findings).await;
         let image = pass.image();
         findings.apply_accepted(&image, mirror);
-        // The operator may have called the cut-over off, or changed its topics.
-        let has_blocker = findings.has_blocker() || StoppingTopics::of(&image, mirror) != *topics;
+        // The operator may have called the cut-over off, or changed its topics or options.
+        let has_changed = image.mirror(mirror) != Some(pass.mirror)
+            || StoppingTopics::of(&image, mirror) != *topics;
+        let has_blocker = findings.has_blocker() || has_changed;
         let comparison =
             Comparison { began_ms, has_blocker, ends_before: &ends, ends_after: &ends_after };
         if self.cutover.may_stop(&comparison, pass.now_ms()) {
-            // A deleted topic ends at 0, so that any later record of that name at the source is reported.
+            // A deleted topic ends at 0, because a negative sum means a forced stop.
             let sum = |topic: &MirrorTopic| ends.get(&topic.name).map_or(0, |own| ends::sum(own));
             let sums = topics.all().map(|topic| (topic.id, sum(topic))).collect();
             let command = MirrorChange::Stop { topics: sums, is_forced: false, is_whole };

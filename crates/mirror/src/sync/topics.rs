@@ -95,11 +95,7 @@ fn decide(
     // A paused mirror creates no copies. It still checks for name conflicts below, so that a cut-over plan can list
     // them.
     let copy = if mirror.state.is_copying() { TopicAction::Copy } else { TopicAction::Nothing };
-    // A stopped topic's entry says nothing about a new source topic of the same name.
-    let is_own = |entry: &&MirrorTopic| {
-        entry.mirror == mirror.name && (entry.is_read_only() || !entry.is_replaced_by(topic.id))
-    };
-    match (entry.filter(is_own), local) {
+    match (entry.filter(|entry| stands_for(entry, mirror, topic)), local) {
         // The source is still creating the topic.
         _ if topic.partitions == 0 => TopicAction::Nothing,
         (Some(own), Some((_, count)))
@@ -120,6 +116,12 @@ fn decide(
         (None, Some(_)) => TopicAction::Conflict,
         (None, None) => copy,
     }
+}
+
+/// Whether `entry` is the mirror's entry for this source topic. That of a stopped topic says nothing about a new source
+/// topic of the same name.
+fn stands_for(entry: &MirrorTopic, mirror: &Mirror, topic: &TopicListing) -> bool {
+    entry.mirror == mirror.name && (entry.is_read_only() || !entry.is_replaced_by(topic.id))
 }
 
 pub(super) fn conflict(name: &str) -> String {
@@ -143,8 +145,8 @@ pub(super) fn uncopied<'a>(
     listing: &'a Listing,
 ) -> Vec<&'a TopicListing> {
     let lacks_copy = |topic: &&TopicListing| {
-        let has_entry =
-            image.mirror_topic(&topic.name).is_some_and(|it| it.mirror == pass.mirror.name);
+        let entry = image.mirror_topic(&topic.name);
+        let has_entry = entry.is_some_and(|entry| stands_for(entry, pass.mirror, topic));
         // After the cut-over, the source may mirror the topics that were created here.
         let is_ours = pass.mirror.state == MirrorState::Stopped && image.topic(topic.id).is_some();
         pass.config.includes_topic(&topic.name) && !has_entry && !is_ours
@@ -176,11 +178,22 @@ async fn fail_recreated(
 ) {
     let deleted = image.topics_of_mirror(&pass.mirror.name);
     let deleted = deleted.filter(|entry| entry.is_read_only() && entry.is_deleted_at_source());
-    let failures = deleted.filter(|entry| listing.contains_key(&entry.name)).map(|entry| {
-        let key = TopicPartition { topic: entry.id, partition: MirrorTopic::ALL_PARTITIONS };
-        (key, "the topic was deleted and recreated at the source".to_owned())
-    });
-    let failures: Vec<_> = failures.take(TOPICS_PER_COMMAND_MAX).collect();
+    let mut failures = Vec::new();
+    for entry in deleted {
+        let Some(topic) = listing.get(&entry.name) else { continue };
+        if !entry.is_replaced_by(topic.id) {
+            // Store no failure, because the listing may only be older than the deletion.
+            let MirrorTopic { name, mirror, .. } = entry;
+            let text = format!(
+                "The source lists the deleted topic '{name}' again, with its old id. To copy it, run \
+                 `headwater mirror resume {mirror} --topic {name}`."
+            );
+            findings.block(finding::FAILURE, name, text);
+        } else if failures.len() < TOPICS_PER_COMMAND_MAX {
+            let key = TopicPartition { topic: entry.id, partition: MirrorTopic::ALL_PARTITIONS };
+            failures.push((key, "the topic was deleted and recreated at the source".to_owned()));
+        }
+    }
     if !failures.is_empty()
         && let Err(error) =
             change(pass.shared, &pass.mirror.name, MirrorChange::Fail(failures)).await

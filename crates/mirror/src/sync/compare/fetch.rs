@@ -86,9 +86,10 @@ pub(super) async fn run(
                 }
                 Err(_) => drop(failed.insert(key.topic.clone())),
                 Ok(()) if job.attempts >= ATTEMPTS_MAX => {
-                    let left = job.comparison.remaining();
+                    let wanted = [Side::Source, Side::Local].map(|it| job.comparison.wanted(it));
+                    let from = wanted.into_iter().flatten().min().unwrap_or_default();
                     let text = format!(
-                        "Partition {key} cannot be compared, because a cluster sends no batch for its last {left} offsets."
+                        "Partition {key} cannot be compared from offset {from} on, because a cluster sends no batch there."
                     );
                     findings.differ(&key.topic, text);
                     report(key, &job.comparison.finish(), findings);
