@@ -9,9 +9,13 @@ use super::clients::admin_error;
 use super::mark::{Mark, Scope};
 use super::positions::refresh;
 use headwater_client::admin::ListGroupOffsets;
+use headwater_client::internal::MirrorOrigin;
 use headwater_client::{AdminClient, AdminError, Disposition, MetadataRequestFor};
 use headwater_connector::Error;
 use std::collections::BTreeSet;
+
+/// One request asks for the origins of so many topics.
+const TOPICS_AT_ONCE_MAX: usize = 1_000;
 
 /// The cluster that a sink has read before this one.
 #[derive(Clone, Debug)]
@@ -41,7 +45,7 @@ impl Inherited {
     async fn ask(
         admin: &AdminClient,
         group: &str,
-        mut topics: Vec<String>,
+        topics: Vec<String>,
     ) -> Result<Option<Self>, AdminError> {
         let cluster_id = admin.client().cluster().cluster_id().unwrap_or_default().to_owned();
         let call = ListGroupOffsets { groups: vec![group.to_owned()], require_stable: false };
@@ -50,25 +54,23 @@ impl Inherited {
         // A mirror and a restore lower an offset that lies beyond their end, and keep its mark.
         let marks = offsets.values().filter_map(|it| Some((Mark::parse(&it.metadata)?, it)));
         let Some((newest, committed)) = marks.max_by_key(|it| it.0.time_ms) else {
-            if topics.is_empty() {
-                topics.extend(admin.list_topics().await?.into_iter().map(|it| it.name));
-            }
-            let origins = admin.mirror_origins(&topics).await?;
-            let restored = origins.into_values().find(|it| it.is_restored());
-            return Ok(
-                restored.map(|it| Self { cluster_id, source_cluster_id: it.source_cluster_id })
-            );
+            let source = restored_from(admin, topics).await?.into_iter().next();
+            return Ok(source.map(|source_cluster_id| Self { cluster_id, source_cluster_id }));
         };
         let is_named = |id: &str| Scope::new(id, group, newest.scope.topic) == newest.scope;
         if is_named(&cluster_id) {
             return Ok(None);
         }
-        let topics: BTreeSet<_> = offsets.keys().map(|key| key.topic.clone()).collect();
-        let origins = admin.mirror_origins(&Vec::from_iter(topics)).await?;
+        let committed_topics: BTreeSet<_> = offsets.keys().map(|key| key.topic.clone()).collect();
+        let origins = admin.mirror_origins(&Vec::from_iter(committed_topics)).await?;
         let earlier = Mark::inherited_id(&committed.metadata).filter(|_| !origins.is_empty());
         let mut sources = origins.values().map(|it| it.source_cluster_id.as_str()).chain(earlier);
-        let source = sources.find(|id| is_named(id));
-        Ok(source.map(|id| Self { cluster_id, source_cluster_id: id.to_owned() }))
+        let source = match sources.find(|id| is_named(id)) {
+            Some(id) => Some(id.to_owned()),
+            // The sink has inherited the id without a mark, and has no offset in a restored topic yet.
+            None => restored_from(admin, topics).await?.into_iter().find(|id| is_named(id)),
+        };
+        Ok(source.map(|source_cluster_id| Self { cluster_id, source_cluster_id }))
     }
 
     /// The metadata of a group's offset. It names the inherited cluster, so that a third cluster can inherit it too.
@@ -76,6 +78,19 @@ impl Inherited {
         let text = mark.encode();
         inherited.map(|it| format!("{text};{}", it.source_cluster_id)).unwrap_or(text)
     }
+}
+
+/// The ids of the lost clusters that these topics were restored from. An empty list stands for all topics.
+async fn restored_from(admin: &AdminClient, mut topics: Vec<String>) -> Result<Vec<String>, AdminError> {
+    if topics.is_empty() {
+        topics.extend(admin.list_topics().await?.into_iter().map(|it| it.name));
+    }
+    let mut ids = Vec::new();
+    for some in topics.chunks(TOPICS_AT_ONCE_MAX) {
+        let origins = admin.mirror_origins(some).await?.into_values();
+        ids.extend(origins.filter(MirrorOrigin::is_restored).map(|it| it.source_cluster_id));
+    }
+    Ok(ids)
 }
 
 /// The id for the positions of a sink whose brokers name `cluster_id`.

@@ -151,6 +151,8 @@ impl Memory {
 pub(super) struct Started {
     pub start: Start,
     pub identity: TopicIdentity,
+    /// The record before the start, if the log has confirmed it. The consumer then validates its leader epoch.
+    pub after: Option<Checkpoint>,
 }
 
 /// The cluster and the group of a sink task.
@@ -287,15 +289,16 @@ impl Positions {
         identity: TopicIdentity,
         cluster: &Cluster,
     ) -> Result<(TopicPartition, Started), Error> {
-        let mut verdicts: Vec<(Checkpoint, bool)> = Vec::new();
+        let mut verdicts: Vec<(Checkpoint, Verdict)> = Vec::new();
         for stored in [&mut facts.own, &mut facts.group, &mut facts.earlier].into_iter().flatten() {
             let mark = stored.mark.filter(|it| it.scope.change(facts.scope).is_none());
             let Some(record) = mark.and_then(|it| it.record) else { continue };
-            stored.has_diverged = match verdicts.iter().find(|it| it.0 == record) {
-                Some((_, has_diverged)) => *has_diverged,
-                None => self.has_diverged(partition, &record).await?,
+            let verdict = match verdicts.iter().find(|it| it.0 == record) {
+                Some((_, verdict)) => *verdict,
+                None => self.verify(partition, &record).await?,
             };
-            verdicts.push((record, stored.has_diverged));
+            verdicts.push((record, verdict));
+            stored.has_diverged = verdict == Verdict::Diverged;
             if stored.has_diverged || stored.is_inherited {
                 let found = record.divergence_before(self.admin.client(), partition, stored.next);
                 stored.divergence =
@@ -317,17 +320,19 @@ impl Positions {
                  the offset, or change consumer.override.auto.offset.reset"
             ))
         })?;
-        Ok((partition.clone(), Started { start, identity }))
+        let after = start.mark.record.filter(|record| {
+            record.next_offset() == start.mark.next && verdicts.contains(&(*record, Verdict::Valid))
+        });
+        Ok((partition.clone(), Started { start, identity, after }))
     }
 
-    async fn has_diverged(&self, at: &TopicPartition, record: &Checkpoint) -> Result<bool, Error> {
+    async fn verify(&self, at: &TopicPartition, record: &Checkpoint) -> Result<Verdict, Error> {
         // The sink may have read an aborted record under another `isolation.level`.
         let verdict = record.verify(self.admin.client(), at, Isolation::ReadUncommitted).await;
         match verdict.map_err(|error| consumer_error(&error))? {
-            Verdict::Valid | Verdict::Unknown => Ok(false),
-            Verdict::Diverged => Ok(true),
+            verdict @ (Verdict::Valid | Verdict::Unknown | Verdict::Diverged) => Ok(verdict),
             // The mirror has not copied this topic, but the sink keeps one cluster id for all.
-            Verdict::OtherCluster if self.inherited.is_some() => Ok(false),
+            Verdict::OtherCluster if self.inherited.is_some() => Ok(Verdict::Unknown),
             other => Err(Error::transient(format_args!("{at}: {other}"))),
         }
     }

@@ -194,11 +194,11 @@ impl Run<'_> {
             return self.close(new).await;
         };
         let mut starts = BTreeMap::new();
-        for (partition, Started { start, identity }) in started {
+        for (partition, Started { start, identity, after }) in started {
             positions::report(&self.task.status, &partition, &start);
             let mark = start.mark;
             // An error says that the partition has gone, and the news follows.
-            drop(match mark.record.filter(|it| it.next_offset() == mark.next) {
+            drop(match after {
                 Some(record) => self.positions.consumer.seek_after(&partition, &record),
                 None => self.feed.consumer.seek(&partition, StartAt::Offset(mark.next)),
             });

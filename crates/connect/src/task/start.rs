@@ -230,10 +230,11 @@ impl Facts {
         let change = self.group.and_then(|it| self.change(&it));
         let reason = change.filter(|_| !reason.reuses_offsets()).unwrap_or(reason);
         // A start from a backup takes the group back too. If it has not, the epochs are the best evidence.
-        let lost = self.group.filter(|it| it.divergence.is_some());
-        let by_epochs = lost.into_iter().flat_map(|group| {
-            [group.divergence, Some(group.next), self.own.and_then(|it| it.divergence)]
-        });
+        // They prove nothing if they miss the divergence of the sink's own record.
+        let misleads = self.own.is_some_and(|it| it.has_diverged && it.divergence.is_none());
+        let lost = self.group.filter(|it| it.divergence.is_some() && !misleads);
+        let positions = lost.into_iter().flat_map(|group| self.own.into_iter().chain([group]));
+        let by_epochs = positions.flat_map(|it| [it.divergence, Some(it.next)]);
         let truncated = by_epochs.chain([self.truncated]).flatten().min();
         let truncated = truncated.filter(|_| reason == Restored);
         let next = match (self.group.filter(|_| change.is_none()), truncated) {
@@ -343,6 +344,8 @@ mod tests {
             ("a backup without the group", lost(at(50)), None, 10, Restored),
             ("an unclean election", lost(at(60)), lost(at(50)), 45, Restored),
             ("an unclean election under a buffer", None, lost(at(30)), 30, Restored),
+            ("a table that has lost its rows", plain(10), cut(at(50)), 10, Restored),
+            ("a divergence that epochs miss", diverged(at(30)), lost(at(50)), 10, Restored),
         ] {
             let facts = Facts { retention_ms: Some(500), ..facts(own, group) };
             assert_eq!(outcome(facts), (next, reason), "{case}");

@@ -195,6 +195,12 @@ impl Checkpoint {
         (self.epoch >= 0).then_some(self.epoch)
     }
 
+    /// The topic that the checkpoint was taken on.
+    #[doc(hidden)]
+    pub fn identity(&self) -> TopicIdentity {
+        self.identity
+    }
+
     /// Encodes the checkpoint in at most 100 ASCII characters, which later releases can decode too.
     pub fn encode(&self) -> String {
         let Self { identity: TopicIdentity { cluster, topic }, offset, timestamp, .. } = self;

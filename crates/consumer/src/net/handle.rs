@@ -74,6 +74,9 @@ impl ConsumerHandle {
     /// Seeks to the record after a checkpoint. If the log loses the checkpoint's record later, the consumer notices that
     /// as it does for the records that it has read itself: see [`ConsumerError::Truncated`].
     ///
+    /// Use it only after [`Verdict::Valid`](super::Verdict::Valid). After compaction a replica may not know the leader
+    /// epoch of a removed record, and reports a truncation.
+    ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`]
     pub fn seek_after(

@@ -48,6 +48,21 @@ async fn assert_stops(copy: Instance, reason: &str) {
 }
 
 #[tokio::test]
+async fn a_reset_counts_even_if_the_tool_keeps_the_metadata() {
+    let shop = Shop::open(&[]).await;
+    round(&shop, 1).await;
+    let mut offsets = offsets(&shop).await;
+    offsets.retain(|key, _| key.topic == "orders");
+    offsets.values_mut().for_each(|it| it.offset = 0);
+    let call = AlterGroupOffsets { group: "shop".into(), offsets };
+    shop.customer.admin().alter_group_offsets(call).await.into_values().for_each(Result::unwrap);
+    let copy = shop.start("only");
+    shop.customer.expect(2).await;
+    assert_eq!(copy.metric("rewinds-total"), 0);
+    copy.close().await;
+}
+
+#[tokio::test]
 async fn a_deleted_internal_topic_stops_the_application_until_it_is_reset() {
     let shop = Shop::open(&[]).await;
     round(&shop, 1).await;

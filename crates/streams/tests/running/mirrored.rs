@@ -47,9 +47,11 @@ async fn an_application_rewinds_the_offsets_of_lost_records() {
         Customer { time_ms: old.customer.time_ms, ..Customer::new(broker.bootstrap()).await };
     for topic in ["orders", "counts", "shop-by-city-repartition", "shop-orders-per-city-changelog"]
     {
-        let ends = old.customer.offsets(topic, OffsetSpec::Latest).await;
-        assert!(ends.is_some(), "{topic}");
-        until(async || customer.offsets(topic, OffsetSpec::Latest).await == ends).await;
+        until(async || {
+            let copied = customer.offsets(topic, OffsetSpec::Latest).await;
+            copied.is_some() && copied == old.customer.offsets(topic, OffsetSpec::Latest).await
+        })
+        .await;
     }
     force_stop(&admin).await;
     let copy = old.start("only");

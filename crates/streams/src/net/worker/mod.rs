@@ -357,6 +357,14 @@ impl Worker {
             else {
                 return Err(error);
             };
+            // After compaction a replica may not know the epoch of the last record. It has lost nothing that was read.
+            if let ConsumerError::Truncated { offset, end, .. } = &**cause
+                && end >= offset
+            {
+                self.due_ms = 0;
+                drop(self.consumers.input.seek(partition, StartAt::Offset(*offset)));
+                return Ok(None);
+            }
             let start = match (self.application.offset_reset(&partition.topic), &**cause) {
                 (OffsetReset::None, _) => return Err(error),
                 (_, ConsumerError::Truncated { end, .. }) => StartAt::Offset(*end),

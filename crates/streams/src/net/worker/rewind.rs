@@ -3,8 +3,8 @@
 
 use super::running::Source;
 use crate::net::StreamsError;
-use headwater_client::Client;
-use headwater_consumer::{Isolation, Verdict};
+use headwater_client::{AdminClient, Client, Disposition};
+use headwater_consumer::{Checkpoint, Isolation, Verdict};
 
 /// Compares the last record of each source with its log.
 pub(super) async fn check(client: &Client, sources: &mut [Source]) -> Result<(), StreamsError> {
@@ -14,12 +14,21 @@ pub(super) async fn check(client: &Client, sources: &mut [Source]) -> Result<(),
         else {
             continue;
         };
+        let topic = source.partition.topic.to_string();
+        // Only a mirror and a restore lower an offset. Any other change is a reset by a tool that keeps the metadata.
+        if committed > own || (committed < own && !is_inherited(client, topic, &record).await?) {
+            source.metadata.record = None;
+            if committed < own {
+                source.metadata.processed.truncate(committed);
+            }
+            continue;
+        }
         let divergence = record.divergence_before(client, &source.partition, own).await?;
-        if divergence.is_none() && committed == own {
+        if divergence.is_none() && committed == own && source.identity == Some(record.identity()) {
             continue;
         }
         let verdict = record.verify(client, &source.partition, Isolation::ReadUncommitted).await?;
-        if matches!(verdict, Verdict::OtherCluster | Verdict::OtherTopic) || committed > own {
+        if matches!(verdict, Verdict::OtherCluster | Verdict::OtherTopic) {
             source.metadata.record = None;
             if committed < own {
                 source.metadata.processed.truncate(committed);
@@ -45,4 +54,13 @@ pub(super) async fn check(client: &Client, sources: &mut [Source]) -> Result<(),
         }
     }
     Ok(())
+}
+
+/// Whether the record was written before a cut-over, a failback or a restore made the topic writable in this cluster.
+async fn is_inherited(client: &Client, topic: String, record: &Checkpoint) -> Result<bool, StreamsError> {
+    let origins = match AdminClient::on(client.clone()).mirror_origins(&[topic]).await {
+        Err(error) if error.disposition() == Disposition::Fatal => return Ok(false),
+        origins => origins?,
+    };
+    Ok(record.leader_epoch().is_some_and(|epoch| origins.values().any(|it| it.is_inherited(epoch))))
 }
