@@ -75,6 +75,10 @@ impl Bucket {
         clients::broker(cluster_id, &self.settings())
     }
 
+    pub fn broker_with(&self, cluster_id: &str, more: &[(&str, &str)]) -> TestBroker {
+        clients::broker(cluster_id, &[&self.settings()[..], more].concat())
+    }
+
     pub fn url(&self) -> &str {
         &self.url
     }

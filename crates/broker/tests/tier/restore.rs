@@ -3,6 +3,7 @@
 use crate::bucket::Bucket;
 use crate::clients::{Side, same};
 use crate::support::{TOPIC, start, until};
+use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_client::admin::{
     AlterGroupOffsets, CommittedOffset, DeleteGroups, ListGroupOffsets, PartitionKey,
 };
@@ -150,4 +151,42 @@ async fn a_restore_refuses_a_used_schema_id_and_a_damaged_backup() {
     plan.execute(&side.admin, true, None).await.unwrap();
     assert_eq!(side.records_of(SCHEMAS).await.len(), 1);
     assert!(!side.records_of(TOPIC).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_user_who_may_only_create_the_tiered_topics_gets_those_and_warnings() {
+    let (bucket, first, side) = start(&[]).await;
+    side.fill(0..40).await;
+    side.create_compacted(SCHEMAS).await;
+    side.register("a", 1).await;
+    side.commit_with_note("readers", 5).await;
+    until_saved(&bucket, &["SCHEMA", "readers"]).await;
+    drop(first);
+
+    let secured = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let second = bucket.broker_with("second", &secured);
+    let side = Side::new(second.bootstrap(), Vec::new());
+    let acls =
+        [(ResourceType::Topic, SCHEMAS), (ResourceType::Group, "readers")].map(|(kind, name)| {
+            Acl::allow("User:other", Operation::All, Resource::literal(kind, name)).unwrap()
+        });
+    assert!(side.admin.create_acls(acls.into()).await.iter().all(Result::is_ok));
+    let restore = async || {
+        let plan = tier::plan_restore(&side.admin, &[]).await.unwrap();
+        let denied = plan.execute_with_warnings(&side.admin, true, None).await.unwrap();
+        [plan.backup.warnings, denied].concat().concat()
+    };
+    let warnings = restore().await;
+    for part in ["the schemas are not restored", "committed offsets are not restored"] {
+        assert!(warnings.contains(part), "{warnings}");
+    }
+    assert!(!side.records_of(TOPIC).await.is_empty());
+
+    assert!(side.admin.delete_acls(vec![AclFilter::default()]).await.iter().all(Result::is_ok));
+    assert_eq!(restore().await, "");
+    assert_eq!(side.offset_with_note("readers").await, Some((5, "note".into())));
+    assert_eq!(side.records_of(SCHEMAS).await.len(), 2);
 }

@@ -81,7 +81,10 @@ impl Inherited {
 }
 
 /// The ids of the lost clusters that these topics were restored from. An empty list stands for all topics.
-async fn restored_from(admin: &AdminClient, mut topics: Vec<String>) -> Result<Vec<String>, AdminError> {
+async fn restored_from(
+    admin: &AdminClient,
+    mut topics: Vec<String>,
+) -> Result<Vec<String>, AdminError> {
     if topics.is_empty() {
         topics.extend(admin.list_topics().await?.into_iter().map(|it| it.name));
     }

@@ -16,6 +16,11 @@ use headwater_types::{BrokerId, ErrorCode, Uuid};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
+/// The parts that need their own permissions, as a warning names them.
+const SCHEMAS: &str = "the schemas";
+const OFFSETS: &str = "committed offsets";
+const EMPTY_TOPICS: &str = "topics without records in the store";
+
 /// The schemas, offsets and empty topics of a [`RestorePlan`].
 #[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
@@ -32,7 +37,7 @@ pub struct BackupPlan {
     pub offsets_interval_ms: Option<u64>,
     /// The topics that have no records in the store. They are created empty, with their settings and a new id.
     pub empty_topics: Vec<String>,
-    /// The things that the store lacks.
+    /// The things that the store lacks, or that the caller may not restore.
     pub warnings: Vec<String>,
     /// The reasons why something in the store cannot be restored. See [`RestorePlan::accept_problems`].
     pub problems: Vec<String>,
@@ -115,8 +120,15 @@ impl BackupPlan {
             }
             this.empty_topics.extend(count.is_none().then(|| topic.name.clone()));
         }
-        this.plan_schemas(admin, &counts).await?;
-        this.plan_offsets(admin).await?;
+        let mut denied = Vec::new();
+        warn_if_denied(this.plan_schemas(admin, &counts).await, SCHEMAS, &mut denied)?;
+        let outcome = this.plan_offsets(admin).await;
+        if outcome.is_err() {
+            this.saved.groups.clear();
+        }
+        warn_if_denied(outcome, OFFSETS, &mut denied)?;
+        this.saved.is_whole &= denied.is_empty();
+        this.warnings.extend(denied);
         Ok(this)
     }
 
@@ -216,14 +228,23 @@ impl BackupPlan {
         &self,
         admin: &AdminClient,
         factor: Option<i16>,
+        denied: &mut Vec<String>,
     ) -> Result<(), Error> {
         for RegistryPlan { topic, .. } in &self.registries {
+            let Some(saved) = self.saved.schemas.get(topic) else { continue };
             let mut new = self.saved.new_topic(topic, factor);
             new.configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "compact".to_owned());
-            create(admin, [(topic.clone(), new)].into()).await?;
-            if let Some(saved) = self.saved.schemas.get(topic) {
-                schemas::restore(admin, topic, saved).await?;
-            }
+            // A caller who may write an existing topic need not be allowed to create it.
+            let is_listed = admin.list_topics().await?.iter().any(|it| it.name == *topic);
+            let created = match is_listed {
+                true => Ok(()),
+                false => create(admin, [(topic.clone(), new)].into()).await,
+            };
+            let outcome = match created {
+                Ok(()) => schemas::restore(admin, topic, saved).await,
+                failed => failed,
+            };
+            warn_if_denied(outcome, SCHEMAS, denied)?;
         }
         Ok(())
     }
@@ -234,6 +255,7 @@ impl BackupPlan {
         admin: &AdminClient,
         broker: BrokerId,
         factor: Option<i16>,
+        denied: &mut Vec<String>,
     ) -> Result<(), Error> {
         let Saved { ids, groups, names, is_whole, .. } = &self.saved;
         let topics = self
@@ -242,9 +264,10 @@ impl BackupPlan {
             .map(|it| (it.clone(), self.saved.new_topic(it, factor)))
             .collect();
         // A topic that this cluster rejects must not cost the groups their offsets in the others.
-        let created = create(admin, topics).await;
-        created.and(offsets::restore(admin, groups, names).await)?;
-        if !is_whole || !self.problems.is_empty() {
+        let created = warn_if_denied(create(admin, topics).await, EMPTY_TOPICS, denied);
+        let committed = offsets::restore(admin, broker, groups, names).await;
+        created.and(warn_if_denied(committed, OFFSETS, denied))?;
+        if !is_whole || !self.problems.is_empty() || !denied.is_empty() {
             return Ok(());
         }
         for id in ids {
@@ -286,7 +309,7 @@ impl Saved {
                         registry = name;
                     }
                     Entry::Record(record) => {
-                        self.schemas.entry(registry.clone()).or_default().add(record)
+                        self.schemas.entry(registry.clone()).or_default().add(record);
                     }
                 }
             }
@@ -306,6 +329,23 @@ impl Saved {
             ..NewTopic::default()
         }
     }
+}
+
+/// Release 0.1.2 needed only CREATE on the tiered topics, so a caller without further permissions still gets those.
+fn warn_if_denied(
+    outcome: Result<(), Error>,
+    part: &str,
+    denied: &mut Vec<String>,
+) -> Result<(), Error> {
+    use ErrorCode::{GroupAuthorizationFailed, TopicAuthorizationFailed};
+    let Err(Error::Admin(error)) = &outcome else { return outcome };
+    if !matches!(error.error_code(), Some(GroupAuthorizationFailed | TopicAuthorizationFailed)) {
+        return outcome;
+    }
+    denied.push(format!(
+        "{part} are not restored: {error}. Repeat the command as a user with that permission, before clients start"
+    ));
+    Ok(())
 }
 
 fn content(fields: &TaggedFields) -> &[u8] {

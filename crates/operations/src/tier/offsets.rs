@@ -7,8 +7,12 @@ use headwater_client::core::AdminError;
 use headwater_client::core::admin::{
     AlterGroupOffsets, CommittedOffset, ListGroupOffsets, PartitionKey,
 };
+use headwater_protocol::extension::mirror::action;
+use headwater_protocol::extension::tier::RESTORE_ORIGIN;
+use headwater_protocol::messages::mirror::MirrorRequest;
+use headwater_protocol::wire::Str;
 use headwater_tier::internal::SavedOffset;
-use headwater_types::{ErrorCode, LeaderEpoch};
+use headwater_types::{BrokerId, ErrorCode, LeaderEpoch};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One request asks for the offsets of so many groups.
@@ -94,6 +98,7 @@ pub(super) async fn active(admin: &AdminClient, groups: &Groups) -> Result<Vec<S
 /// Commits the offsets. It goes on after a group that fails, and returns the first error.
 pub(super) async fn restore(
     admin: &AdminClient,
+    broker: BrokerId,
     groups: &Groups,
     names: &Names,
 ) -> Result<(), Error> {
@@ -101,7 +106,7 @@ pub(super) async fn restore(
     let mut groups = groups.clone();
     retain_missing(admin, &mut groups, names).await?;
     let keys = groups.values().flat_map(|it| it.keys()).filter_map(|at| key(names, at)).collect();
-    let ends = restored_ends(admin, keys).await?;
+    let ends = restored_ends(admin, broker, keys).await?;
     let mut outcome = Ok(());
     for (Group { name, is_share }, offsets) in groups {
         let offsets = BTreeMap::from_iter(offsets.into_iter().filter_map(|(at, committed)| {
@@ -129,16 +134,23 @@ pub(super) async fn restore(
 /// The ends that the partitions of restored topics had before this cluster wrote to them.
 async fn restored_ends(
     admin: &AdminClient,
+    broker: BrokerId,
     keys: BTreeSet<PartitionKey>,
 ) -> Result<BTreeMap<PartitionKey, i64>, Error> {
-    let topics = BTreeSet::from_iter(keys.iter().map(|it| it.topic.clone()));
+    let topics = BTreeSet::from_iter(keys.iter().map(|it| it.topic.as_str()));
     if topics.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let origins = admin.mirror_origins(&Vec::from_iter(topics)).await?;
+    // Only the broker that has restored the topics is sure to know them already.
+    let topics = topics.into_iter().map(Str::from).collect();
+    let request = MirrorRequest { action: action::DESCRIBE_TOPICS, topics, ..Default::default() };
+    let origins = admin.mirror(Some(broker), request).await?.mirrors;
+    let restored =
+        origins.iter().filter(|it| &*it.name == RESTORE_ORIGIN).flat_map(|it| &it.topics);
+    let first_epochs = BTreeMap::from_iter(restored.map(|it| (&*it.name, it.stop_epoch)));
     let epochs = BTreeMap::from_iter(keys.into_iter().filter_map(|key| {
-        let origin = origins.get(&key.topic).filter(|it| it.is_restored())?;
-        Some((key, origin.stop_epoch.0.saturating_sub(1)))
+        let epoch = first_epochs.get(key.topic.as_str())?.saturating_sub(1);
+        Some((key, epoch))
     }));
     let mut ends = BTreeMap::new();
     for (key, end) in admin.epoch_ends(epochs).await {

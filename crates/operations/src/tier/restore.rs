@@ -181,7 +181,8 @@ impl RestorePlan {
     /// Restores the schemas, creates the planned topics, waits until each partition answers, and then commits the
     /// offsets. It is safe to repeat. It leaves out the topics with a [`StoredTopic::problem`].
     ///
-    /// It needs CREATE on each topic, READ and WRITE on the registry's topic, and READ on the groups and their topics.
+    /// It needs CREATE on each tiered topic. It leaves out the other parts if the caller lacks their permissions: use
+    /// [`RestorePlan::execute_with_warnings`] to learn of that.
     ///
     /// `takes_over` makes this cluster the owner of the whole store, so the old cluster must be gone. Without a
     /// `replication_factor` the cluster's default counts.
@@ -195,6 +196,20 @@ impl RestorePlan {
         takes_over: bool,
         replication_factor: Option<i16>,
     ) -> Result<(), Error> {
+        self.execute_with_warnings(admin, takes_over, replication_factor).await.map(drop)
+    }
+
+    /// As [`RestorePlan::execute`], and returns a warning for each part that the caller may not restore. The schemas need
+    /// READ and WRITE on the registry's topic, the offsets READ on the groups and their topics, and each new topic CREATE.
+    ///
+    /// # Errors
+    /// As [`RestorePlan::execute`].
+    pub async fn execute_with_warnings(
+        &self,
+        admin: &AdminClient,
+        takes_over: bool,
+        replication_factor: Option<i16>,
+    ) -> Result<Vec<String>, Error> {
         let is_planned = self.topics.iter().any(|topic| topic.status == Status::Planned);
         if is_planned && self.needs_take_over && !takes_over {
             return Err(Error::ForeignStore(self.store_cluster_id.clone()));
@@ -202,7 +217,8 @@ impl RestorePlan {
         if !self.backup.problems.is_empty() && !self.accepts_problems {
             return Err(Error::IncompleteRestore(self.backup.problems.clone()));
         }
-        self.backup.restore_schemas(admin, replication_factor).await?;
+        let mut denied = Vec::new();
+        self.backup.restore_schemas(admin, replication_factor, &mut denied).await?;
         // Only the first request takes over, and only as planned. A cluster that becomes the owner later keeps the store.
         let mut takes_over = self.needs_take_over;
         let mut waiting = BTreeMap::new();
@@ -236,7 +252,8 @@ impl RestorePlan {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         }
-        self.backup.restore_rest(admin, self.broker, replication_factor).await
+        self.backup.restore_rest(admin, self.broker, replication_factor, &mut denied).await?;
+        Ok(denied)
     }
 }
 

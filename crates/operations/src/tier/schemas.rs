@@ -5,7 +5,7 @@
 
 use crate::Error;
 use headwater_client::AdminClient;
-use headwater_client::core::{Answers, Destination, Operation, Refusal, Subject};
+use headwater_client::core::{AdminError, Answers, Destination, Operation, Refusal, Subject};
 use headwater_consumer::{Consumer, ConsumerError, Isolation, Settings, StartAt};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::produce::{
@@ -69,9 +69,11 @@ impl SchemaLog {
             }
             Ok::<_, ConsumerError>(log)
         };
-        let unreadable =
-            |error| Error::NotRestored(format!("topic {topic} cannot be read: {error}"));
-        reading.await.map_err(unreadable)
+        reading.await.map_err(|error| match error {
+            ConsumerError::Call(error) => error.into(),
+            ConsumerError::Refused(refusal) => AdminError::from(refusal).into(),
+            error => Error::NotRestored(format!("topic {topic} cannot be read: {error}")),
+        })
     }
 
     pub fn add(&mut self, record: SavedRecord) {

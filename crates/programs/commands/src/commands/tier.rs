@@ -213,7 +213,9 @@ impl Restore {
             plan.accept_problems();
         }
         if self.execute {
-            plan.execute(admin, self.take_over, self.replication_factor).await?;
+            let warnings =
+                plan.execute_with_warnings(admin, self.take_over, self.replication_factor).await?;
+            plan.backup.warnings.extend(warnings);
             plan.needs_take_over &= !is_planned;
             for topic in plan.topics.iter_mut().filter(|topic| topic.status == Status::Planned) {
                 topic.status = Status::Done;

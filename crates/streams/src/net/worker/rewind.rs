@@ -57,7 +57,11 @@ pub(super) async fn check(client: &Client, sources: &mut [Source]) -> Result<(),
 }
 
 /// Whether the record was written before a cut-over, a failback or a restore made the topic writable in this cluster.
-async fn is_inherited(client: &Client, topic: String, record: &Checkpoint) -> Result<bool, StreamsError> {
+async fn is_inherited(
+    client: &Client,
+    topic: String,
+    record: &Checkpoint,
+) -> Result<bool, StreamsError> {
     let origins = match AdminClient::on(client.clone()).mirror_origins(&[topic]).await {
         Err(error) if error.disposition() == Disposition::Fatal => return Ok(false),
         origins => origins?,
