@@ -114,6 +114,8 @@ impl Operator {
         self.ensure_backup().await?;
         // Until the original writes to the bucket again, nothing tells the copy from the original.
         if with_bucket(self.active.index, |bucket| bucket.has_grown) {
+            // A fault could hold up the copy's first look at the store.
+            context::calm(SETTLING_TIME / 2);
             act(Action::StartCopy(self.active.index)).await;
             pause(SETTLING_TIME).await;
             act(Action::StopCopy).await;

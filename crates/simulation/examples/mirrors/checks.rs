@@ -13,6 +13,7 @@ const SKIPS_NOTHING: &str = "no group offset skips a record";
 const SAVES_TAIL: &str = "a failback saves the records that it cuts off";
 
 const DIVERGED_PREFIX: &str = "__diverged.";
+const ABORT: Entry = Entry::Marker(0);
 
 /// The time in which faults end, and the clusters elect new leaders.
 pub const SETTLING_TIME: Micros = 12 * SECOND;
@@ -45,7 +46,9 @@ pub async fn check_site(site: Site, history: &SharedHistory, ledger: &Ledger) ->
             let start = history.starts.get(&(group, key.clone())).copied().unwrap_or(0);
             let is_skipped = |(offset, entry): &(&i64, &Entry)| match entry {
                 Entry::Record { value: Some(value), .. } => {
-                    **offset >= start && !history.processed.contains(&(group, *value))
+                    **offset >= start
+                        && !history.processed.contains(&(group, *value))
+                        && !history.diverged.contains(value)
                 }
                 Entry::Record { .. } | Entry::Marker(_) => false,
             };
@@ -119,16 +122,21 @@ fn table_of(log: &Log) -> BTreeMap<u8, (i64, u64)> {
 }
 
 /// Checks that the target has the source's topics, records and group offsets, except in the topics that `is_exempt`.
-/// No application may run.
+/// No application may run. With `may_abort`, the target may have aborted transactions that are open at the source.
 pub async fn check_equal(
     rule: &'static str,
     source: Site,
     target: Site,
+    may_abort: bool,
     is_exempt: impl Fn(&str) -> bool,
 ) -> Checked {
-    let (originals, copies) = (source.read_all().await?, target.read_all().await?);
+    let (originals, mut copies) = (source.read_all().await?, target.read_all().await?);
     for (key, original) in originals.iter().filter(|(key, _)| !is_exempt(&key.topic)) {
-        let copy = copies.get(key).ok_or_else(|| violation(rule, format!("{key} has no copy")))?;
+        let copy = copies.get_mut(key).ok_or_else(|| violation(rule, format!("{key} has no copy")))?;
+        while may_abort && copy.end > original.end && copy.entries.get(&(copy.end - 1)) == Some(&ABORT) {
+            copy.end -= 1;
+            copy.entries.remove(&copy.end);
+        }
         if let Some(difference) = difference(key, original, copy) {
             let (theirs, ours) = (original.start..original.end, copy.start..copy.end);
             let text = format!("{key} has {theirs:?}, and its copy {ours:?}: {difference}");

@@ -8,9 +8,10 @@ use headwater_client::admin::PartitionKey;
 use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_node::Outbox;
 use headwater_simulation::agenda::{MS, Micros};
+use headwater_simulation::network::MachineId;
 use headwater_simulation::oracle::Violation;
 use headwater_simulation::random::Random;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -59,6 +60,9 @@ pub enum Action {
 pub struct Context {
     pub now: Micros,
     pub calls: VecDeque<Call>,
+    /// The operator's choices. They have their own stream, so a seed keeps its scenario when the product's timing changes.
+    pub choices: Random,
+    /// The stream of the applications, the jobs and the store.
     pub random: Random,
     pub buckets: [Bucket; SITES],
     /// The highest offset of any DeleteRecords request, by partition.
@@ -73,6 +77,7 @@ thread_local! {
     static CONTEXT: RefCell<Context> = RefCell::new(Context {
         now: 0,
         calls: VecDeque::new(),
+        choices: Random::new(0),
         random: Random::new(0),
         buckets: Default::default(),
         deleted_before: BTreeMap::new(),
@@ -80,6 +85,20 @@ thread_local! {
         violations: Vec::new(),
         counts: BTreeMap::new(),
     });
+    static MACHINE: Cell<Option<MachineId>> = const { Cell::new(None) };
+}
+
+/// Runs `work`, and attributes its log lines to `machine`. A span for each step would take much of a run's time.
+pub fn on_machine<T>(machine: Option<MachineId>, work: impl FnOnce() -> T) -> T {
+    let outer = MACHINE.replace(machine);
+    let result = work();
+    MACHINE.set(outer);
+    result
+}
+
+/// The machine whose code is running.
+pub fn machine() -> Option<MachineId> {
+    MACHINE.get()
 }
 
 /// Gives `work` the context. It must call no product code.
@@ -128,18 +147,23 @@ pub fn calm(time: Micros) {
     with(|context| context.calm_until = context.calm_until.max(context.now.saturating_add(time)));
 }
 
-/// A random number below `end`.
+/// Draws from the stream of the applications, the jobs and the store.
+pub fn draw<T>(work: impl FnOnce(&mut Random) -> T) -> T {
+    with(|context| work(&mut context.random))
+}
+
+/// The operator's choice of a number below `end`.
 pub fn below(end: u64) -> u64 {
-    with(|context| context.random.below(end))
+    with(|context| context.choices.below(end))
 }
 
 pub fn chance(per_mille: u64) -> bool {
     below(1_000) < per_mille
 }
 
-/// A random element.
+/// The operator's choice of an element.
 pub fn pick<T: Copy>(all: &[T]) -> Option<T> {
-    with(|context| context.random.pick(all).copied())
+    with(|context| context.choices.pick(all).copied())
 }
 
 pub async fn pause(time: Micros) {

@@ -6,15 +6,19 @@ use headwater_client::{AdminClient, Security};
 use headwater_metadata::internal::OpenCommand;
 use headwater_mirror::internal as mirror;
 use headwater_node::{Node, Now, Outbox};
-use headwater_simulation::agenda::{MS, Micros};
+use headwater_simulation::agenda::{MS, Micros, SECOND};
 use headwater_simulation::machine::Clock;
 use headwater_simulation::network::MachineId;
+use headwater_simulation::random::Random;
 use headwater_tiering::internal as tiering;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+
+/// A job's longest wait for the controller. It is shorter than a broker's, because it holds up all jobs that began earlier.
+const WAIT_MAX: Micros = 4 * SECOND;
 
 /// One process of a broker, from its start to its end.
 #[derive(Clone)]
@@ -89,7 +93,7 @@ impl tiering::Runtime for Life {
     }
 
     fn seed(&self) -> u64 {
-        context::with(|context| context.random.draw())
+        context::draw(Random::draw)
     }
 
     fn has_threads(&self) -> bool {
@@ -97,7 +101,8 @@ impl tiering::Runtime for Life {
     }
 
     fn spawn(&self, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
-        context::call(Call::Run(context::below(2 * MS), work));
+        let (machine, delay) = (self.machine, context::draw(|random| random.below(2 * MS)));
+        context::call(Call::Run(delay, Box::new(move || context::on_machine(Some(machine), work))));
         Ok(())
     }
 
@@ -106,7 +111,7 @@ impl tiering::Runtime for Life {
     }
 
     fn wait(&self, timeout: Duration, poll: &mut dyn FnMut(Duration) -> bool) {
-        world::run_for(micros(timeout), || self.has_ended() || poll(Duration::ZERO));
+        world::run_for(micros(timeout).min(WAIT_MAX), || self.has_ended() || poll(Duration::ZERO));
     }
 }
 

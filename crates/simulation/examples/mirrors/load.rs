@@ -1,6 +1,6 @@
 //! The applications: a producer, a transactional producer and two groups. They record what the cluster has promised.
 
-use crate::context::{self, chance, pause, pick};
+use crate::context::{self, pause};
 use crate::site::{self, Attempt, Entries, Entry, Site, all_ok};
 use crate::topics::{CONSUMED, LASTING, PARTITIONS, TABLE};
 use headwater_client::AdminClient;
@@ -30,6 +30,8 @@ pub struct History {
     pub ledger: Ledger,
     /// The values that each group has processed, at any site.
     pub processed: BTreeSet<(&'static str, u64)>,
+    /// The values in a diverged tail that a forced stop has kept. The groups had the source's offsets, and may skip them.
+    pub diverged: BTreeSet<u64>,
     /// The highest log start that each group has found, and so jumped to.
     pub starts: BTreeMap<(&'static str, PartitionKey), i64>,
     /// Whether a request has failed since the applications started, so that it may still take effect.
@@ -93,7 +95,7 @@ impl Application {
 
     async fn continues_after(&self, pause_max: Micros) -> bool {
         if !self.is_stopping.get() {
-            pause(context::below(pause_max)).await;
+            pause(below(pause_max)).await;
         }
         !self.is_stopping.get()
     }
@@ -156,8 +158,20 @@ impl Application {
     }
 }
 
+fn below(end: u64) -> u64 {
+    context::draw(|random| random.below(end))
+}
+
+fn chance(per_mille: u64) -> bool {
+    context::draw(|random| random.per_mille(per_mille))
+}
+
+fn pick<T: Copy>(all: &[T]) -> Option<T> {
+    context::draw(|random| random.pick(all).copied())
+}
+
 fn any_partition(topic: &str) -> PartitionKey {
-    let index = context::below(PARTITIONS.unsigned_abs().into());
+    let index = below(PARTITIONS.unsigned_abs().into());
     PartitionKey::new(topic, i32::try_from(index).unwrap_or(0))
 }
 
@@ -188,8 +202,8 @@ async fn write(
     let mut sent = Vec::new();
     for &topic in topics {
         let partition = any_partition(topic);
-        for _ in 0..=context::below(4) {
-            let key = u8::try_from(context::below(KEYS))?;
+        for _ in 0..=below(4) {
+            let key = u8::try_from(below(KEYS))?;
             let value = (topic != TABLE || key < FIRST_DELETED_KEY || chance(600)).then(|| {
                 let last = &mut history.borrow_mut().last_value;
                 *last += 1;

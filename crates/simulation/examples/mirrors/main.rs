@@ -20,6 +20,7 @@ mod topics;
 mod world;
 
 use headwater_simulation::Trace;
+use headwater_simulation::network::MachineId;
 use plan::Plan;
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -96,8 +97,10 @@ fn options() -> Result<Options, Box<dyn Error>> {
 
 fn run(options: &Options) -> Result<ExitCode, Box<dyn Error>> {
     if options.trace {
-        let time: fn(&mut Writer<'_>) -> fmt::Result =
-            |writer| write!(writer, "{:9.3}", seconds(context::now()));
+        let time: fn(&mut Writer<'_>) -> fmt::Result = |writer| {
+            let host = context::machine().map(MachineId::host).unwrap_or_default();
+            write!(writer, "{:9.3} {host:9}", seconds(context::now()))
+        };
         let lines = tracing_subscriber::fmt().with_timer(time).with_target(false);
         lines.with_max_level(tracing::Level::DEBUG).with_writer(std::io::stderr).init();
     }

@@ -9,16 +9,19 @@ use crate::store::with_bucket;
 use crate::topics::{self, AGING, CONSUMED, LASTING, PASSING, PLAIN, TIERED};
 use headwater_operations::Error;
 use headwater_operations::mirror::{
-    self, Finding, MirrorReport, State, StopOptions, StopReport, VerifyOptions,
+    self, Finding, MirrorReport, State, StopOptions, StopReport, VerifyOptions, VerifyReport,
 };
 use headwater_protocol::extension::mirror::finding;
-use headwater_simulation::agenda::SECOND;
+use headwater_simulation::agenda::{MS, SECOND};
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The name of each site's mirror.
 const NAME: &str = "other";
+
+/// The time after which the operator calls a cut-over off.
+const STOP_TIMEOUT: Duration = Duration::from_secs(7);
 
 const CUTOVER_IS_EQUAL: &str = "after a cut-over the target equals the source";
 const VERIFY_IS_TRUE: &str = "a verified copy equals its source";
@@ -35,7 +38,7 @@ async fn stop(
 ) -> Checked<Result<StopReport, Error>> {
     let mut options = StopOptions::default();
     (options.topics, options.is_forced) = (topics.to_vec(), is_forced);
-    options.timeout = Some(Duration::from_secs(12));
+    options.timeout = Some(STOP_TIMEOUT);
     let stop = async || {
         let admin = site.admin();
         mirror::plan_stop(&admin, NAME, options.clone()).await?.execute(&admin, |_| {}).await
@@ -50,6 +53,14 @@ async fn force(site: Site, topics: &[String]) -> Checked<bool> {
         outcome => Ok(outcome),
     };
     Ok(retry("force a stop", attempt).await??.is_ok())
+}
+
+async fn verify(site: Site, is_deep: bool) -> Result<VerifyReport, Error> {
+    let mut options = VerifyOptions::default();
+    (options.is_deep, options.wait) = (is_deep, Some(Duration::from_secs(3)));
+    let outcome = mirror::verify(&site.admin(), NAME, options, |_, _| {}).await;
+    tracing::info!("OPERATOR verifies: {outcome:?}");
+    outcome
 }
 
 fn blockers(findings: &[Finding]) -> Vec<String> {
@@ -106,10 +117,7 @@ impl Operator {
             return Ok(());
         }
         self.stop_load().await;
-        let mut options = VerifyOptions::default();
-        (options.is_deep, options.wait) = (chance(500), Some(Duration::from_secs(4)));
-        let outcome = mirror::verify(&self.standby.admin(), NAME, options, |_, _| {}).await;
-        tracing::info!("OPERATOR verifies: {outcome:?}");
+        let outcome = verify(self.standby, chance(500) || self.was_restored).await;
         if outcome.is_ok_and(|report| report.is_equal) {
             // The mirror goes on, so a repeated check could miss a false success.
             if self.compare(VERIFY_IS_TRUE).await.is_err() {
@@ -122,16 +130,22 @@ impl Operator {
     }
 
     async fn compare(&self, rule: &'static str) -> Checked {
-        check_equal(rule, self.active, self.standby, |topic| self.accepted.contains(topic)).await
+        let is_exempt = |topic: &str| self.accepted.contains(topic);
+        check_equal(rule, self.active, self.standby, self.may_abort, is_exempt).await
     }
 
-    /// Accepts differences, except in the topics that groups read.
+    /// Accepts differences, except in the topics that groups read, and the transactions that hang after a restore.
     pub async fn accept(&mut self) -> Checked {
-        for Finding { id, subject, .. } in std::mem::take(&mut self.blockers) {
-            let is_known = topics::is_known(&subject) && !CONSUMED.contains(&&*subject);
-            let Some(id) = id.filter(|_| is_known) else { continue };
+        for Finding { id, kind, subject, .. } in std::mem::take(&mut self.blockers) {
+            let Some(id) = id else { continue };
+            if kind == finding::OPEN_TRANSACTION && self.was_restored {
+                self.may_abort = true;
+            } else if topics::is_known(&subject) && !CONSUMED.contains(&&*subject) {
+                self.accepted.insert(subject);
+            } else {
+                continue;
+            }
             let ids = [id];
-            self.accepted.insert(subject);
             drop(
                 definite("accept", async || {
                     mirror::accept(&self.standby.admin(), NAME, &ids).await
@@ -240,7 +254,13 @@ impl Operator {
         }
         if has_failure {
             self.recover().await?;
-            pause(2 * SECOND).await;
+        }
+        for _ in 0..20 {
+            pause(500 * MS).await;
+            let topics = self.describe().await?.map(|report| report.topics).unwrap_or_default();
+            if topics.iter().all(|topic| topic.state != State::Recovering) {
+                break;
+            }
         }
         Ok(())
     }
@@ -249,6 +269,17 @@ impl Operator {
     async fn try_stop(&mut self) -> Checked<Cutover> {
         if self.is_mirror_stopped {
             return Ok(Err(vec!["the mirror has stopped before".to_owned()]));
+        }
+        // The manual demands a deep comparison once a site has started from a backup.
+        if self.was_restored {
+            match verify(self.standby, true).await {
+                Ok(report) if report.is_equal => {}
+                Ok(report) => {
+                    self.blockers = report.findings;
+                    return Ok(Err(blockers(&self.blockers)));
+                }
+                Err(error) => return Ok(Err(vec![error.to_string()])),
+            }
         }
         let blockers = match stop(self.standby, &[], false).await? {
             Ok(report) if report.is_complete => return Ok(Ok(())),
@@ -311,6 +342,9 @@ impl Operator {
         if self.is_mirror_stopped {
             return Ok(());
         }
+        if self.may_diverge {
+            self.note_diverged().await?;
+        }
         if chance(700) {
             act(Action::Separate(5 * SECOND)).await;
             pause(below(4 * SECOND)).await;
@@ -333,6 +367,24 @@ impl Operator {
         Ok(())
     }
 
+    /// Notes the standby's records that the active site lacks, because a forced stop keeps them.
+    async fn note_diverged(&self) -> Checked {
+        let is_consumed = |topic: &str| CONSUMED.contains(&topic);
+        let copies = self.standby.read_topics(is_consumed).await?;
+        let originals = self.active.read_topics(is_consumed).await?;
+        let diverged = &mut self.history.borrow_mut().diverged;
+        for (key, copy) in copies {
+            for (offset, entry) in copy.entries {
+                if let Entry::Record { value: Some(value), .. } = entry
+                    && originals.get(&key).and_then(|log| log.entries.get(&offset)) != Some(&entry)
+                {
+                    diverged.insert(value);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Moves the applications to the standby.
     async fn switch(&mut self) -> Checked {
         std::mem::swap(&mut self.active, &mut self.standby);
@@ -340,6 +392,7 @@ impl Operator {
         (self.has_switched, self.backup) = (true, None);
         self.abandoned.clear();
         self.blockers.clear();
+        self.may_abort = false;
         let accepted = std::mem::take(&mut self.accepted);
         self.history.borrow_mut().ledger.retain(|key, _| !accepted.contains(&key.topic));
         self.adopt_records().await

@@ -12,7 +12,9 @@ use headwater_client::admin::{
 };
 use headwater_operations::Error;
 use headwater_operations::mirror::Finding;
+use headwater_protocol::extension::mirror::finding;
 use headwater_simulation::agenda::{MS, SECOND};
+use headwater_simulation::random::Random;
 use headwater_types::{EndOffset, ErrorCode};
 use std::collections::BTreeSet;
 
@@ -93,6 +95,8 @@ pub struct Operator {
     pub blockers: Vec<Finding>,
     /// The topics with a difference that the operator has accepted.
     pub accepted: BTreeSet<String>,
+    /// Whether the operator has accepted a transaction that hangs, so that the cut-over aborts it.
+    pub may_abort: bool,
 }
 
 pub async fn run([first, second]: [usize; SITES]) -> Checked {
@@ -109,13 +113,17 @@ pub async fn run([first, second]: [usize; SITES]) -> Checked {
         abandoned: Ledger::new(),
         blockers: Vec::new(),
         accepted: BTreeSet::new(),
+        may_abort: false,
     };
     operator.create_topics().await?;
     let chosen = COMMANDS.into_iter().filter(|_| chance(700));
     let commands: Vec<_> = chosen.flat_map(|(command, weight)| vec![command; weight]).collect();
     let first = chance(800).then_some(Command::Create);
     let drawn: Vec<_> = (0..6 + below(10)).filter_map(|_| pick(&commands)).collect();
+    let mut seeds = Random::new(below(u64::MAX));
     for command in first.into_iter().chain(drawn) {
+        // The number of choices in one step must not change those of the next.
+        context::with(|context| context.choices = Random::new(seeds.draw()));
         operator.start_load();
         pause(below(4 * SECOND)).await;
         tracing::info!("OPERATOR {command:?} with site {} active", operator.active.index);
@@ -309,10 +317,10 @@ impl Operator {
     async fn finish_with_cutover(&mut self) -> Checked {
         let mut blockers = Vec::new();
         for round in 0..6 {
-            if round >= 2 {
-                self.accept().await?;
-            }
-            if round == 3 && self.was_restored {
+            // The standby may have deleted records that the other site still has. Only a new copy repairs that.
+            let differs = self.blockers.iter().any(|it| it.is_blocker && it.kind == finding::DIFFERENCE);
+            self.accept().await?;
+            if round == 2 && (self.was_restored || (self.may_diverge && differs)) {
                 self.discard_copies().await?;
             }
             self.repair().await?;

@@ -19,6 +19,9 @@ use std::sync::Arc;
 const KEEPS_RECORDS: &str = "the bucket loses records only on purpose";
 const ONLY_CURRENT: &str = "an older copy of a cluster neither writes nor deletes in the bucket";
 
+/// The share of slow requests and responses. With many more, new jobs would keep the earlier ones from continuing.
+const SLOW_PER_MILLE: u64 = 3;
+
 /// The bucket of one site.
 #[derive(Default)]
 pub struct Bucket {
@@ -91,7 +94,8 @@ impl Client {
     ) -> Result<T, Error> {
         let Some(life) = &self.life else { return effect(self) };
         let wait = || {
-            let time = context::below(if context::chance(10) { 500 * MS } else { 4 * MS });
+            let is_slow = context::draw(|random| random.per_mille(SLOW_PER_MILLE));
+            let time = context::draw(|random| random.below(if is_slow { SECOND / 2 } else { MS }));
             world::run_for(time, || life.has_ended());
             if life.has_ended() { Err(unavailable()) } else { Ok(()) }
         };
@@ -101,15 +105,17 @@ impl Client {
         match fault.map(|(fault, _)| fault) {
             Some(StoreFault::Down) => {}
             Some(StoreFault::Full) if is_write => {}
-            Some(StoreFault::Flaky) if context::chance(300) => match context::below(3) {
-                0 => {}
-                1 => drop(effect(self)),
-                _ => {
-                    let client = self.clone();
-                    let late = Box::new(move || drop(effect(&client)));
-                    context::call(Call::Run(context::below(2 * SECOND), late));
+            Some(StoreFault::Flaky) if context::draw(|random| random.per_mille(300)) => {
+                match context::draw(|random| random.below(3)) {
+                    0 => {}
+                    1 => drop(effect(self)),
+                    _ => {
+                        let client = self.clone();
+                        let delay = context::draw(|random| random.below(2 * SECOND));
+                        context::call(Call::Run(delay, Box::new(move || drop(effect(&client)))));
+                    }
                 }
-            },
+            }
             _ => {
                 let result = effect(self);
                 return wait().and(result);
@@ -125,7 +131,9 @@ impl Client {
 
     /// Writes or deletes an object, and checks the change.
     fn change(&self, key: &str, bytes: Option<Bytes>) -> u64 {
-        let location = location_of(key);
+        // An upload of a segment changes no manifest.
+        let is_checked = |location: &RemoteLocation| bytes.is_none() || key == location.manifest_key();
+        let location = location_of(key).filter(is_checked);
         let direct = Self { site: self.site, life: None };
         let read = || location.as_ref().and_then(|location| load(&direct, location).ok());
         let (before, is_deletion) = (read(), bytes.is_none());
@@ -145,7 +153,9 @@ impl Client {
         });
         let checked = ensure(!is_old, ONLY_CURRENT, || format!("it {verb} {key}"));
         let checked = checked.and_then(|()| match (before, read()) {
-            (Some(before), Some(after)) if !is_deletion => self.check_write(&before, &after),
+            (before, Some(after)) if !is_deletion => {
+                self.check_write(before.as_ref().unwrap_or(&after), &after)
+            }
             (Some(before), _) => self.check_deletion(key, &before),
             (None, _) => Ok(()),
         });

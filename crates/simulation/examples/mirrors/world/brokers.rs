@@ -70,13 +70,13 @@ impl World {
     ) {
         let now = self.now();
         let Some(server) = self.servers.get_mut(&id) else { return };
-        let _span = tracing::info_span!("machine", id = id.0).entered();
-        let (effects, serial) = (step(&mut server.machine, now), server.serial);
+        let effects = context::on_machine(Some(id), || step(&mut server.machine, now));
+        let serial = server.serial;
         for (rule, what) in effects.broken {
             context::report(context::violation(rule, format!("{}: {what}", id.host())));
         }
         for event in effects.facts {
-            tracing::debug!("NOTE {event:?}");
+            tracing::debug!(machine = id.0, "NOTE {event:?}");
         }
         for (at, timer) in effects.alarms {
             self.queue.at(at, Event::Timer(id, serial, timer));
@@ -85,7 +85,7 @@ impl World {
             self.handle_output(id, output);
         }
         if let Some(ended) = effects.ended {
-            tracing::info!("ENDED by {:?}", ended.end);
+            tracing::info!(machine = id.0, "ENDED by {:?}", ended.end);
             if let Some(why) = ended.why {
                 context::report(context::violation("a broker goes on while its disk works", why));
             }
@@ -265,7 +265,7 @@ impl World {
         let now = self.now();
         let shell = self.servers.get_mut(&id).and_then(|server| server.shell.as_mut());
         if let Some(shell) = shell.filter(|shell| shell.tick_at == Some(now))
-            && let Some(pause) = shell.tier.tick()
+            && let Some(pause) = context::on_machine(Some(id), || shell.tier.tick())
         {
             shell.tick_at = Some(now + micros(pause));
             self.queue.after(micros(pause), Event::TierTick(id));

@@ -10,6 +10,7 @@ use headwater_log::MemoryDisk;
 use headwater_simulation::agenda::{MS, Micros, SECOND};
 use headwater_simulation::machine::End;
 use headwater_simulation::network::{MachineId, Party};
+use headwater_simulation::random::Random;
 
 /// The longest duration of a fault.
 const FAULT_TIME_MAX: Micros = 6 * SECOND;
@@ -49,28 +50,28 @@ const FAULTS: [Fault; 11] = [
 impl World {
     pub(super) fn inject_fault(&mut self) {
         let Some(interval) = self.plan.fault_interval else { return };
-        let (now, next) = (self.now(), self.random.below(2 * interval));
+        let mut random = Random::new(self.fault_seeds.draw());
+        let (now, next) = (self.now(), random.below(2 * interval));
         self.queue.after(next, Event::Fault);
         let running = self.servers.iter().filter(|(id, it)| !it.is_off && !is_copy(**id));
         let running: Vec<_> = running.map(|(id, server)| (*id, server.site)).collect();
-        let (Some(&(id, site)), Some(&fault)) =
-            (self.random.pick(&running), self.random.pick(&FAULTS))
+        let (Some(&(id, site)), Some(&fault)) = (random.pick(&running), random.pick(&FAULTS))
         else {
             return;
         };
         if context::with(|context| now < context.calm_until) {
             return;
         }
-        let time = self.random.between(100 * MS, FAULT_TIME_MAX);
+        let time = random.between(100 * MS, FAULT_TIME_MAX);
         tracing::info!("FAULT {fault:?} on {} for {} ms", id.host(), time / MS);
         *self.faults.entry(format!("{fault:?}")).or_default() += 1;
-        let power_cut = End::PowerCut { seed: self.random.draw() };
+        let power_cut = End::PowerCut { seed: random.draw() };
         let break_store = |fault| with_bucket(site, |it| it.fault = Some((fault, now + time)));
         match fault {
             Fault::Kill => self.step_machine(id, |it, now| it.end(End::Kill, time, now)),
             Fault::PowerCut => self.step_machine(id, |it, now| it.end(power_cut, time, now)),
             Fault::Crash => {
-                let operations = self.random.below(30);
+                let operations = random.below(30);
                 if let Some(server) = self.servers.get_mut(&id) {
                     server.machine.plan_crash(power_cut, operations, time);
                 }

@@ -25,7 +25,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 /// The maximum number of jobs that wait at the same time.
-const WAITING_JOBS_MAX: u32 = 8;
+const WAITING_JOBS_MAX: u32 = 32;
 /// A run fails if it takes longer in simulated time, or has more events.
 const TIME_MAX: Micros = 3_600 * SECOND;
 const EVENTS_MAX: u64 = 20_000_000;
@@ -72,6 +72,8 @@ struct World {
     proxies: BTreeMap<PipeId, Proxy>,
     empty_fetches_until: Micros,
     random: Random,
+    /// The seeds of the random faults.
+    fault_seeds: Random,
     trace: Trace,
     faults: BTreeMap<String, u64>,
     has_ended: bool,
@@ -81,7 +83,10 @@ struct World {
 pub fn run(plan: Plan, trace: Trace) -> Outcome {
     let seed = plan.seed;
     headwater_types::buggify::arm(seed);
-    context::with(|context| context.random = Random::named(seed, "context"));
+    context::with(|context| {
+        context.choices = Random::named(seed, "operator");
+        context.random = Random::named(seed, "context");
+    });
     let mut world = World {
         queue: EventQueue::default(),
         network: Network::new(plan.speed, Random::named(seed, "network")),
@@ -93,6 +98,7 @@ pub fn run(plan: Plan, trace: Trace) -> Outcome {
         proxies: BTreeMap::new(),
         empty_fetches_until: 0,
         random: Random::named(seed, "world"),
+        fault_seeds: Random::named(seed, "faults"),
         trace,
         faults: BTreeMap::new(),
         has_ended: false,

@@ -75,9 +75,7 @@ impl World {
         let program = self.programs.get_mut(&id).filter(|program| program.next_turn == now);
         let Some(program) = program else { return };
         let machine = program.machine;
-        let span = machine.map(|id| tracing::info_span!("machine", id = id.0).entered());
-        let exit = program.process.take_turn(now);
-        drop(span);
+        let exit = context::on_machine(machine, || program.process.take_turn(now));
         program.next_turn = now + TURN_INTERVAL;
         self.queue.at(program.next_turn, Event::Turn(id));
         let (system, broker) = (program.process.system.clone(), program.broker.clone());
