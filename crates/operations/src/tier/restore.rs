@@ -11,7 +11,8 @@ use headwater_types::{BrokerId, ErrorCode, Uuid};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// How long the new partitions may take to answer. Each broker has to notice the take-over first.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);

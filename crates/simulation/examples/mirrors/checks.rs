@@ -132,8 +132,12 @@ pub async fn check_equal(
 ) -> Checked {
     let (originals, mut copies) = (source.read_all().await?, target.read_all().await?);
     for (key, original) in originals.iter().filter(|(key, _)| !is_exempt(&key.topic)) {
-        let copy = copies.get_mut(key).ok_or_else(|| violation(rule, format!("{key} has no copy")))?;
-        while may_abort && copy.end > original.end && copy.entries.get(&(copy.end - 1)) == Some(&ABORT) {
+        let copy =
+            copies.get_mut(key).ok_or_else(|| violation(rule, format!("{key} has no copy")))?;
+        while may_abort
+            && copy.end > original.end
+            && copy.entries.get(&(copy.end - 1)) == Some(&ABORT)
+        {
             copy.end -= 1;
             copy.entries.remove(&copy.end);
         }

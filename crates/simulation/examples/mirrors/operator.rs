@@ -318,7 +318,8 @@ impl Operator {
         let mut blockers = Vec::new();
         for round in 0..6 {
             // The standby may have deleted records that the other site still has. Only a new copy repairs that.
-            let differs = self.blockers.iter().any(|it| it.is_blocker && it.kind == finding::DIFFERENCE);
+            let differs =
+                self.blockers.iter().any(|it| it.is_blocker && it.kind == finding::DIFFERENCE);
             self.accept().await?;
             if round == 2 && (self.was_restored || (self.may_diverge && differs)) {
                 self.discard_copies().await?;

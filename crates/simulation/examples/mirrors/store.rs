@@ -132,7 +132,8 @@ impl Client {
     /// Writes or deletes an object, and checks the change.
     fn change(&self, key: &str, bytes: Option<Bytes>) -> u64 {
         // An upload of a segment changes no manifest.
-        let is_checked = |location: &RemoteLocation| bytes.is_none() || key == location.manifest_key();
+        let is_checked =
+            |location: &RemoteLocation| bytes.is_none() || key == location.manifest_key();
         let location = location_of(key).filter(is_checked);
         let direct = Self { site: self.site, life: None };
         let read = || location.as_ref().and_then(|location| load(&direct, location).ok());
