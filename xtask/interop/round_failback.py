@@ -190,6 +190,8 @@ class Shop:
     def __init__(self, primary: Site, database: Postgres) -> None:
         self.database, self.count, self.lowest_schema_id = database, 0, 1
         self.acknowledged: set[int] = set()
+        # The orders that were saved in a failback and sent again, with how often.
+        self.resent: Counter[int] = Counter()
         self.schemas: dict[int, object] = {}
         admin = AdminClient(primary.client({}))
         admin.create_topics([NewTopic("orders", PARTITIONS)], operation_timeout=PATIENCE_S)["orders"].result()
@@ -200,8 +202,7 @@ class Shop:
         self.services.sql.run(QUERY)
         self.services.worker.put("orders", database.sink() | {
             "connector.class": "io.confluent.connect.jdbc.JdbcSinkConnector", "topics": "orders", "auto.create": "true",
-            "insert.mode": "upsert", "pk.mode": "record_value", "pk.fields": "id",
-            "key.converter": "org.apache.kafka.connect.storage.StringConverter",
+            "insert.mode": "insert", "exactly.once": "required", "key.converter": "org.apache.kafka.connect.storage.StringConverter",
             "value.converter": "io.confluent.connect.avro.AvroConverter", "value.converter.schema.registry.url": self.services.registry.url})
         self.load = Load(primary, self)
 
@@ -233,8 +234,10 @@ class Shop:
         totals = [[region, sum(it[1] == region for it in orders), sum(it[2] for it in orders if it[1] == region)] for region in sorted(REGIONS)]
 
         def compare() -> None:
-            table = {(it["id"], it["region"], it["amount"]) for it in self.database.table("orders")}
-            equal((sorted(orders - table)[:10], sorted(table - orders)[:10]), ([], []), "missing and extra rows of the sink")
+            table = Counter((it["id"], it["region"], it["amount"]) for it in self.database.table("orders"))
+            equal((sorted(orders - set(table))[:10], sorted(set(table) - orders)[:10]), ([], []), "missing and extra rows of the sink")
+            # The table keeps the row of a lost record, so an order that was sent again may have another.
+            equal([row for row, count in table.items() if count > 1 + self.resent[row[0]]][:10], [], "rows that the sink wrote twice")
             equal(sorted(self.services.sql.rows("SELECT * FROM totals;")), totals, "the query's result")
 
         until(compare)
@@ -305,6 +308,7 @@ def three_failovers_and_failbacks_lose_nothing() -> None:
             assert saved, "the failover had no lag"
             shop.move_to(primary, is_failover=False)
             for record in saved:
+                shop.resent[int(record.key or b"")] += 1
                 shop.load.producer.produce("orders", record.value, record.key)
             shop.load.await_orders()
             shop.load.end(is_clean=True)
