@@ -208,7 +208,7 @@ async fn a_replica_that_was_down_obeys_the_cut_and_the_tail_survives_a_broker() 
     primary.wait_until_in_sync();
     let wanted = [(0, "0"), (1, "1"), (2, "2"), (3, "3")];
     // Each broker is missing once, so the one that was down leads at some point.
-    for node in 0..3 {
+    for node in 1..=3 {
         primary.broker(node).stop();
         back.until("the records", async || pair.source.has(TOPIC, UNCOMMITTED, &wanted).await)
             .await;
