@@ -169,10 +169,14 @@ async fn a_user_who_may_only_create_the_tiered_topics_gets_those_and_warnings() 
     ];
     let second = bucket.broker_with("second", &secured);
     let side = Side::new(second.bootstrap(), Vec::new());
-    let acls =
-        [(ResourceType::Topic, SCHEMAS), (ResourceType::Group, "readers")].map(|(kind, name)| {
-            Acl::allow("User:other", Operation::All, Resource::literal(kind, name)).unwrap()
-        });
+    let acls = [
+        (ResourceType::Topic, TOPIC),
+        (ResourceType::Topic, SCHEMAS),
+        (ResourceType::Group, "readers"),
+    ]
+    .map(|(kind, name)| {
+        Acl::allow("User:other", Operation::All, Resource::literal(kind, name)).unwrap()
+    });
     assert!(side.admin.create_acls(acls.into()).await.iter().all(Result::is_ok));
     let restore = async || {
         let plan = tier::plan_restore(&side.admin, &[]).await.unwrap();
@@ -183,9 +187,9 @@ async fn a_user_who_may_only_create_the_tiered_topics_gets_those_and_warnings() 
     for part in ["the schemas are not restored", "committed offsets are not restored"] {
         assert!(warnings.contains(part), "{warnings}");
     }
-    assert!(!side.records_of(TOPIC).await.is_empty());
 
     assert!(side.admin.delete_acls(vec![AclFilter::default()]).await.iter().all(Result::is_ok));
+    assert!(!side.records_of(TOPIC).await.is_empty());
     assert_eq!(restore().await, "");
     assert_eq!(side.offset_with_note("readers").await, Some((5, "note".into())));
     assert_eq!(side.records_of(SCHEMAS).await.len(), 2);

@@ -240,8 +240,10 @@ impl RestorePlan {
             let call = ListOffsets { partitions: waiting.clone(), ..ListOffsets::default() };
             for (key, outcome) in admin.list_offsets(call).await {
                 // A caller who may create a topic need not be allowed to see it.
-                let is_denied = Some(ErrorCode::TopicAuthorizationFailed);
-                match outcome.err().filter(|error| error.error_code() != is_denied) {
+                let denial = ErrorCode::TopicAuthorizationFailed;
+                let is_hidden =
+                    admin.client().cluster().topic_error(&key.topic) == Some(denial.code());
+                match outcome.err().filter(|it| !is_hidden && it.error_code() != Some(denial)) {
                     Some(error) if began.elapsed() >= READY_TIMEOUT => return Err(error.into()),
                     Some(_) => {}
                     None => {

@@ -69,7 +69,16 @@ impl SchemaLog {
             }
             Ok::<_, ConsumerError>(log)
         };
-        reading.await.map_err(|error| match error {
+        let outcome = reading.await;
+        // The client reports a topic that the caller may not describe as unknown.
+        let code = admin.client().cluster().topic_error(topic).filter(|_| outcome.is_err());
+        let subject = || Subject::Topic(topic.to_owned());
+        if let Some(refusal) =
+            Refusal::from_code(ApiKey::Metadata, subject, code.unwrap_or(0), None)
+        {
+            return Err(AdminError::from(refusal).into());
+        }
+        outcome.map_err(|error| match error {
             ConsumerError::Call(error) => error.into(),
             ConsumerError::Refused(refusal) => AdminError::from(refusal).into(),
             error => Error::NotRestored(format!("topic {topic} cannot be read: {error}")),
