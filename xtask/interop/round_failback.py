@@ -35,13 +35,15 @@ ROUNDS = 3
 PARTITIONS = 3
 REGIONS = ["north", "east", "south", "west"]
 # Each phase writes at least so many orders, and so many are written while the standby is frozen.
-ORDERS_PER_PHASE = 200
-PAUSE_S = 0.005
+ORDERS_PER_PHASE = 100
+# A debug build on a busy machine must keep up with this rate.
+PAUSE_S = 0.05
 # The members of a killed cluster's groups expire soon after its restart.
 QUICK_BROKER = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.min.session.timeout.ms=1000",
                 "group.streams.session.timeout.ms=6000", "group.streams.min.heartbeat.interval.ms=100",
                 "group.streams.heartbeat.interval.ms=500", "group.initial.rebalance.delay.ms=0",
-                "group.min.session.timeout.ms=1000", "offsets.topic.num.partitions=1", "metrics.listener="]
+                "group.min.session.timeout.ms=1000", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+                "metrics.listener="]
 QUICK_MIRROR = ["--config", "mirror.sync.interval.ms=500", "--config", "mirror.cutover.quiet.ms=1000"]
 ORDER = {"type": "record", "name": "Order",
          "fields": [{"name": "id", "type": "long"}, {"name": "region", "type": "string"}, {"name": "amount", "type": "long"}]}
@@ -86,7 +88,7 @@ class Site(Broker):
         Program.__init__(self, name, command, folder / name, port)
 
     def client(self, more: dict[str, Any]) -> dict[str, Any]:
-        return {"bootstrap.servers": self.at, "broker.address.family": "v4", "log_level": 0, **more}
+        return {"bootstrap.servers": self.at, "log_level": 0, **more}
 
     def do(self, *words: str) -> str:
         printed: str = run([CLI, "-b", self.at, *words], timeout=10 * PATIENCE_S)
@@ -113,8 +115,10 @@ class Site(Broker):
         reader.close()
         return sorted(records)
 
-    def follow(self, source: "Site", *words: str) -> None:
-        self.do("mirror", "create", source.name, "--source", source.at, *words, *QUICK_MIRROR)
+    def follow(self, source: "Site", *words: str) -> list[str]:
+        """Returns the topics that have a conflict."""
+        printed = self.do("mirror", "create", source.name, "--source", source.at, *words, *QUICK_MIRROR, "-o", "json")
+        return [it["subject"] for it in json.loads(printed)["findings"] if it["kind"] == "conflict"]
 
     def await_copy(self, source: "Site") -> None:
         """Waits until the copy has all topics, and has once reached the end of each."""
@@ -158,7 +162,7 @@ class Load:
 
     def __init__(self, site: Site, shop: "Shop") -> None:
         self.shop, self.ended = shop, threading.Event()
-        self.producer = Producer(site.client({"enable.idempotence": True}))
+        self.producer = Producer(site.client({"enable.idempotence": True, "linger.ms": 250}))
         self.thread = threading.Thread(target=self.write, daemon=True)
         self.thread.start()
 
@@ -270,7 +274,9 @@ def fail_over(primary: Site, standby: Site, shop: Shop) -> None:
 def fail_back(primary: Site, standby: Site, shop: Shop) -> list[Record]:
     """Returns the saved orders."""
     primary.start()
-    primary.listening().follow(standby, "--reverse")
+    for name in primary.listening().follow(standby, "--reverse"):
+        assert name.endswith(("-changelog", "-repartition")), f"{name} has a conflict, and no reset has recreated it"
+        primary.do("topic", "delete", name)
     primary.do("mirror", "recover", standby.name)
     printed = primary.do("mirror", "recover", standby.name, "--execute")
     assert "copied again" not in printed, f"a topic has lost its id: {printed}"
@@ -279,7 +285,7 @@ def fail_back(primary: Site, standby: Site, shop: Shop) -> list[Record]:
     shop.services.end(signal.SIGTERM)
     primary.do("mirror", "stop", standby.name, "--execute")
     assert_equal(primary, standby)
-    standby.follow(primary, "--reverse")
+    equal(standby.follow(primary, "--reverse"), [], "the conflicts of the new standby")
     saved = [name for name in primary.topics() if name.startswith("__diverged.")]
     records = [record for name in saved if name.startswith("__diverged.orders.") for record in primary.read(name)]
     for name in saved:
