@@ -90,7 +90,7 @@ impl Facts {
         let Choice { next, taken, reason, proof, overrides_group } =
             rewound.or_else(|| self.with_current_memory().choose())?;
         let expired = next.min(self.log.start)..self.log.start;
-        if !expired.is_empty() {
+        if !expired.is_empty() || (rewound.is_some() && reason == Restored) {
             self.default?;
         }
         let marks = || [self.own, self.group].into_iter().filter_map(|it| it?.mark);
@@ -135,7 +135,7 @@ impl Facts {
         if position.next <= end {
             return Some(Choice::new(position.next, Continued));
         }
-        self.default.and(Some(Choice::new(end, Restored)))
+        Some(Choice::new(end, Restored))
     }
 
     /// Compares the task's last commit with the group's offset.
