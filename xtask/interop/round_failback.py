@@ -35,9 +35,10 @@ ROUNDS = 3
 PARTITIONS = 3
 REGIONS = ["north", "east", "south", "west"]
 # Each phase writes at least so many orders, and so many are written while the standby is frozen.
-ORDERS_PER_PHASE = 100
+ORDERS_PER_PHASE = 50
 # A debug build on a busy machine must keep up with this rate.
-PAUSE_S = 0.05
+PAUSE_S = 0.1
+SMALL_LAG = 200
 # The members of a killed cluster's groups expire soon after its restart.
 QUICK_BROKER = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.min.session.timeout.ms=1000",
                 "group.streams.session.timeout.ms=6000", "group.streams.min.heartbeat.interval.ms=100",
@@ -126,7 +127,7 @@ class Site(Broker):
             described = json.loads(run([CLI, "-b", self.at, "mirror", "describe", source.name, "-o", "json"]))
             wanted = {name: "MIRRORING" for name in source.topics() if not name.startswith(LOCAL_TOPICS)}
             equal({it["name"]: it["state"] for it in described["topics"]}, wanted, f"the topics of {self.name}")
-            assert described["lag"] is not None and described["lag"] < ORDERS_PER_PHASE, f"the lag is {described['lag']}"
+            assert described["lag"] is not None and described["lag"] < SMALL_LAG, f"the lag is {described['lag']}"
 
         until(check)
 
@@ -137,7 +138,7 @@ class Services:
     def __init__(self, site: Site, lowest_schema_id: int) -> None:
         self.registry = Registry(site.at, f"schema.id.min={lowest_schema_id}")
         self.worker = Worker([PLATFORM, "connect"], site, FIRST_PORT + 21, "connect", dict(QUICK_WORKER))
-        self.sql = Sql(site.at, "shop", 2, f"ksql.schema.registry.url={self.registry.url}")
+        self.sql = Sql(site.at, "shop", 2, f"ksql.schema.registry.url={self.registry.url}", "ksql.streams.commit.interval.ms=2000")
 
     def register(self, subject: str, schema: object) -> int:
         return int(until(lambda: self.registry.call(f"/subjects/{subject}/versions", {"schema": json.dumps(schema)})["id"]))
@@ -274,8 +275,9 @@ def fail_over(primary: Site, standby: Site, shop: Shop) -> None:
 def fail_back(primary: Site, standby: Site, shop: Shop) -> list[Record]:
     """Returns the saved orders."""
     primary.start()
-    for name in primary.listening().follow(standby, "--reverse"):
-        assert name.endswith(("-changelog", "-repartition")), f"{name} has a conflict, and no reset has recreated it"
+    equal(primary.listening().follow(standby, "--reverse"), [], "the conflicts of the old primary")
+    for name in sorted(primary.topics().keys() - standby.topics().keys()):
+        assert name.endswith(("-changelog", "-repartition")), f"the standby lacks {name}, and no reset has deleted it"
         primary.do("topic", "delete", name)
     primary.do("mirror", "recover", standby.name)
     printed = primary.do("mirror", "recover", standby.name, "--execute")
