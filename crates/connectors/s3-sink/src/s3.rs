@@ -62,12 +62,18 @@ impl Store for Bucket {
     async fn put(&self, ledger: &Ledger) -> Result<Put, Error> {
         let known = self.has_bare_tags.get().copied();
         let tag = ledger.tag.as_deref().filter(|_| self.is_conditional);
-        let put = self.put_with(ledger, tag, known.unwrap_or(false)).await?;
-        match (put, tag) {
-            (Put::Conflict(error), Some(tag)) if known.is_none() && tag.starts_with('"') => {
-                Ok(self.put_with_bare_tag(ledger, tag).await?.unwrap_or(Put::Conflict(error)))
-            }
-            (put, _) => Ok(put),
+        let mut put = self.put_with(ledger, tag, known.unwrap_or(false)).await?;
+        if let Some(tag) = tag.filter(|tag| known.is_none() && tag.starts_with('"'))
+            && is_refused(&put)
+            && let Some(again) = self.put_with_bare_tag(ledger, tag).await?
+        {
+            put = again;
+        }
+        let failed = |error: StoreError| explain(&error, "s3:PutObject", ledger.path.as_ref());
+        match put {
+            Ok(tag) => Ok(Put::Done(tag)),
+            Err(error) if is_conflict(&error) => Ok(Put::Conflict(failed(error))),
+            Err(error) => Err(failed(error)),
         }
     }
 
@@ -127,13 +133,16 @@ impl Store for Bucket {
     }
 }
 
+/// The server's answer to a write of a commit record: the new tag, or its error.
+type Answer = Result<Option<String>, StoreError>;
+
 impl Bucket {
     async fn put_with(
         &self,
         ledger: &Ledger,
         tag: Option<&str>,
         is_bare: bool,
-    ) -> Result<Put, Error> {
+    ) -> Result<Answer, Error> {
         let mode = match tag.map(|tag| if is_bare { tag.trim_matches('"') } else { tag }) {
             Some(tag) => {
                 PutMode::Update(UpdateVersion { e_tag: Some(tag.to_owned()), version: None })
@@ -142,22 +151,16 @@ impl Bucket {
             None => PutMode::Overwrite,
         };
         let json = ledger.json()?;
-        let failed = |error: StoreError| explain(&error, "s3:PutObject", ledger.path.as_ref());
-        match self.creator.put_opts(&ledger.path, json.into(), mode.into()).await {
-            Ok(put) => {
-                if tag.is_some() {
-                    self.has_bare_tags.get_or_init(|| is_bare);
-                }
-                Ok(Put::Done(put.e_tag))
-            }
-            Err(error) if is_conflict(&error) => Ok(Put::Conflict(failed(error))),
-            Err(error) => Err(failed(error)),
+        let put = self.creator.put_opts(&ledger.path, json.into(), mode.into()).await;
+        if put.is_ok() && tag.is_some() {
+            self.has_bare_tags.get_or_init(|| is_bare);
         }
+        Ok(put.map(|put| put.e_tag))
     }
 
     /// Repeats a refused write without the tag's quotes. Returns `None` if the refusal was right, because the object has
     /// another tag.
-    async fn put_with_bare_tag(&self, ledger: &Ledger, tag: &str) -> Result<Option<Put>, Error> {
+    async fn put_with_bare_tag(&self, ledger: &Ledger, tag: &str) -> Result<Option<Answer>, Error> {
         let has_tag = async || {
             let found = self.client.get(&ledger.path).await;
             found.is_ok_and(|found| found.meta.e_tag.as_deref() == Some(tag))
@@ -174,11 +177,16 @@ impl Bucket {
             Ok(_) => return Err(ignores_conditions()),
         }
         let put = self.put_with(ledger, Some(tag), true).await?;
-        if matches!(put, Put::Conflict(_)) && has_tag().await {
+        if is_refused(&put) && has_tag().await {
             return Err(ignores_conditions());
         }
         Ok(Some(put))
     }
+}
+
+/// Whether the condition has failed (412). A 409 says nothing about the tag, because it only reports a concurrent write.
+fn is_refused(answer: &Answer) -> bool {
+    matches!(answer, Err(StoreError::Precondition { .. }))
 }
 
 fn ignores_conditions() -> Error {
