@@ -190,6 +190,7 @@ impl Partition {
     ) -> Result<(), Error> {
         let state = &mut *self.state.lock();
         let (serving, _) = state.leader_log(leadership)?;
+        let old_start = serving.log.log_start();
         let (standing, restarted) = match standing {
             Standing::Restart(_) if !end.covers(serving.log.log_start()) => {
                 (Standing::Unclaimed, Ok(()))
@@ -206,8 +207,12 @@ impl Partition {
             }
             other => (other.clone(), Ok(())),
         };
-        if let Ok(OpenLog { tier: Some(tier), .. }) = state.phase.serving() {
+        if let Ok(OpenLog { tier: Some(tier), log, .. }) = state.phase.serving() {
             tier.standing = standing;
+            // The known manifest may end at the old start, which would look like a gap until the step is applied.
+            if log.log_start() != old_start {
+                tier.manifest = None;
+            }
         }
         restarted
     }
