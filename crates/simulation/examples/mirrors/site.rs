@@ -92,7 +92,7 @@ pub struct Site {
 impl Site {
     fn addresses(self) -> impl Iterator<Item = Address> {
         let hosts = (0..self.size).map(move |index| machine_id(self.index, index).host());
-        hosts.map(|host| Address { host: host.into(), port: 9092 })
+        hosts.map(|host| Address { host, port: 9092 })
     }
 
     pub fn bootstrap(self) -> String {

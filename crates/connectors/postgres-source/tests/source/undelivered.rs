@@ -296,7 +296,7 @@ async fn a_snapshot_follows_a_new_default_and_knows_the_former_key() {
 #[ignore = "needs PostgreSQL"]
 async fn a_snapshot_after_ddl_needs_a_small_table_and_a_new_connector_or_the_setting() {
     let outbox = [("transforms", "a"), ("transforms.a.type", "EventRouter")];
-    let cases: [(&[(&str, &str)], bool, bool); 4] = [
+    let cases: [(&[_], bool, bool); 4] = [
         (&[], true, false),
         (&[("snapshot.after.ddl", "true")], true, true),
         (&[("snapshot.after.ddl.rows.max", "2")], false, false),
