@@ -1,5 +1,6 @@
 """Waits until the reports and copies of a seed equal the database's answers, and judges the warnings."""
 import os
+import re
 import time
 from collections import Counter
 from decimal import ROUND_HALF_UP
@@ -18,6 +19,8 @@ PAUSE_S, PAUSE_MAX_S = 2, 10
 # A check gives up early if neither a row nor a count has changed for so long. A killed member's session takes 45 s.
 STILL_S = float(os.environ.get("STILL_S", "120"))
 ROWS_SHOWN_MAX = 8
+# An index of MySQL or MariaDB holds 3,072 bytes, and a character counts as four.
+KEY_CHARACTERS_MAX = 768
 
 
 class Target(NamedTuple):
@@ -47,6 +50,12 @@ def complaints_of(connector: dict[str, Any] | None) -> list[str]:
 def is_overflow(text: str) -> bool:
     """Whether it says that a result is NULL, and names the CAST that helps."""
     return "is NULL" in text and "CAST(" in text
+
+
+def is_oversized_key(target: Target, text: str) -> bool:
+    """Whether it says that a report on the large values has a key which MySQL cannot store."""
+    found = re.search(r"varchar\((\d+)\)[^(]*Specified key was too long", text)
+    return bool(found and int(found[1]) > KEY_CHARACTERS_MAX and target.report and ("orders", "body") in target.reads)
 
 
 class Checker:
@@ -111,6 +120,10 @@ class Checker:
             self.excused.add(target.name)
             return []
         tasks = status.connectors.get(target.sink, {}).get("tasks")
+        if any(it["state"] == "FAILED" and is_oversized_key(target, it["trace"]) for it in tasks or []):
+            # The sink must stop instead of cutting the key off. SQL's result is still checked.
+            self.excused.add(target.name)
+            target = target._replace(sink=None)
         if target.sink and (not tasks or any(it["state"] != "RUNNING" or it.get("details", {}).get("lag") for it in tasks)):
             return [f"the sink has not caught up: {tasks}"]
         copied = self.copy.table(target.name) if target.sink else []
@@ -164,7 +177,8 @@ class Checker:
         for target in self.targets:
             query, may_overflow = status.queries.get(target.name, {}), target.report and target.report.overflows
             may_stop = self.loss and self.loss.changes_key and not target.report and ("orders", None) in target.reads
-            lines = found[target.name] = [it for it in complaints_of(status.connectors.get(target.sink)) if not (may_stop and "key" in it)]
+            texts = complaints_of(status.connectors.get(target.sink))
+            lines = found[target.name] = [it for it in texts if not (may_stop and "key" in it or is_oversized_key(target, it))]
             lines += [it for it in query.get("warnings", []) if not (may_overflow and is_overflow(it))]
             lines += [f"the query has {name} rows" for name in ("skipped", "late", "missed") if (query.get("progress") or {}).get(name)]
         for name, lines in found.items():
