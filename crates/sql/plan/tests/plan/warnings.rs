@@ -144,7 +144,10 @@ fn a_stored_query_keeps_its_division_and_warns() {
 
 #[test]
 fn a_failed_argument_of_an_aggregate_warns_unless_a_function_handles_it() {
-    for (argument, warns) in [("6 / total", true), ("IFNULL(6 / total, 0)", false)] {
+    // As in ksqlDB, `IFNULL` gets NULL from a failed call, but a failed operator fails it too.
+    for (argument, warns) in
+        [("6 / total", true), ("IFNULL(6 / total, 0)", true), ("IFNULL(ABS(6 / total), 0)", false)]
+    {
         let mut service = Service::with(&[ORDERS]);
         let mut driver = service
             .start(&format!("CREATE TABLE o AS SELECT k, SUM({argument}) AS n FROM s GROUP BY k"));
