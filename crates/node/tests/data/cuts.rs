@@ -18,7 +18,7 @@ const KEY: TopicPartition = TopicPartition { topic: ID, partition: PartitionInde
 /// A copy with the offsets 0 and 1 in epoch 3, and a tail with the offsets 2 to 4 in this epoch.
 fn diverged(tail_epoch: i32, configs: &[(&str, &str)]) -> Broker {
     let mut broker = mirroring(configs);
-    copy(&mut broker, answer(&[plain(0, 3, "ab"), plain(2, tail_epoch, "xyz")])).unwrap();
+    copy(&mut broker, answer(&[plain(0, 3, "ab"), plain(2, tail_epoch, "xyz")])).expect("a copy");
     broker
 }
 
@@ -30,7 +30,8 @@ fn cut(broker: &mut Broker, tail_epoch: i32) {
 fn cut_epochs(broker: &mut Broker, epochs: &[(i32, i64)]) {
     change(broker, MirrorChange::Fail(vec![(KEY, "diverged".into())]));
     set_state(broker, MirrorState::Recovering);
-    let epoch = broker.image.topic(ID).unwrap().partition(KEY.partition).unwrap().leader_epoch;
+    let topic = broker.image.topic(ID).expect("the topic");
+    let epoch = topic.partition(KEY.partition).expect("the partition").leader_epoch;
     let cut = Cut {
         partition: KEY,
         offset: Offset(2),
