@@ -8,9 +8,8 @@ use headwater_broker::testing::TestBroker;
 use headwater_connector::StartReason::{Continued, Restored};
 use mirror::{create_mirror, cut_over, force_stop, pause_at};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_sink_keeps_its_reader_and_its_position() {
-    let config = "connector.class=Table topics=in own.positions=true";
+/// A cluster whose sink has read 10 of 20 records, and a broker that mirrors it.
+async fn mirrored_sink(config: &str) -> (Rig, TestBroker) {
     let first = Rig::with_input("", 1).await;
     let task = first.spawn(0, config);
     first.feed(0..10).await;
@@ -19,6 +18,13 @@ async fn a_sink_keeps_its_reader_and_its_position() {
     first.feed(10..20).await;
     let target = TestBroker::start();
     create_mirror(first.broker.bootstrap(), &admin(&target)).await;
+    (first, target)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sink_keeps_its_reader_and_its_position() {
+    let config = "connector.class=Table topics=in own.positions=true";
+    let (first, target) = mirrored_sink(config).await;
     cut_over(&admin(&target)).await;
 
     let second = Rig::on(target, "").await;
@@ -39,15 +45,8 @@ async fn a_sink_keeps_its_reader_and_its_position() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sink_rewinds_to_the_end_of_the_copy_after_a_forced_stop() {
     let config = "connector.class=Table topics=in own.positions=true";
-    let first = Rig::with_input("", 1).await;
-    let task = first.spawn(0, config);
-    first.feed(0..10).await;
-    first.until_committed(10).await;
-    task.handle.stop().await;
-    first.feed(10..20).await;
-    let target = TestBroker::start();
+    let (first, target) = mirrored_sink(config).await;
     let standby = admin(&target);
-    create_mirror(first.broker.bootstrap(), &standby).await;
     let second = Rig::on(target, "").await;
     second.until_committed(10).await;
     pause_at(&standby, "in", 20).await;
