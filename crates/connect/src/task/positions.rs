@@ -231,14 +231,13 @@ impl Positions {
                     .get(&named(partition))
                     .filter(|it| it.next >= 0)
                     .map(|it| of_sink(it, scope, origin)),
+                is_empty: own.get(&named(partition)) == Some(&SinkPosition::missing()),
                 group: groups.get(partition).map(|it| of_group(it, scope, origin)),
                 earlier: memory.committed.get(partition).map(|it| Stored::new(it.next, Some(*it))),
                 truncated: memory.truncated.get(partition).copied(),
                 retention_ms,
                 now_ms: now_ms(),
             };
-            let is_missing = own.get(&named(partition)) == Some(&SinkPosition::missing());
-            let facts = if is_missing { facts.with_lost_records() } else { facts };
             deciding.push(self.decide(partition, facts, identity, &cluster));
         }
         let started = stream::iter(deciding).buffer_unordered(VERIFICATIONS_AT_ONCE);

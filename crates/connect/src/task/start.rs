@@ -44,6 +44,8 @@ pub(super) struct Facts {
     /// The offset for `auto.offset.reset`, unless that is `none`.
     pub default: Option<i64>,
     pub own: Option<Stored>,
+    /// The sink has none of the partition's records.
+    pub is_empty: bool,
     pub group: Option<Stored>,
     /// This task's last commit. A recreated topic or a restore takes it away from the group.
     pub earlier: Option<Stored>,
@@ -86,6 +88,9 @@ impl Choice {
 impl Facts {
     /// Gives `None` if no stored offset is usable, and `auto.offset.reset=none` forbids another.
     pub fn decide(&self) -> Option<Start> {
+        if self.is_empty {
+            return self.with_lost_records().decide();
+        }
         let rewound = self.rewind();
         let Choice { next, taken, reason, proof, overrides_group } =
             rewound.or_else(|| self.with_current_memory().choose())?;
@@ -109,8 +114,8 @@ impl Facts {
         Some(Start { mark, reason, expired, overrides_group, is_exact: rewound.is_some() })
     }
 
-    /// The sink has none of the partition's records. If the group has read some, they come again.
-    pub fn with_lost_records(self) -> Self {
+    /// Gives an empty sink a position from which the records that its group has read come again.
+    fn with_lost_records(&self) -> Self {
         let has_read = |it: &Stored| it.mark.is_some_and(|it| it.record.is_some());
         let is_valid = |it: &Stored| self.change(it).is_none() || it.divergence.is_some();
         let group = self.group.filter(|it| has_read(it) && is_valid(it));
@@ -118,7 +123,7 @@ impl Facts {
         let own = group.map(|group| {
             Stored::new(first.min(group.divergence.unwrap_or(i64::MAX)).min(group.next), None)
         });
-        Self { own, ..self }
+        Self { own, is_empty: false, ..self.clone() }
     }
 
     /// Whether the log seems to have lost a record before a stored offset.
@@ -130,12 +135,21 @@ impl Facts {
     /// The start at the point of divergence, if the cluster has recorded the loss and nobody has reset the group.
     fn rewind(&self) -> Option<Choice> {
         let position = self.own.or(self.group).filter(|it| it.is_inherited)?;
-        let is_reset = self.group.is_some_and(|it| it.mark.is_none());
-        let end = position.divergence.filter(|_| !is_reset)?;
+        let end = position.divergence.filter(|end| !self.is_reset_after(&position, *end))?;
         if position.next <= end {
             return Some(Choice::new(position.next, Continued));
         }
         Some(Choice::new(end, Restored))
+    }
+
+    /// Whether somebody has reset the group since the log lost the records from `end` to `position`.
+    fn is_reset_after(&self, position: &Stored, end: i64) -> bool {
+        let Some(group) = self.group else { return false };
+        let Some(mark) = group.mark else { return true };
+        // An earlier start has followed the reset and marked the offset, but the sink has stored no position since.
+        let is_later = position.mark.is_some_and(|own| own.generation < mark.generation);
+        let is_elsewhere = mark.next < end || (mark.next > end && mark.record.is_none());
+        is_later && is_elsewhere && mark.cause == Restored && self.change(&group).is_none()
     }
 
     /// Compares the task's last commit with the group's offset.
@@ -285,7 +299,18 @@ mod tests {
     fn facts(own: Option<Stored>, group: Option<Stored>) -> Facts {
         let (earlier, truncated, retention_ms) = (None, None, None);
         let (scope, log, default) = (SCOPE, 10..100, Some(100));
-        Facts { scope, log, default, own, group, earlier, truncated, retention_ms, now_ms: 1000 }
+        Facts {
+            scope,
+            log,
+            default,
+            own,
+            is_empty: false,
+            group,
+            earlier,
+            truncated,
+            retention_ms,
+            now_ms: 1000,
+        }
     }
 
     fn outcome(facts: Facts) -> (i64, StartReason) {
@@ -351,6 +376,11 @@ mod tests {
             assert_eq!(outcome(facts), (next, reason), "{case}");
         }
         assert_eq!(Facts { default: None, ..facts(cut(at(50)), at(20)) }.decide(), None);
+        for (group, next) in [(plain(20), 20), (plain(90), 90), (at(20), 45)] {
+            let first = facts(cut(at(50)), group).decide().unwrap().mark;
+            let again = facts(cut(at(50)), Some(Stored::new(first.next, Some(first))));
+            assert_eq!((first.next, outcome(again).0), (next, next), "a second start");
+        }
     }
 
     #[test]
@@ -384,9 +414,14 @@ mod tests {
         for (group, default, next) in
             [(read, 10, 10), (read, 100, 40), (at(40), 10, 40), (plain(40), 10, 40), (None, 10, 10)]
         {
-            let facts = Facts { default: Some(default), ..facts(None, group) };
-            assert_eq!(outcome(facts.with_lost_records()), (next, Continued));
+            let facts = Facts { default: Some(default), is_empty: true, ..facts(None, group) };
+            assert_eq!(outcome(facts), (next, Continued));
         }
+        let cut =
+            diverged(read).map(|it| Stored { divergence: Some(35), is_inherited: true, ..it });
+        let after_failover =
+            Facts { log: 10..35, default: Some(10), is_empty: true, ..facts(None, cut) };
+        assert_eq!(outcome(after_failover), (10, Restored));
     }
 
     #[test]
