@@ -356,6 +356,9 @@ fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest)
         manifests.iter().filter(|one| one.end().0 > 0).map(|one| one.location.partition.0);
     let rules = TableRules::of((**shared.node.server()).clone());
     let mut configs = restored_configs(name, &newest.configs, &rules);
+    if let Some(deferred) = request.unknown_tagged_fields.get(backup_tag::DEFERRED_CONFIG) {
+        configs.retain(|(name, _)| *name.as_bytes() != **deferred);
+    }
     configs.extend(identity.map(|it| (TierChange::IDENTITY.to_owned(), it)));
     let change = TierChange::Restore {
         name: name.to_owned(),

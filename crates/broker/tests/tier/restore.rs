@@ -12,6 +12,7 @@ use headwater_operations::{Error, tier};
 use headwater_producer::Record;
 
 const SCHEMAS: &str = "_schemas";
+const MODE: &str = "headwater.iceberg.mode";
 const AT_ONCE: [(&str, &str); 1] = [("local.retention.bytes", "0")];
 
 impl Side {
@@ -38,7 +39,12 @@ impl Side {
     }
 
     async fn commit_with_note(&self, group: &str, offset: i64) {
-        let committed = CommittedOffset { metadata: "note".into(), ..CommittedOffset::new(offset) };
+        self.commit_with_metadata(group, offset, "note").await;
+    }
+
+    async fn commit_with_metadata(&self, group: &str, offset: i64, metadata: &str) {
+        let committed =
+            CommittedOffset { metadata: metadata.into(), ..CommittedOffset::new(offset) };
         let offsets = [(PartitionKey::new(TOPIC, 0), committed)].into();
         let call = AlterGroupOffsets { group: group.to_owned(), offsets };
         assert!(self.admin.alter_group_offsets(call).await.values().all(Result::is_ok));
@@ -155,12 +161,15 @@ async fn a_restore_refuses_a_used_schema_id_and_a_damaged_backup() {
 
 #[tokio::test]
 async fn a_user_who_may_only_create_the_tiered_topics_gets_those_and_warnings() {
-    let (bucket, first, side) = start(&[]).await;
+    let (bucket, first, side) = start(&[(MODE, "value_json")]).await;
     side.fill(0..40).await;
     side.create_compacted(SCHEMAS).await;
     side.register("a", 1).await;
     side.commit_with_note("readers", 5).await;
-    until_saved(&bucket, &["SCHEMA", "readers"]).await;
+    // This table's sink has inherited its positions, so it must not start without its group's offsets.
+    let (table_group, mark) = (format!("connect-iceberg-{TOPIC}"), ";;;;;;;;;;earlier-cluster");
+    side.commit_with_metadata(&table_group, 5, mark).await;
+    until_saved(&bucket, &["SCHEMA", "readers", MODE, mark]).await;
     drop(first);
 
     let secured = [
@@ -190,7 +199,10 @@ async fn a_user_who_may_only_create_the_tiered_topics_gets_those_and_warnings() 
 
     assert!(side.admin.delete_acls(vec![AclFilter::default()]).await.iter().all(Result::is_ok));
     assert!(!side.records_of(TOPIC).await.is_empty());
+    assert_eq!(side.config(TOPIC, MODE).await.unwrap(), "disabled");
     assert_eq!(restore().await, "");
+    assert_eq!(side.offset_with_note(&table_group).await, Some((5, mark.into())));
+    assert_eq!(side.config(TOPIC, MODE).await.unwrap(), "value_json");
     assert_eq!(side.offset_with_note("readers").await, Some((5, "note".into())));
     assert_eq!(side.records_of(SCHEMAS).await.len(), 2);
 }

@@ -7,11 +7,9 @@
 use headwater_client::TopicId;
 use headwater_connector::StartReason;
 use headwater_consumer::Checkpoint;
+use headwater_operations::internal::iceberg::{MARK_PARTS, inherited_id};
 
 const VERSION: &str = "hw1";
-
-/// The fields of a mark's text.
-const PARTS: usize = 10;
 
 /// A reader's name holds at most so many characters of the cluster's id.
 const CLUSTER_CHARS_MAX: usize = 40;
@@ -98,12 +96,12 @@ impl Mark {
 
     /// The id of the cluster that follows the mark in the metadata of a group's offset, if the sink has inherited it.
     pub fn inherited_id(text: &str) -> Option<&str> {
-        text.splitn(PARTS + 1, ';').nth(PARTS)
+        inherited_id(text)
     }
 
     /// Reads a mark, whatever the offset beside it is.
     pub fn parse(text: &str) -> Option<Self> {
-        let parts: Vec<_> = text.split(';').take(PARTS).collect();
+        let parts: Vec<_> = text.split(';').take(MARK_PARTS).collect();
         let &[VERSION, cluster, group, topic, generation, cause, time_ms, next, taken, record] =
             parts.as_slice()
         else {

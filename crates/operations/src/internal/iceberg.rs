@@ -17,13 +17,21 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Only the connector of a topic's table has this setting. Its value is the topic's id.
 pub const MARKER: &str = "headwater.iceberg.topic.id";
 
-const MODE: &str = "headwater.iceberg.mode";
+pub(crate) const MODE: &str = "headwater.iceberg.mode";
 const PARTITION_SPEC: &str = "headwater.iceberg.partition.spec";
 const TARGET_LAG: &str = "headwater.iceberg.target.lag.ms";
 const DEFAULT_TARGET_LAG_MS: u64 = 60_000;
 
 /// One request asks for the settings of this many topics.
 const TOPICS_AT_ONCE: usize = 500;
+
+/// The number of fields in the mark that a sink stores as the metadata of its group's offset.
+pub const MARK_PARTS: usize = 10;
+
+/// The id of the cluster that follows such a mark, if the sink has inherited its positions from that cluster.
+pub fn inherited_id(metadata: &str) -> Option<&str> {
+    metadata.splitn(MARK_PARTS + 1, ';').nth(MARK_PARTS)
+}
 
 /// The settings of a topic that has a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

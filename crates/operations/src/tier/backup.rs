@@ -4,7 +4,9 @@
 
 use super::offsets::{self, Group, Groups};
 use super::schemas::{self, SchemaLog};
+use super::tables::{self, Modes};
 use super::{RestorePlan, request};
+use crate::internal::iceberg;
 use crate::{Error, Status};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{CreateTopics, NewTopic};
@@ -19,6 +21,7 @@ use std::collections::BTreeMap;
 /// The parts that need their own permissions, as a warning names them.
 const SCHEMAS: &str = "the schemas";
 const OFFSETS: &str = "committed offsets";
+const TABLES: &str = "the modes of Iceberg tables";
 const EMPTY_TOPICS: &str = "topics without records in the store";
 
 /// The schemas, offsets and empty topics of a [`RestorePlan`].
@@ -67,6 +70,9 @@ struct Saved {
     groups: Groups,
     /// The names of the topics that get offsets, by their ids in the lost cluster.
     names: BTreeMap<String, String>,
+    deferred_modes: Modes,
+    /// Whether the plan leaves out offsets that the deferred modes may need.
+    lacks_offsets: bool,
     /// Whether the restore takes everything.
     is_whole: bool,
     brokers: usize,
@@ -75,7 +81,10 @@ struct Saved {
 impl BackupPlan {
     /// Whether it changes nothing.
     pub fn is_empty(&self) -> bool {
-        self.registries.is_empty() && self.groups.is_empty() && self.empty_topics.is_empty()
+        self.registries.is_empty()
+            && self.groups.is_empty()
+            && self.empty_topics.is_empty()
+            && self.saved.deferred_modes.is_empty()
     }
 
     /// `is_whole` is false if the caller has named topics.
@@ -106,6 +115,8 @@ impl BackupPlan {
                 )),
             }
         }
+        let tiered = this.saved.topics.values().filter(|it| this.saved.names.contains_key(&it.id));
+        this.saved.deferred_modes = tables::inherited(tiered, &this.saved.groups);
         let listed = admin.list_topics().await?.into_iter();
         let counts = BTreeMap::from_iter(listed.map(|it| (it.name, it.partitions)));
         let is_stored = |name: &str| plan.topics.iter().any(|it| it.name == name);
@@ -125,6 +136,7 @@ impl BackupPlan {
         let outcome = this.plan_offsets(admin).await;
         if outcome.is_err() {
             this.saved.groups.clear();
+            this.saved.lacks_offsets = true;
         }
         warn_if_denied(outcome, OFFSETS, &mut denied)?;
         this.saved.is_whole &= denied.is_empty();
@@ -210,13 +222,14 @@ impl BackupPlan {
     }
 
     async fn plan_offsets(&mut self, admin: &AdminClient) -> Result<(), Error> {
-        let Saved { groups, names, .. } = &mut self.saved;
-        offsets::retain_topics(groups, names);
+        let Saved { groups, names, deferred_modes, lacks_offsets, .. } = &mut self.saved;
+        offsets::retain_topics(groups, names, deferred_modes);
         self.kept_groups = offsets::retain_missing(admin, groups, names).await?;
         for name in offsets::active(admin, groups).await? {
             self.problems.push(format!(
                 "group {name} has members, which would start without their offsets: stop them until the restore has ended"
             ));
+            *lacks_offsets |= deferred_modes.keys().any(|it| iceberg::group_name(it) == name);
             groups.retain(|group, _| group.name != name);
         }
         self.groups = groups.keys().map(|Group { name, .. }| name.clone()).collect();
@@ -249,6 +262,11 @@ impl BackupPlan {
         Ok(())
     }
 
+    /// Whether the topic must be created without its Iceberg mode.
+    pub(super) fn defers_mode(&self, topic: &str) -> bool {
+        self.saved.deferred_modes.contains_key(topic)
+    }
+
     /// It comes after the tiered topics.
     pub(super) async fn restore_rest(
         &self,
@@ -257,7 +275,7 @@ impl BackupPlan {
         factor: Option<i16>,
         denied: &mut Vec<String>,
     ) -> Result<(), Error> {
-        let Saved { ids, groups, names, is_whole, .. } = &self.saved;
+        let Saved { ids, groups, names, deferred_modes, lacks_offsets, is_whole, .. } = &self.saved;
         let topics = self
             .empty_topics
             .iter()
@@ -266,6 +284,11 @@ impl BackupPlan {
         // A topic that this cluster rejects must not cost the groups their offsets in the others.
         let created = warn_if_denied(create(admin, topics).await, EMPTY_TOPICS, denied);
         let committed = offsets::restore(admin, broker, groups, names).await;
+        if committed.is_ok() && !lacks_offsets {
+            warn_if_denied(tables::enable(admin, deferred_modes).await, TABLES, denied)?;
+        } else if !deferred_modes.is_empty() {
+            denied.push(format!("{TABLES} are not restored, because they need the {OFFSETS}"));
+        }
         created.and(warn_if_denied(committed, OFFSETS, denied))?;
         if !is_whole || !self.problems.is_empty() || !denied.is_empty() {
             return Ok(());

@@ -19,6 +19,7 @@ mod restore;
 mod resume;
 mod schemas;
 mod status;
+mod tables;
 mod verify;
 
 pub use backup::{BackupPlan, RegistryPlan};

@@ -1,5 +1,6 @@
 //! Restores the committed offsets of groups. It never replaces an offset that a group has in this cluster.
 
+use super::tables::Modes;
 use crate::Error;
 use crate::internal::iceberg;
 use headwater_client::AdminClient;
@@ -36,10 +37,12 @@ pub(super) fn add(groups: &mut Groups, saved: SavedOffset) {
     groups.entry(Group { name, is_share }).or_default().insert((topic_id, partition), committed);
 }
 
-pub(super) fn retain_topics(groups: &mut Groups, names: &Names) {
+pub(super) fn retain_topics(groups: &mut Groups, names: &Names, deferred: &Modes) {
     groups.retain(|group, offsets| {
-        // A topic's table has its own offsets, and its connector starts as soon as the topic exists.
-        let is_wanted = |topic: &String| group.name != iceberg::group_name(topic);
+        // A topic's table has its own offsets, and its connector starts as soon as the topic has a mode.
+        let is_wanted = |topic: &String| {
+            group.name != iceberg::group_name(topic) || deferred.contains_key(topic)
+        };
         offsets.retain(|(id, _), _| names.get(id).is_some_and(is_wanted));
         !offsets.is_empty()
     });

@@ -1,6 +1,7 @@
 //! Creates topics from their data in the store. No record is copied: the new topics read from the store.
 
 use super::{BackupPlan, explained, request, unsigned};
+use crate::internal::iceberg::MODE;
 use crate::layout::{LOOK_EVERY, Layout};
 use crate::{Error, Status};
 use headwater_client::AdminClient;
@@ -226,7 +227,10 @@ impl RestorePlan {
         for topic in &self.topics {
             if topic.status == Status::Planned {
                 let replication_factor = replication_factor.unwrap_or(-1);
-                let restore = topic.request(action::RESTORE);
+                let mut restore = topic.request(action::RESTORE);
+                if self.backup.defers_mode(&topic.name) {
+                    restore.unknown_tagged_fields.insert(backup_tag::DEFERRED_CONFIG, MODE.into());
+                }
                 let restore = TierRequest { takes_over, replication_factor, ..restore };
                 admin.tier(self.broker, restore).await?;
                 takes_over = false;

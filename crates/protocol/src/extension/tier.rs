@@ -20,7 +20,7 @@ pub fn needs_resume(fields: &TaggedFields) -> bool {
     fields.get(NEEDS_RESUME_TAG).is_some()
 }
 
-/// The tagged fields of a response that concern backups and restores.
+/// The tagged fields that concern backups and restores.
 #[doc(hidden)]
 pub mod backup_tag {
     /// In a listed backup, its index. In the response itself, the page that was read.
@@ -29,6 +29,8 @@ pub mod backup_tag {
     pub const TOPIC_ID: u32 = 11;
     /// In a status, the reason why the broker cannot save the backup.
     pub const PROBLEM: u32 = 12;
+    /// In a request to restore a topic, the name of a stored config that the client sets later.
+    pub const DEFERRED_CONFIG: u32 = 13;
 }
 
 /// The `Mirror` API names this as the mirror of a topic that was restored from the store. No mirror can have the name.
