@@ -15,8 +15,8 @@ use tokio::time::Instant;
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
-/// How long a plan waits for the first fetches of a new mirror, which show whether a partition has diverged.
-const FIRST_FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a plan waits for the next fetches, which show whether a partition has diverged.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The diverged tail of a partition: records that this cluster has and the source lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -95,16 +95,18 @@ pub async fn plan_recovery(
     name: &str,
     topics: &[String],
 ) -> Result<RecoveryPlan, Error> {
-    let deadline = Instant::now() + FIRST_FETCH_TIMEOUT;
+    let began = Instant::now();
     let mut mirror = Survey::take(admin, name).await?.report(name, topics)?;
-    while awaits_first_fetch(&mirror) && Instant::now() < deadline {
+    while awaits_fetch(&mirror, began) && began.elapsed() < FETCH_TIMEOUT {
         tokio::time::sleep(POLL_EVERY).await;
         mirror = Survey::take(admin, name).await?.report(name, topics)?;
     }
     check_topics(&mirror, topics)?;
+    let unchecked = unchecked(&mirror, began);
     let MirrorReport { topics: mut failed, mut findings, .. } = mirror;
     failed.retain(|topic| matches!(topic.state, State::Failed | State::Recovering));
     findings.retain(|one| [finding::DELETED_TOPIC, finding::SOURCE].contains(&one.kind.as_str()));
+    findings.extend(unchecked);
     let recorded = recorded_cuts(admin, name).await?;
     let mut plan = RecoveryPlan {
         name: name.to_owned(),
@@ -146,12 +148,11 @@ impl RecoveryPlan {
         mut progress: impl FnMut(&MirrorReport) + Send,
     ) -> Result<RecoveryReport, Error> {
         let (name, topics) = (self.name.as_str(), self.names());
+        let unchecked = self.findings.iter().filter(|one| one.kind == finding::NOT_COMPARED);
+        let unchecked: Vec<Finding> = unchecked.cloned().collect();
         if topics.is_empty() {
-            return Ok(RecoveryReport {
-                cuts: Vec::new(),
-                findings: Vec::new(),
-                is_complete: true,
-            });
+            let is_complete = unchecked.is_empty();
+            return Ok(RecoveryReport { cuts: Vec::new(), findings: unchecked, is_complete });
         }
         recover(admin, name, &topics).await?;
         let began = Instant::now();
@@ -172,12 +173,13 @@ impl RecoveryPlan {
         };
         let is_unfinished =
             |one: &TopicReport| matches!(one.state, State::Recovering | State::Failed);
-        let is_complete = !now.topics.iter().any(is_unfinished);
+        let is_complete = !now.topics.iter().any(is_unfinished) && unchecked.is_empty();
         let mut cuts = recorded_cuts(admin, name).await?;
         cuts.retain(|cut| topics.contains(&cut.topic) && !self.recorded.contains(cut));
         let mut findings = now.findings;
         let kinds = [finding::ERROR, finding::FAILURE, finding::RECOVERY, finding::SOURCE];
         findings.retain(|one| !is_complete && kinds.contains(&one.kind.as_str()));
+        findings.extend(unchecked);
         Ok(RecoveryReport { cuts, findings, is_complete })
     }
 
@@ -186,12 +188,40 @@ impl RecoveryPlan {
     }
 }
 
-/// Whether a partition may still fail because it has diverged.
-fn awaits_first_fetch(mirror: &MirrorReport) -> bool {
-    let is_untried = |topic: &TopicReport| {
-        topic.state == State::Mirroring
-            && topic.partitions.iter().any(|one| one.contact_age_ms.is_none())
+/// Whether a partition has had no fetch since the plan `began`. In a paused topic, any fetch counts.
+fn lacks_fetch(topic: &TopicReport, began: Instant) -> bool {
+    let is_old = |age_ms: i64| {
+        topic.state != State::Paused
+            && Duration::from_millis(age_ms.unsigned_abs()) > began.elapsed()
     };
+    topic.partitions.iter().any(|one| one.contact_age_ms.is_none_or(is_old))
+}
+
+/// A blocker for each topic that may have diverged without having failed.
+fn unchecked(mirror: &MirrorReport, began: Instant) -> Vec<Finding> {
+    let blocker =
+        |topic: &str, text: String| Finding::new(finding::NOT_COMPARED, topic, text, true);
+    if mirror.topics.is_empty() && mirror.lag.is_none() {
+        return vec![blocker("", "The mirror has not read the source's topics yet.".to_owned())];
+    }
+    let topics = mirror.topics.iter().filter(|one| {
+        matches!(one.state, State::Mirroring | State::Paused) && lacks_fetch(one, began)
+    });
+    let finding_of = |TopicReport { name, .. }: &TopicReport| {
+        blocker(
+            name,
+            format!(
+                "Topic '{name}' may have diverged. It is paused, or the source has not answered for it yet."
+            ),
+        )
+    };
+    topics.map(finding_of).collect()
+}
+
+/// Whether a partition may still fail because it has diverged.
+fn awaits_fetch(mirror: &MirrorReport, began: Instant) -> bool {
+    let is_untried =
+        |topic: &TopicReport| topic.state == State::Mirroring && lacks_fetch(topic, began);
     mirror.state == State::Mirroring
         && mirror.findings.iter().all(|one| one.kind != finding::SOURCE)
         && (mirror.topics.is_empty() || mirror.topics.iter().any(is_untried))

@@ -42,14 +42,15 @@ impl Recover {
         let mut plan = mirror::plan_recovery(admin, &self.chosen.name, &self.chosen.topics).await?;
         plan.timeout = self.wait.unwrap_or(plan.timeout);
         let executed = self.execute && !plan.topics.is_empty();
-        let mut is_complete = plan.topics.is_empty();
+        let mut is_complete =
+            plan.topics.is_empty() && plan.findings.iter().all(|one| one.kind != "not-compared");
         if executed {
             let outcome = plan.execute(admin, waiting()).await?;
             let RecoveryReport { cuts, findings, .. } = outcome;
             (plan.cuts, plan.findings, is_complete) = (cuts, findings, outcome.is_complete);
         }
         let printed = print(format, &Report { plan, executed, is_complete }, write_report);
-        if executed && !is_complete { Err(Failures::Told(FAILED)) } else { printed }
+        if self.execute && !is_complete { Err(Failures::Told(FAILED)) } else { printed }
     }
 }
 
