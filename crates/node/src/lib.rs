@@ -211,7 +211,8 @@ pub mod internal {
     pub use crate::events::MirrorAbort;
     pub use crate::outbox::Wake;
     pub use crate::partition::{
-        MirrorError, MirrorFetchData, MirrorPosition, TierLeadership, TierStatus, parse_mirrored,
+        LastBatch, MirrorError, MirrorFetchData, MirrorPosition, TierLeadership, TierStatus,
+        parse_mirrored,
     };
     pub use crate::peers::{
         ConnectionKey, OutboundRequest, PeerConnection, PeerRequest, PeerResponse, RequestId,

@@ -43,6 +43,13 @@ async fn fail_back(back: &Pair) -> RecoveryReport {
     report
 }
 
+/// The start offset of the share group `jobs`.
+async fn share_start(side: &Side) -> Option<i64> {
+    let mut groups = side.admin.list_share_group_offsets(["jobs".to_owned()]).await;
+    let mut offsets = groups.remove("jobs").unwrap().unwrap();
+    offsets.remove(&PartitionKey::new(TOPIC, 0)).unwrap().unwrap().start
+}
+
 fn ranges(cuts: &[mirror::Cut]) -> Vec<(i32, Range<i64>, Option<u64>)> {
     cuts.iter().map(|cut| (cut.partition, cut.offset..cut.end, cut.records)).collect()
 }
@@ -97,6 +104,16 @@ async fn each_failback_saves_its_tail_and_keeps_the_topic() {
 }
 
 #[tokio::test]
+async fn a_recovery_is_not_complete_before_the_source_has_answered() {
+    let (mut source, _target, pair) = start();
+    pair.mirror_topic(TOPIC, 2).await;
+    source.kill();
+    pair.until_finding("source").await;
+    let report = plan(&pair).await.execute(&pair.target.admin, |_| {}).await.unwrap();
+    assert!(!report.is_complete && report.findings[0].subject == TOPIC, "{report:#?}");
+}
+
+#[tokio::test]
 async fn groups_go_back_to_the_cut_once_they_have_no_members() {
     let (primary, standby, pair) = start();
     let back = Pair::new(standby.bootstrap(), primary.bootstrap());
@@ -108,7 +125,7 @@ async fn groups_go_back_to_the_cut_once_they_have_no_members() {
     pair.source.commit("ahead", TOPIC, at(4)).await;
     pair.source.commit("behind", TOPIC, at(1)).await;
     let key = PartitionKey::new(TOPIC, 0);
-    let starts = pair.source.admin.alter_share_group_offsets("jobs", [(key.clone(), 5)]).await;
+    let starts = pair.source.admin.alter_share_group_offsets("jobs", [(key, 5)]).await;
     starts.into_values().next().unwrap().unwrap();
     let mut member = pair.source.member("ahead", TOPIC);
     pair.must("a record", member.poll_one()).await;
@@ -121,9 +138,40 @@ async fn groups_go_back_to_the_cut_once_they_have_no_members() {
     execute(&back, &plan).await;
     assert_eq!(pair.source.committed("ahead", TOPIC).await.unwrap().offset, 2);
     assert_eq!(pair.source.committed("behind", TOPIC).await.unwrap(), at(1));
-    let mut shares = pair.source.admin.list_share_group_offsets(["jobs".to_owned()]).await;
-    let offset = shares.remove("jobs").unwrap().unwrap().remove(&key).unwrap().unwrap();
-    assert_eq!(offset.start, Some(2));
+    assert_eq!(share_start(&pair.source).await, Some(2));
+}
+
+#[tokio::test]
+async fn groups_do_not_skip_a_diverged_tail_that_a_forced_stop_keeps() {
+    let (primary, standby, pair) = start();
+    let back = Pair::new(standby.bootstrap(), primary.bootstrap());
+    pair.source.create_topic("equal", 1, &[]).await;
+    pair.source.write("equal", 0..2).await;
+    pair.mirror_topic(TOPIC, 2).await;
+    pair.until_copied("equal").await;
+    fail_over(&pair).await;
+    pair.source.write(TOPIC, 102..105).await;
+    pair.write_to_target(TOPIC, 2..9).await;
+    let at = |offset| CommittedOffset { offset, leader_epoch: None, metadata: String::new() };
+    let key = PartitionKey::new(TOPIC, 0);
+    for (side, offset) in [(&pair.source, 2), (&pair.target, 9)] {
+        side.commit("billing", TOPIC, at(offset)).await;
+        let starts = side.admin.alter_share_group_offsets("jobs", [(key.clone(), offset)]).await;
+        starts.into_values().next().unwrap().unwrap();
+    }
+
+    reverse(&back).await;
+    // The other topic shows that the mirror has copied offsets twice.
+    for offset in [1, 2] {
+        pair.target.commit("billing", "equal", at(offset)).await;
+        back.until("the offset", async || {
+            same(pair.source.committed("billing", "equal").await?.offset, offset)
+        })
+        .await;
+    }
+    back.stop_with(|options| options.is_forced = true).await;
+    assert_eq!(pair.source.committed("billing", TOPIC).await.unwrap().offset, 2);
+    assert_eq!(share_start(&pair.source).await, Some(2));
 }
 
 #[tokio::test]
@@ -162,7 +210,7 @@ async fn values_that_the_tail_has_compacted_away_come_back() {
     pair.until("the compaction", async || {
         pair.source.write(TOPIC, 0..1).await;
         let records = pair.source.records(TOPIC, UNCOMMITTED).await?;
-        same(format!("{:?}", records[0]).contains("offset: 1,"), true)
+        same(records[0].offset, 1)
     })
     .await;
     pair.write_to_target(TOPIC, 2..3).await;

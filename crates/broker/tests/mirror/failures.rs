@@ -1,6 +1,7 @@
 //! Tests that mirroring stops when the source loses records, and that the target keeps the records it has copied.
 
-use crate::support::{MIRROR, Pair, UNCOMMITTED, start};
+use crate::support::{MIRROR, Pair, Settings, UNCOMMITTED, same, start};
+use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{DeleteTopics, TopicKey};
 use headwater_operations::mirror::{self, State};
 use headwater_protocol::extension::mirror::finding;
@@ -34,20 +35,62 @@ fn copy_directory(from: &Path, to: &Path) {
     }
 }
 
-#[tokio::test]
-async fn a_truncated_source_log_fails_the_partition() {
-    let (mut source, _target, pair) = start();
-    pair.mirror_topic("orders", 1).await;
+/// Mirrors three records of `orders`, and then starts the source from a backup that has only the first. The mirror is
+/// paused then.
+async fn restore_source(source: &mut TestBroker, pair: &Pair, configs: Settings<'_>) {
+    pair.source.create_topic("orders", 1, configs).await;
+    pair.source.write("orders", 0..1).await;
+    pair.create(&[]).await;
     let backup = tempfile::tempdir().unwrap();
     source.stop();
     copy_directory(source.log_dir(), backup.path());
     source.restart();
     pair.source.write("orders", 1..3).await;
     pair.until_copied("orders").await;
+    pair.must("the pause", mirror::pause(&pair.target.admin, MIRROR, &[])).await;
 
     source.lose_disk();
     copy_directory(backup.path(), source.log_dir());
     source.restart();
+}
+
+async fn resume(pair: &Pair) {
+    pair.must("the resumption", mirror::resume(&pair.target.admin, MIRROR, &[])).await;
+}
+
+#[tokio::test]
+async fn a_restored_source_that_has_overwritten_our_records_fails_the_partition() {
+    let (mut source, _target, pair) = start();
+    restore_source(&mut source, &pair, &[]).await;
+    pair.source.write("orders", 100..120).await;
+    resume(&pair).await;
+    let reason = failure(&pair).await;
+    assert!(reason.ends_with("another record than this cluster at offset 2"), "{reason}");
+    recover(&pair).await;
+}
+
+#[tokio::test]
+async fn compaction_does_not_hide_that_a_restored_source_has_overwritten_our_records() {
+    let (mut source, _target, pair) = start();
+    let compacted =
+        [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
+    restore_source(&mut source, &pair, &compacted).await;
+    pair.until("the compaction", async || {
+        pair.source.write("orders", 100..101).await;
+        let records = pair.source.records("orders", UNCOMMITTED).await?;
+        same(records[1].offset > 2, true)
+    })
+    .await;
+    resume(&pair).await;
+    let reason = failure(&pair).await;
+    assert!(reason.contains("between the offsets 1 and 2"), "{reason}");
+}
+
+#[tokio::test]
+async fn a_truncated_source_log_fails_the_partition() {
+    let (mut source, _target, pair) = start();
+    restore_source(&mut source, &pair, &[]).await;
+    resume(&pair).await;
     failure(&pair).await;
     recover(&pair).await;
     assert_eq!(pair.target.ends("orders").await.unwrap(), [1]);

@@ -106,7 +106,7 @@ pub async fn write(producer: &Producer, topic: &str, numbers: Range<i64>) -> Vec
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConsumedRecord {
     partition: i32,
-    offset: i64,
+    pub offset: i64,
     timestamp: i64,
     key: Option<Vec<u8>>,
     value: String,

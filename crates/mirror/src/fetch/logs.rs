@@ -4,7 +4,9 @@ use super::fetcher::{AssignedTopic, Logs};
 use crate::shared::Shared;
 use crate::shared::lag;
 use bytes::Bytes;
-use headwater_node::internal::{MirrorError, MirrorFetchData, MirrorPosition, MirrorProgress};
+use headwater_node::internal::{
+    LastBatch, MirrorError, MirrorFetchData, MirrorPosition, MirrorProgress,
+};
 use headwater_node::{Outbox, View};
 use headwater_types::{EndOffset, Offset, TopicPartition};
 use std::collections::BTreeMap;
@@ -153,13 +155,13 @@ impl Logs for NodeLogs {
         Ok(())
     }
 
-    fn has_end(
+    fn compare_end(
         &self,
         key: TopicPartition,
         at: &MirrorPosition,
         records: Bytes,
-    ) -> Result<Option<bool>, MirrorError> {
-        self.view.partitions.get(&key).ok_or(MirrorError::Stale)?.has_mirrored_end(at, records)
+    ) -> Result<Option<LastBatch>, MirrorError> {
+        self.view.partitions.get(&key).ok_or(MirrorError::Stale)?.compare_mirrored_end(at, records)
     }
 
     fn is_gap(&self, key: TopicPartition, from: EndOffset) -> bool {

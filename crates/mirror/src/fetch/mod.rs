@@ -9,6 +9,7 @@ mod logs;
 use super::config::{self, Config};
 use crate::missed::{self, Missed};
 use crate::shared::Shared;
+use crate::sync::{CopyOutcomes, Depth, compare_copies};
 use fetcher::{Call, CallResponse, Fetcher, InFlightCall, Next};
 use headwater_client::core::metadata_request;
 use headwater_client::internal::ExponentialBackoff;
@@ -44,6 +45,10 @@ const LINGER_MS: u64 = 20;
 /// The response size, in bytes, above which the fetcher skips the `LINGER_MS` pause. A partition with a backlog gets
 /// such large responses, so it is fetched without a pause.
 const LINGER_BYTES_MAX: u64 = 768 * 1024;
+/// A comparison that takes longer is reported to the operator.
+const QUIET_COMPARISON_MS: u64 = 10_000;
+/// The longest silence on a connection. If the source closed it as idle, a long comparison would start again.
+const KEEP_ALIVE_MS: u64 = 30_000;
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
@@ -81,14 +86,15 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: Mirror, mut images: watch::
     }
 }
 
-/// The result of a finished background task: a metadata refresh, a connection attempt, a request to the source or a
-/// controller command.
+/// The result of a finished background task: a metadata refresh, a connection attempt, a request to the source, a
+/// comparison or a controller command.
 enum Event {
     /// A metadata refresh for these topics has finished. On success, it holds the source cluster's client.
     Refreshed(Vec<TopicId>, Result<Client, String>),
-    /// A new connection, with the cluster id that the peer reported.
+    /// A new or idle connection, with the cluster id that the peer reported.
     Connected(BrokerId, Result<(Connection, String), String>),
     Response(BrokerId, InFlightCall, Result<CallResponse, String>),
+    Compared(Depth, CopyOutcomes),
     Changed(MirrorChange, Result<(), CommandError>),
     Stored(Vec<(TopicPartition, Missed)>, Result<(), CommandError>),
 }
@@ -125,6 +131,8 @@ impl RetryState {
 struct Link {
     connection: Option<Connection>,
     attempts: RetryState,
+    /// When its last call has ended.
+    used_ms: u64,
 }
 
 struct Shell {
@@ -142,6 +150,8 @@ struct Shell {
     links: BTreeMap<BrokerId, Link>,
     /// The earliest time for the next controller command. `None` while a command is in flight.
     change_from_ms: Option<u64>,
+    /// The running comparisons, with their start times.
+    comparisons: BTreeMap<Depth, u64>,
     reported_ms: u64,
     /// The problem currently published in the mirror's status.
     problem: Option<String>,
@@ -163,6 +173,7 @@ impl Shell {
             refresh_due_ms: now_ms,
             links: BTreeMap::new(),
             change_from_ms: Some(now_ms),
+            comparisons: BTreeMap::new(),
             reported_ms: now_ms,
             problem: None,
         };
@@ -186,9 +197,17 @@ impl Shell {
             wait_ms = wait_ms.min(self.send_next(leader, now_ms).unwrap_or(u64::MAX));
         }
         self.submit_change(now_ms);
+        self.compare(Depth::Newest, now_ms);
+        self.compare(Depth::Whole, now_ms);
         let of_links = leaders.iter().filter_map(|id| self.links.get(id)).map(|one| &one.attempts);
         let of_calls = of_links.chain([&self.refreshes]).find_map(|one| one.problem.clone());
-        let problem = of_calls.or_else(|| self.fetcher.problem());
+        let problem = of_calls.or_else(|| self.fetcher.problem()).or_else(|| {
+            let is_long =
+                self.comparisons.values().any(|at_ms| now_ms >= at_ms + QUIET_COMPARISON_MS);
+            is_long.then(|| {
+                "some partitions wait until their records are compared with the source's".to_owned()
+            })
+        });
         self.report_problem(problem);
         if now_ms >= self.reported_ms + REPORT_EVERY_MS {
             self.logs.report(&self.mirror.name, now_ms - self.reported_ms);
@@ -247,7 +266,10 @@ impl Shell {
         if pause_ms > 0 {
             return Some(pause_ms);
         }
-        let Some(connection) = link.connection.clone().filter(|open| !open.is_closed()) else {
+        if link.connection.take_if(|open| open.is_closed()).is_some() {
+            self.fetcher.handle_disconnect(leader, now_ms);
+        }
+        let Some(connection) = link.connection.clone() else {
             let client = client.with_own_connections();
             link.attempts.is_running = true;
             self.calls.spawn_local(async move {
@@ -265,6 +287,14 @@ impl Shell {
         };
         let bytes_max = self.throttle.bytes_max();
         match self.fetcher.next_call(leader, version, bytes_max, &mut self.logs, now_ms) {
+            Next::Wait(_) if now_ms >= link.used_ms + KEEP_ALIVE_MS => {
+                let client = client.clone();
+                link.attempts.is_running = true;
+                self.calls.spawn_local(async move {
+                    Event::Connected(leader, identify(&client, connection).await.map_err(describe))
+                });
+                None
+            }
             Next::Wait(wait_ms) => Some(wait_ms),
             Next::Send(call, requested) => {
                 let timeout = client.config().request_timeout + fetcher::WAIT_MAX;
@@ -275,6 +305,21 @@ impl Shell {
                 });
                 None
             }
+        }
+    }
+
+    /// Starts to compare the partitions whose last batch has proved nothing.
+    fn compare(&mut self, depth: Depth, now_ms: u64) {
+        if self.comparisons.contains_key(&depth) {
+            return;
+        }
+        let due = self.fetcher.begin_comparison(depth, &mut self.logs, now_ms);
+        if !due.is_empty() {
+            self.comparisons.insert(depth, now_ms);
+            let (shared, mirror) = (Arc::clone(&self.shared), self.mirror.clone());
+            self.calls.spawn_local(async move {
+                Event::Compared(depth, compare_copies(&shared, &mirror, &due, depth).await)
+            });
         }
     }
 
@@ -326,6 +371,10 @@ impl Shell {
                 }
                 let mut stats = self.shared.status.stats.lock();
                 stats.entry(self.mirror.name.clone()).or_default().bytes += bytes;
+            }
+            Event::Compared(depth, outcomes) => {
+                self.comparisons.remove(&depth);
+                self.fetcher.end_comparison(depth, outcomes, now_ms);
             }
             Event::Changed(change, Ok(())) => {
                 self.change_from_ms = Some(now_ms);
@@ -420,7 +469,7 @@ impl Shell {
         now_ms: u64,
     ) -> Option<(&mut Link, T)> {
         let link = self.links.get_mut(&leader)?;
-        link.attempts.is_running = false;
+        (link.attempts.is_running, link.used_ms) = (false, now_ms);
         match outcome {
             Ok(value) => Some((link, value)),
             Err(problem) => {
@@ -467,7 +516,13 @@ async fn read_metadata(
 
 /// Opens a connection, and asks for the id of its cluster.
 async fn connect(client: &Client, leader: BrokerId) -> Result<(Connection, String), CallError> {
-    let connection = client.connection(Route::Broker(leader)).await?;
+    identify(client, client.connection(Route::Broker(leader)).await?).await
+}
+
+async fn identify(
+    client: &Client,
+    connection: Connection,
+) -> Result<(Connection, String), CallError> {
     let version = connection.version::<MetadataRequest>()?;
     let request = metadata_request(&MetadataRequestFor::NoTopics, version);
     let response = connection.call(&request, version, client.config().request_timeout).await?;

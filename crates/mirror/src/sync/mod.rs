@@ -5,6 +5,7 @@
 
 mod compare;
 mod configs;
+mod confirmation;
 mod cutover;
 mod ends;
 mod fence;
@@ -20,6 +21,7 @@ mod stopping;
 mod topics;
 mod verify;
 
+pub(super) use compare::{CopyOutcomes, Depth, compare_copies};
 pub(super) use probe::probe;
 pub(super) use verify::verify;
 

@@ -1,5 +1,6 @@
 //! Copies and compares the committed offsets of groups.
 
+use super::confirmation::confirm;
 use super::ends::EndOffsets;
 use super::findings::{Findings, Side};
 use super::groups::{self, GROUPS_AT_ONCE_MAX, Members, TopicNames};
@@ -247,6 +248,18 @@ async fn run(
         commits.push(AlterGroupOffsets { group, offsets });
     }
     if mode != Mode::Compare {
+        let keys = commits.iter().flat_map(|call| call.offsets.keys());
+        let confirmed = confirm(pass, keys, findings).await;
+        for call in &mut commits {
+            let count = call.offsets.len();
+            call.offsets.retain(|key, committed| confirmed.covers(key, committed.offset));
+            // The comparison would miss a commit that changes only an offset's metadata.
+            if mode == Mode::LastCopy && call.offsets.len() < count {
+                let text =
+                    format!("The offsets of group '{}' wait for the next fetch.", call.group);
+                findings.block(finding::WAITING, "", text);
+            }
+        }
         let error = commit(pass, commits).await;
         check(Side::Local, "commit offsets", error, findings);
     }

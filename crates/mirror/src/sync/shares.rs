@@ -1,6 +1,7 @@
 //! Copies and compares the start offsets of share groups. Unless a group has no lag, records above the start offset
 //! are delivered again, even if they were completed at the source.
 
+use super::confirmation::confirm;
 use super::ends::EndOffsets;
 use super::findings::{Findings, Side};
 use super::groups::{GROUPS_AT_ONCE_MAX, TopicNames, existing, list};
@@ -69,16 +70,21 @@ pub(super) async fn run(
     for name in known.iter().filter(|name| !ours.contains_key(*name)) {
         groups.remove(name);
     }
-    let none = Offsets::new();
+    let (none, mut updates) = (Offsets::new(), Vec::new());
     for (name, theirs) in groups {
         let ours = ours.get(&name).unwrap_or(&none);
         let (is_active, is_reverse) = (active.contains(&name), pass.mirror.settings.is_reverse());
-        let (compared, mut starts) = changes(theirs, ours, ends, is_active, is_reverse);
+        let (compared, starts) = changes(theirs, ours, ends, is_active, is_reverse);
         report(&name, &compared, mode, findings);
-        if mode == Mode::Compare {
-            continue;
-        }
-        starts.retain(|key, _| pass.is_copying(&key.topic));
+        updates.push((name, starts));
+    }
+    if mode == Mode::Compare {
+        return;
+    }
+    let keys = updates.iter().flat_map(|(_, starts)| starts.keys());
+    let confirmed = confirm(pass, keys, findings).await;
+    for (name, mut starts) in updates {
+        starts.retain(|key, start| confirmed.covers(key, *start) && pass.is_copying(&key.topic));
         let error = split_outcomes(pass.local.alter_share_group_offsets(&name, starts).await).1;
         check(Side::Local, "set the offsets of share groups", error, findings);
     }

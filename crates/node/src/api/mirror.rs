@@ -42,6 +42,8 @@ pub(super) fn handle(call: &mut Call<'_>, request: MirrorRequest) -> HandlerResu
     let not_allowed = Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED)));
     let refusal = match request.action {
         action::DESCRIBE_TOPICS => refusal_of_size(items),
+        // The broker that copies group offsets asks the leaders for their progress.
+        action::DESCRIBE if call.would_allow(Operation::ClusterAction, Resource::Cluster) => None,
         action::DESCRIBE if call.allows_on_cluster(Operation::Describe) => None,
         action::DESCRIBE => not_allowed,
         _ if call.allows_on_cluster(Operation::Alter) => early_refusal(items, request.timeout_ms),

@@ -68,13 +68,31 @@ fn convert(message: &ReceivedBatch) -> Result<Option<ValidBatch>, BatchError> {
     batch.finish().map(Some)
 }
 
-/// Whether the source's batch `theirs` has the same records as our last batch, as far as the two overlap. In a compacted
-/// topic, either may lack some records.
-pub(super) fn ends_alike(
+/// The result of comparing a copy's last batch with the source's batch at that offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LastBatch {
+    /// The source has the batch too.
+    Equal,
+    /// The source has other records there.
+    Different,
+    /// Compaction has left no record that both have.
+    Compacted,
+    /// The copy has its batch only in tiered storage.
+    Tiered,
+}
+
+/// Compares our last batch with the source's, as far as the two overlap. In a compacted topic, either may lack some
+/// records.
+pub(super) fn compare_last(
     ours: &ValidBatch,
     theirs: &ValidBatch,
-    is_compacted: bool,
-) -> Result<bool, BatchError> {
+) -> Result<LastBatch, BatchError> {
+    let identity = |batch: &ValidBatch| (batch.header().base_offset, batch.header().crc);
+    let is_empty = ours.header().records_count == 0;
+    // Two placeholders are equal whatever records they stand for.
+    if identity(ours) == identity(theirs) && (!is_empty || ours.header().has_producer()) {
+        return Ok(LastBatch::Equal);
+    }
     let mut theirs = theirs.records(DECOMPRESSED_BYTES_MAX)?.into_iter();
     let (mut other, mut has_compared) = (theirs.next().transpose()?, false);
     for record in ours.records(DECOMPRESSED_BYTES_MAX)? {
@@ -84,12 +102,12 @@ pub(super) fn ends_alike(
         }
         match &other {
             Some(other) if other.offset != record.offset => {}
-            Some(other) if *other != record => return Ok(false),
+            Some(other) if *other != record => return Ok(LastBatch::Different),
             Some(_) => has_compared = true,
             None => break,
         }
     }
-    Ok(has_compared || is_compacted || ours.header().records_count == 0)
+    Ok(if has_compared { LastBatch::Equal } else { LastBatch::Compacted })
 }
 
 /// Collects mirrored batches into a contiguous sequence to append to a log. Its methods return errors as messages for

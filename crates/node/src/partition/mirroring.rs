@@ -4,7 +4,7 @@
 //! mistake an offset gap in the source for a removed tombstone or transaction marker.
 
 use super::cutting::resembles_tail;
-use super::mirrored_batches::{ContiguousBatches, ends_alike, parse};
+use super::mirrored_batches::{ContiguousBatches, LastBatch, compare_last, parse};
 use super::phase::{OpenLog, Phase};
 use super::{Partition, PartitionError, State};
 use crate::events::MirrorAbort;
@@ -41,6 +41,8 @@ pub struct MirrorPosition {
     pub latest_epoch: LeaderEpoch,
     /// Whether `cleanup.policy` has `compact`.
     pub is_compacted: bool,
+    /// Whether the manifest is not loaded yet, so that tiered storage may have records before `log_start`.
+    pub lacks_manifest: bool,
 }
 
 /// The source's response for one partition.
@@ -220,16 +222,16 @@ impl Partition {
         self.restart_log(state, start, saves_tail, now, out)
     }
 
-    /// Compares the log's last batch with `records`, which the source has sent for the log's last offset. This replaces
-    /// the check of leader epochs for a source that has none. Returns `None` if `records` has no batch to compare.
+    /// Compares the log's last batch with `records`, which the source has sent for the log's last offset. Returns `None`
+    /// if `records` has no batch to compare.
     ///
     /// # Errors
     /// See [`MirrorError`].
-    pub fn has_mirrored_end(
+    pub fn compare_mirrored_end(
         &self,
         at: &MirrorPosition,
         records: Bytes,
-    ) -> Result<Option<bool>, MirrorError> {
+    ) -> Result<Option<LastBatch>, MirrorError> {
         let (last, (theirs, _)) = (Offset(at.log_end.0 - 1), parse(records));
         let Some(theirs) = theirs.iter().find(|one| one.header().end_offset().covers(last)) else {
             return Ok(None);
@@ -239,7 +241,7 @@ impl Partition {
             state.check_mirror_position(at)?;
             let log = &state.phase.serving().map_err(retry)?.log;
             if last < log.log_start() {
-                return Ok(Some(true));
+                return Ok(Some(LastBatch::Tiered));
             }
             let limit = ReadLimit { max_bytes: 1, at_least_one: true, upper: at.log_end };
             log.read(last, limit).map_err(retry)?.slices.into_iter().next()
@@ -249,8 +251,8 @@ impl Partition {
             Some(ReadSlice::File(slice)) => slice.read(usize::MAX).map_err(retry)?,
             None => Bytes::new(),
         });
-        let Some(ours) = ours.first() else { return Ok(Some(at.is_compacted)) };
-        ends_alike(ours, theirs, at.is_compacted).map(Some).map_err(retry)
+        let Some(ours) = ours.first() else { return Ok(Some(LastBatch::Compacted)) };
+        compare_last(ours, theirs).map(Some).map_err(retry)
     }
 
     /// Whether all batches from `from` to the log end are empty placeholders, which only fill offset gaps.
@@ -381,6 +383,7 @@ impl State {
             last_stable: offsets.last_stable,
             latest_epoch,
             is_compacted: self.config.cleanup_policy.compact,
+            lacks_manifest: serving.tier.as_ref().is_some_and(|tier| tier.lacks_manifest()),
         })
     }
 

@@ -64,7 +64,7 @@ use idleness::Idleness;
 pub(crate) use idleness::TICKS_PER_IDLE_VISIT;
 pub(crate) use leading::{ReplicaUpdate, ResponseCapacity};
 pub(crate) use lifecycle::{CloseStep, TickContext, TickOutcome};
-pub use mirrored_batches::parse as parse_mirrored;
+pub use mirrored_batches::{LastBatch, parse as parse_mirrored};
 pub use mirroring::{MirrorError, MirrorFetchData, MirrorPosition};
 pub use moving::FutureStatus;
 pub(crate) use moving::{FinishOutcome, SourceRead};

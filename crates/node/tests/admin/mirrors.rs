@@ -187,6 +187,7 @@ fn a_description_has_progress_and_findings_and_no_secret() {
     let (node, at_ms) = (Arc::clone(&broker.node), broker.now.monotonic_ms);
     let topic = broker.image.mirror_topic("a").expect("a copy").id;
     let position = MirrorPosition {
+        lacks_manifest: false,
         leader_epoch: LeaderEpoch(100),
         log_start: Offset(0),
         log_end: EndOffset(0),

@@ -11,7 +11,7 @@ use headwater_metadata::command::{Command, NewTopic};
 use headwater_metadata::extension::{
     Extension, MirrorChange, MirrorSettings, MirrorState, SourceTopic,
 };
-use headwater_node::internal::{MirrorError, MirrorFetchData, MirrorPosition};
+use headwater_node::internal::{LastBatch, MirrorError, MirrorFetchData, MirrorPosition};
 use headwater_node::{Outbox, Partition};
 use headwater_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -349,14 +349,15 @@ fn a_follower_restarts_its_log_after_a_skip() {
 
 #[test]
 fn without_epochs_the_last_batch_shows_a_divergence() {
-    for (policy, is_gone_equal) in [("delete", false), ("compact", true)] {
+    // The source may compact a topic whose config is not copied yet.
+    for policy in ["delete", "compact"] {
         let mut broker = mirroring(&[("cleanup.policy", policy)]);
         copy(&mut broker, answer(&[old_message(0, b'a'), old_message(1, b'b')])).unwrap();
         let at = position(&mut broker);
-        let check = |records| partition(&broker).has_mirrored_end(&at, records).unwrap();
-        assert_eq!(check(old_message(1, b'b')), Some(true));
-        assert_eq!(check(old_message(1, b'x')), Some(false));
-        assert_eq!(check(old_message(2, b'c')), Some(is_gone_equal));
+        let check = |records| partition(&broker).compare_mirrored_end(&at, records).unwrap();
+        assert_eq!(check(old_message(1, b'b')), Some(LastBatch::Equal));
+        assert_eq!(check(old_message(1, b'x')), Some(LastBatch::Different));
+        assert_eq!(check(old_message(2, b'c')), Some(LastBatch::Compacted));
         assert_eq!(check(Bytes::new()), None);
     }
 }

@@ -1,12 +1,14 @@
 //! The core of one mirror's fetcher. It has no connection and no clock, and accesses the logs through [`Logs`].
 //!
 //! This file applies metadata changes from both clusters. `requests.rs` chooses the next request to a leader, and
-//! `responses.rs` handles the response. Ids belong to the local cluster unless their name says otherwise.
+//! `responses.rs` handles the response. `validation.rs` has the steps that follow a lost connection. Ids belong to the
+//! local cluster unless their name says otherwise.
 
 mod requests;
 mod responses;
 #[cfg(test)]
 mod tests;
+mod validation;
 
 use crate::epochs::{EPOCH_HEADROOM, needed_epoch};
 use crate::missed::{Missed, PARTITIONS_PER_COMMAND_MAX};
@@ -14,7 +16,7 @@ use bytes::Bytes;
 use headwater_client::Cluster;
 use headwater_consumer::internal::Session;
 use headwater_metadata::extension::{MirrorChange, MirrorTopic};
-use headwater_node::internal::{MirrorError, MirrorFetchData, MirrorPosition};
+use headwater_node::internal::{LastBatch, MirrorError, MirrorFetchData, MirrorPosition};
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::messages::list_offsets::{ListOffsetsRequest, ListOffsetsResponse};
 use headwater_protocol::messages::offset_for_leader_epoch::{
@@ -27,6 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
+use validation::Validation;
 
 /// How long a fetch waits for records. This also bounds how long a change to the fetched partitions takes to apply.
 const WAIT_MS_MAX: u64 = 500;
@@ -68,13 +71,13 @@ pub(super) trait Logs {
         start: Offset,
         is_confirmed: bool,
     ) -> Result<(), MirrorError>;
-    /// Whether the source's `records` for our last offset equal our last batch. `None` if they have no such batch.
-    fn has_end(
+    /// Compares the source's `records` for our last offset with our last batch. `None` if they have no such batch.
+    fn compare_end(
         &self,
         key: TopicPartition,
         at: &MirrorPosition,
         records: Bytes,
-    ) -> Result<Option<bool>, MirrorError>;
+    ) -> Result<Option<LastBatch>, MirrorError>;
     /// Whether all local batches from offset `from` on are placeholders, which are empty batches that fill the source's
     /// offset gaps.
     fn is_gap(&self, key: TopicPartition, from: EndOffset) -> bool;
@@ -121,6 +124,8 @@ pub(super) struct InFlightCall {
     broker: BrokerId,
     /// Whether the call is an incremental fetch, whose response leaves out unchanged partitions.
     is_incremental: bool,
+    /// The size limit of a fetch's response.
+    bytes_max: usize,
     partitions: BTreeMap<TopicPartition, (MirrorPosition, Leader)>,
 }
 
@@ -150,19 +155,6 @@ struct Topic {
     missing: Option<(u32, u64)>,
     /// A failure that is not yet recorded in our metadata.
     failure: Option<String>,
-}
-
-/// The progress of checking that the source's current leader has the records of the local log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Validation {
-    #[default]
-    Due,
-    /// The leader must tell where our last epoch ends.
-    ByEpoch,
-    /// The leader has no epoch for our last batch, so the batch itself must be compared.
-    ByLastBatch,
-    /// The check has passed, or each fetch carries it out.
-    Done,
 }
 
 /// A partition's offsets at the source.
@@ -201,6 +193,10 @@ struct Partition {
     earlier_ends: [EndOffset; 2],
     source_end: EndOffset,
     validation: Validation,
+    /// How many fetches of our last batch may have been too small for it.
+    last_batch_misses: u32,
+    /// How many of those have returned nothing, although a batch of any size would have fitted.
+    last_batch_silences: u32,
     /// Whether the source's leader has dropped its epochs, as Kafka does when `message.format.version` is lowered.
     lacks_epochs: bool,
     /// Whether the source has accepted a fetch at the local log's end in this local leader epoch.

@@ -23,6 +23,8 @@ const RESPONSE_BYTES_MAX: i32 = 16 << 20;
 /// partitions.
 const PARTITION_BYTES_MIN: i32 = 1 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
+/// The first fetch size for our last batch. It is small because the records after that batch are dropped.
+const LAST_BATCH_BYTES_FIRST: i32 = 16 << 10;
 /// Fetch version 12 is both the first that has `LastFetchedEpoch`, and the last that identifies topics by name.
 const LAST_EPOCH_FROM: i16 = 12;
 const NAMES_UNTIL: i16 = 12;
@@ -42,6 +44,8 @@ struct ReadyPartition {
     kind: CallKind,
     current_epoch: LeaderEpoch,
     last_epoch: LeaderEpoch,
+    /// The partition's own limit on its fetch size.
+    bytes_max: i32,
     requested_seq: u64,
 }
 
@@ -61,7 +65,11 @@ impl Fetcher {
             let Some(leader) = state.leader.filter(|_| state.broker() == Some(broker)) else {
                 continue;
             };
-            if state.failure.is_some() || state.missed.is_some() || state.awaits_metadata {
+            if state.failure.is_some()
+                || state.missed.is_some()
+                || state.awaits_metadata
+                || matches!(state.validation, Validation::ByRecords(_) | Validation::Comparing(_))
+            {
                 continue;
             }
             match state.ready(key, leader, version, logs, now_ms) {
@@ -78,6 +86,10 @@ impl Fetcher {
             wait_ms = WAIT_MS_MIN;
         }
         ready.retain(|one| one.kind == kind);
+        // A last batch comes at once, unless the source reads it from a slow tier or compaction has removed it.
+        if kind == CallKind::LastBatch && ready.iter().any(|one| !one.at.is_compacted) {
+            wait_ms = WAIT_MS_MAX;
+        }
         self.call_seq += 1;
         for one in &ready {
             if let Some(state) = self.partitions.get_mut(&one.key) {
@@ -96,7 +108,8 @@ impl Fetcher {
         };
         let is_incremental = matches!(&call, Call::Fetch(request, _) if request.session_epoch > 0);
         let partitions = ready.iter().map(|one| (one.key, (one.at, one.leader))).collect();
-        Next::Send(call, InFlightCall { kind, broker, is_incremental, partitions })
+        let bytes_max = usize::try_from(bytes_max.min(RESPONSE_BYTES_MAX)).unwrap_or(0);
+        Next::Send(call, InFlightCall { kind, broker, is_incremental, bytes_max, partitions })
     }
 
     /// Groups consecutive partitions by topic.
@@ -121,7 +134,7 @@ impl Fetcher {
         let version = if lacks_ids { version.min(NAMES_UNTIL) } else { version };
         let share = RESPONSE_BYTES_MAX / i32::try_from(ready.len().max(1)).unwrap_or(i32::MAX);
         let is_check = kind == CallKind::LastBatch;
-        let sends_epoch = version >= LAST_EPOCH_FROM && !is_check;
+        let sends_epoch = version >= LAST_EPOCH_FROM;
         let mut params = BTreeMap::new();
         for (topic, run) in self.by_topic(ready) {
             params.extend(run.iter().map(|one| {
@@ -130,7 +143,7 @@ impl Fetcher {
                     offset: one.at.log_end.0 - i64::from(is_check),
                     leader_epoch: one.current_epoch.0,
                     last_epoch: if sends_epoch { one.last_epoch.0 } else { -1 },
-                    bytes_max: share.clamp(PARTITION_BYTES_MIN, PARTITION_BYTES_MAX),
+                    bytes_max: share.max(PARTITION_BYTES_MIN).min(one.bytes_max),
                     generation: 0,
                     from_follower: false,
                 };
@@ -228,15 +241,23 @@ impl Partition {
         let omits_epoch = is_unsure || self.lacks_epochs;
         let last_epoch = if omits_epoch { LeaderEpoch::NONE } else { at.latest_epoch };
         let is_empty = at.log_start.as_end() == at.log_end;
+        if self.validation == Validation::Due {
+            if is_empty && at.lacks_manifest && at.log_end.0 > 0 {
+                self.back_off("its manifest is not loaded from tiered storage".into(), now_ms);
+                return None;
+            }
+            (self.last_batch_misses, self.last_batch_silences) = (0, 0);
+        }
         self.validation = match self.validation {
-            _ if is_unsure => Validation::Done,
-            Validation::Due | Validation::ByEpoch if at.latest_epoch == LeaderEpoch::NONE => {
+            Validation::Due | Validation::ByEpoch
+                if is_unsure || at.latest_epoch == LeaderEpoch::NONE =>
+            {
                 Validation::ByLastBatch
             }
             Validation::Due if version < LAST_EPOCH_FROM || self.lacks_epochs => {
                 Validation::ByEpoch
             }
-            Validation::Due => Validation::Done,
+            Validation::Due => Validation::ByLastBatch,
             other => other,
         };
         if is_empty && self.validation == Validation::ByLastBatch {
@@ -246,7 +267,8 @@ impl Partition {
             _ if self.is_out_of_range => CallKind::Range,
             Validation::ByEpoch => CallKind::EpochEnd,
             Validation::ByLastBatch => CallKind::LastBatch,
-            Validation::Due | Validation::Done => CallKind::Records,
+            Validation::Done => CallKind::Records,
+            Validation::Due | Validation::ByRecords(_) | Validation::Comparing(_) => return None,
         };
         // Only the leader's answers about epochs and offsets count.
         let is_leader_due = |(_, until_ms): &mut (BrokerId, u64)| {
@@ -259,7 +281,23 @@ impl Partition {
         // epoch during a whole reassignment (KAFKA-9212).
         let is_stale = version < LAST_EPOCH_FROM && self.fenced_errors >= CONFIRMATIONS;
         let current_epoch = if is_stale { LeaderEpoch::NONE } else { leader.epoch };
+        let growth = 4_i32.saturating_pow(self.last_batch_misses);
+        let bytes_max = match kind {
+            CallKind::LastBatch => {
+                LAST_BATCH_BYTES_FIRST.saturating_mul(growth).min(PARTITION_BYTES_MAX)
+            }
+            _ => PARTITION_BYTES_MAX,
+        };
         let requested_seq = self.requested_seq;
-        Some(ReadyPartition { key, at, leader, kind, current_epoch, last_epoch, requested_seq })
+        Some(ReadyPartition {
+            key,
+            at,
+            leader,
+            kind,
+            current_epoch,
+            last_epoch,
+            bytes_max,
+            requested_seq,
+        })
     }
 }

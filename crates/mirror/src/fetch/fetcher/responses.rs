@@ -4,8 +4,9 @@ use super::{
     BACKOFF_MS_FIRST, CONFIRMATIONS, CallKind, CallResponse, Fetcher, InFlightCall, Logs,
     Partition, QUIET_ERRORS_MAX, READ_REPLICA_MS, SourceOffsets, Validation, WAIT_MS_MAX,
 };
+use crate::sync::Depth;
 use bytes::Bytes;
-use headwater_node::internal::{MirrorFetchData, MirrorPosition};
+use headwater_node::internal::{LastBatch, MirrorFetchData, MirrorPosition};
 use headwater_protocol::messages::fetch::{FetchResponse, PartitionData};
 use headwater_protocol::messages::list_offsets::ListOffsetsResponse;
 use headwater_protocol::messages::offset_for_leader_epoch::{
@@ -16,6 +17,8 @@ use headwater_types::{
     BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
 };
 use std::collections::{BTreeMap, BTreeSet};
+
+const GAP_ADVICE: &str = ". If compaction has removed its last records, write one more there";
 
 /// The context for handling one partition of a response.
 struct PartitionHandler<'a, L> {
@@ -36,6 +39,8 @@ struct FetchSummary {
     broker: BrokerId,
     bytes: usize,
     is_throttled: bool,
+    /// Whether the response is so large that it may have had no room for some partitions.
+    is_crowded: bool,
 }
 
 impl Fetcher {
@@ -76,7 +81,8 @@ impl Fetcher {
         0
     }
 
-    /// Returns `None` if the response is stale: the partition is no longer fetched, has failed, or has a new leader.
+    /// Returns `None` if the response is stale: the partition is no longer fetched, has failed, has a new leader, or
+    /// must be validated again.
     fn handler_for<'a, L>(
         &'a mut self,
         requested: &InFlightCall,
@@ -86,7 +92,9 @@ impl Fetcher {
     ) -> Option<PartitionHandler<'a, L>> {
         let (&(at, leader), state) =
             (requested.partitions.get(&key)?, self.partitions.get_mut(&key)?);
-        let is_current = state.leader == Some(leader) && state.failure.is_none();
+        let is_current = state.leader == Some(leader)
+            && state.failure.is_none()
+            && state.validation != Validation::Due;
         let is_from_follower = requested.broker != leader.id;
         is_current.then_some(PartitionHandler { key, at, is_from_follower, state, logs, now_ms })
     }
@@ -122,7 +130,8 @@ impl Fetcher {
         let all = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes = all.filter_map(|data| data.records.as_ref()).map(Records::length).sum();
         let is_throttled = response.throttle_time_ms > 0;
-        let summary = FetchSummary { kind, broker, bytes, is_throttled };
+        let is_crowded = bytes > requested.bytes_max / 2;
+        let summary = FetchSummary { kind, broker, bytes, is_throttled, is_crowded };
         let mut listed = BTreeSet::new();
         for topic in response.responses {
             let id = if topic.topic_id.is_zero() {
@@ -192,12 +201,9 @@ impl Fetcher {
                 Some(end) => {
                     let (epoch, end) = (LeaderEpoch(end.leader_epoch), EndOffset(end.end_offset));
                     one.state.lacks_epochs = epoch.0 < 0 || end.0 < 0;
-                    if one.state.lacks_epochs {
-                        one.state.validation = Validation::ByLastBatch;
-                        continue;
-                    }
-                    one.state.validation = Validation::Done;
-                    if end < one.at.log_end || epoch < one.at.latest_epoch {
+                    one.state.validation = Validation::ByLastBatch;
+                    let has_diverged = end < one.at.log_end || epoch < one.at.latest_epoch;
+                    if has_diverged && !one.state.lacks_epochs {
                         one.handle_divergence(end);
                     }
                 }
@@ -252,7 +258,7 @@ impl<L: Logs> PartitionHandler<'_, L> {
                 self.append(records, offsets);
             }
         } else if summary.kind == CallKind::LastBatch {
-            self.handle_last_batch(records, summary);
+            self.handle_last_batch(records, offsets, summary);
         } else {
             self.handle_records(records, offsets, summary);
         }
@@ -276,7 +282,7 @@ impl<L: Logs> PartitionHandler<'_, L> {
                 let mut problem =
                     format!("the source sends no batch at offset {from}, but ends at {end}");
                 if self.at.is_compacted {
-                    problem += ". If compaction has removed its last records, write one more there";
+                    problem += GAP_ADVICE;
                 }
                 self.state.back_off(problem, self.now_ms);
             }
@@ -291,22 +297,53 @@ impl<L: Logs> PartitionHandler<'_, L> {
     }
 
     /// Compares the source's batch for our last offset with ours.
-    fn handle_last_batch(&mut self, records: Bytes, summary: FetchSummary) {
+    fn handle_last_batch(&mut self, records: Bytes, source: SourceOffsets, summary: FetchSummary) {
         let (bytes, last) = (records.len(), self.at.log_end.0 - 1);
-        match self.logs.has_end(self.key, &self.at, records) {
-            Ok(Some(true)) => self.state.validation = Validation::Done,
-            Ok(Some(false)) => {
+        match self.logs.compare_end(self.key, &self.at, records) {
+            Ok(Some(LastBatch::Equal)) => self.state.validation = Validation::Done,
+            Ok(Some(LastBatch::Compacted)) => {
+                self.state.validation = Validation::ByRecords(Depth::Whole);
+            }
+            Ok(Some(LastBatch::Tiered)) => {
+                self.state.validation = Validation::ByRecords(Depth::Newest);
+            }
+            Ok(Some(LastBatch::Different)) => {
                 let reason =
                     format!("the source has another record than this cluster at offset {last}");
                 self.state.failure = Some(reason);
             }
-            Ok(None) if summary.had_room(bytes) => {
-                let problem = format!("the source sends no batch at our last offset {last}");
-                self.state.back_off(problem, self.now_ms);
+            Ok(None) => {
+                if !summary.is_throttled && !summary.is_crowded {
+                    self.state.last_batch_misses = self.state.last_batch_misses.saturating_add(1);
+                }
+                if summary.had_room(bytes) {
+                    self.handle_missing_last_batch(source);
+                }
             }
-            Ok(None) => {}
             Err(error) => self.state.handle_log_error(error, &self.at, self.now_ms),
         }
+    }
+
+    fn handle_missing_last_batch(&mut self, source: SourceOffsets) {
+        self.state.last_batch_silences = self.state.last_batch_silences.saturating_add(1);
+        let is_repeated = self.state.last_batch_silences >= CONFIRMATIONS;
+        if self.at.is_compacted && source.end == self.at.log_end && is_repeated {
+            // Compaction may have removed the batch. Nothing is left to copy, so the check can wait for the next one.
+            (self.state.errors, self.state.problem) = (0, None);
+            self.state.not_before_ms = self.now_ms + WAIT_MS_MAX;
+            self.append(Bytes::new(), SourceOffsets { start: Offset(-1), ..source });
+            return;
+        }
+        if source.end < self.at.log_end {
+            // The source lacks only our last record, or its high watermark lags. Its epochs tell which.
+            self.state.validation = Validation::ByEpoch;
+        }
+        let last = self.at.log_end.0 - 1;
+        let mut problem = format!("the source sends no batch at our last offset {last}");
+        if self.at.is_compacted {
+            problem += GAP_ADVICE;
+        }
+        self.state.back_off(problem, self.now_ms);
     }
 
     /// Appends the records and advances `at`. Returns `false` on an error.

@@ -2,6 +2,7 @@
 //! represents one offset.
 
 use super::*;
+use crate::sync::Depth;
 use headwater_protocol::messages::fetch::{FetchableTopicResponse, PartitionData};
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -22,8 +23,8 @@ struct MemoryLogs {
     positions: Vec<MirrorPosition>,
     error: Option<MirrorError>,
     gap_from: EndOffset,
-    /// The content of each log's last record.
-    last: u8,
+    /// How each log's last batch compares with the source's.
+    last: LastBatch,
 }
 
 impl Logs for MemoryLogs {
@@ -61,13 +62,13 @@ impl Logs for MemoryLogs {
         Ok(())
     }
 
-    fn has_end(
+    fn compare_end(
         &self,
         _: TopicPartition,
         _: &MirrorPosition,
         records: Bytes,
-    ) -> Result<Option<bool>, MirrorError> {
-        Ok(records.first().map(|first| *first == self.last))
+    ) -> Result<Option<LastBatch>, MirrorError> {
+        Ok(records.first().map(|_| self.last))
     }
 
     fn is_gap(&self, _: TopicPartition, from: EndOffset) -> bool {
@@ -85,9 +86,16 @@ struct Fixture {
 }
 
 impl Fixture {
+    /// Like `unvalidated`, after the last batches were compared.
+    fn new(partitions: usize) -> Self {
+        let mut fixture = Self::unvalidated(partitions);
+        fixture.last_batches();
+        fixture
+    }
+
     /// Creates local logs that end at offset 10, with records from the source's leader epoch 3. The local leader epoch
     /// is 100.
-    fn new(partitions: usize) -> Self {
+    fn unvalidated(partitions: usize) -> Self {
         let at = MirrorPosition {
             leader_epoch: LeaderEpoch(100),
             log_start: Offset(0),
@@ -96,12 +104,13 @@ impl Fixture {
             last_stable: EndOffset(10),
             latest_epoch: LeaderEpoch(3),
             is_compacted: false,
+            lacks_manifest: false,
         };
         let logs = MemoryLogs {
             positions: vec![at; partitions],
             error: None,
             gap_from: at.log_end,
-            last: 0,
+            last: LastBatch::Equal,
         };
         let mut fixture =
             Self { fetcher: Fetcher::default(), logs, version: 17, broker: BrokerId(1), now_ms: 0 };
@@ -144,6 +153,13 @@ impl Fixture {
             Call::Fetch(request, _) => *request,
             other => panic!("{other:?}"),
         }
+    }
+
+    /// Answers the next call, which must be a fetch of the last batches.
+    fn last_batches(&mut self) {
+        let (count, end) = (self.logs.positions.len(), self.end());
+        let request = self.fetch((0..).take(count).map(|index| data(index, 1, end)).collect());
+        assert_eq!((fetch_offset(&request).0, self.end()), (end - 1, end));
     }
 
     fn out_of_range(&mut self, start: i64, end: i64) {
@@ -261,6 +277,7 @@ fn one_command_raises_the_epoch_of_all_partitions() {
     let raise = |epoch| Some(MirrorChange::RaiseEpochs(vec![(LOCAL, LeaderEpoch(epoch))]));
     fixture.update_metadata(topic(SOURCE, 2, 95));
     assert_eq!(fixture.fetcher.next_change(), raise(195));
+    fixture.last_batches();
     fixture.logs.error = Some(MirrorError::NeedsEpoch(LeaderEpoch(120)));
     fixture.fetch(vec![data(0, 5, 15)]);
     assert_eq!(fixture.fetcher.next_change(), raise(220));
@@ -302,9 +319,10 @@ fn a_log_whose_records_are_all_deleted_may_have_an_epoch_that_the_source_lacks()
 
 #[test]
 fn an_old_source_is_asked_for_the_end_of_our_epoch_under_each_leader() {
-    let mut fixture = Fixture::new(1);
+    let mut fixture = Fixture::unvalidated(1);
     fixture.version = 10;
     fixture.epoch_ends(3, 10);
+    fixture.last_batches();
     assert_eq!(fixture.fetch(vec![]).topics[0].partitions[0].last_fetched_epoch, -1);
     fixture.update_metadata(topic(SOURCE, 1, 4));
     fixture.epoch_ends(2, 12);
@@ -314,25 +332,28 @@ fn an_old_source_is_asked_for_the_end_of_our_epoch_under_each_leader() {
 
 #[test]
 fn an_epoch_that_an_old_source_keeps_rejecting_is_omitted() {
-    let mut fixture = Fixture::new(1);
+    let mut fixture = Fixture::unvalidated(1);
     fixture.version = 10;
     for _ in 0..3 {
         fixture.epoch_ends(3, 10);
+        fixture.last_batches();
         let request = fixture.fetch(vec![error(ErrorCode::FencedLeaderEpoch)]);
         assert_eq!(request.topics[0].partitions[0].current_leader_epoch, 3);
         fixture.now_ms += 5_000;
         fixture.update_metadata(topic(SOURCE, 1, 3));
     }
     fixture.epoch_ends(3, 10);
+    fixture.last_batches();
     assert_eq!(fixture.fetch(vec![]).topics[0].partitions[0].current_leader_epoch, -1);
     fixture.update_metadata(topic(SOURCE, 1, 5));
     fixture.epoch_ends(3, 10);
+    fixture.last_batches();
     assert_eq!(fixture.fetch(vec![]).topics[0].partitions[0].current_leader_epoch, 5);
 }
 
 #[test]
 fn a_denied_epoch_request_to_an_old_source_reports_the_missing_permission() {
-    let mut fixture = Fixture::new(1);
+    let mut fixture = Fixture::unvalidated(1);
     fixture.version = 10;
     let error_code = ErrorCode::ClusterAuthorizationFailed.code();
     let partitions = vec![EpochEndOffset { error_code, ..Default::default() }];
@@ -411,6 +432,8 @@ fn a_preferred_read_replica_is_followed_but_only_the_leader_can_fail_a_partition
     fixture.fetcher.handle_disconnect(BrokerId(2), fixture.now_ms);
     assert!(is_with_leader(&fixture));
     fixture.now_ms += 1_000;
+    fixture.broker = BrokerId(1);
+    fixture.last_batches();
     redirect(&mut fixture);
     fixture.fetch(vec![diverging(7)]);
     assert!(fixture.failures().is_empty() && is_with_leader(&fixture));
@@ -450,17 +473,99 @@ fn fetch_offset(request: &FetchRequest) -> (i64, i32) {
 
 #[test]
 fn without_epochs_the_last_batch_is_compared_after_each_break() {
-    let mut fixture = Fixture::new(1);
+    let mut fixture = Fixture::unvalidated(1);
     fixture.logs.positions[0].latest_epoch = LeaderEpoch::NONE;
     assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 0, 15)])), (9, -1));
     fixture.now_ms += 50;
     assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 6, 15)])), (9, -1));
     assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 5, 15)])), (10, -1));
     fixture.fetcher.handle_disconnect(BrokerId(1), 0);
-    fixture.logs.last = 1;
+    fixture.logs.last = LastBatch::Different;
     assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 6, 20)])), (14, -1));
     let reason = "0: the source has another record than this cluster at offset 14";
     assert_eq!((fixture.failures(), fixture.end()), (vec![reason.to_owned()], 15));
+}
+
+#[test]
+fn a_source_that_reuses_our_epoch_for_other_records_fails_the_partition() {
+    let mut fixture = Fixture::new(1);
+    fixture.fetcher.handle_disconnect(BrokerId(1), 0);
+    fixture.logs.last = LastBatch::Different;
+    assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 6, 15)])), (9, 3));
+    assert_eq!((fixture.failures().len(), fixture.end()), (1, 10));
+}
+
+#[test]
+fn a_source_that_lacks_only_our_last_record_fails_the_partition() {
+    let mut fixture = Fixture::unvalidated(1);
+    fixture.fetch(vec![data(0, 0, 9)]);
+    fixture.now_ms += BACKOFF_MS_FIRST;
+    fixture.epoch_ends(3, 9);
+    assert_eq!(fixture.failures().len(), 1);
+}
+
+#[test]
+fn a_log_that_is_only_in_tiered_storage_is_not_taken_for_an_empty_one() {
+    let mut fixture = Fixture::unvalidated(1);
+    let loaded = fixture.logs.positions[0];
+    fixture.logs.positions[0] =
+        MirrorPosition { log_start: Offset(10), lacks_manifest: true, ..loaded };
+    assert!(matches!(fixture.poll(), Next::Wait(_)));
+    (fixture.logs.positions[0], fixture.logs.last) = (loaded, LastBatch::Tiered);
+    fixture.now_ms += BACKOFF_MS_FIRST;
+    fixture.last_batches();
+    let due = fixture.fetcher.begin_comparison(Depth::Newest, &mut fixture.logs, fixture.now_ms);
+    assert_eq!(due.len(), 1);
+}
+
+#[test]
+fn the_fetch_of_a_last_batch_grows_until_the_batch_fits() {
+    let mut fixture = Fixture::unvalidated(1);
+    for kib in [16, 64, 256, 1_024, 4_096, 4_096] {
+        let request = fixture.fetch(vec![data(0, 0, 10)]);
+        assert_eq!(request.topics[0].partitions[0].partition_max_bytes, kib << 10);
+        fixture.now_ms += BACKOFF_MS_MAX;
+    }
+}
+
+#[test]
+fn an_idle_log_whose_last_batch_is_compacted_away_is_compared_with_its_next_batch() {
+    let mut fixture = Fixture::unvalidated(1);
+    fixture.logs.positions[0].is_compacted = true;
+    for _ in 0..10 {
+        fixture.now_ms += WAIT_MS_MAX;
+        fixture.fetch(vec![data(0, 0, 10)]);
+    }
+    assert_eq!(fixture.fetcher.problem(), None);
+    assert_eq!(fixture.fetcher.oldest_fetch_ms(), Some(fixture.now_ms));
+    fixture.now_ms += WAIT_MS_MAX;
+    fixture.last_batches();
+}
+
+#[test]
+fn if_the_last_batch_proves_nothing_only_a_current_comparison_lets_the_copy_continue() {
+    let mut fixture = Fixture::unvalidated(1);
+    fixture.logs.last = LastBatch::Compacted;
+    let begin = |fixture: &mut Fixture| {
+        fixture.now_ms += BACKOFF_MS_MAX;
+        fixture.last_batches();
+        let due = fixture.fetcher.begin_comparison(Depth::Whole, &mut fixture.logs, fixture.now_ms);
+        assert!(matches!(fixture.poll(), Next::Wait(_)));
+        due[0].0
+    };
+    let key = begin(&mut fixture);
+    fixture.fetcher.end_comparison(Depth::Whole, vec![(key, Err("no leader".into()))], 0);
+    begin(&mut fixture);
+    fixture.fetcher.handle_disconnect(BrokerId(1), 0);
+    fixture.fetcher.end_comparison(Depth::Whole, vec![(key, Ok(None))], 0);
+    begin(&mut fixture);
+    fixture.fetcher.end_comparison(Depth::Whole, vec![(key, Ok(None))], 0);
+    assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 5, 15)])), (10, 3));
+
+    fixture.fetcher.handle_disconnect(BrokerId(1), 0);
+    begin(&mut fixture);
+    fixture.fetcher.end_comparison(Depth::Whole, vec![(key, Ok(Some("it differs".into())))], 0);
+    assert_eq!(fixture.failures(), ["0: it differs"]);
 }
 
 #[test]
@@ -476,6 +581,7 @@ fn a_source_that_has_dropped_its_epochs_is_fetched_without_ours() {
     assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 5, 20)])), (10, -1));
     fixture.update_metadata(topic(SOURCE, 1, 4));
     fixture.epoch_ends(3, 15);
+    fixture.last_batches();
     assert_eq!(fetch_offset(&fixture.fetch(vec![])), (15, 3), "it has epochs again");
 }
 

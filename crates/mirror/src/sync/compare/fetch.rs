@@ -25,8 +25,8 @@ const NEWEST_BYTES: i32 = 64 << 10;
 const DEEP_BYTES: i32 = 2 << 20;
 /// How long a fetch may wait, for example for tiered storage.
 const WAIT_MS: u16 = 2_000;
-/// The last version of Fetch that names topics. A source may have no topic ids.
-const VERSION_MAX: i16 = 12;
+/// The last version of Fetch that a leader cannot redirect to a follower. It also needs no topic ids.
+const VERSION_MAX: i16 = 10;
 /// The number of consecutive failed or empty fetches of a partition after which the comparison gives up.
 const ATTEMPTS_MAX: u32 = 10;
 const BACKOFF: Duration = Duration::from_millis(500);
@@ -46,18 +46,23 @@ enum FetchError {
 
 type Responses = BTreeMap<PartitionKey, Result<Fetched, FetchError>>;
 
-/// Runs the comparisons to their end. No partition may occur twice.
+/// Runs the comparisons, and returns the differences of those that have reached their end. No partition may occur twice.
 pub(super) async fn run(
     pass: &Pass<'_>,
     comparisons: Vec<(PartitionKey, RecordComparison)>,
     is_deep: bool,
     progress: &Progress,
     findings: &mut Findings,
-) {
+) -> BTreeMap<PartitionKey, Differences> {
     let bytes_max = if is_deep { DEEP_BYTES } else { NEWEST_BYTES };
-    let jobs = comparisons.into_iter().filter(|(_, comparison)| !comparison.is_done());
-    let mut jobs: VecDeque<Job> =
-        jobs.map(|(key, comparison)| Job { key, comparison, bytes_max, attempts: 0 }).collect();
+    let (mut jobs, mut finished) = (VecDeque::new(), BTreeMap::new());
+    for (key, comparison) in comparisons {
+        if comparison.is_done() {
+            finished.insert(key, comparison.finish());
+        } else {
+            jobs.push_back(Job { key, comparison, bytes_max, attempts: 0 });
+        }
+    }
     while !jobs.is_empty() {
         let mut room = ROUND_BYTES_MAX;
         let fitting = jobs.iter().take_while(|job| {
@@ -82,7 +87,8 @@ pub(super) async fn run(
             match outcome {
                 Err(cause) if job.attempts >= ATTEMPTS_MAX => {
                     let text = format!("The comparison of records has ended at {key}: {cause}");
-                    return findings.block(finding::NOT_COMPARED, "", text);
+                    findings.block(finding::NOT_COMPARED, "", text);
+                    return finished;
                 }
                 Err(_) => drop(failed.insert(key.topic.clone())),
                 Ok(()) if job.attempts >= ATTEMPTS_MAX => {
@@ -96,7 +102,9 @@ pub(super) async fn run(
                     continue;
                 }
                 Ok(()) if job.comparison.is_done() => {
-                    report(key, &job.comparison.finish(), findings);
+                    let differences = job.comparison.finish();
+                    report(key, &differences, findings);
+                    finished.insert(job.key, differences);
                     continue;
                 }
                 Ok(()) => {}
@@ -117,6 +125,7 @@ pub(super) async fn run(
                 .await;
         }
     }
+    finished
 }
 
 impl Job {

@@ -3,8 +3,11 @@
 //! It reads both clusters afresh and changes nothing. A part that cannot be read gives a blocker, so it never counts as
 //! equal. Of a stopped topic only the records are compared, because its configs and groups now belong to this cluster.
 
+mod copies;
 mod fetch;
 mod records;
+
+pub(crate) use copies::{CopyOutcomes, Depth, compare_copies};
 
 use super::ends::{self, Bound, EndOffsets};
 use super::findings::{Findings, Side};

@@ -15,7 +15,7 @@ use std::ops::Range;
 /// The maximum decompressed size of a batch, in bytes.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// The maximum number of keys that one side of a partition tracks. Further records are counted as unchecked.
-const UNRESOLVED_KEYS_MAX: usize = 100_000;
+pub(super) const UNRESOLVED_KEYS_MAX: usize = 100_000;
 
 /// The reasons for which only one cluster may have a record.
 #[derive(Clone, Copy)]
