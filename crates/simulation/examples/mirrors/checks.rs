@@ -46,9 +46,7 @@ pub async fn check_site(site: Site, history: &SharedHistory, ledger: &Ledger) ->
             let start = history.starts.get(&(group, key.clone())).copied().unwrap_or(0);
             let is_skipped = |(offset, entry): &(&i64, &Entry)| match entry {
                 Entry::Record { value: Some(value), .. } => {
-                    **offset >= start
-                        && !history.processed.contains(&(group, *value))
-                        && !history.diverged.contains(value)
+                    **offset >= start && !history.processed.contains(&(group, *value))
                 }
                 Entry::Record { .. } | Entry::Marker(_) => false,
             };

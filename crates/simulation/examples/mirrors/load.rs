@@ -30,8 +30,6 @@ pub struct History {
     pub ledger: Ledger,
     /// The values that each group has processed, at any site.
     pub processed: BTreeSet<(&'static str, u64)>,
-    /// The values in a diverged tail that a forced stop has kept. The groups had the source's offsets, and may skip them.
-    pub diverged: BTreeSet<u64>,
     /// The highest log start that each group has found, and so jumped to.
     pub starts: BTreeMap<(&'static str, PartitionKey), i64>,
     /// Whether a request has failed since the applications started, so that it may still take effect.

@@ -117,7 +117,7 @@ impl Operator {
             return Ok(());
         }
         self.stop_load().await;
-        let outcome = verify(self.standby, chance(500) || self.was_restored).await;
+        let outcome = verify(self.standby, chance(500)).await;
         if outcome.is_ok_and(|report| report.is_equal) {
             // The mirror goes on, so a repeated check could miss a false success.
             if self.compare(VERIFY_IS_TRUE).await.is_err() {
@@ -270,17 +270,6 @@ impl Operator {
         if self.is_mirror_stopped {
             return Ok(Err(vec!["the mirror has stopped before".to_owned()]));
         }
-        // The manual demands a deep comparison once a site has started from a backup.
-        if self.was_restored {
-            match verify(self.standby, true).await {
-                Ok(report) if report.is_equal => {}
-                Ok(report) => {
-                    self.blockers = report.findings;
-                    return Ok(Err(blockers(&self.blockers)));
-                }
-                Err(error) => return Ok(Err(vec![error.to_string()])),
-            }
-        }
         let blockers = match stop(self.standby, &[], false).await? {
             Ok(report) if report.is_complete => return Ok(Ok(())),
             // An earlier forced stop has taken effect, although it has returned an error.
@@ -342,9 +331,6 @@ impl Operator {
         if self.is_mirror_stopped {
             return Ok(());
         }
-        if self.may_diverge {
-            self.note_diverged().await?;
-        }
         if chance(700) {
             act(Action::Separate(5 * SECOND)).await;
             pause(below(4 * SECOND)).await;
@@ -363,24 +349,6 @@ impl Operator {
         }
         if is_lost {
             act(Action::Start(old.index)).await;
-        }
-        Ok(())
-    }
-
-    /// Notes the standby's records that the active site lacks, because a forced stop keeps them.
-    async fn note_diverged(&self) -> Checked {
-        let is_consumed = |topic: &str| CONSUMED.contains(&topic);
-        let copies = self.standby.read_topics(is_consumed).await?;
-        let originals = self.active.read_topics(is_consumed).await?;
-        let diverged = &mut self.history.borrow_mut().diverged;
-        for (key, copy) in copies {
-            for (offset, entry) in copy.entries {
-                if let Entry::Record { value: Some(value), .. } = entry
-                    && originals.get(&key).and_then(|log| log.entries.get(&offset)) != Some(&entry)
-                {
-                    diverged.insert(value);
-                }
-            }
         }
         Ok(())
     }
