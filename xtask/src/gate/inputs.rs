@@ -18,6 +18,9 @@ const COUNTED_IF_NAMED: &[&str] = &[
     "docs/",
     "packaging/",
     "xtask/api/",
+    // The gate only lints these two rounds.
+    "xtask/interop/round_failback.py",
+    "xtask/interop/round_mirror_costs.py",
     "xtask/lint/",
     "xtask/released-tests.toml",
     "xtask/src/api/",
