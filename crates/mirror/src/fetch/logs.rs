@@ -8,7 +8,7 @@ use headwater_node::internal::{
     LastBatch, MirrorError, MirrorFetchData, MirrorPosition, MirrorProgress,
 };
 use headwater_node::{Outbox, View};
-use headwater_types::{EndOffset, Offset, TopicPartition};
+use headwater_types::{EndOffset, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -106,6 +106,12 @@ impl NodeLogs {
 impl Logs for NodeLogs {
     fn position(&mut self, key: TopicPartition) -> Option<MirrorPosition> {
         self.view.partitions.get(&key)?.mirror_position(self.shared.host.now(), &mut self.out)
+    }
+
+    fn start(&self, key: TopicPartition) -> Option<Offset> {
+        let offsets =
+            self.view.partitions.get(&key)?.offsets(LeaderEpoch::NONE, self.shared.host.now());
+        Some(offsets.ok()?.log_start)
     }
 
     fn append(

@@ -56,6 +56,8 @@ const CHANGED_PARTITIONS_MAX: usize = 5_000;
 /// The fetcher's access to the local partition logs that it copies into.
 pub(super) trait Logs {
     fn position(&mut self, key: TopicPartition) -> Option<MirrorPosition>;
+    /// The log start that clients see. Unlike a position's, it always includes tiered storage.
+    fn start(&self, key: TopicPartition) -> Option<Offset>;
     fn append(
         &mut self,
         key: TopicPartition,

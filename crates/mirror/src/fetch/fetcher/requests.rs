@@ -260,7 +260,8 @@ impl Partition {
             Validation::Due => Validation::ByLastBatch,
             other => other,
         };
-        if is_empty && self.validation == Validation::ByLastBatch {
+        if self.validation == Validation::ByLastBatch && logs.start(key) == Some(at.log_end.next())
+        {
             self.validation = Validation::Done;
         }
         let kind = match self.validation {

@@ -23,6 +23,7 @@ struct MemoryLogs {
     positions: Vec<MirrorPosition>,
     error: Option<MirrorError>,
     gap_from: EndOffset,
+    tiered_start: Option<Offset>,
     /// How each log's last batch compares with the source's.
     last: LastBatch,
 }
@@ -30,6 +31,10 @@ struct MemoryLogs {
 impl Logs for MemoryLogs {
     fn position(&mut self, key: TopicPartition) -> Option<MirrorPosition> {
         self.positions.get(key.partition.0 as usize).copied()
+    }
+
+    fn start(&self, key: TopicPartition) -> Option<Offset> {
+        self.tiered_start.or(Some(self.positions[key.partition.0 as usize].log_start))
     }
 
     fn append(
@@ -110,6 +115,7 @@ impl Fixture {
             positions: vec![at; partitions],
             error: None,
             gap_from: at.log_end,
+            tiered_start: None,
             last: LastBatch::Equal,
         };
         let mut fixture =
@@ -507,15 +513,15 @@ fn a_source_that_lacks_only_our_last_record_fails_the_partition() {
 #[test]
 fn a_log_that_is_only_in_tiered_storage_is_not_taken_for_an_empty_one() {
     let mut fixture = Fixture::unvalidated(1);
-    let loaded = fixture.logs.positions[0];
-    fixture.logs.positions[0] =
-        MirrorPosition { log_start: Offset(10), lacks_manifest: true, ..loaded };
+    let at = &mut fixture.logs.positions[0];
+    (at.log_start, at.latest_epoch, at.lacks_manifest) = (Offset(10), LeaderEpoch::NONE, true);
     assert!(matches!(fixture.poll(), Next::Wait(_)));
-    (fixture.logs.positions[0], fixture.logs.last) = (loaded, LastBatch::Tiered);
+    fixture.logs.positions[0].lacks_manifest = false;
+    (fixture.logs.tiered_start, fixture.logs.last) = (Some(Offset(2)), LastBatch::Tiered);
     fixture.now_ms += BACKOFF_MS_FIRST;
     fixture.last_batches();
     let due = fixture.fetcher.begin_comparison(Depth::Newest, &mut fixture.logs, fixture.now_ms);
-    assert_eq!(due.len(), 1);
+    assert_eq!(due[0].1.log_start, Offset(2));
 }
 
 #[test]

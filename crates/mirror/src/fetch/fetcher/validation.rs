@@ -38,10 +38,11 @@ impl Fetcher {
                 continue;
             }
             // The comparison reads as a consumer does, so it sees only committed records.
-            match logs.position(key).filter(|at| at.high_watermark == at.log_end) {
-                Some(at) => {
+            let committed = logs.position(key).filter(|at| at.high_watermark == at.log_end);
+            match committed.zip(logs.start(key)) {
+                Some((at, log_start)) => {
                     state.validation = Validation::Comparing(depth);
-                    due.push((key, at));
+                    due.push((key, MirrorPosition { log_start, ..at }));
                 }
                 None => state.back_off("its last records are not committed here".into(), now_ms),
             }
