@@ -177,7 +177,7 @@ impl BackupPlan {
                 self.offsets_interval_ms = Some(index.interval_ms);
             }
         }
-        if warns && (listed.is_empty() || !indexes.is_empty()) {
+        if warns {
             let lacks = [
                 (
                     self.saved.schemas.is_empty(),
