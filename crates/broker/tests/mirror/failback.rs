@@ -6,7 +6,8 @@ use crate::support::{
 };
 use headwater_client::EndOffset;
 use headwater_client::admin::{
-    CommittedOffset, ConfigOperation, DeleteRecords, DeleteTopics, PartitionKey, TopicKey,
+    CommittedOffset, ConfigOperation, CreatePartitions, DeleteRecords, DeleteTopics,
+    MorePartitions, PartitionKey, TopicKey,
 };
 use headwater_consumer::{Consumer, StartAt};
 use headwater_operations::mirror::{self, RecoveryPlan, RecoveryReport, State};
@@ -111,6 +112,27 @@ async fn a_recovery_is_not_complete_before_the_source_has_answered() {
     pair.until_finding("source").await;
     let report = plan(&pair).await.execute(&pair.target.admin, |_| {}).await.unwrap();
     assert!(!report.is_complete && report.findings[0].subject == TOPIC, "{report:#?}");
+}
+
+#[tokio::test]
+async fn a_failback_does_not_advise_deleting_a_topic_that_has_more_partitions() {
+    let (primary, standby, pair) = start();
+    let back = Pair::new(standby.bootstrap(), primary.bootstrap());
+    pair.mirror_topic(TOPIC, 2).await;
+    fail_over(&pair).await;
+    let topics = [(TOPIC.to_owned(), MorePartitions { total: 2, assignment: None })].into();
+    let added = pair
+        .source
+        .admin
+        .create_partitions(CreatePartitions { topics, ..Default::default() })
+        .await;
+    added.into_values().next().unwrap().unwrap();
+    reverse(&back).await;
+    let message = back.until_finding("conflict").await.message;
+    assert!(
+        message.ends_with("and 1 at the source. Add the missing partitions there."),
+        "{message}"
+    );
 }
 
 #[tokio::test]

@@ -29,7 +29,7 @@ use super::config::{Config, connect, connect_locally};
 use crate::shared::Shared;
 use ends::{Positions, StrayProducers};
 use findings::Findings;
-use headwater_client::admin::DescribeCluster;
+use headwater_client::admin::{DescribeCluster, TopicListing};
 use headwater_client::{AdminClient, AdminError, Outcomes};
 use headwater_metadata::extension::{Mirror, MirrorSettings, MirrorState, MirrorTopic};
 use headwater_metadata::image::Image;
@@ -145,7 +145,7 @@ struct Task {
     stopping: Stopping,
     recoveries: recovery::Recoveries,
     /// The topic name conflicts from the last read of the source, so that a failover can report them.
-    conflicts: Vec<String>,
+    conflicts: Vec<TopicListing>,
     /// The findings from the last copy of configs, ACLs and quotas, kept because a pass may skip that step.
     /// `settings_ms` is when the step last ran.
     settings_findings: Findings,
@@ -176,10 +176,11 @@ impl Task {
                     format!("The source cannot be read: {problem}"),
                 );
                 let view = shared.node.view();
-                for name in
-                    self.conflicts.iter().filter(|name| view.image.topic_named(name).is_some())
+                for topic in
+                    self.conflicts.iter().filter(|it| view.image.topic_named(&it.name).is_some())
                 {
-                    findings.block(finding::CONFLICT, name, topics::conflict(name));
+                    let text = topics::conflict(mirror, &view.image, topic);
+                    findings.block(finding::CONFLICT, &topic.name, text);
                 }
             }
         }

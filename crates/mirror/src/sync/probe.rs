@@ -107,9 +107,11 @@ pub(crate) async fn probe(
     }
     for (name, topic) in &listing {
         match topics::planned_action(&pass, &image, topic) {
-            TopicAction::Conflict => {
-                findings.block(finding::CONFLICT, name, topics::conflict(name))
-            }
+            TopicAction::Conflict => findings.block(
+                finding::CONFLICT,
+                name,
+                topics::conflict(pass.mirror, &image, topic),
+            ),
             TopicAction::Copy if image.topic_named(name).is_none() => {
                 new.insert(name.as_str());
             }

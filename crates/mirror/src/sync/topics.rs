@@ -124,18 +124,28 @@ fn stands_for(entry: &MirrorTopic, mirror: &Mirror, topic: &TopicListing) -> boo
     entry.mirror == mirror.name && (entry.is_read_only() || !entry.is_replaced_by(topic.id))
 }
 
-pub(super) fn conflict(name: &str) -> String {
-    format!(
-        "Topic '{name}' already exists in this cluster, so it is not copied. Add it to the mirror's topics.exclude, or delete the local topic."
-    )
+/// Explains why a local topic keeps the source's from being copied.
+pub(super) fn conflict(mirror: &Mirror, image: &Image, topic: &TopicListing) -> String {
+    let (name, theirs) = (&topic.name, topic.partitions);
+    let advice = match image.topic(topic.id).map(|local| local.partition_count()) {
+        _ if !mirror.settings.is_reverse() => {
+            "Add it to the mirror's topics.exclude, or delete the local topic.".to_owned()
+        }
+        Some(ours) if ours > theirs => format!(
+            "It has {ours} partitions here, and {theirs} at the source. Add the missing partitions there."
+        ),
+        _ => "It may have records that the source lacks, and no recovery saves those. Read them before you delete the \
+              local topic, or add it to the mirror's topics.exclude.".to_owned(),
+    };
+    format!("Topic '{name}' already exists in this cluster, so it is not copied. {advice}")
 }
 
 /// The source topics that the mirror should copy, but whose names belong to different topics in this cluster.
-pub(super) fn conflicts(pass: &Pass<'_>, listing: &Listing) -> Vec<String> {
+pub(super) fn conflicts(pass: &Pass<'_>, listing: &Listing) -> Vec<TopicListing> {
     let image = pass.image();
     let taken =
         listing.values().filter(|topic| action_for(pass, &image, topic) == TopicAction::Conflict);
-    taken.map(|topic| topic.name.clone()).collect()
+    taken.cloned().collect()
 }
 
 /// The source topics that the mirror includes, and of which it has no copy.
@@ -239,7 +249,7 @@ pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, findings: &mut Findi
         match action_for(pass, &image, topic) {
             TopicAction::Nothing => {}
             TopicAction::Conflict => {
-                findings.block(finding::CONFLICT, name, conflict(name));
+                findings.block(finding::CONFLICT, name, conflict(pass.mirror, &image, topic));
                 has_conflict = true;
             }
             other => {

@@ -79,7 +79,7 @@ pub struct RecoveryPlan {
 pub struct RecoveryReport {
     /// The tails that were saved and cut off.
     pub cuts: Vec<Cut>,
-    /// If the recovery is not complete, these say why.
+    /// If the recovery is not complete, these say why. They also name the topics with a conflict.
     pub findings: Vec<Finding>,
     /// Whether all topics are mirrored again. They may still have a lag. Otherwise the brokers keep trying.
     pub is_complete: bool,
@@ -105,7 +105,8 @@ pub async fn plan_recovery(
     let unchecked = unchecked(&mirror, began);
     let MirrorReport { topics: mut failed, mut findings, .. } = mirror;
     failed.retain(|topic| matches!(topic.state, State::Failed | State::Recovering));
-    findings.retain(|one| [finding::DELETED_TOPIC, finding::SOURCE].contains(&one.kind.as_str()));
+    let kinds = [finding::CONFLICT, finding::DELETED_TOPIC, finding::SOURCE];
+    findings.retain(|one| kinds.contains(&one.kind.as_str()));
     findings.extend(unchecked);
     let recorded = recorded_cuts(admin, name).await?;
     let mut plan = RecoveryPlan {
@@ -180,6 +181,8 @@ impl RecoveryPlan {
         let kinds = [finding::ERROR, finding::FAILURE, finding::RECOVERY, finding::SOURCE];
         findings.retain(|one| !is_complete && kinds.contains(&one.kind.as_str()));
         findings.extend(unchecked);
+        // The tail of a topic with a conflict is not saved, and the operator must know that before deleting it.
+        findings.extend(self.findings.iter().filter(|one| one.kind == finding::CONFLICT).cloned());
         Ok(RecoveryReport { cuts, findings, is_complete })
     }
 

@@ -103,7 +103,7 @@ pub(super) async fn plan(pass: &Pass<'_>, entry: &MirrorTopic) -> Result<Plan, S
         cuts.push((cut, start));
     }
     if cuts.is_empty() {
-        return copy("it has no diverged tail, so a cut would not repair it");
+        return copy("its leader epochs show no tail that a cut could remove");
     }
     Ok(Plan::Cut(Cuts { saved_in: saved_name(topic, &cuts), cuts, may_discard }))
 }

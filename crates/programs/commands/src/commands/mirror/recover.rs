@@ -99,7 +99,8 @@ fn write_report(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         writeln!(
             out,
             "Topic {} {verb} copied again, because {}.\n\
-             Its old files stay as stray partitions. It gets a new id, so sinks write its records again.",
+             Its old files stay as stray partitions, and may hold the last copy of some records.\n\
+             It gets a new id, so local groups lose their offsets, and sinks write its records again.",
             copy.topic, copy.reason
         )?;
     }
