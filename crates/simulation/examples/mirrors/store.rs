@@ -186,8 +186,12 @@ impl Client {
 
     fn check_deletion(&self, key: &str, manifest: &Manifest) -> Checked {
         let location = &manifest.location;
+        // A full bucket takes no new manifest, so the old one still lists the segments that DeleteRecords has removed.
+        let partition = PartitionKey::new(TIERED, location.partition.0);
+        let deleted = context::with(|context| context.deleted_before.get(&partition).copied());
+        let mut kept = manifest.segments.iter().filter(|it| it.end.0 > deleted.unwrap_or(0));
         let is_needed = key == location.manifest_key()
-            || manifest.segments.iter().any(|segment| location.key(segment, "log") == key);
+            || kept.any(|segment| location.key(segment, "log") == key);
         let may_delete = with_bucket(self.site, |bucket| bucket.may_delete);
         ensure(may_delete || !is_needed, KEEPS_RECORDS, || format!("{key} is deleted"))
     }
