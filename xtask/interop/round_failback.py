@@ -35,10 +35,10 @@ ROUNDS = 3
 PARTITIONS = 3
 REGIONS = ["north", "east", "south", "west"]
 # Each phase writes at least so many orders, and so many are written while the standby is frozen.
-ORDERS_PER_PHASE = 50
-# A debug build on a busy machine must keep up with this rate.
-PAUSE_S = 0.1
-SMALL_LAG = 200
+ORDERS_PER_PHASE = 500
+# About 200 orders a second. A debug build must keep up with this rate.
+PAUSE_S = 0.005
+SMALL_LAG = 2_000
 # The members of a killed cluster's groups expire soon after its restart.
 QUICK_BROKER = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.min.session.timeout.ms=1000",
                 "group.streams.session.timeout.ms=6000", "group.streams.min.heartbeat.interval.ms=100",
@@ -163,7 +163,7 @@ class Load:
 
     def __init__(self, site: Site, shop: "Shop") -> None:
         self.shop, self.ended = shop, threading.Event()
-        self.producer = Producer(site.client({"enable.idempotence": True, "linger.ms": 250}))
+        self.producer = Producer(site.client({"enable.idempotence": True, "linger.ms": 50}))
         self.thread = threading.Thread(target=self.write, daemon=True)
         self.thread.start()
 

@@ -5,14 +5,16 @@ compilers and the warm-up. The delay runs from a producer's send to a consumer, 
 """
 import statistics
 import time
+from collections.abc import Callable
 from contextlib import closing
 from types import SimpleNamespace
 from typing import Any
+from urllib.request import urlopen
 
 from confluent_kafka import OFFSET_END, Consumer, KafkaException, TopicPartition
 
-from brokers import FIRST_PORT, write
-from folders import KAFKA, Kafka
+from brokers import FIRST_PORT, Broker, Folder, write
+from folders import KAFKA, Kafka, command_line
 from harness import PATIENCE_S, case, equal, eventually, main
 from java_tools import SCRATCH
 from mirrors import GROUPS, Mirror, create_topic, kafka_and_broker
@@ -24,6 +26,11 @@ TOPIC, PARTITIONS = "load", 4
 RECORD_BYTES, RECORDS_A_SECOND = 1_000, 20_000
 WARM_UP_S, CPU_S, DELAY_S = 15, 15, 8
 MANY_PARTITIONS = 1_000
+IDLE_PARTITIONS, IDLE_S = 2_000, 30
+# A failback: the common records, those that only the old primary has, and those that only the standby has.
+TOPIC_MB, DIVERGED_MB, NEWER_MB = 10_000, 10, 1_000
+LARGE_RECORD_BYTES, RECORDS_PER_FLUSH = 50_000, 1_000
+AUTHORIZER = ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]
 INTERNAL_TOPICS = ["checkpoints.topic", "heartbeats.topic", "offset-syncs.topic", "offset.storage", "status.storage", "config.storage"]
 
 
@@ -109,22 +116,97 @@ def cpu_and_lag_at_20_mb_a_second() -> None:
     say(f"figure: our CPU time is {our_cost() / mirror_makers_cost():.2f} of theirs (goal: 0.2)")
 
 
+def fill_partitions(source: Any, partitions: int) -> None:
+    """Creates the topic with one record in each partition."""
+    create_topic(source.at, TOPIC, partitions)
+    writer = producer(source)
+    for partition in range(partitions):
+        writer.produce(TOPIC, "record", partition=partition)
+    equal(writer.flush(4 * PATIENCE_S), 0, "unsent records")
+
+
+def await_records(mirror: Mirror, count: int) -> None:
+    """Waits as long as the copy grows."""
+    wait_for(SimpleNamespace(wait_until=eventually), lambda: sum(mirror.ends().values()), count)
+
+
 @case
 def a_cut_over_of_1000_partitions() -> None:
-    with kafka_and_broker(*GROUPS) as (source, target):
-        create_topic(source.at, TOPIC, MANY_PARTITIONS)
-        writer = producer(source)
-        for partition in range(MANY_PARTITIONS):
-            writer.produce(TOPIC, "record", partition=partition)
-        equal(writer.flush(2 * PATIENCE_S), 0, "unsent records")
+    with kafka_and_broker(*GROUPS, *AUTHORIZER) as (source, target):
+        fill_partitions(source, MANY_PARTITIONS)
+        # A fence would lock everyone out of a topic that has no other ACL.
+        command_line("-b", source.at, "acl", "add", "User:*", "all", "topic", TOPIC)
+        with closing(consumer(source.at)) as reader:
+            offsets = [TopicPartition(TOPIC, one, 1) for one in range(MANY_PARTITIONS)]
+            reader.commit(offsets=offsets, asynchronous=False)
         with Mirror(source.at, target) as mirror:
-            eventually(lambda: equal(sum(mirror.ends().values()), MANY_PARTITIONS, "copied records"))
+            await_records(mirror, MANY_PARTITIONS)
             began = time.monotonic()
-            mirror.do("stop", "--execute")
+            mirror.do("stop", "--fence-source", "--execute")
             stopped = time.monotonic()
             write(target.at, TOPIC, 1)
             say(f"figure: the cut-over of {MANY_PARTITIONS} partitions takes {stopped - began:.2f} s, and the first write "
                 f"ends {time.monotonic() - stopped:.2f} s later (goal: 5 s)")
+
+
+@case
+def an_idle_mirror_of_2000_partitions() -> None:
+    with kafka_and_broker(*GROUPS) as (source, target):
+        fill_partitions(source, IDLE_PARTITIONS)
+        kafka = SimpleNamespace(process=SimpleNamespace(pid=source.kafka.pids()[0]))
+
+        def idle(name: str, wait: Callable[[float], object]) -> None:
+            wait(WARM_UP_S)
+            before = cpu_seconds(kafka)
+            wait(IDLE_S)
+            say(f"figure: with {name}, the source needs {cpu_seconds(kafka) - before:.2f} s of CPU in {IDLE_S} s")
+
+        with Mirror(source.at, target) as mirror:
+            await_records(mirror, IDLE_PARTITIONS)
+            idle("an idle mirror", time.sleep)
+        target.process.kill()
+        idle("no client", time.sleep)
+        with closing(consumer(source.at)) as reader:
+            reader.assign([TopicPartition(TOPIC, one, 1) for one in range(IDLE_PARTITIONS)])
+            idle("an idle librdkafka consumer", lambda seconds: equal(reader.poll(seconds), None, "a record"))
+        member = System(source, [KAFKA, "tool", "kafka-console-consumer", "--bootstrap-server", source.at, "--topic", TOPIC,
+                                 "--group", "idle"], None)
+        member.wait_until(lambda: equal(command_line("-b", source.at, "group", "describe", "idle")["groups"][0]["state"], "Stable", "the group"))
+        idle("an idle Java consumer", time.sleep)
+
+
+def write_mb(site: Any, count: int) -> int:
+    """Returns the number of records."""
+    writer, value = producer(site), bytes(LARGE_RECORD_BYTES)
+    records = count * 10**6 // LARGE_RECORD_BYTES
+    for number in range(1, records + 1):
+        writer.produce(TOPIC, value, partition=number % PARTITIONS)
+        if number % RECORDS_PER_FLUSH == 0 or number == records:
+            equal(writer.flush(PATIENCE_S), 0, "unsent records")
+    return records
+
+
+@case
+def a_failback_of_10_gb() -> None:
+    metrics = f"127.0.0.1:{FIRST_PORT + 2}"
+    with (Folder() as first, Broker(first, "--set", f"metrics.listener={metrics}").serving() as primary,
+          Folder() as second, Broker(second, port=FIRST_PORT + 1).serving() as standby):
+        create_topic(primary.at, TOPIC, PARTITIONS)
+        with Mirror(primary.at, standby) as mirror:
+            records = write_mb(primary, TOPIC_MB)
+            await_records(mirror, records)
+            mirror.do("stop", "--force", "--execute")
+        write_mb(primary, DIVERGED_MB)
+        records += write_mb(standby, NEWER_MB)
+        began = time.monotonic()
+        with Mirror(standby.at, primary, "--reverse") as mirror:
+            mirror.do("recover", "--execute")
+            await_records(mirror, records)
+            mirror.do("stop", "--execute")
+        with urlopen(f"http://{metrics}/metrics", timeout=PATIENCE_S) as page:
+            fetched = sum(int(line.split()[-1]) for line in page if line.startswith(b"headwater_mirror_bytes_total"))
+        say(f"figure: a failback of {TOPIC_MB} MB fetches {fetched / 1e6:.1f} MB for {NEWER_MB} MB of newer values, "
+            f"and takes {time.monotonic() - began:.1f} s (goal: 1 % more)")
 
 
 if __name__ == "__main__":

@@ -322,7 +322,7 @@ pub const ROUNDS: &[Round] = &[
         limit_s: 900,
         ..BASE
     },
-    system("mirror-costs", "round_mirror_costs.py"),
+    Round { limit_s: 2_400, ..system("mirror-costs", "round_mirror_costs.py") },
     Round { bounded: true, ..system("tier", "round_tier.py") },
     system("tier-costs", "round_tier_costs.py"),
     Round {
