@@ -568,6 +568,7 @@ fn if_the_last_batch_proves_nothing_only_a_current_comparison_lets_the_copy_cont
     fixture.fetcher.end_comparison(Depth::Whole, vec![(key, Ok(None))], 0);
     assert_eq!(fetch_offset(&fixture.fetch(vec![data(0, 5, 15)])), (10, 3));
 
+    fixture.logs.positions[0].high_watermark = EndOffset(15);
     fixture.fetcher.handle_disconnect(BrokerId(1), 0);
     begin(&mut fixture);
     fixture.fetcher.end_comparison(Depth::Whole, vec![(key, Ok(Some("it differs".into())))], 0);
