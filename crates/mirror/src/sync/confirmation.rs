@@ -69,8 +69,14 @@ async fn ask(
     mirror: String,
     mut waiting: BTreeSet<PartitionKey>,
 ) -> Result<Confirmed, AdminError> {
-    let request =
-        MirrorRequest { action: action::DESCRIBE, name: mirror.into(), ..Default::default() };
+    let topics: BTreeSet<&str> = waiting.iter().map(|key| key.topic.as_str()).collect();
+    let topics = topics.into_iter().map(Into::into).collect();
+    let request = MirrorRequest {
+        action: action::DESCRIBE,
+        name: mirror.into(),
+        topics,
+        ..Default::default()
+    };
     let (began, mut confirmed) = (Instant::now(), Confirmed::default());
     while !waiting.is_empty() && began.elapsed() < WAIT_MAX {
         sleep(POLL_EVERY).await;

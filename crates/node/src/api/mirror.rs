@@ -42,8 +42,13 @@ pub(super) fn handle(call: &mut Call<'_>, request: MirrorRequest) -> HandlerResu
     let not_allowed = Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED)));
     let refusal = match request.action {
         action::DESCRIBE_TOPICS => refusal_of_size(items),
-        // The broker that copies group offsets asks the leaders for their progress.
-        action::DESCRIBE if call.would_allow(Operation::ClusterAction, Resource::Cluster) => None,
+        // The broker that copies group offsets asks the leaders for the progress of named topics.
+        action::DESCRIBE
+            if !request.topics.is_empty()
+                && call.would_allow(Operation::ClusterAction, Resource::Cluster) =>
+        {
+            None
+        }
         action::DESCRIBE if call.allows_on_cluster(Operation::Describe) => None,
         action::DESCRIBE => not_allowed,
         _ if call.allows_on_cluster(Operation::Alter) => early_refusal(items, request.timeout_ms),
@@ -64,7 +69,14 @@ fn run_action(call: &mut Call<'_>, request: &MirrorRequest) -> ActionResult {
         fences_source: request.fences_source,
     };
     let change = match request.action {
-        action::DESCRIBE => return Ok(HandlerResult::Now(respond(describe(call, &name)))),
+        action::DESCRIBE => {
+            let named: BTreeSet<&str> = request.topics.iter().map(|name| &**name).collect();
+            let mut mirrors = describe(call, &name)?;
+            for mirror in &mut mirrors {
+                mirror.topics.retain(|topic| named.is_empty() || named.contains(&*topic.name));
+            }
+            return Ok(HandlerResult::Now(respond(Ok(mirrors))));
+        }
         action::DESCRIBE_TOPICS => {
             return Ok(HandlerResult::Now(respond(Ok(describe_topics(call, &request.topics)))));
         }

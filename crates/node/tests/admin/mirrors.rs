@@ -242,6 +242,9 @@ fn each_action_needs_its_permission() {
     *denying.0.lock() = Some(Operation::Describe);
     let refused = error(broker, &request(action::DESCRIBE, &[]));
     assert_eq!(refused, ErrorCode::ClusterAuthorizationFailed);
+    // A node has CLUSTER_ACTION, and names the topics.
+    let progress = broker.request(0, &request(action::DESCRIBE, &["a"]));
+    assert_eq!(progress.mirrors[0].topics.len(), 1);
     let hidden = broker.request(0, &request(action::DESCRIBE_TOPICS, &["a"]));
     assert_eq!((hidden.error_code, hidden.mirrors.len()), (0, 0));
 }
