@@ -57,7 +57,10 @@ pub(super) fn create_partitions(
                 );
                 let indexes = (topic.partition_count()..)
                     .map(|index| PartitionIndex(i32::try_from(index).unwrap_or(i32::MAX)));
-                for (index, partition) in indexes.zip(partitions) {
+                // The source of a stopped mirror may have these partitions too. Epochs must tell their records apart.
+                let stop_epoch = out.image().mirror_topic(&more.name).map(|entry| entry.stop_epoch);
+                for (index, mut partition) in indexes.zip(partitions) {
+                    partition.leader_epoch = stop_epoch.unwrap_or(partition.leader_epoch);
                     out.emit(Kind::Partition(partition.to_record(topic.id, index)))?;
                 }
                 Ok(())
