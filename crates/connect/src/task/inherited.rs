@@ -12,6 +12,7 @@ use headwater_client::admin::ListGroupOffsets;
 use headwater_client::internal::MirrorOrigin;
 use headwater_client::{AdminClient, AdminError, Disposition, MetadataRequestFor};
 use headwater_connector::Error;
+use headwater_operations::internal::iceberg::inherited_id;
 use std::collections::BTreeSet;
 
 /// One request asks for the origins of so many topics.
@@ -63,7 +64,7 @@ impl Inherited {
         }
         let committed_topics: BTreeSet<_> = offsets.keys().map(|key| key.topic.clone()).collect();
         let origins = admin.mirror_origins(&Vec::from_iter(committed_topics)).await?;
-        let earlier = Mark::inherited_id(&committed.metadata).filter(|_| !origins.is_empty());
+        let earlier = inherited_id(&committed.metadata).filter(|_| !origins.is_empty());
         let mut sources = origins.values().map(|it| it.source_cluster_id.as_str()).chain(earlier);
         let source = match sources.find(|id| is_named(id)) {
             Some(id) => Some(id.to_owned()),

@@ -7,7 +7,7 @@
 use headwater_client::TopicId;
 use headwater_connector::StartReason;
 use headwater_consumer::Checkpoint;
-use headwater_operations::internal::iceberg::{MARK_PARTS, inherited_id};
+use headwater_operations::internal::iceberg::MARK_PARTS;
 
 const VERSION: &str = "hw1";
 
@@ -94,11 +94,6 @@ impl Mark {
         Self::parse(text).filter(|it| it.next == offset)
     }
 
-    /// The id of the cluster that follows the mark in the metadata of a group's offset, if the sink has inherited it.
-    pub fn inherited_id(text: &str) -> Option<&str> {
-        inherited_id(text)
-    }
-
     /// Reads a mark, whatever the offset beside it is.
     pub fn parse(text: &str) -> Option<Self> {
         let parts: Vec<_> = text.split(';').take(MARK_PARTS).collect();
@@ -127,6 +122,7 @@ impl Mark {
 mod tests {
     use super::*;
     use headwater_consumer::{Fingerprint, TopicIdentity};
+    use headwater_operations::internal::iceberg::inherited_id;
 
     #[test]
     fn the_longest_mark_fits_and_belongs_to_one_offset() {
@@ -159,9 +155,6 @@ mod tests {
         assert_eq!((mark.generation, mark.cause, mark.taken), (10, StartReason::Recreated, 5));
         let inherited = format!("{};a;b", mark.encode());
         assert_eq!(Mark::decode(&inherited, 7), Some(mark));
-        assert_eq!(
-            [&inherited, &mark.encode()].map(|it| Mark::inherited_id(it)),
-            [Some("a;b"), None]
-        );
+        assert_eq!([&inherited, &mark.encode()].map(|it| inherited_id(it)), [Some("a;b"), None]);
     }
 }
