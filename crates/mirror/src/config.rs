@@ -4,6 +4,7 @@ use crate::shared::Shared;
 use headwater_client::{AdminClient, ClientConfig, ConfigError, Security, parse_bootstrap};
 use headwater_metadata::decide::INTERNAL_TOPICS;
 use headwater_metadata::extension::MirrorSettings;
+use headwater_protocol::extension::mirror::SAVED_PREFIX;
 use regex::Regex;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,9 +44,6 @@ const BROKER_TOPICS: [&str; 7] = [
     "_confluent-metrics",
     "_confluent-telemetry",
 ];
-
-/// The topics that hold saved tails begin with this. They are not mirrored, because they belong to one cluster's history.
-pub(crate) const SAVED_PREFIX: &str = "__diverged.";
 
 const INTERVAL_MS: u32 = 5_000;
 const INTERVAL_MS_MIN: u32 = 50;

@@ -4,6 +4,7 @@ use crate::support::{
     COMMITTED, CheckResult, MIRROR, Pair, Side, UNCOMMITTED, broker, same, start, start_with,
     three_brokers,
 };
+use headwater_broker::testing::TestBroker;
 use headwater_client::EndOffset;
 use headwater_client::admin::{
     CommittedOffset, ConfigOperation, CreatePartitions, DeleteRecords, DeleteTopics,
@@ -20,6 +21,21 @@ const TOPIC: &str = "orders";
 async fn fail_over(pair: &Pair) {
     pair.until_copied(TOPIC).await;
     pair.stop_with(|options| options.is_forced = true).await;
+}
+
+/// Mirrors two records and fails over. The second pair is for the reverse mirror.
+async fn failed_over() -> ([TestBroker; 2], Pair, Pair) {
+    let (primary, standby, pair) = start();
+    let back = Pair::new(standby.bootstrap(), primary.bootstrap());
+    pair.mirror_topic(TOPIC, 2).await;
+    fail_over(&pair).await;
+    ([primary, standby], pair, back)
+}
+
+async fn delete_topic(side: &Side) {
+    let topics = vec![TopicKey::Name(TOPIC.to_owned())];
+    let deleted = side.admin.delete_topics(DeleteTopics { topics, timeout_ms: 0 }).await;
+    deleted.into_values().next().unwrap().unwrap();
 }
 
 async fn plan(pair: &Pair) -> RecoveryPlan {
@@ -111,36 +127,67 @@ async fn a_recovery_is_not_complete_before_the_source_has_answered() {
     source.kill();
     pair.until_finding("source").await;
     let report = plan(&pair).await.execute(&pair.target.admin, |_| {}).await.unwrap();
-    assert!(!report.is_complete && report.findings[0].subject == TOPIC, "{report:#?}");
+    let is_named =
+        report.findings.iter().any(|it| it.kind == "not-compared" && it.subject == TOPIC);
+    assert!(!report.is_complete && is_named, "{report:#?}");
 }
 
 #[tokio::test]
-async fn a_failback_does_not_advise_deleting_a_topic_that_has_more_partitions() {
-    let (primary, standby, pair) = start();
-    let back = Pair::new(standby.bootstrap(), primary.bootstrap());
-    pair.mirror_topic(TOPIC, 2).await;
-    fail_over(&pair).await;
-    let topics = [(TOPIC.to_owned(), MorePartitions { total: 2, assignment: None })].into();
-    let added = pair
-        .source
-        .admin
-        .create_partitions(CreatePartitions { topics, ..Default::default() })
-        .await;
-    added.into_values().next().unwrap().unwrap();
+async fn a_partition_that_only_the_old_primary_got_is_saved_and_cut() {
+    let (_brokers, pair, back) = failed_over().await;
+    let add_partition = async |side: &Side, value: &str| {
+        let topics = [(TOPIC.to_owned(), MorePartitions { total: 2, assignment: None })].into();
+        let call = CreatePartitions { topics, ..Default::default() };
+        side.admin.create_partitions(call).await.remove(TOPIC).unwrap().unwrap();
+        let producer = side.producer(&[]);
+        producer.send(Record::to(TOPIC).partition(1).value(value)).await.unwrap().await.unwrap();
+    };
+    add_partition(&pair.source, "lost").await;
     reverse(&back).await;
     let message = back.until_finding("conflict").await.message;
     assert!(
         message.ends_with("and 1 at the source. Add the missing partitions there."),
         "{message}"
     );
+
+    add_partition(&pair.target, "new").await;
+    back.until_state(TOPIC, State::Failed).await;
+    let report = execute(&back, &plan(&back).await).await;
+    assert_eq!(ranges(&report.cuts), [(1, 0..1, Some(1))]);
+    assert_eq!(saved(&pair.source, &report).await.unwrap(), ["lost 1 0"]);
+}
+
+#[tokio::test]
+async fn a_copy_with_another_id_fails_back_again_and_again() {
+    let (_brokers, pair, back) = failed_over().await;
+    delete_topic(&pair.target).await;
+    for end in [2, 3] {
+        reverse(&pair).await;
+        pair.until_state(TOPIC, State::Mirroring).await;
+        fail_over(&pair).await;
+        let id = async |side: &Side| side.topic(TOPIC).await.unwrap().id;
+        assert_ne!(id(&pair.source).await, id(&pair.target).await);
+        pair.source.write(TOPIC, 100..101).await;
+        pair.write_to_target(TOPIC, end..end + 1).await;
+        let report = fail_back(&back).await;
+        assert_eq!(saved(&pair.source, &report).await.unwrap(), [format!("100 0 {end}")]);
+        back.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_reverse_mirror_leaves_a_topic_alone_that_the_source_has_recreated() {
+    let (_brokers, pair, back) = failed_over().await;
+    delete_topic(&pair.target).await;
+    pair.target.create_topic(TOPIC, 1, &[]).await;
+    reverse(&back).await;
+    assert_eq!(back.until_finding("conflict").await.subject, TOPIC);
+    assert_eq!(pair.source.write(TOPIC, 2..3).await, [2]);
 }
 
 #[tokio::test]
 async fn groups_go_back_to_the_cut_once_they_have_no_members() {
-    let (primary, standby, pair) = start();
-    let back = Pair::new(standby.bootstrap(), primary.bootstrap());
-    pair.mirror_topic(TOPIC, 2).await;
-    fail_over(&pair).await;
+    let (_brokers, pair, back) = failed_over().await;
     pair.source.write(TOPIC, 102..105).await;
     pair.write_to_target(TOPIC, 2..9).await;
     let at = |offset| CommittedOffset { offset, leader_epoch: None, metadata: "note".to_owned() };
@@ -245,10 +292,7 @@ async fn values_that_the_tail_has_compacted_away_come_back() {
 
 #[tokio::test]
 async fn a_divergence_before_the_log_start_copies_the_partition_again() {
-    let (primary, standby, pair) = start();
-    let back = Pair::new(standby.bootstrap(), primary.bootstrap());
-    pair.mirror_topic(TOPIC, 2).await;
-    fail_over(&pair).await;
+    let (_brokers, pair, back) = failed_over().await;
     pair.source.write(TOPIC, 102..105).await;
     let before = [(PartitionKey::new(TOPIC, 0), Some(EndOffset(4)))].into();
     let deleted = pair.source.admin.delete_records(DeleteRecords { before, timeout_ms: 0 }).await;
@@ -294,16 +338,14 @@ async fn a_recreated_topic_is_copied_again_with_its_local_settings() {
     pair.mirror_topic(TOPIC, 2).await;
     let set = ConfigOperation::Set("3".to_owned());
     pair.target.alter_config(TOPIC, "min.insync.replicas", set).await;
-    let topics = vec![TopicKey::Name(TOPIC.to_owned())];
-    let deleted = pair.source.admin.delete_topics(DeleteTopics { topics, timeout_ms: 0 }).await;
-    deleted.into_values().next().unwrap().unwrap();
+    delete_topic(&pair.source).await;
     pair.source.create_topic(TOPIC, 1, &[]).await;
     pair.source.write(TOPIC, 10..15).await;
     pair.until_state(TOPIC, State::Failed).await;
 
     let plan = plan(&pair).await;
     assert!(plan.cuts.is_empty() && plan.copies[0].reason.contains("recreated"), "{plan:#?}");
-    execute(&pair, &plan).await;
+    assert!(execute(&pair, &plan).await.saved_topics.is_empty());
     pair.until_copied(TOPIC).await;
     assert_eq!(pair.target.config(TOPIC, "min.insync.replicas").await.unwrap(), "3");
 }

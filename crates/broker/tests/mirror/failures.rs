@@ -24,6 +24,12 @@ async fn recover(pair: &Pair) {
     pair.until_copied("orders").await;
 }
 
+/// Checks that a recovery has saved the records that `restore_source` has lost.
+async fn check_saved(pair: &Pair) {
+    let plan = pair.must("the plan", mirror::plan_recovery(&pair.target.admin, MIRROR, &[])).await;
+    pair.target.has(&plan.saved_topics[0], UNCOMMITTED, &[(0, "1"), (1, "2")]).await.unwrap();
+}
+
 fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
@@ -67,6 +73,7 @@ async fn a_restored_source_that_has_overwritten_our_records_fails_the_partition(
     let reason = failure(&pair).await;
     assert!(reason.ends_with("another record than this cluster at offset 2"), "{reason}");
     recover(&pair).await;
+    check_saved(&pair).await;
 }
 
 #[tokio::test]
@@ -94,6 +101,7 @@ async fn a_truncated_source_log_fails_the_partition() {
     failure(&pair).await;
     recover(&pair).await;
     assert_eq!(pair.target.ends("orders").await.unwrap(), [1]);
+    check_saved(&pair).await;
 }
 
 #[tokio::test]

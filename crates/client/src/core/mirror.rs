@@ -1,6 +1,6 @@
 //! The origin of a topic that Headwater has copied from another cluster.
 
-use headwater_types::LeaderEpoch;
+use headwater_types::{LeaderEpoch, TopicId};
 
 /// Where a topic is or was mirrored from, or the lost cluster whose store it was restored from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,6 +9,8 @@ pub struct MirrorOrigin {
     pub mirror: String,
     /// The id of the source cluster, which has the same records at the same offsets.
     pub source_cluster_id: String,
+    /// The topic's id there. Brokers of release 0.1.2 do not tell it.
+    pub source_id: Option<TopicId>,
     /// Whether the topic still rejects writes.
     pub is_read_only: bool,
     /// The leader epoch in which this cluster began to write the topic, or -1.

@@ -99,6 +99,11 @@ impl Mirror {
     /// The prefix of the mark which records that the operator has accepted a difference. The difference's id follows it.
     pub const ACCEPTED_PREFIX: &'static str = "accepted:";
 
+    /// The mark which allows a reverse mirror to take a local topic over although the source's has another id.
+    pub fn takeover_mark(local_id: TopicId, source_id: TopicId) -> String {
+        format!("takeover:{local_id}:{source_id}")
+    }
+
     /// Checks a request to create a mirror with this one's name. It must repeat the creation of a running mirror, or
     /// start a stopped one again in reverse.
     ///
@@ -147,6 +152,9 @@ impl MirrorTopic {
     pub const ALL_PARTITIONS: PartitionIndex = PartitionIndex(-1);
     /// The failure reason of a topic that the source has deleted. It is stored, so it must not change.
     pub const DELETED_AT_SOURCE: &'static str = "the topic was deleted at the source";
+    /// The failure reason of a compacted partition that fell too far behind. It is stored too.
+    pub const MISSED_TOMBSTONES: &'static str = "The copy was behind for longer than delete.retention.ms, so it may \
+        have missed tombstones. Raise that config at the source, and run `headwater mirror recover`.";
 
     pub fn is_read_only(&self) -> bool {
         self.state != MirrorState::Stopped

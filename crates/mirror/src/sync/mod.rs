@@ -18,6 +18,7 @@ mod recovery;
 mod security;
 mod shares;
 mod stopping;
+mod takeover;
 mod topics;
 mod verify;
 
@@ -29,7 +30,7 @@ use super::config::{Config, connect, connect_locally};
 use crate::shared::Shared;
 use ends::{Positions, StrayProducers};
 use findings::Findings;
-use headwater_client::admin::{DescribeCluster, TopicListing};
+use headwater_client::admin::DescribeCluster;
 use headwater_client::{AdminClient, AdminError, Outcomes};
 use headwater_metadata::extension::{Mirror, MirrorSettings, MirrorState, MirrorTopic};
 use headwater_metadata::image::Image;
@@ -145,7 +146,7 @@ struct Task {
     stopping: Stopping,
     recoveries: recovery::Recoveries,
     /// The topic name conflicts from the last read of the source, so that a failover can report them.
-    conflicts: Vec<TopicListing>,
+    conflicts: topics::Conflicts,
     /// The findings from the last copy of configs, ACLs and quotas, kept because a pass may skip that step.
     /// `settings_ms` is when the step last ran.
     settings_findings: Findings,
@@ -176,11 +177,9 @@ impl Task {
                     format!("The source cannot be read: {problem}"),
                 );
                 let view = shared.node.view();
-                for topic in
-                    self.conflicts.iter().filter(|it| view.image.topic_named(&it.name).is_some())
-                {
-                    let text = topics::conflict(mirror, &view.image, topic);
-                    findings.block(finding::CONFLICT, &topic.name, text);
+                self.conflicts.retain(|name, _| view.image.topic_named(name).is_some());
+                for (name, text) in &self.conflicts {
+                    findings.block(finding::CONFLICT, name, text.clone());
                 }
             }
         }
@@ -227,8 +226,7 @@ impl Task {
 
     async fn copy(&mut self, pass: &Pass<'_>, listing: &Listing, findings: &mut Findings) {
         self.recoveries.advance(pass, findings);
-        let has_all_topics = topics::add(pass, listing, findings).await;
-        self.conflicts = topics::conflicts(pass, listing);
+        let has_all_topics = topics::add(pass, listing, &mut self.conflicts, findings).await;
         let image = pass.image();
         let copying = topics::copying(&image, &pass.mirror.name, listing);
         let is_stopping = stopping::is_in_progress(&image, pass.mirror);

@@ -2,6 +2,7 @@
 
 use super::findings::{Findings, Side};
 use super::recovery;
+use super::takeover::{self, Verdict};
 use super::topics::{self, TopicAction};
 use super::{Pass, cluster_id, configs, offsets, security, split_outcomes};
 use crate::config::{Config, connect, connect_locally};
@@ -71,29 +72,28 @@ pub(crate) async fn probe(
     let mut listing = topics::list(&source).await.map_err(|error| unreadable(error.to_string()))?;
     listing.retain(|name, _| config.includes_topic(name));
 
-    let (image, mut findings, mut new) = (pass.image(), Findings::default(), BTreeSet::new());
-    let is_copied =
-        |topic: &&TopicListing| topics::planned_action(&pass, &image, topic) == TopicAction::Copy;
-    let takeovers = listing.values().filter(is_copied).map(|topic| topic.name.clone());
-    let takeovers: Vec<String> =
-        takeovers.filter(|name| topics::is_takeover(&image, name)).collect();
-    let refused = topics::read_only_at_source(&source, &takeovers).await;
-    let mut refused = refused.map_err(|error| unreadable(error.to_string()))?;
-    if !probe.is_thorough {
-        return match refused.pop_first() {
-            Some((_, text)) => Err(CommandError::new(ErrorCode::PolicyViolation, text)),
-            None => Ok(MirrorProbeResult { source_cluster_id, ..MirrorProbeResult::default() }),
-        };
-    }
-    for name in &takeovers {
-        match refused.remove(name) {
-            Some(text) => findings.block(finding::CONFLICT, name, text),
-            None => {
+    let (image, mut findings) = (pass.image(), Findings::default());
+    let with_action = |action: TopicAction| -> Vec<&TopicListing> {
+        listing.values().filter(|it| topics::planned_action(&pass, &image, it) == action).collect()
+    };
+    let verdicts = takeover::check(&pass, &image, &with_action(TopicAction::NameInUse)).await;
+    for (TopicListing { name, .. }, verdict) in verdicts.map_err(|it| unreadable(it.to_string()))? {
+        match verdict {
+            Verdict::ReadOnlyAtSource(text) if !probe.is_thorough => {
+                return Err(CommandError::new(ErrorCode::PolicyViolation, text));
+            }
+            Verdict::ReadOnlyAtSource(text) | Verdict::Conflict(text) => {
+                findings.block(finding::CONFLICT, name, text);
+            }
+            Verdict::Takeover => {
                 let text =
                     format!("The local topic '{name}' becomes read-only until the cut-over.");
                 findings.warn(finding::READ_ONLY, name, text);
             }
         }
+    }
+    if !probe.is_thorough {
+        return Ok(MirrorProbeResult { source_cluster_id, ..MirrorProbeResult::default() });
     }
     if image.cluster_id().is_some_and(|own| **own == *source_cluster_id) {
         findings.block(finding::SOURCE, "", "The source has the id of this cluster.".to_owned());
@@ -105,19 +105,6 @@ pub(crate) async fn probe(
         );
         findings.block(finding::CONFLICT, "", text);
     }
-    for (name, topic) in &listing {
-        match topics::planned_action(&pass, &image, topic) {
-            TopicAction::Conflict => findings.block(
-                finding::CONFLICT,
-                name,
-                topics::conflict(pass.mirror, &image, topic),
-            ),
-            TopicAction::Copy if image.topic_named(name).is_none() => {
-                new.insert(name.as_str());
-            }
-            TopicAction::Copy | TopicAction::Partitions(_) | TopicAction::Nothing => {}
-        }
-    }
     let names: Vec<String> = listing.keys().cloned().collect();
     check_reading(&pass, names.clone(), &mut findings).await;
     configs::read(&pass, names, true, &mut findings).await;
@@ -128,6 +115,7 @@ pub(crate) async fn probe(
     }
     security::read_quotas(&pass, &mut findings).await;
     security::check_users(&pass, &mut findings).await;
+    let new = with_action(TopicAction::Copy).into_iter().map(|it| it.name.as_str()).collect();
     check_space(&pass, &new, &mut findings).await;
 
     let topics = listing

@@ -175,7 +175,9 @@ async fn read_again(
             return EndOffsets::new();
         }
     };
-    if pass.mirror.state == MirrorState::Stopping && !topics::add(pass, &listing, findings).await {
+    if pass.mirror.state == MirrorState::Stopping
+        && !topics::add(pass, &listing, &mut topics::Conflicts::new(), findings).await
+    {
         findings.block(finding::WAITING, "", "The source has new topics or partitions.".to_owned());
     }
     let counts = ends::source_counts(topics, &listing);

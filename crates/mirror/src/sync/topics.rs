@@ -1,6 +1,7 @@
 //! Creates the copies of the source's topics, and adds their new partitions.
 
 use super::findings::{Findings, Side};
+use super::takeover::{self, Verdict};
 use super::{Pass, configs, split_outcomes};
 use crate::epochs::EPOCH_HEADROOM;
 use crate::shared::change;
@@ -15,12 +16,14 @@ use std::collections::BTreeMap;
 
 const TOPICS_PER_COMMAND_MAX: usize = 500;
 const PARTITIONS_PER_COMMAND_MAX: usize = 10_000;
-const ORIGINS_PER_REQUEST_MAX: usize = 1_000;
 /// This topic is created first, because records are useless without their schemas.
 const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// The source's topics by name.
 pub(super) type Listing = BTreeMap<String, TopicListing>;
+
+/// The source topics whose names belong to other topics here, each with a message for the operator.
+pub(super) type Conflicts = BTreeMap<String, String>;
 
 pub(super) async fn list(source: &AdminClient) -> Result<Listing, AdminError> {
     let topics = source.list_topics().await?;
@@ -57,11 +60,11 @@ pub(super) enum TopicAction {
     Copy,
     /// Add partitions to the existing copy. The field is the topic's id at the source.
     Partitions(TopicId),
-    /// A different local topic has the same name.
-    Conflict,
+    /// A local topic has the same name. The module `takeover` decides about it.
+    NameInUse,
 }
 
-pub(super) fn action_for(pass: &Pass<'_>, image: &Image, topic: &TopicListing) -> TopicAction {
+fn action_for(pass: &Pass<'_>, image: &Image, topic: &TopicListing) -> TopicAction {
     action_with(pass, image, topic, image.mirror_entry(&topic.name))
 }
 
@@ -79,18 +82,18 @@ fn action_with(
     topic: &TopicListing,
     entry: Option<&MirrorTopic>,
 ) -> TopicAction {
-    let local = image.topic_named(&topic.name).map(|local| (local.id, local.partition_count()));
+    let local = image.topic_named(&topic.name).map(|local| local.partition_count());
     decide(pass.mirror, topic, pass.config.includes_topic(&topic.name), entry, local)
 }
 
-/// Chooses the action for a source topic, using the same rules as the controller's `AddTopics`. `local` has the id and
-/// the partition count of the local topic with that name.
+/// Chooses the action for a source topic, using the same rules as the controller's `AddTopics`. `local` is the
+/// partition count of the local topic with that name.
 fn decide(
     mirror: &Mirror,
     topic: &TopicListing,
     is_included: bool,
     entry: Option<&MirrorTopic>,
-    local: Option<(TopicId, usize)>,
+    local: Option<usize>,
 ) -> TopicAction {
     // A paused mirror creates no copies. It still checks for name conflicts below, so that a cut-over plan can list
     // them.
@@ -98,22 +101,14 @@ fn decide(
     match (entry.filter(|entry| stands_for(entry, mirror, topic)), local) {
         // The source is still creating the topic.
         _ if topic.partitions == 0 => TopicAction::Nothing,
-        (Some(own), Some((_, count)))
+        (Some(own), Some(count))
             if is_copying(own) && is_original(own, topic) && count < topic.partitions =>
         {
             TopicAction::Partitions(own.source_id)
         }
         (Some(_), _) => TopicAction::Nothing,
         (None, _) if !is_included || mirror.state == MirrorState::Stopped => TopicAction::Nothing,
-        (None, Some((id, count)))
-            if mirror.settings.is_reverse()
-                && id == topic.id
-                && count <= topic.partitions
-                && !entry.is_some_and(MirrorTopic::is_read_only) =>
-        {
-            copy
-        }
-        (None, Some(_)) => TopicAction::Conflict,
+        (None, Some(_)) => TopicAction::NameInUse,
         (None, None) => copy,
     }
 }
@@ -122,30 +117,6 @@ fn decide(
 /// topic of the same name.
 fn stands_for(entry: &MirrorTopic, mirror: &Mirror, topic: &TopicListing) -> bool {
     entry.mirror == mirror.name && (entry.is_read_only() || !entry.is_replaced_by(topic.id))
-}
-
-/// Explains why a local topic keeps the source's from being copied.
-pub(super) fn conflict(mirror: &Mirror, image: &Image, topic: &TopicListing) -> String {
-    let (name, theirs) = (&topic.name, topic.partitions);
-    let advice = match image.topic(topic.id).map(|local| local.partition_count()) {
-        _ if !mirror.settings.is_reverse() => {
-            "Add it to the mirror's topics.exclude, or delete the local topic.".to_owned()
-        }
-        Some(ours) if ours > theirs => format!(
-            "It has {ours} partitions here, and {theirs} at the source. Add the missing partitions there."
-        ),
-        _ => "It may have records that the source lacks, and no recovery saves those. Read them before you delete the \
-              local topic, or add it to the mirror's topics.exclude.".to_owned(),
-    };
-    format!("Topic '{name}' already exists in this cluster, so it is not copied. {advice}")
-}
-
-/// The source topics that the mirror should copy, but whose names belong to different topics in this cluster.
-pub(super) fn conflicts(pass: &Pass<'_>, listing: &Listing) -> Vec<TopicListing> {
-    let image = pass.image();
-    let taken =
-        listing.values().filter(|topic| action_for(pass, &image, topic) == TopicAction::Conflict);
-    taken.cloned().collect()
 }
 
 /// The source topics that the mirror includes, and of which it has no copy.
@@ -212,46 +183,50 @@ async fn fail_recreated(
     }
 }
 
-/// Whether copying this source topic makes a local topic read-only that takes writes now.
-pub(super) fn is_takeover(image: &Image, name: &str) -> bool {
-    image.topic_named(name).is_some()
-        && !image.mirror_topic(name).is_some_and(MirrorTopic::is_read_only)
-}
-
-/// Returns those of the topics that are read-only copies at the source, each with a message for the operator. A reverse
-/// mirror must not take them over, because no cluster would take their writes.
-pub(super) async fn read_only_at_source(
-    source: &AdminClient,
-    names: &[String],
-) -> Result<BTreeMap<String, String>, AdminError> {
-    let mut found = BTreeMap::new();
-    for names in names.chunks(ORIGINS_PER_REQUEST_MAX) {
-        for (name, origin) in source.mirror_origins(names).await? {
-            if origin.is_read_only {
-                let text = format!(
-                    "Topic '{name}' is still a read-only copy at the source, so a reverse mirror would stop all its \
-                     writes. Stop mirror '{}' there first, or exclude the topic.",
-                    origin.mirror
-                );
-                found.insert(name, text);
+/// Returns the topics that a reverse mirror takes over now, and replaces `conflicts` with the others.
+async fn take_over<'t>(
+    pass: &Pass<'_>,
+    image: &Image,
+    existing: &[&'t TopicListing],
+    conflicts: &mut Conflicts,
+    findings: &mut Findings,
+) -> Vec<&'t TopicListing> {
+    let mut taken = Vec::new();
+    match takeover::check(pass, image, existing).await {
+        Ok(verdicts) => {
+            conflicts.clear();
+            for (topic, verdict) in verdicts {
+                if let Verdict::Conflict(text) | Verdict::ReadOnlyAtSource(text) = verdict {
+                    findings.block(finding::CONFLICT, &topic.name, text.clone());
+                    conflicts.insert(topic.name.clone(), text);
+                } else if pass.mirror.state.is_copying() {
+                    taken.push(topic);
+                }
             }
         }
+        Err(error) => findings.record_failure(Side::Source, "describe its copies", &error, true),
     }
-    Ok(found)
+    if let Err(error) = takeover::allow(pass, image, &taken).await {
+        findings.block(finding::ERROR, "", format!("Cannot take topics over: {error}"));
+        taken.clear();
+    }
+    taken
 }
 
 /// Adds missing topics and partitions, and returns true if none were missing. A topic with a name conflict counts as
 /// missing.
-pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, findings: &mut Findings) -> bool {
+pub(super) async fn add(
+    pass: &Pass<'_>,
+    listing: &Listing,
+    conflicts: &mut Conflicts,
+    findings: &mut Findings,
+) -> bool {
     let image = pass.image();
-    let (mut actions, mut has_conflict) = (BTreeMap::new(), false);
+    let (mut actions, mut existing) = (BTreeMap::new(), Vec::new());
     for (name, topic) in listing {
         match action_for(pass, &image, topic) {
             TopicAction::Nothing => {}
-            TopicAction::Conflict => {
-                findings.block(finding::CONFLICT, name, conflict(pass.mirror, &image, topic));
-                has_conflict = true;
-            }
+            TopicAction::NameInUse => existing.push(topic),
             other => {
                 actions.insert(name.clone(), other);
             }
@@ -271,23 +246,11 @@ pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, findings: &mut Findi
             report_uncopied(topic, findings);
         }
     }
-    let takeovers: Vec<String> =
-        actions.keys().filter(|name| is_takeover(&image, name)).cloned().collect();
-    match read_only_at_source(pass.source, &takeovers).await {
-        Ok(refused) => {
-            for (name, text) in refused {
-                actions.remove(&name);
-                findings.block(finding::CONFLICT, &name, text);
-                has_conflict = true;
-            }
-        }
-        Err(error) => {
-            findings.record_failure(Side::Source, "check for read-only copies", &error, true);
-            return false;
-        }
+    for topic in take_over(pass, &image, &existing, conflicts, findings).await {
+        actions.insert(topic.name.clone(), TopicAction::Copy);
     }
     if actions.is_empty() {
-        return !has_conflict;
+        return existing.is_empty();
     }
     for batch in batches(describe(pass, &actions, findings).await) {
         let names: Vec<String> = batch.iter().map(|one| one.topic.name.clone()).collect();
@@ -423,30 +386,22 @@ pub(super) mod tests {
 
     #[test]
     fn a_new_topic_is_copied_if_it_is_included_and_its_name_is_free() {
-        let (mut running, topic) = (mirror(MirrorState::Mirroring), listed(ID));
+        let (running, topic) = (mirror(MirrorState::Mirroring), listed(ID));
         assert_eq!(decide(&running, &topic, true, None, None), TopicAction::Copy);
         assert_eq!(decide(&running, &topic, false, None, None), TopicAction::Nothing);
         assert_eq!(
             decide(&mirror(MirrorState::Paused), &topic, true, None, None),
             TopicAction::Nothing
         );
-        assert_eq!(decide(&running, &topic, true, None, Some((ID, 3))), TopicAction::Conflict);
+        assert_eq!(decide(&running, &topic, true, None, Some(3)), TopicAction::NameInUse);
         let paused = mirror(MirrorState::Paused);
-        assert_eq!(decide(&paused, &topic, true, None, Some((ID, 3))), TopicAction::Conflict);
-        running.settings.0.insert(MirrorSettings::REVERSE.to_owned(), "true".to_owned());
-        assert_eq!(decide(&running, &topic, true, None, Some((ID, 3))), TopicAction::Copy);
-        assert_eq!(decide(&running, &topic, true, None, Some((ID, 4))), TopicAction::Conflict);
-        assert_eq!(
-            decide(&running, &topic, true, None, Some((OTHER_ID, 3))),
-            TopicAction::Conflict
-        );
+        assert_eq!(decide(&paused, &topic, true, None, Some(3)), TopicAction::NameInUse);
     }
 
     #[test]
     fn a_copy_follows_its_own_state_even_if_it_is_excluded() {
         let paused = mirror(MirrorState::Paused);
-        let need =
-            |state, id| decide(&paused, &listed(id), false, Some(&entry(state)), Some((ID, 2)));
+        let need = |state, id| decide(&paused, &listed(id), false, Some(&entry(state)), Some(2));
         assert_eq!(need(MirrorState::Mirroring, ID), TopicAction::Partitions(ID));
         assert_eq!(need(MirrorState::Mirroring, OTHER_ID), TopicAction::Nothing);
         assert_eq!(need(MirrorState::Recovering, OTHER_ID), TopicAction::Nothing);
@@ -459,7 +414,7 @@ pub(super) mod tests {
         let (running, stopped) = (mirror(MirrorState::Mirroring), entry(MirrorState::Stopped));
         let need = |id, local| decide(&running, &listed(id), true, Some(&stopped), local);
         assert_eq!(need(OTHER_ID, None), TopicAction::Copy);
-        assert_eq!(need(OTHER_ID, Some((ID, 3))), TopicAction::Conflict);
+        assert_eq!(need(OTHER_ID, Some(3)), TopicAction::NameInUse);
         assert_eq!(need(ID, None), TopicAction::Nothing);
     }
 

@@ -22,7 +22,9 @@ use headwater_metadata::extension::{
 use headwater_metadata::image::Image;
 use headwater_metadata::version;
 use headwater_protocol::Refuse;
-use headwater_protocol::extension::mirror::{DIFFERENCE_ID_DIGITS, action, finding, verify};
+use headwater_protocol::extension::mirror::{
+    DIFFERENCE_ID_DIGITS, SOURCE_ID_TAG, action, finding, verify,
+};
 use headwater_protocol::messages::mirror::{
     DescribedMirror, DescribedMirrorPartition, DescribedMirrorTopic, MirrorFailure, MirrorFinding,
     MirrorRequest, MirrorResponse, MirrorSetting,
@@ -72,8 +74,11 @@ fn run_action(call: &mut Call<'_>, request: &MirrorRequest) -> ActionResult {
         action::DESCRIBE => {
             let named: BTreeSet<&str> = request.topics.iter().map(|name| &**name).collect();
             let mut mirrors = describe(call, &name)?;
-            for mirror in &mut mirrors {
-                mirror.topics.retain(|topic| named.is_empty() || named.contains(&*topic.name));
+            for mirror in mirrors.iter_mut().filter(|_| !named.is_empty()) {
+                mirror.topics.retain(|topic| named.contains(&*topic.name));
+                if !call.would_allow(Operation::Describe, Resource::Cluster) {
+                    (mirror.settings, mirror.findings) = (Vec::new(), Vec::new());
+                }
             }
             return Ok(HandlerResult::Now(respond(Ok(mirrors))));
         }
@@ -407,11 +412,15 @@ fn describe_topics(call: &Call<'_>, names: &[Str]) -> Vec<DescribedMirror> {
         .filter_map(|name| image.mirror_topic(name))
         .filter(|entry| call.would_allow(Operation::Describe, Resource::Topic(&entry.name)))
         .take(most)
-        .map(|entry| DescribedMirror {
-            name: entry.mirror.as_str().into(),
-            source_cluster_id: entry.source_cluster_id.as_str().into(),
-            topics: vec![topic_of(image, entry)],
-            ..Default::default()
+        .map(|entry| {
+            let mut topic = topic_of(image, entry);
+            topic.unknown_tagged_fields.insert(SOURCE_ID_TAG, entry.source_id.0.to_vec().into());
+            DescribedMirror {
+                name: entry.mirror.as_str().into(),
+                source_cluster_id: entry.source_cluster_id.as_str().into(),
+                topics: vec![topic],
+                ..Default::default()
+            }
         })
         .collect()
 }

@@ -13,6 +13,7 @@ use crate::replication::replica_session::Urgency;
 use bytes::Bytes;
 use headwater_log::{AppendError, KeptRecords, Log, ReadLimit, ReadSlice, TransactionEnd};
 use headwater_metadata::config::Mirroring;
+use headwater_metadata::extension::MirrorTopic;
 use headwater_protocol::records::{BatchError, EndTransactionMarker};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
@@ -103,10 +104,7 @@ impl MirrorLeaderState {
         if self.is_first_copy && behind_ms <= FIRST_COPY_GRACE_MS {
             return if is_risk_recorded { Ok(()) } else { Err(MirrorError::MayMissTombstones) };
         }
-        Err(MirrorError::Failed(String::from(
-            "The copy was behind for longer than delete.retention.ms, so it may have missed \
-             tombstones. Raise that config at the source, and run `headwater mirror recover`.",
-        )))
+        Err(MirrorError::Failed(MirrorTopic::MISSED_TOMBSTONES.to_owned()))
     }
 }
 

@@ -5,7 +5,7 @@ use super::survey::Survey;
 use super::{check_topics, recover, request, send};
 use crate::Error;
 use headwater_client::AdminClient;
-use headwater_protocol::extension::mirror::{action, finding};
+use headwater_protocol::extension::mirror::{SAVED_PREFIX, action, finding};
 use headwater_protocol::extension::recovery::Step;
 use headwater_types::ErrorCode;
 use serde::Serialize;
@@ -17,6 +17,8 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a plan waits for the next fetches, which show whether a partition has diverged.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same if the mirror reports a problem with its source, which may affect only some topics.
+const FAILING_FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The diverged tail of a partition: records that this cluster has and the source lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -64,6 +66,8 @@ pub struct RecoveryPlan {
     pub copies: Vec<NewCopy>,
     /// The cuts of earlier recoveries whose saved records still exist.
     pub earlier_cuts: Vec<Cut>,
+    /// The cluster's topics with saved records, also those of other mirrors and of topics that were copied again.
+    pub saved_topics: Vec<String>,
     /// The reasons why topics cannot recover now.
     pub findings: Vec<Finding>,
     /// How long [`execute`](Self::execute) waits. Set it to change the default of 5 minutes.
@@ -79,6 +83,8 @@ pub struct RecoveryPlan {
 pub struct RecoveryReport {
     /// The tails that were saved and cut off.
     pub cuts: Vec<Cut>,
+    /// The cluster's topics with saved records, also those of earlier recoveries.
+    pub saved_topics: Vec<String>,
     /// If the recovery is not complete, these say why. They also name the topics with a conflict.
     pub findings: Vec<Finding>,
     /// Whether all topics are mirrored again. They may still have a lag. Otherwise the brokers keep trying.
@@ -95,27 +101,24 @@ pub async fn plan_recovery(
     name: &str,
     topics: &[String],
 ) -> Result<RecoveryPlan, Error> {
-    let began = Instant::now();
-    let mut mirror = Survey::take(admin, name).await?.report(name, topics)?;
-    while awaits_fetch(&mirror, began) && began.elapsed() < FETCH_TIMEOUT {
-        tokio::time::sleep(POLL_EVERY).await;
-        mirror = Survey::take(admin, name).await?.report(name, topics)?;
-    }
+    let (mirror, unchecked) = after_next_fetch(admin, name, topics).await?;
     check_topics(&mirror, topics)?;
-    let unchecked = unchecked(&mirror, began);
     let MirrorReport { topics: mut failed, mut findings, .. } = mirror;
-    failed.retain(|topic| matches!(topic.state, State::Failed | State::Recovering));
+    failed.retain(needs_recovery);
     let kinds = [finding::CONFLICT, finding::DELETED_TOPIC, finding::SOURCE];
     findings.retain(|one| kinds.contains(&one.kind.as_str()));
     findings.extend(unchecked);
     let recorded = recorded_cuts(admin, name).await?;
+    let saved_topics = saved_topics(admin).await?;
+    let is_saved = |cut: &&Cut| cut.saved_in.as_ref().is_some_and(|it| saved_topics.contains(it));
     let mut plan = RecoveryPlan {
         name: name.to_owned(),
         topics: failed,
         cuts: Vec::new(),
         groups: Vec::new(),
         copies: Vec::new(),
-        earlier_cuts: still_saved(admin, &recorded).await?,
+        earlier_cuts: recorded.iter().filter(is_saved).cloned().collect(),
+        saved_topics,
         findings,
         timeout: DEFAULT_TIMEOUT,
         recorded,
@@ -146,48 +149,82 @@ impl RecoveryPlan {
     pub async fn execute(
         &self,
         admin: &AdminClient,
-        mut progress: impl FnMut(&MirrorReport) + Send,
+        progress: impl FnMut(&MirrorReport) + Send,
     ) -> Result<RecoveryReport, Error> {
         let (name, topics) = (self.name.as_str(), self.names());
-        let unchecked = self.findings.iter().filter(|one| one.kind == finding::NOT_COMPARED);
-        let unchecked: Vec<Finding> = unchecked.cloned().collect();
-        if topics.is_empty() {
-            let is_complete = unchecked.is_empty();
-            return Ok(RecoveryReport { cuts: Vec::new(), findings: unchecked, is_complete });
+        let mut findings = self.findings.clone();
+        let mut is_complete = findings.iter().all(|one| one.kind != finding::NOT_COMPARED);
+        let mut cuts = Vec::new();
+        if !topics.is_empty() {
+            // The tail of a topic with a conflict is not saved, and the operator must know that before deleting it.
+            findings.retain(|one| [finding::NOT_COMPARED, finding::CONFLICT].contains(&&*one.kind));
+            recover(admin, name, &topics).await?;
+            let (now, unchecked) = self.wait(admin, &topics, progress).await?;
+            is_complete &= !now.topics.iter().any(needs_recovery) && unchecked.is_empty();
+            findings.extend(unchecked);
+            let kinds = [finding::ERROR, finding::FAILURE, finding::RECOVERY, finding::SOURCE];
+            let reasons = now.findings.into_iter().filter(|one| kinds.contains(&&*one.kind));
+            findings.extend(reasons.filter(|_| !is_complete));
+            cuts = recorded_cuts(admin, name).await?;
+            cuts.retain(|cut| topics.contains(&cut.topic) && !self.recorded.contains(cut));
         }
-        recover(admin, name, &topics).await?;
-        let began = Instant::now();
-        let now = loop {
+        Ok(RecoveryReport { cuts, saved_topics: saved_topics(admin).await?, findings, is_complete })
+    }
+
+    /// Describes the topics once none is recovering, or after the timeout. The findings name those without a fetch since.
+    async fn wait(
+        &self,
+        admin: &AdminClient,
+        topics: &[String],
+        mut progress: impl FnMut(&MirrorReport) + Send,
+    ) -> Result<(MirrorReport, Vec<Finding>), Error> {
+        let (name, began) = (&self.name, Instant::now());
+        let mut recovered = None;
+        loop {
             let outcome = Survey::take(admin, name).await;
             let is_late = began.elapsed() >= self.timeout;
             match outcome {
                 Err(Error::Admin(error)) if error.is_unreachable() && !is_late => {}
                 outcome => {
-                    let now = outcome?.report(name, &topics)?;
+                    let now = outcome?.report(name, topics)?;
                     progress(&now);
-                    if is_late || now.topics.iter().all(|one| one.state != State::Recovering) {
-                        break now;
+                    // If the source has reused leader epochs, a partition can fail again at its next fetch.
+                    let is_done = now.topics.iter().all(|one| one.state != State::Recovering)
+                        && !awaits_fetch(&now, *recovered.get_or_insert_with(Instant::now));
+                    if is_late || is_done {
+                        let since = recovered.filter(|_| now.state == State::Mirroring);
+                        let unchecked = since.map(|since| unchecked(&now, since));
+                        return Ok((now, unchecked.unwrap_or_default()));
                     }
                 }
             }
             tokio::time::sleep(POLL_EVERY).await;
-        };
-        let is_unfinished =
-            |one: &TopicReport| matches!(one.state, State::Recovering | State::Failed);
-        let is_complete = !now.topics.iter().any(is_unfinished) && unchecked.is_empty();
-        let mut cuts = recorded_cuts(admin, name).await?;
-        cuts.retain(|cut| topics.contains(&cut.topic) && !self.recorded.contains(cut));
-        let mut findings = now.findings;
-        let kinds = [finding::ERROR, finding::FAILURE, finding::RECOVERY, finding::SOURCE];
-        findings.retain(|one| !is_complete && kinds.contains(&one.kind.as_str()));
-        findings.extend(unchecked);
-        // The tail of a topic with a conflict is not saved, and the operator must know that before deleting it.
-        findings.extend(self.findings.iter().filter(|one| one.kind == finding::CONFLICT).cloned());
-        Ok(RecoveryReport { cuts, findings, is_complete })
+        }
     }
 
     fn names(&self) -> Vec<String> {
         self.topics.iter().map(|topic| topic.name.clone()).collect()
+    }
+}
+
+fn needs_recovery(topic: &TopicReport) -> bool {
+    matches!(topic.state, State::Failed | State::Recovering)
+}
+
+/// Describes the mirror once its partitions have shown whether they have diverged. The findings name the others.
+async fn after_next_fetch(
+    admin: &AdminClient,
+    name: &str,
+    topics: &[String],
+) -> Result<(MirrorReport, Vec<Finding>), Error> {
+    let began = Instant::now();
+    loop {
+        let mirror = Survey::take(admin, name).await?.report(name, topics)?;
+        if !awaits_fetch(&mirror, began) {
+            let unchecked = unchecked(&mirror, began);
+            return Ok((mirror, unchecked));
+        }
+        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 
@@ -204,7 +241,8 @@ fn lacks_fetch(topic: &TopicReport, began: Instant) -> bool {
 fn unchecked(mirror: &MirrorReport, began: Instant) -> Vec<Finding> {
     let blocker =
         |topic: &str, text: String| Finding::new(finding::NOT_COMPARED, topic, text, true);
-    if mirror.topics.is_empty() && mirror.lag.is_none() {
+    let has_conflict = mirror.findings.iter().any(|one| one.kind == finding::CONFLICT);
+    if mirror.topics.is_empty() && mirror.lag.is_none() && !has_conflict {
         return vec![blocker("", "The mirror has not read the source's topics yet.".to_owned())];
     }
     let topics = mirror.topics.iter().filter(|one| {
@@ -225,8 +263,9 @@ fn unchecked(mirror: &MirrorReport, began: Instant) -> Vec<Finding> {
 fn awaits_fetch(mirror: &MirrorReport, began: Instant) -> bool {
     let is_untried =
         |topic: &TopicReport| topic.state == State::Mirroring && lacks_fetch(topic, began);
+    let is_failing = mirror.findings.iter().any(|one| one.kind == finding::SOURCE);
     mirror.state == State::Mirroring
-        && mirror.findings.iter().all(|one| one.kind != finding::SOURCE)
+        && began.elapsed() < if is_failing { FAILING_FETCH_TIMEOUT } else { FETCH_TIMEOUT }
         && (mirror.topics.is_empty() || mirror.topics.iter().any(is_untried))
 }
 
@@ -254,14 +293,9 @@ async fn recorded_cuts(admin: &AdminClient, name: &str) -> Result<Vec<Cut>, Erro
     Ok(steps.into_iter().flatten().filter_map(|(topic, step)| cut_of(topic, step)).collect())
 }
 
-async fn still_saved(admin: &AdminClient, cuts: &[Cut]) -> Result<Vec<Cut>, Error> {
-    if cuts.is_empty() {
-        return Ok(Vec::new());
-    }
-    let names: BTreeSet<String> =
-        admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
-    let exists = |cut: &&Cut| cut.saved_in.as_ref().is_some_and(|name| names.contains(name));
-    Ok(cuts.iter().filter(exists).cloned().collect())
+async fn saved_topics(admin: &AdminClient) -> Result<Vec<String>, Error> {
+    let names = admin.list_topics().await?.into_iter().map(|topic| topic.name);
+    Ok(names.filter(|name| name.starts_with(SAVED_PREFIX)).collect())
 }
 
 /// Returns `None` if the broker does not know the action.

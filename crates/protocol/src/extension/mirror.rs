@@ -51,6 +51,13 @@ pub mod verify {
     pub const FINISHED: &str = "finished";
 }
 
+/// The tag of a described topic's id in its source cluster.
+pub const SOURCE_ID_TAG: u32 = 10;
+
+/// The names of the topics that hold saved tails begin with this. They are not mirrored, because they belong to one
+/// cluster's history.
+pub const SAVED_PREFIX: &str = "__diverged.";
+
 /// The number of hexadecimal digits in the id of a difference.
 pub const DIFFERENCE_ID_DIGITS: usize = 12;
 

@@ -7,10 +7,10 @@ use crate::core::{
     AdminError, Advice, Answers, CallError, Destination, Operation, Refusal, SendError, Subject,
     controller_advice, key_result,
 };
-use headwater_protocol::extension::mirror::{action, state};
+use headwater_protocol::extension::mirror::{SOURCE_ID_TAG, action, state};
 use headwater_protocol::messages::mirror::{MirrorRequest, MirrorResponse};
 use headwater_protocol::wire::Str;
-use headwater_types::{BrokerId, LeaderEpoch};
+use headwater_types::{BrokerId, LeaderEpoch, Uuid};
 use std::collections::BTreeMap;
 
 #[doc(hidden)]
@@ -56,7 +56,9 @@ impl AdminClient {
         let mut origins = BTreeMap::new();
         for mirror in &mirrors {
             for topic in &mirror.topics {
+                let source_id = topic.unknown_tagged_fields.get(SOURCE_ID_TAG);
                 let origin = MirrorOrigin {
+                    source_id: source_id.and_then(|id| (**id).try_into().ok()).map(Uuid),
                     mirror: mirror.name.to_string(),
                     source_cluster_id: mirror.source_cluster_id.to_string(),
                     is_read_only: topic.state != state::STOPPED,

@@ -1,4 +1,4 @@
-//! Compares copies with their source for the fetcher, if their last batches have proved nothing.
+//! Compares copies with their source, for a fetcher whose last batches have proved nothing, and for a recovery.
 
 use super::records::{RecordComparison, UNRESOLVED_KEYS_MAX};
 use super::{NEWEST_OFFSETS, Progress, fetch, rules};
@@ -8,10 +8,11 @@ use crate::sync::Pass;
 use crate::sync::findings::Findings;
 use headwater_client::MetadataRequestFor;
 use headwater_client::admin::PartitionKey;
-use headwater_metadata::extension::Mirror;
+use headwater_metadata::extension::{Mirror, MirrorTopic};
 use headwater_node::internal::MirrorPosition;
 use headwater_types::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Each partition's difference if it has one, or the reason why it was not compared.
@@ -82,6 +83,36 @@ async fn compare(
             is_repeated
         });
     }
+    check_finished(findings)
+}
+
+/// Returns the first offset of each range at which the clusters may differ, or else its end. Each range begins at the
+/// local log start.
+pub(in crate::sync) async fn first_differences(
+    pass: &Pass<'_>,
+    entry: &MirrorTopic,
+    ranges: BTreeMap<PartitionKey, Range<i64>>,
+    progress: &Progress,
+) -> Result<BTreeMap<PartitionKey, i64>, String> {
+    let (rules, mut findings) = (rules(pass, &pass.image(), entry), Findings::default());
+    let comparisons: Vec<_> = ranges
+        .iter()
+        .map(|(key, range)| (key.clone(), RecordComparison::new(rules, range.clone(), range.start)))
+        .collect();
+    progress.total.set(comparisons.iter().map(|(_, it)| it.remaining()).sum());
+    let finished = fetch::run(pass, comparisons, true, progress, &mut findings).await;
+    check_finished(findings)?;
+    let firsts = ranges.into_iter().map(|(key, range)| {
+        let first = match finished.get(&key).filter(|found| found.unchecked == 0) {
+            Some(found) => found.span.map_or(range.end, |(first, _)| first),
+            None => range.start,
+        };
+        (key, first)
+    });
+    Ok(firsts.collect())
+}
+
+fn check_finished(findings: Findings) -> Result<(), String> {
     // The finding that has ended the comparison names no topic.
     let ended = findings.finish().into_iter().find(|one| one.subject.is_empty());
     ended.map_or(Ok(()), |one| Err(one.message))

@@ -7,6 +7,7 @@ mod copies;
 mod fetch;
 mod records;
 
+pub(super) use copies::first_differences;
 pub(crate) use copies::{CopyOutcomes, Depth, compare_copies};
 
 use super::ends::{self, Bound, EndOffsets};

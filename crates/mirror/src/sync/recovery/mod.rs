@@ -1,22 +1,24 @@
 //! Recovers failed topics. It saves and cuts off their diverged tails, or replaces them if no cut can repair them.
 //!
 //! The steps are: plan, save the tails, rewind the groups, record the cuts, wait for the leaders, and resume the mirror.
-//! Each step can be repeated, and only the recorded cuts remove records. So any broker can start again after a crash.
+//! Each step can be repeated, and only a recorded cut or a replacement removes records. So any broker can start again
+//! after a crash.
 
 mod calls;
 mod divergence;
 mod groups;
 mod plan;
+mod replace;
 mod save;
 
+use super::Pass;
 use super::findings::Findings;
-use super::{Pass, topics};
-use crate::config::SAVED_PREFIX;
 use crate::shared::change;
 use groups::CutOffsets;
 use headwater_client::AdminError;
 use headwater_client::admin::PartitionKey;
 use headwater_metadata::extension::{Cut, MirrorChange, MirrorState, MirrorTopic};
+use headwater_metadata::image::TopicImage;
 use headwater_protocol::extension::mirror::finding;
 use headwater_protocol::extension::recovery::Step;
 use parking_lot::Mutex;
@@ -102,8 +104,8 @@ async fn describe_topic(
 ) -> Result<(), String> {
     let plan = match plan::plan(pass, entry).await? {
         Plan::Cut(plan) => plan,
-        Plan::Copy(reason) => {
-            steps.push(Step::Copy { reason });
+        Plan::Copy(plan) => {
+            steps.push(Step::Copy { reason: plan.describe() });
             return Ok(());
         }
     };
@@ -128,12 +130,7 @@ async fn recover(pass: &Pass<'_>, name: &str, notes: &Notes) -> Result<(), Strin
     if !entry.is_being_cut() {
         match plan::plan(pass, entry).await? {
             Plan::Cut(plan) => cut(pass, entry, &plan, notes).await?,
-            Plan::Copy(reason) => {
-                topics::copy_again(pass, name).await?;
-                let mirror = &pass.mirror.name;
-                tracing::warn!(%mirror, topic = name, %reason, "a topic is copied again");
-                return Ok(());
-            }
+            Plan::Copy(plan) => return replace::replace(pass, entry, &plan, notes).await,
         }
     }
     finish(pass, entry).await
@@ -149,25 +146,39 @@ async fn cut(
     let topic = image.topic(entry.id).ok_or("the copy was deleted")?;
     let offsets = offsets_of(name, plan.cuts.iter().map(|(cut, _)| cut));
     groups::check_idle(&groups::find(pass, &offsets).await?)?;
-    let cuts = save::save(pass, topic, plan, |key, offset, end| {
-        let text = format!("The tail of {key} is saved up to offset {offset} of {end}.");
-        notes.lock().insert(name.clone(), (finding::RECOVERY, text));
-    })
-    .await?;
+    let cuts = save_tails(pass, topic, plan, notes).await?;
     groups::rewind(pass, name, &offsets).await?;
-    // Log and count before the command, because its response may get lost.
-    for cut in &cuts {
+    record_saved(pass, name, &cuts);
+    let command = MirrorChange::Cut { cuts, shrinks_isr: plan.may_discard };
+    change(pass.shared, mirror, command).await.map(drop).map_err(|error| error.to_string())
+}
+
+async fn save_tails(
+    pass: &Pass<'_>,
+    topic: &TopicImage,
+    plan: &Cuts,
+    notes: &Notes,
+) -> Result<Vec<Cut>, String> {
+    save::save(pass, topic, plan, |key, offset, end| {
+        let text = format!("The tail of {key} is saved up to offset {offset} of {end}.");
+        notes.lock().insert(key.topic.clone(), (finding::RECOVERY, text));
+    })
+    .await
+}
+
+/// Logs and counts saved tails. Call it before the command that removes them, because its response may get lost.
+fn record_saved(pass: &Pass<'_>, topic: &str, cuts: &[Cut]) {
+    let mirror = &pass.mirror.name;
+    for cut in cuts {
         let Cut { offset, old_end, saved_in, records, .. } = cut;
-        let (topic, partition) = (name, cut.partition.partition.0);
+        let partition = cut.partition.partition.0;
         tracing::warn!(
             %mirror, %topic, partition, %offset, end = %old_end, records, %saved_in,
-            "a diverged tail is saved, and is being cut off"
+            "a diverged tail is saved, and is being removed"
         );
     }
     let records: u64 = cuts.iter().map(|cut| cut.records).sum();
     pass.shared.status.stats.lock().entry(mirror.clone()).or_default().diverged_records += records;
-    let command = MirrorChange::Cut { cuts, shrinks_isr: plan.may_discard };
-    change(pass.shared, mirror, command).await.map(drop).map_err(|error| error.to_string())
 }
 
 /// Resumes the topic once its leaders have applied the cuts.

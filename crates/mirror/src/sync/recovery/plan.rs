@@ -3,14 +3,16 @@
 use super::calls::epoch_ends;
 use super::divergence::{EpochEnd, Outcome, Search, Tail};
 use super::save::has_batches;
-use super::{Pass, SAVED_PREFIX, at_source, here};
+use super::{Pass, at_source, here};
 use headwater_client::admin::{
     ConfigResource, DescribeConfigs, ListOffsets, ListedOffset, OffsetSpec, PartitionKey,
 };
+use headwater_client::{AdminClient, AdminError};
 use headwater_metadata::decide::check_nodes_support;
 use headwater_metadata::extension::{Cut, MirrorTopic};
 use headwater_metadata::image::TopicImage;
 use headwater_metadata::version;
+use headwater_protocol::extension::mirror::SAVED_PREFIX;
 use headwater_protocol::records::crc32c;
 use headwater_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
@@ -20,10 +22,22 @@ const TAIL_EPOCHS_MAX: usize = 1_000;
 /// The longest part of a topic's name in the name of its saved tail, so that the whole is a valid name.
 const NAME_CHARS_MAX: usize = 200;
 
+const NO_TAIL: &str =
+    "the leader epochs of a failed partition show no tail that a cut could remove";
+
 pub(super) enum Plan {
     Cut(Cuts),
-    /// The topic is replaced by a new copy, for this reason.
-    Copy(String),
+    Copy(Replacement),
+}
+
+/// The plan to replace a topic by a new copy.
+pub(super) struct Replacement {
+    pub reason: &'static str,
+    /// It is false if the source has deleted the missing records on purpose.
+    pub saves_tails: bool,
+    /// The first offsets of the tails that leader epochs show, by partition.
+    pub known_tails: BTreeMap<i32, Offset>,
+    pub source_partitions: usize,
 }
 
 /// The planned cuts of a topic.
@@ -36,10 +50,23 @@ pub(super) struct Cuts {
     pub may_discard: bool,
 }
 
+impl Replacement {
+    /// The reason, and what becomes of the old records.
+    pub fn describe(&self) -> String {
+        let fate = if self.saves_tails { "are saved first" } else { "are not saved" };
+        format!("{}. The records that the source lacks {fate}", self.reason)
+    }
+}
+
+impl Cuts {
+    pub fn new(topic: &TopicImage, cuts: Vec<(Cut, Offset)>, may_discard: bool) -> Self {
+        Self { saved_in: saved_name(topic, &cuts), cuts, may_discard }
+    }
+}
+
 /// The error tells the operator why the topic cannot recover now.
 pub(super) async fn plan(pass: &Pass<'_>, entry: &MirrorTopic) -> Result<Plan, String> {
     let (image, name) = (pass.image(), &entry.name);
-    let copy = |reason: &str| Ok(Plan::Copy(reason.to_owned()));
     let topic = image.topic(entry.id).ok_or("the copy was deleted")?;
     let source = match pass.source.describe_topics([name.clone()]).await.remove(name) {
         Some(Ok(source)) => source,
@@ -54,37 +81,66 @@ pub(super) async fn plan(pass: &Pass<'_>, entry: &MirrorTopic) -> Result<Plan, S
             ));
         }
     };
-    if entry.source_id.is_zero() {
+    let source_partitions = source.partitions.len();
+    let replacement = |reason, saves_tails| Replacement {
+        reason,
+        saves_tails,
+        known_tails: BTreeMap::new(),
+        source_partitions,
+    };
+    let copy = |reason| Ok(Plan::Copy(replacement(reason, true)));
+    if entry.source_id.is_zero() || source.id.is_zero() {
         return copy("the source has no topic ids, so its topic may be another one");
     }
-    if source.id != entry.source_id || source.partitions.len() < topic.partition_count() {
-        return copy("the source's topic was recreated");
+    if source.id != entry.source_id {
+        return Ok(Plan::Copy(replacement("the source's topic was recreated", false)));
+    }
+    if source_partitions < topic.partition_count() {
+        return copy("the source's topic has lost partitions");
     }
     if check_nodes_support(&image, version::RECOVERY).is_err() {
         return copy("a node of this cluster is too old to cut a log");
     }
 
     let source_epochs = source.partitions.iter().map(|one| (one.index, one.leader_epoch)).collect();
-    let starts = list(pass, topic, OffsetSpec::Earliest).await?;
-    let start_of =
-        |listed: &Listed, index| Offset(listed.get(&index).and_then(|one| one.offset).unwrap_or(0));
-    let ends = list(pass, topic, OffsetSpec::Latest).await?;
+    let count = topic.partition_count();
+    let starts = list(pass.local, name, count, OffsetSpec::Earliest).await.map_err(here)?;
+    let ends = list(pass.local, name, count, OffsetSpec::Latest).await.map_err(here)?;
     let latest = ends.iter().filter(|(_, end)| end.offset > Some(0));
     let latest = latest.filter_map(|(&index, end)| Some((index, end.leader_epoch?)));
     let log_ends = local_ends(pass, topic, latest).await?;
     let searches = log_ends.into_iter().filter_map(|(index, end)| {
         let source_epoch = epoch_in(&source_epochs, index);
-        Some((index, Search::new(start_of(&starts, index), end?, source_epoch)))
+        Some((index, Search::new(offset_in(&starts, index), end?, source_epoch)))
     });
     let Some(tails) = find_tails(pass, topic, searches.collect()).await? else {
         return copy("its leader epochs do not show where it has diverged");
     };
 
-    let local_starts = list(pass, topic, OffsetSpec::EarliestLocal).await?;
+    let missed_tombstones = |reason: &String| reason.starts_with(MirrorTopic::MISSED_TOMBSTONES);
+    if tails.is_empty() && entry.failures.values().all(missed_tombstones) {
+        return Ok(Plan::Copy(replacement("it may have missed tombstones", false)));
+    }
+    // The cuts would clear the failure of a partition that has no tail. That is right only if the source has deleted
+    // all of its records.
+    let mut uncut: Vec<i32> = entry.failures.keys().map(|index| index.0).collect();
+    uncut.retain(|index| ends.contains_key(index) && !tails.contains_key(index));
+    if !uncut.is_empty() {
+        let theirs =
+            list(pass.source, name, count, OffsetSpec::Earliest).await.map_err(at_source)?;
+        if uncut.iter().any(|&index| offset_in(&theirs, index) < offset_in(&ends, index)) {
+            let known_tails = tails.iter().map(|(&index, tail)| (index, tail.offset)).collect();
+            return Ok(Plan::Copy(Replacement { known_tails, ..replacement(NO_TAIL, true) }));
+        }
+    }
+
+    let local_starts =
+        list(pass.local, name, count, OffsetSpec::EarliestLocal).await.map_err(here)?;
     let is_compacted = is_compacted(pass, topic).await?;
     let (mut cuts, mut may_discard) = (Vec::new(), is_compacted);
-    for (index, Tail { offset, end, epochs }) in tails {
-        let (key, start) = (PartitionKey::new(name, index), start_of(&starts, index));
+    for (index, tail) in tails {
+        let Tail { offset, end, .. } = tail;
+        let (key, start) = (PartitionKey::new(name, index), offset_in(&starts, index));
         if ends.get(&index).and_then(|one| one.offset) != Some(end.0) {
             return Err(format!(
                 "{key} has uncommitted records, because too few replicas are in sync"
@@ -94,18 +150,28 @@ pub(super) async fn plan(pass: &Pass<'_>, entry: &MirrorTopic) -> Result<Plan, S
         if is_compacted && offset >= start && !has_batches(pass, &key, offset, end).await? {
             continue;
         }
-        may_discard |= offset < start_of(&local_starts, index);
-        let partition = TopicPartition { topic: topic.id, partition: PartitionIndex(index) };
-        let leader_epoch = LeaderEpoch(leader_epoch(topic, index).0.saturating_add(1));
-        let saved_in = String::new();
-        let cut =
-            Cut { partition, offset, old_end: end, epochs, leader_epoch, saved_in, records: 0 };
-        cuts.push((cut, start));
+        may_discard |= offset < offset_in(&local_starts, index);
+        cuts.push((cut_of(topic, index, tail), start));
     }
     if cuts.is_empty() {
-        return copy("its leader epochs show no tail that a cut could remove");
+        return copy(NO_TAIL);
     }
-    Ok(Plan::Cut(Cuts { saved_in: saved_name(topic, &cuts), cuts, may_discard }))
+    Ok(Plan::Cut(Cuts::new(topic, cuts, may_discard)))
+}
+
+/// The cut of a tail that is not saved yet.
+pub(super) fn cut_of(topic: &TopicImage, index: i32, Tail { offset, end, epochs }: Tail) -> Cut {
+    let partition = TopicPartition { topic: topic.id, partition: PartitionIndex(index) };
+    let leader_epoch = LeaderEpoch(leader_epoch(topic, index).0.saturating_add(1));
+    Cut {
+        partition,
+        offset,
+        old_end: end,
+        epochs,
+        leader_epoch,
+        saved_in: String::new(),
+        records: 0,
+    }
 }
 
 fn epoch_in(epochs: &BTreeMap<i32, Option<LeaderEpoch>>, index: i32) -> Option<LeaderEpoch> {
@@ -154,14 +220,24 @@ fn leader_epoch(topic: &TopicImage, index: i32) -> LeaderEpoch {
     topic.partition(PartitionIndex(index)).map_or(LeaderEpoch::NONE, |one| one.leader_epoch)
 }
 
-type Listed = BTreeMap<i32, ListedOffset>;
+pub(super) type Listed = BTreeMap<i32, ListedOffset>;
 
-async fn list(pass: &Pass<'_>, topic: &TopicImage, spec: OffsetSpec) -> Result<Listed, String> {
-    let keys =
-        topic.partitions().map(|(index, _)| (PartitionKey::new(&*topic.name, index.0), spec));
+/// Lists an offset of each of a topic's first `count` partitions.
+pub(super) async fn list(
+    admin: &AdminClient,
+    topic: &str,
+    count: usize,
+    spec: OffsetSpec,
+) -> Result<Listed, AdminError> {
+    let keys = (0..).take(count).map(|index| (PartitionKey::new(topic, index), spec));
     let call = ListOffsets { partitions: keys.collect(), ..Default::default() };
-    let listed = pass.local.list_offsets(call).await.into_iter();
-    listed.map(|(key, outcome)| Ok((key.partition, outcome.map_err(here)?))).collect()
+    let listed = admin.list_offsets(call).await.into_iter();
+    listed.map(|(key, outcome)| Ok((key.partition, outcome?))).collect()
+}
+
+/// A partition that is not listed counts as empty.
+pub(super) fn offset_in(listed: &Listed, index: i32) -> Offset {
+    Offset(listed.get(&index).and_then(|one| one.offset).unwrap_or(0))
 }
 
 async fn is_compacted(pass: &Pass<'_>, topic: &TopicImage) -> Result<bool, String> {

@@ -62,7 +62,10 @@ pub(super) async fn save(
         let key = PartitionKey::new(&*topic.name, cut.partition.partition.0);
         // A transaction that was open at the failover may be committed here. The cut removes its marker, and the source
         // has aborted it, so its earlier records are lost too.
-        let aborted = aborted_at_source(pass, &key, cut.offset).await?;
+        let aborted = match cut.offset > *log_start {
+            true => aborted_at_source(pass, &key, cut.offset).await?,
+            false => BTreeMap::new(),
+        };
         let from =
             aborted.values().fold(cut.offset, |from, first| from.min(*first)).max(*log_start);
         let (mut reader, mut markers, mut records) =

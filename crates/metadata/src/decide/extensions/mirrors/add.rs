@@ -1,13 +1,13 @@
 //! Creates, takes over and replaces the topics of a mirror, and adds partitions to them.
 
-use super::{epoch_above, invalid, put_topic, raise_epochs};
+use super::{emit, epoch_above, invalid, put_topic, raise_epochs};
 use crate::command::{CommandError, ItemResult, MorePartitions, NewTopic};
 use crate::decide::configs::ElectionRules;
 use crate::decide::extensions::tiers;
 use crate::decide::topic_changes::plan_new_partitions;
 use crate::decide::topics::{check_cluster_size, emit_records, make_absent_eligible, plan};
 use crate::decide::{DecideContext, Emitter, INTERNAL_TOPICS, Placer, check_item_count};
-use crate::extension::{Mirror, MirrorState, MirrorTopic, Reply, SourceTopic};
+use crate::extension::{Mirror, MirrorState, MirrorTopic, Record, Reply, SourceTopic};
 use crate::image::TopicImage;
 use crate::limits::PARTITIONS_PER_TOPIC_MAX;
 use crate::record::{Kind, RemoveTopicRecord};
@@ -64,6 +64,10 @@ fn add_one(
         stop_epoch: LeaderEpoch::NONE,
         end_sum: -1,
     };
+    let is_marked = |local_id| {
+        let key = Mirror::takeover_mark(local_id, source.source_id);
+        image.mirror_marks(&mirror.name).any(|it| it == key)
+    };
     match (entry.filter(|entry| entry.mirror == mirror.name), image.topic_named(name)) {
         (Some(own), _) if !own.is_read_only() => Ok(()),
         // The command is from before the cut.
@@ -90,10 +94,14 @@ fn add_one(
         }
         (None, Some(topic))
             if mirror.settings.is_reverse()
-                && topic.id == source.source_id
+                && (topic.id == source.source_id || is_marked(topic.id))
                 && topic.partition_count() <= count
                 && !entry.is_some_and(MirrorTopic::is_read_only) =>
         {
+            if topic.id != source.source_id {
+                let key = Mirror::takeover_mark(topic.id, source.source_id);
+                emit(out, &Record::MirrorMark { mirror: mirror.name.clone(), key, is_set: false })?;
+            }
             raise_epochs(out, topic.id, source.epoch.max(epoch_above(&image, topic.id, 1)?))?;
             add_partitions(out, topic, source, placer, context)?;
             put_topic(out, new_entry(topic.id, mirror.state))

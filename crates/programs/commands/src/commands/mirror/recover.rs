@@ -46,7 +46,8 @@ impl Recover {
             plan.topics.is_empty() && plan.findings.iter().all(|one| one.kind != "not-compared");
         if executed {
             let outcome = plan.execute(admin, waiting()).await?;
-            let RecoveryReport { cuts, findings, .. } = outcome;
+            let RecoveryReport { cuts, saved_topics, findings, .. } = outcome;
+            plan.saved_topics = saved_topics;
             (plan.cuts, plan.findings, is_complete) = (cuts, findings, outcome.is_complete);
         }
         let printed = print(format, &Report { plan, executed, is_complete }, write_report);
@@ -75,12 +76,12 @@ fn write_report(report: &Report, out: &mut dyn Write) -> io::Result<()> {
             writeln!(out, "\nEarlier recoveries have saved these records:")?;
             write_cuts(&plan.earlier_cuts, out)?;
         }
+        write_other_saved(plan, out)?;
         return write_findings(&plan.findings, out);
     }
-    let verb = if *executed && *is_complete { "were" } else { "will be" };
+    let verb = if *executed && !plan.cuts.is_empty() { "were" } else { "will be" };
     if !plan.cuts.is_empty() {
         write_cuts(&plan.cuts, out)?;
-        let verb = if *executed { "were" } else { verb };
         writeln!(out, "\nThe source lacks these offsets. They {verb} saved and cut off.")?;
     }
     if !plan.groups.is_empty() {
@@ -95,7 +96,7 @@ fn write_report(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         )?;
     }
     for copy in &plan.copies {
-        let verb = if *executed && *is_complete { "is" } else { "will be" };
+        let verb = if *executed { "is" } else { "will be" };
         writeln!(
             out,
             "Topic {} {verb} copied again, because {}.\n\
@@ -104,12 +105,27 @@ fn write_report(report: &Report, out: &mut dyn Write) -> io::Result<()> {
             copy.topic, copy.reason
         )?;
     }
+    write_other_saved(plan, out)?;
     write_findings(&plan.findings, out)?;
     match (executed, is_complete) {
         (false, _) => writeln!(out, "\n{NOT_EXECUTED}"),
         (true, true) => writeln!(out, "\nThe topics are mirrored again."),
         (true, false) => {
             writeln!(out, "\nThe recovery is not complete. Run this command again to continue.")
+        }
+    }
+}
+
+/// Names the topics with saved records that no cut names, because their original was copied again.
+fn write_other_saved(plan: &RecoveryPlan, out: &mut dyn Write) -> io::Result<()> {
+    let mut topics = plan.saved_topics.clone();
+    topics.retain(|name| {
+        plan.cuts.iter().chain(&plan.earlier_cuts).all(|cut| cut.saved_in.as_ref() != Some(name))
+    });
+    match topics.is_empty() {
+        true => Ok(()),
+        false => {
+            writeln!(out, "Saved records of this cluster are in these topics: {}.", joined(&topics))
         }
     }
 }
