@@ -7,6 +7,7 @@
 
 use crate::error::{Error, ErrorKind, if_found};
 use crate::format::{has_checksum, with_checksum};
+use crate::owner::unless_conflict;
 use crate::store::{Store, Version};
 use bytes::Bytes;
 use headwater_protocol::records::crc32c;
@@ -108,6 +109,9 @@ pub struct BackupIndex {
     pub offsets: Option<Section>,
     /// The backup id of the cluster that has restored all of this backup, and the time of that.
     pub restored: Option<(String, i64)>,
+    /// Whether [`keep_backup`] has written it. The cluster that did so has an earlier state of the same schemas.
+    #[serde(default)]
+    pub is_kept: bool,
 }
 
 /// The pages of one kind of entries.
@@ -266,6 +270,41 @@ pub fn foreign_backups(store: &dyn Store, own: Option<Uuid>) -> Result<Vec<Forei
         ForeignBackup { id: *id, index: index.clone(), is_restored }
     });
     Ok(backups.collect())
+}
+
+/// Copies the backup `id` to another id, where a restore finds it like that of a lost cluster. An older copy of the
+/// cluster calls it before it replaces the backup. `adjust` may change each offset. It is safe to repeat.
+pub fn keep_backup(
+    store: &dyn Store,
+    id: Uuid,
+    adjust: impl Fn(&mut SavedOffset),
+) -> Result<(), Error> {
+    let (mut index, _) = BackupIndex::load(store, id)?;
+    if index.pages().next().is_none() {
+        return Ok(());
+    }
+    let new_id = Uuid((u128::from_be_bytes(id.0) ^ u128::from(index.revision)).to_be_bytes());
+    let sections = [&mut index.topics, &mut index.schemas, &mut index.offsets];
+    for page in sections.into_iter().flatten().flat_map(|section| &mut section.pages) {
+        let mut content = read_page(store, id, &page.name())?;
+        // A damaged page keeps its checksum, so that the restore reports it.
+        if let Ok(entries) = page.entries(id, &content) {
+            let mut adjusted = Vec::new();
+            for mut entry in entries {
+                if let Entry::Offset(offset) = &mut entry {
+                    adjust(offset);
+                }
+                entry.write(&mut adjusted);
+            }
+            (*page, content) =
+                (BackupPage::of(&adjusted, &BackupIndex::default()), adjusted.into());
+        }
+        // A restore ignores the pages of a first revision until they have an index.
+        page.revision = 1;
+        page.save(store, new_id, content)?;
+    }
+    (index.revision, index.restored, index.is_kept) = (1, None, true);
+    unless_conflict(index.save(store, new_id, None)).map(drop)
 }
 
 /// Reads the page with this name, which may come from a request.

@@ -50,7 +50,7 @@ mod tests;
 pub mod internal {
     pub use crate::backup::{
         BackupIndex, BackupPage, Entry, ForeignBackup, PAGE_BYTES, PAGE_BYTES_MAX, SavedOffset,
-        SavedRecord, SavedTopic, Section, foreign_backups, mark_restored, read_page,
+        SavedRecord, SavedTopic, Section, foreign_backups, keep_backup, mark_restored, read_page,
     };
     pub use crate::chunk::{CHUNK_BYTES, CHUNKS_PER_REQUEST, Chunk, replica_start, verify_segment};
     pub use crate::cut::copy_cut;
@@ -66,13 +66,15 @@ pub mod internal {
         BlobDigest, EpochStart, Manifest, RemoteLocation, Segment, TOPIC_ID_CONFIG,
     };
     pub use crate::owner::{
-        Generation, Identity, Metadata, check_current, owner, renew, resume_store, take_over_store,
+        Generation, Identity, Metadata, check_current, newer_store, owner, renew, resume_store,
+        take_over_store,
     };
     pub use crate::probe::check_store;
     pub use crate::reconcile::Standing;
     pub use crate::store::{OpenStore, Parts, Store, StoreSettings, Version};
     pub use crate::topics::{
-        ORIGIN_CONFIG, delete_topic, stored_manifests, stored_topics, take_over_topic,
+        ORIGIN_CONFIG, delete_topic, partition_locations, stored_manifests, stored_topics,
+        take_over_topic,
     };
     pub use crate::uploader::{Access, LogMessage, Step, Uploader};
 }

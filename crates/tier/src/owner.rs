@@ -71,6 +71,13 @@ struct Owner {
     taken_from: Uuid,
 }
 
+impl Owner {
+    /// A cluster records a generation before the store gets it, so it may be ahead by one.
+    fn is_older_than(&self, known: Generation) -> bool {
+        self.generation.saturating_add(1) < known.number
+    }
+}
+
 type Found = Option<(Owner, Version)>;
 
 /// The id of the cluster that owns the store's prefix.
@@ -160,6 +167,19 @@ pub fn resume_store(
         }
     }
     Err(contended())
+}
+
+/// The store's id, if a later state of this cluster has used the store under that id.
+pub fn newer_store(store: &dyn Store, metadata: &dyn Metadata) -> Result<Option<Uuid>, Error> {
+    match compare(store, metadata) {
+        Ok((
+            Some((owner, _)),
+            Identity { generation: Some(known), .. },
+            Standing::OlderCopy(_),
+        )) => Ok((!owner.is_older_than(known)).then_some(owner.store_id)),
+        Err(error) if error.kind != ErrorKind::Damaged => Err(error),
+        _ => Ok(None),
+    }
 }
 
 /// A cluster's relation to a store. Each error explains it to the operator.
@@ -252,7 +272,7 @@ fn judge(owner: Option<&Owner>, identity: &Identity) -> Standing {
         Some(known) if [known.token, known.previous_token].contains(&owner.token) => Standing::Current,
         Some(known) => {
             let (ours, stored) = (known.number, owner.generation);
-            let cause = match stored.saturating_add(1) < ours {
+            let cause = match owner.is_older_than(known) {
                 true => "the store is an older copy of this cluster's. If the newer one is gone",
                 false => "this cluster is a backup or another older copy. If the original is gone",
             };

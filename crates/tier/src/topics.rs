@@ -105,7 +105,7 @@ pub fn delete_topic(
 }
 
 /// The partitions that have a directory in the store, in order.
-fn partition_locations(
+pub fn partition_locations(
     store: &dyn Store,
     name: &str,
     tier_id: Uuid,

@@ -441,7 +441,7 @@ fn restored_configs(
 
 /// The topic's partition count. Counting the manifests is not enough, because a newly added partition may not have one
 /// yet.
-fn partition_count(manifests: &[Manifest]) -> i32 {
+pub(super) fn partition_count(manifests: &[Manifest]) -> i32 {
     let counts =
         manifests.iter().map(|it| it.partitions.max(it.location.partition.0.saturating_add(1)));
     counts.max().unwrap_or(0)

@@ -5,7 +5,7 @@ use crate::pool::Pool;
 use crate::store::Bucket;
 use crate::{admin, deletions, growth, metrics, reader, replica_starts, uploads};
 use bytes::Bytes;
-use headwater_metadata::command::CommandError;
+use headwater_metadata::command::{Command, CommandError};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::decide::check_nodes_support;
 use headwater_metadata::extension::{Extension, Reply, TierChange};
@@ -140,6 +140,15 @@ impl Tier {
             tracing::warn!(%error, "the controller has not recorded a change of tiered storage");
         }
         outcome.is_ok()
+    }
+
+    /// Sends a command to the controller, and returns the metadata after its reply.
+    pub(crate) fn image_after(&self, command: Command) -> Option<Arc<Image>> {
+        let (sender, receiver) = channel();
+        let reply = Box::new(move |outcome| drop(sender.send(outcome)));
+        self.with_node(|shared| Arc::clone(&shared.host).submit(command.into(), reply))?;
+        wait_for_reply(&*self.runtime, &receiver).ok()?;
+        self.with_node(|shared| Arc::clone(&shared.node.view().image))
     }
 
     /// Runs `work` with the node, or returns `None` once the broker is stopping. `work` must not call the store.
@@ -371,17 +380,21 @@ fn submit(shared: &Arc<Shared>, change: TierChange) -> Receiver<OpenOutcome> {
     receiver
 }
 
-fn wait_for_controller(
-    runtime: &dyn Runtime,
-    receiver: &Receiver<OpenOutcome>,
-) -> Result<(), CommandError> {
+fn wait_for_reply(runtime: &dyn Runtime, receiver: &Receiver<OpenOutcome>) -> OpenOutcome {
     let silence = || CommandError::new(ErrorCode::RequestTimedOut, "The controller is silent.");
     let mut received = Err(RecvTimeoutError::Timeout);
     runtime.wait(SUBMIT_TIMEOUT, &mut |timeout| {
         received = receiver.recv_timeout(timeout);
         !matches!(received, Err(RecvTimeoutError::Timeout))
     });
-    let reply = received.map_err(|_| silence())??;
+    received.map_err(|_| silence())?
+}
+
+fn wait_for_controller(
+    runtime: &dyn Runtime,
+    receiver: &Receiver<OpenOutcome>,
+) -> Result<(), CommandError> {
+    let reply = wait_for_reply(runtime, receiver)?;
     Reply::items(reply).and_then(|items| items.into_iter().next()).unwrap_or_else(|| {
         Err(CommandError::new(
             ErrorCode::UnknownServerError,

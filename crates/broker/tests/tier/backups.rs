@@ -4,9 +4,12 @@ use crate::bucket::{Bucket, State};
 use crate::clients::{Side, UNCOMMITTED, same};
 use crate::support::{TIERED, TOPIC, metric, numbered, start, until};
 use headwater_broker::testing::TestBroker;
-use headwater_client::admin::{DeleteTopics, OffsetSpec, TopicKey};
+use headwater_client::admin::{
+    CreatePartitions, DeleteTopics, MorePartitions, OffsetSpec, TopicKey,
+};
 use headwater_consumer::StartAt;
 use headwater_operations::tier;
+use headwater_producer::Record;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +22,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Uploads the records 0..20, takes a backup, and uploads the records 20..60.
-async fn with_backup() -> (Bucket, TestBroker, Side, tempfile::TempDir) {
+pub async fn with_backup() -> (Bucket, TestBroker, Side, tempfile::TempDir) {
     let (bucket, mut broker, side) = start(&ALL_REMOTE).await;
     side.write(TOPIC, 0..20).await;
     side.until_local_start(20).await;
@@ -32,7 +35,7 @@ async fn with_backup() -> (Bucket, TestBroker, Side, tempfile::TempDir) {
     (bucket, broker, side, backup)
 }
 
-fn restore(broker: &mut TestBroker, backup: &Path) -> Side {
+pub fn restore(broker: &mut TestBroker, backup: &Path) -> Side {
     broker.kill();
     copy(backup, broker.log_dir());
     broker.restart();
@@ -71,6 +74,25 @@ async fn a_restored_backup_takes_no_writes_until_it_resumes_behind_the_store() {
         side.until_local_start(end + 10).await;
         side.expect(&numbered(0..end + 10)).await;
     }
+}
+
+#[tokio::test]
+async fn a_backup_resumes_the_partitions_that_were_added_after_it() {
+    let (_bucket, mut broker, side, backup) = with_backup().await;
+    let topics = [(TOPIC.to_owned(), MorePartitions { total: 2, assignment: None })].into();
+    let call = CreatePartitions { topics, ..Default::default() };
+    side.admin.create_partitions(call).await.remove(TOPIC).unwrap().unwrap();
+    let producer = side.producer(&[]);
+    producer.send(Record::to(TOPIC).partition(1).value("new")).await.unwrap().await.unwrap();
+    until("the upload", async || {
+        let status = tier::status(&side.admin, &[]).await?;
+        same(status.partitions.last().and_then(|it| it.remote_end), Some(1))
+    })
+    .await;
+
+    let side = restore(&mut broker, backup.path());
+    tier::resume(&side.admin, false).await.unwrap();
+    assert_eq!(side.ends(TOPIC).await.unwrap(), [60, 1]);
 }
 
 #[tokio::test]

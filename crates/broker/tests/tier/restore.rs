@@ -1,5 +1,6 @@
 //! A restore brings back topic ids, schemas, committed offsets and the definitions of the other topics.
 
+use crate::backups;
 use crate::bucket::Bucket;
 use crate::clients::{Side, same};
 use crate::support::{TOPIC, start, until};
@@ -126,6 +127,32 @@ async fn a_restore_brings_back_ids_schemas_and_offsets_and_readers_find_the_lost
 
     side.admin.delete_groups(DeleteGroups { groups: vec!["behind".into()] }).await;
     assert!(tier::plan_restore(&side.admin, &[]).await.unwrap().backup.is_empty());
+}
+
+#[tokio::test]
+async fn a_backup_that_resumes_gets_the_newer_schemas_and_can_restore_the_newer_topics() {
+    let (bucket, mut broker, side, backup) = backups::with_backup().await;
+    for topic in [SCHEMAS, "newer"] {
+        side.create_compacted(topic).await;
+    }
+    side.register("a", 7).await;
+    side.commit_with_note("ahead", 99).await;
+    until_saved(&bucket, &["newer", "ahead", "SCHEMA"]).await;
+
+    let side = backups::restore(&mut broker, backup.path());
+    for _ in 0..2 {
+        tier::resume(&side.admin, false).await.unwrap();
+        let schemas = side.records_of(SCHEMAS).await;
+        assert_eq!(schemas.len(), 2);
+        assert_eq!(schemas[1].value().unwrap(), br#"{"id":7,"schema":"a"}"#);
+    }
+    let plan = tier::plan_restore(&side.admin, &[]).await.unwrap();
+    assert_eq!(plan.backup.empty_topics, ["newer"]);
+
+    // The group has not read the records that now take the offsets from 60 on.
+    side.write(TOPIC, 60..70).await;
+    plan.execute(&side.admin, false, None).await.unwrap();
+    assert_eq!(side.offset_with_note("ahead").await, Some((60, "note".into())));
 }
 
 #[tokio::test]

@@ -10,13 +10,14 @@ use crate::internal::iceberg;
 use crate::{Error, Status};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_protocol::extension::mirror::SAVED_PREFIX;
 use headwater_protocol::extension::tier::{action, backup_tag};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::wire::TaggedFields;
 use headwater_tier::internal::{BackupIndex, Entry, SavedTopic};
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The parts that need their own permissions, as a warning names them.
 const SCHEMAS: &str = "the schemas";
@@ -73,6 +74,10 @@ struct Saved {
     deferred_modes: Modes,
     /// Whether the plan leaves out offsets that the deferred modes may need.
     lacks_offsets: bool,
+    /// Whether all backups are later states of this cluster, which `tier resume` has kept.
+    is_resumed: bool,
+    /// The tiered topics that have resumed. Their offsets are within the store's end already.
+    resumed_topics: BTreeSet<String>,
     /// Whether the restore takes everything.
     is_whole: bool,
     brokers: usize,
@@ -100,7 +105,12 @@ impl BackupPlan {
         if !is_planned && (plan.needs_take_over || !has(Status::Done)) {
             return Ok(this);
         }
-        this.load(admin, plan.broker, is_planned && (is_whole || plan.needs_take_over)).await?;
+        let warns = is_planned && (is_whole || plan.needs_take_over);
+        this.load(admin, plan.broker, warns, |_| true).await?;
+        let done = plan.topics.iter().filter(|it| it.status == Status::Done);
+        if this.saved.is_resumed {
+            this.saved.resumed_topics = done.map(|it| it.name.clone()).collect();
+        }
         this.saved.is_whole = is_whole && !has(Status::Failed) && !has(Status::Spared);
         for topic in
             plan.topics.iter().filter(|it| matches!(it.status, Status::Planned | Status::Done))
@@ -117,11 +127,11 @@ impl BackupPlan {
         }
         let tiered = this.saved.topics.values().filter(|it| this.saved.names.contains_key(&it.id));
         this.saved.deferred_modes = tables::inherited(tiered, &this.saved.groups);
-        let listed = admin.list_topics().await?.into_iter();
-        let counts = BTreeMap::from_iter(listed.map(|it| (it.name, it.partitions)));
+        let counts = partition_counts(admin).await?;
         let is_stored = |name: &str| plan.topics.iter().any(|it| it.name == name);
         for topic in this.saved.topics.values().filter(|it| is_whole && !is_stored(&it.name)) {
-            if this.saved.schemas.contains_key(&topic.name) {
+            if this.saved.schemas.contains_key(&topic.name) || topic.name.starts_with(SAVED_PREFIX)
+            {
                 continue;
             }
             // A topic with the same partitions may come from an earlier attempt.
@@ -149,6 +159,7 @@ impl BackupPlan {
         admin: &AdminClient,
         broker: BrokerId,
         warns: bool,
+        is_wanted: fn(Option<&BackupIndex>) -> bool,
     ) -> Result<(), Error> {
         let listed = match admin.tier(broker, request(action::LIST_BACKUPS, &[])).await {
             Err(error) if error.error_code() == Some(ErrorCode::InvalidRequest) => {
@@ -162,6 +173,7 @@ impl BackupPlan {
         let mut indexes = Vec::new();
         for one in listed.iter().filter(|it| !it.is_in_use) {
             match BackupIndex::decode(one.tier_id, content(&one.unknown_tagged_fields)) {
+                decoded if !is_wanted(decoded.as_ref().ok()) => {}
                 Ok(index) => indexes.push((one.tier_id, index)),
                 Err(error) => self.problems.push(error.message),
             }
@@ -177,7 +189,12 @@ impl BackupPlan {
                 self.offsets_interval_ms = Some(index.interval_ms);
             }
         }
-        if warns {
+        self.saved.is_resumed = indexes.iter().all(|(_, index)| index.is_kept);
+        for log in self.saved.schemas.values_mut() {
+            log.is_later_state = self.saved.is_resumed;
+        }
+        // A backup that was restored before is not read again.
+        if warns && (listed.is_empty() || !indexes.is_empty()) {
             let lacks = [
                 (
                     self.saved.schemas.is_empty(),
@@ -283,7 +300,8 @@ impl BackupPlan {
             .collect();
         // A topic that this cluster rejects must not cost the groups their offsets in the others.
         let created = warn_if_denied(create(admin, topics).await, EMPTY_TOPICS, denied);
-        let committed = offsets::restore(admin, broker, groups, names).await;
+        let committed =
+            offsets::restore(admin, broker, groups, names, &self.saved.resumed_topics).await;
         if committed.is_ok() && !lacks_offsets {
             warn_if_denied(tables::enable(admin, deferred_modes).await, TABLES, denied)?;
         } else if !deferred_modes.is_empty() {
@@ -299,6 +317,21 @@ impl BackupPlan {
         }
         Ok(())
     }
+}
+
+/// Adds the schemas of the later states of this cluster. Returns the reasons why some are still missing.
+pub(super) async fn restore_missing_schemas(
+    admin: &AdminClient,
+    broker: BrokerId,
+    brokers: usize,
+) -> Result<Vec<String>, Error> {
+    let saved = Saved { brokers, ..Saved::default() };
+    let (mut plan, mut denied) = (BackupPlan { saved, ..BackupPlan::default() }, Vec::new());
+    plan.load(admin, broker, false, |index| index.is_some_and(|it| it.is_kept)).await?;
+    let counts = partition_counts(admin).await?;
+    warn_if_denied(plan.plan_schemas(admin, &counts).await, SCHEMAS, &mut denied)?;
+    plan.restore_schemas(admin, None, &mut denied).await?;
+    Ok([plan.problems, denied].concat())
 }
 
 impl Saved {
@@ -369,6 +402,10 @@ fn warn_if_denied(
         "{part} are not restored: {error}. Repeat the command as a user with that permission, before clients start"
     ));
     Ok(())
+}
+
+async fn partition_counts(admin: &AdminClient) -> Result<BTreeMap<String, usize>, Error> {
+    Ok(admin.list_topics().await?.into_iter().map(|it| (it.name, it.partitions)).collect())
 }
 
 fn content(fields: &TaggedFields) -> &[u8] {

@@ -104,6 +104,7 @@ pub(super) async fn restore(
     broker: BrokerId,
     groups: &Groups,
     names: &Names,
+    resumed_topics: &BTreeSet<String>,
 ) -> Result<(), Error> {
     // The plan may be old, or may be carried out again.
     let mut groups = groups.clone();
@@ -115,7 +116,8 @@ pub(super) async fn restore(
         let offsets = BTreeMap::from_iter(offsets.into_iter().filter_map(|(at, committed)| {
             let key = key(names, &at)?;
             // A topic that was not tiered has no records of the lost cluster.
-            let end = ends.get(&key).copied().unwrap_or(0);
+            let otherwise = if resumed_topics.contains(&key.topic) { committed.offset } else { 0 };
+            let end = ends.get(&key).copied().unwrap_or(otherwise);
             Some((key, clamp(committed, end)))
         }));
         let results = match is_share {

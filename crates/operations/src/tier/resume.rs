@@ -1,5 +1,6 @@
 //! Lets a cluster that is behind its store, such as a restored backup, continue behind the store's end.
 
+use super::backup::restore_missing_schemas;
 use super::{Status, explained, request, status};
 use crate::Error;
 use crate::layout::LOOK_EVERY;
@@ -17,11 +18,15 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Makes this cluster the store's current owner, and lets each partition that is behind the store continue at the store's
 /// end. It returns the status once they take writes. It is safe to repeat, and needs ALTER on the cluster.
 ///
+/// It also restores the schemas that only the store has, which needs READ and WRITE on the registry's topic.
+/// [`plan_restore`](super::plan_restore) then finds the newer topics and their offsets.
+///
 /// Any other copy of the cluster loses the store, so it must be gone. A log first saves the records that it has at the
 /// store's offsets. `takes_over` also accepts a store that is empty, or is not the one that this cluster has used.
 ///
 /// # Errors
-/// The store cannot be used or belongs to a cluster with another id, a node is too old, or a partition does not continue.
+/// The store cannot be used or belongs to a cluster with another id, a node is too old, a partition does not continue,
+/// or the schemas cannot be restored.
 pub async fn resume(admin: &AdminClient, takes_over: bool) -> Result<Status, Error> {
     // A leader that has just started has not compared its logs yet.
     let before = until(admin, |status| {
@@ -34,8 +39,9 @@ pub async fn resume(admin: &AdminClient, takes_over: bool) -> Result<Status, Err
     let topics = Vec::from_iter(behind.map(|one| one.topic.clone()).collect::<BTreeSet<_>>());
     let broker = before.brokers.iter().find(|one| one.problem.is_some()).or(before.brokers.first());
     let request = TierRequest { takes_over, ..request(action::RESUME, &topics) };
-    admin.tier(BrokerId(broker.map_or(-1, |one| one.broker)), request).await.map_err(explained)?;
-    until(admin, |status| {
+    let broker = BrokerId(broker.map_or(-1, |one| one.broker));
+    admin.tier(broker, request).await.map_err(explained)?;
+    let mut after = until(admin, |status| {
         let brokers = status
             .brokers
             .iter()
@@ -51,7 +57,16 @@ pub async fn resume(admin: &AdminClient, takes_over: bool) -> Result<Status, Err
             });
         brokers.chain(behind).chain(failed).next().or_else(|| unready(status))
     })
-    .await
+    .await?;
+    // An outdated cluster could not save its backup, and may not have tried again yet.
+    after.backup_problem.take_if(|_| before.brokers.iter().any(|one| one.needs_resume));
+    match restore_missing_schemas(admin, broker, after.brokers.len()).await?.as_slice() {
+        [] => Ok(after),
+        problems => Err(Error::NotRestored(format!(
+            "the partitions have resumed, but their records may need schemas that only the store has: {}",
+            problems.join("; ")
+        ))),
+    }
 }
 
 /// Names a broker that has not answered, or a partition whose leader has not read its manifest yet.

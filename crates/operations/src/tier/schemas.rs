@@ -42,6 +42,8 @@ pub(super) struct SchemaLog {
     /// The highest id that is reserved in all contexts.
     reservation: i32,
     timestamp: i64,
+    /// Whether it is a later state of the registry that it is restored into. It may have deleted schemas of that one.
+    pub is_later_state: bool,
 }
 
 /// A registered schema. Equal ones may share an id.
@@ -115,8 +117,13 @@ impl SchemaLog {
     pub fn missing_in(&self, present: &Self, topic: &str) -> Result<Vec<SavedRecord>, String> {
         let by_key = BTreeMap::from_iter(self.schemas());
         let known = BTreeSet::from_iter(by_key.values());
+        let ids = BTreeSet::from_iter(known.iter().map(|it| (it.context.clone(), it.id)));
         for (key, schema) in present.schemas() {
-            let takes_id = schema.id <= i64::from(self.reserved_id()) && !known.contains(&schema);
+            let is_used = match self.is_later_state {
+                true => ids.contains(&(schema.context.clone(), schema.id)),
+                false => schema.id <= i64::from(self.reserved_id()),
+            };
+            let takes_id = is_used && !known.contains(&schema);
             if takes_id || by_key.get(key).is_some_and(|saved| *saved != schema) {
                 let subject = json(key).get("subject").cloned().unwrap_or_default();
                 return Err(format!(

@@ -56,7 +56,11 @@ impl Resume {
         conclude(format, failures_of(&status.errors), &status, |status, out| {
             write_status(status, out)?;
             if self.execute {
-                return writeln!(out, "\nThis cluster is the store's current owner.");
+                writeln!(out, "\nThis cluster is the store's current owner, and has its schemas.")?;
+                return writeln!(
+                    out,
+                    "After a start from a backup, run `headwater tier restore` next."
+                );
             } else if !is_behind && !self.take_over {
                 return writeln!(out, "\nNo broker has found that the store is ahead of it.");
             }
