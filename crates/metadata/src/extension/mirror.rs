@@ -55,8 +55,8 @@ impl MirrorState {
 pub struct MirrorSettings(pub BTreeMap<String, String>);
 
 impl MirrorSettings {
-    /// The setting for a reverse mirror. If it is `true`, the mirror takes over an existing local topic that has the
-    /// source topic's id.
+    /// The setting for a reverse mirror. If it is `true`, the mirror takes over an existing local topic that is the
+    /// original or a copy of the source's.
     pub const REVERSE: &'static str = "mirror.reverse";
 
     pub fn get(&self, name: &str) -> Option<&str> {
@@ -130,7 +130,7 @@ impl Mirror {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorTopic {
     pub name: String,
-    /// The local topic id. It equals `source_id`, unless that is zero or this cluster has used it before.
+    /// The local topic id. It equals `source_id`, unless that is zero or a cluster has copied the topic twice.
     pub id: TopicId,
     /// The name of the mirror; empty once the mirror is deleted.
     pub mirror: String,
@@ -152,9 +152,8 @@ impl MirrorTopic {
     pub const ALL_PARTITIONS: PartitionIndex = PartitionIndex(-1);
     /// The failure reason of a topic that the source has deleted. It is stored, so it must not change.
     pub const DELETED_AT_SOURCE: &'static str = "the topic was deleted at the source";
-    /// The failure reason of a compacted partition that fell too far behind. It is stored too.
-    pub const MISSED_TOMBSTONES: &'static str = "The copy was behind for longer than delete.retention.ms, so it may \
-        have missed tombstones. Raise that config at the source, and run `headwater mirror recover`.";
+    /// The start of the failure reason of a compacted partition that fell too far behind. It is stored too.
+    pub const MISSED_TOMBSTONES: &'static str = "The copy was behind for longer than delete.retention.ms, so it may have missed tombstones.";
 
     pub fn is_read_only(&self) -> bool {
         self.state != MirrorState::Stopped

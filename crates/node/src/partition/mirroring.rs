@@ -104,7 +104,10 @@ impl MirrorLeaderState {
         if self.is_first_copy && behind_ms <= FIRST_COPY_GRACE_MS {
             return if is_risk_recorded { Ok(()) } else { Err(MirrorError::MayMissTombstones) };
         }
-        Err(MirrorError::Failed(MirrorTopic::MISSED_TOMBSTONES.to_owned()))
+        Err(MirrorError::Failed(format!(
+            "{} Raise that config at the source, and run `headwater mirror recover`.",
+            MirrorTopic::MISSED_TOMBSTONES
+        )))
     }
 }
 
