@@ -9,7 +9,7 @@ use super::names::{FileKind, deleted_path};
 use super::read::Walk;
 use super::scan::{Scanner, Step, WINDOW_LOOKUP};
 use super::types::{LogIdentity, RetentionOutcome};
-use crate::disk::{Disk, DiskError, DiskTask};
+use crate::disk::{Disk, DiskError, DiskTask, OpenMode};
 use crate::error::{ChangeError, ReadError};
 use crate::journal::Journal;
 use headwater_types::{EndOffset, Offset};
@@ -30,6 +30,8 @@ pub struct Removal {
     base: i64,
     /// The segment's end offset (exclusive).
     end: EndOffset,
+    /// The producer snapshot at `end`, unless it is known to be durable.
+    snapshot: Option<PathBuf>,
     /// The log's count of segment removals when this removal began. If the count has changed, another removal happened
     /// meanwhile.
     removals: u64,
@@ -43,6 +45,13 @@ impl Removal {
     /// # Errors
     /// Pass any error to [`Log::end_removal`].
     pub fn sync(&self) -> Result<(), DiskError> {
+        // Only the snapshot keeps the segment's producer state. Without it, recovery could load an older snapshot, in
+        // which a finished transaction is still open.
+        match self.snapshot.as_ref().map(|path| self.disk.open(path, OpenMode::ReadWrite)) {
+            Some(Ok(file)) => file.sync()?,
+            Some(Err(error)) if !error.is_not_found() => return Err(error),
+            _ => {}
+        }
         // Make the following segments' directory entries durable first, so that the log always has a first segment.
         let parent = self.dir.parent().map(Path::to_owned);
         for dir in [Some(self.dir.clone()), parent].into_iter().flatten() {
@@ -171,6 +180,7 @@ impl Log {
         self.record_removed_damage(base).map_err(|error| self.handle_removal_error(error))?;
         self.cover_from(self.segment_end(base).0)
             .map_err(|error| self.handle_removal_error(error))?;
+        let end = self.segment_end(base);
         let under_way = Arc::new(());
         self.removing = Arc::downgrade(&under_way);
         Ok(Some(Removal {
@@ -179,7 +189,8 @@ impl Log {
             identity: Arc::clone(&self.identity),
             journal: self.journal.clone(),
             base,
-            end: self.segment_end(base),
+            end,
+            snapshot: (self.recovery_point() <= end).then(|| self.path(end.0, FileKind::Snapshot)),
             removals: self.removals.load(Ordering::SeqCst),
             _in_flight: under_way,
         }))

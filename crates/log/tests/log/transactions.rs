@@ -28,6 +28,22 @@ fn the_last_stable_offset_waits_for_the_first_open_transaction() {
 }
 
 #[test]
+fn a_power_cut_after_retention_does_not_reopen_an_aborted_transaction() {
+    let (disk, mut log) = new_log(small());
+    append(&mut log, &transactional(1, 0, 0, 1)).unwrap();
+    log.roll(T0).unwrap();
+    append(&mut log, &marker(1, 0, 0, 0)).unwrap();
+    sync(&mut log, &disk);
+    log.roll(T0).unwrap();
+    log.delete_records(Offset(2), EndOffset(2)).unwrap();
+    assert_eq!(log.apply_retention(T0, EndOffset(2)).unwrap().segments_removed, 2);
+
+    let log = open_on(&disk.crash(|_| Fate::Lost), small(), OpenKind::UNKNOWN).unwrap();
+    let starts: Vec<_> = log.active_producers().iter().map(|it| it.transaction_start).collect();
+    assert_eq!(starts, [None]);
+}
+
+#[test]
 fn a_log_truncated_after_a_restart_accepts_new_transactions() {
     for kept in [0, 2] {
         let (disk, mut log) = new_log(small());
