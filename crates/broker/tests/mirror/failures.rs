@@ -4,6 +4,7 @@ use crate::support::{MIRROR, Pair, Settings, UNCOMMITTED, same, start};
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{DeleteTopics, TopicKey};
 use headwater_operations::mirror::{self, State};
+use headwater_producer::{Producer, Record};
 use headwater_protocol::extension::mirror::finding;
 use std::path::Path;
 
@@ -51,7 +52,12 @@ async fn restore_source(source: &mut TestBroker, pair: &Pair, configs: Settings<
     source.stop();
     copy_directory(source.log_dir(), backup.path());
     source.restart();
-    pair.source.write("orders", 1..3).await;
+    // These two share a batch.
+    let producer = Producer::from_properties(pair.source.with(&[("linger.ms", "60000")])).unwrap();
+    for value in ["1", "2"] {
+        drop(producer.send(Record::to("orders").key(value).value(value)).await.unwrap());
+    }
+    producer.close().await.unwrap();
     pair.until_copied("orders").await;
     pair.must("the pause", mirror::pause(&pair.target.admin, MIRROR, &[])).await;
 
@@ -72,6 +78,21 @@ async fn a_restored_source_that_has_overwritten_our_records_fails_the_partition(
     resume(&pair).await;
     let reason = failure(&pair).await;
     assert!(reason.ends_with("another record than this cluster at offset 2"), "{reason}");
+    recover(&pair).await;
+    check_saved(&pair).await;
+}
+
+#[tokio::test]
+async fn a_cut_within_a_batch_saves_the_whole_batch() {
+    let (mut source, _target, pair) = start();
+    restore_source(&mut source, &pair, &[]).await;
+    // The source's epoch ends between our last two records.
+    pair.source.write("orders", 100..101).await;
+    source.stop();
+    source.restart();
+    pair.source.write("orders", 101..105).await;
+    resume(&pair).await;
+    failure(&pair).await;
     recover(&pair).await;
     check_saved(&pair).await;
 }

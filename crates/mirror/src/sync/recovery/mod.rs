@@ -147,7 +147,7 @@ async fn cut(
     let offsets = offsets_of(name, plan.cuts.iter().map(|(cut, _)| cut));
     groups::check_idle(&groups::find(pass, &offsets).await?)?;
     let cuts = save_tails(pass, topic, plan, notes).await?;
-    groups::rewind(pass, name, &offsets).await?;
+    groups::rewind(pass, name, &offsets_of(name, cuts.iter())).await?;
     record_saved(pass, name, &cuts);
     let command = MirrorChange::Cut { cuts, shrinks_isr: plan.may_discard };
     change(pass.shared, mirror, command).await.map(drop).map_err(|error| error.to_string())

@@ -60,6 +60,7 @@ pub(super) async fn save(
     let mut cuts = Vec::new();
     for (cut, log_start) in &plan.cuts {
         let key = PartitionKey::new(&*topic.name, cut.partition.partition.0);
+        let mut cut = cut.clone();
         // A transaction that was open at the failover may be committed here. The cut removes its marker, and the source
         // has aborted it, so its earlier records are lost too.
         let aborted = match cut.offset > *log_start {
@@ -73,6 +74,7 @@ pub(super) async fn save(
         while let Some(batches) = reader.next(pass).await? {
             for batch in batches.iter().filter(|batch| !batch.header().attributes.is_control()) {
                 let header = batch.header();
+                include_split_batch(&mut cut, header, *log_start);
                 if header.attributes.is_transactional() && markers.is_none() {
                     let rest = Reader::new(&key, header.base_offset.max(from), cut.old_end);
                     markers = Some(Markers::read(pass, rest).await?);
@@ -82,7 +84,8 @@ pub(super) async fn save(
                     && aborted
                         .get(&header.producer_id)
                         .is_some_and(|first| header.base_offset >= *first);
-                let first = if is_undone { from } else { cut.offset.max(from) };
+                let first =
+                    if is_undone { from.min(cut.offset) } else { cut.offset }.max(*log_start);
                 if header.last_offset() >= first {
                     records += writer.add(&key, batch, first, outcome).await?;
                 }
@@ -90,10 +93,22 @@ pub(super) async fn save(
             progress(&key, reader.next, cut.old_end);
         }
         let saved_in = if records > 0 { plan.saved_in.clone() } else { String::new() };
-        cuts.push(Cut { saved_in, records, ..cut.clone() });
+        cuts.push(Cut { saved_in, records, ..cut });
     }
     writer.flush().await?;
     Ok(cuts)
+}
+
+/// Moves a cut within this batch to its start, because a log removes only whole batches. The source's epoch can end
+/// there if it has written other batches in that epoch, after a start from a backup.
+fn include_split_batch(cut: &mut Cut, batch: &BatchHeader, log_start: Offset) {
+    let start = batch.base_offset.max(log_start);
+    if batch.records_count > 0 && start < cut.offset && cut.offset <= batch.last_offset() {
+        cut.offset = start;
+        if let Some((_, epoch_start)) = cut.epochs.first_mut() {
+            *epoch_start = start;
+        }
+    }
 }
 
 /// Whether the range has a batch that is not a placeholder for an offset gap.
