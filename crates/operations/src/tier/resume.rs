@@ -36,7 +36,9 @@ pub async fn resume(admin: &AdminClient, takes_over: bool) -> Result<Status, Err
     })
     .await?;
     let behind = before.partitions.iter().filter(|one| one.needs_resume);
-    let topics = Vec::from_iter(behind.map(|one| one.topic.clone()).collect::<BTreeSet<_>>());
+    let resumed: BTreeSet<_> = behind.map(|one| (one.topic.as_str(), one.partition)).collect();
+    let mut topics: Vec<String> = resumed.iter().map(|&(topic, _)| topic.to_owned()).collect();
+    topics.dedup();
     let broker = before.brokers.iter().find(|one| one.problem.is_some()).or(before.brokers.first());
     let request = TierRequest { takes_over, ..request(action::RESUME, &topics) };
     let broker = BrokerId(broker.map_or(-1, |one| one.broker));
@@ -51,8 +53,9 @@ pub async fn resume(admin: &AdminClient, takes_over: bool) -> Result<Status, Err
             Some(format!("{}-{}: {}", one.topic, one.partition, one.problem.as_ref()?))
         });
         let unknown = status.partitions.iter().filter(|one| one.remote_end.is_none());
-        let failed =
-            unknown.filter(|one| topics.contains(&one.topic) && !takes_over).filter_map(|one| {
+        let failed = unknown
+            .filter(|one| resumed.contains(&(one.topic.as_str(), one.partition)) && !takes_over)
+            .filter_map(|one| {
                 Some(format!("{}-{}: {}", one.topic, one.partition, one.problem.as_ref()?))
             });
         brokers.chain(behind).chain(failed).next().or_else(|| unready(status))
