@@ -4,9 +4,10 @@ use crate::checks::{SETTLING_TIME, check_ledger, confirmed};
 use crate::context::{self, Action, Checked, act, below, ensure, pause};
 use crate::load::{Ledger, SharedHistory, write_once};
 use crate::operator::Operator;
-use crate::site::{Site, retry};
+use crate::site::{Site, all_ok, retry};
 use crate::store::with_bucket;
-use crate::topics::{PASSING, TIERED};
+use crate::topics::{PASSING, PLAIN, TIERED};
+use headwater_client::admin::DeleteRecords;
 use headwater_operations::cluster::health;
 use headwater_operations::{Error, tier};
 use headwater_simulation::agenda::SECOND;
@@ -26,6 +27,15 @@ async fn is_healthy(site: Site) -> Checked<bool> {
         retry("check health", async || health::check(&site.admin(), &options).await).await?;
     tracing::info!("OPERATOR finds {:?}", report.findings);
     Ok(report.ok)
+}
+
+/// Follows the manual for a cluster that was lost while its bucket was full.
+async fn repeat_deletions(site: Site) -> Checked {
+    let starts = with_bucket(site.index, |bucket| std::mem::take(&mut bucket.unwritten_starts));
+    let before = starts.into_iter().map(|(key, start)| (key, Some(start))).collect();
+    let call = DeleteRecords { before, timeout_ms: 0 };
+    let delete = async || all_ok(site.admin().delete_records(call.clone()).await, None);
+    retry("delete records again", delete).await
 }
 
 /// The client of a cluster that runs from an old backup, beside its original.
@@ -89,6 +99,11 @@ impl Operator {
         }
         self.history.borrow_mut().ledger = ledger.clone();
         (self.may_diverge, self.was_restored) = (true, true);
+        context::with(|context| context.has_reused_epochs = true);
+        // The standby may have the last copy of the newer records.
+        for (key, log) in self.standby.read_topics(|topic| topic == PLAIN).await? {
+            self.abandoned.entry(key).or_default().extend(log.entries);
+        }
         with_bucket(site.index, |bucket| {
             bucket.is_ahead = bucket.has_grown;
             // An earlier failback is no reason to cut a bucket that has grown since.
@@ -98,11 +113,13 @@ impl Operator {
         act(Action::Start(site.index)).await;
         pause(SETTLING_TIME / 2).await;
         if is_healthy(site).await? {
+            repeat_deletions(site).await?;
             confirmed(async || check_ledger(HEALTH_IS_TRUE, &ledger, &site.read_all().await?))
                 .await?;
         }
         with_bucket(site.index, |bucket| bucket.is_ahead = false);
         retry("resume tiered storage", async || tier::resume(&site.admin(), false).await).await?;
+        repeat_deletions(site).await?;
         // The bucket may have lost this topic since the backup.
         self.delete_passing().await?;
         context::count("starts from a backup");
@@ -151,6 +168,7 @@ impl Operator {
             plan.execute(&admin, true, None).await
         };
         retry("restore from the bucket", restore).await?;
+        repeat_deletions(site).await?;
         confirmed(async || check_ledger(RESTORES_ALL, &ledger, &site.read_all().await?)).await?;
         context::count("restores from the bucket");
         self.adopt_records().await

@@ -74,16 +74,21 @@ pub fn check_ledger(rule: &'static str, ledger: &Ledger, logs: &Logs) -> Checked
         let first =
             if key.topic == AGING { log.start } else { deleted.unwrap_or(0).min(log.start) };
         let table = table_of(log);
+        let has_reused_epochs = context::with(|context| context.has_reused_epochs);
         for (offset, entry) in entries.range(first..) {
-            let is_compacted = match entry {
+            let is_obsolete = |entry: &Entry| match entry {
                 Entry::Record { key: record_key, .. } if key.topic == TABLE => {
                     *record_key >= FIRST_DELETED_KEY
                         || table.get(record_key).is_some_and(|(newest, _)| newest > offset)
                 }
                 Entry::Record { .. } | Entry::Marker(_) => false,
             };
+            // Once a restored source has compacted an offset away, nothing shows that the copy has another record there.
+            // That record must be obsolete too.
             let found = log.entries.get(offset);
-            ensure(found.map_or(is_compacted, |found| found == entry), rule, || {
+            let is_compacted =
+                is_obsolete(entry) && found.is_none_or(|it| has_reused_epochs && is_obsolete(it));
+            ensure(found == Some(entry) || is_compacted, rule, || {
                 let range = log.start..log.end;
                 format!("{key} has {range:?}, and {found:?} at {offset} instead of {entry:?}")
             })?;

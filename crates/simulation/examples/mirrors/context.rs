@@ -12,7 +12,7 @@ use headwater_simulation::network::MachineId;
 use headwater_simulation::oracle::Violation;
 use headwater_simulation::random::Random;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// The number of clusters.
@@ -67,6 +67,10 @@ pub struct Context {
     pub buckets: [Bucket; SITES],
     /// The highest offset of any DeleteRecords request, by partition.
     pub deleted_before: BTreeMap<PartitionKey, i64>,
+    /// The topics that have an added partition at the active site.
+    pub grown_topics: BTreeSet<String>,
+    /// Whether a site has started from a backup, and has used its leader epochs again.
+    pub has_reused_epochs: bool,
     /// No random fault begins before this time.
     pub calm_until: Micros,
     pub violations: Vec<Violation>,
@@ -81,6 +85,8 @@ thread_local! {
         random: Random::new(0),
         buckets: Default::default(),
         deleted_before: BTreeMap::new(),
+        grown_topics: BTreeSet::new(),
+        has_reused_epochs: false,
         calm_until: 0,
         violations: Vec::new(),
         counts: BTreeMap::new(),

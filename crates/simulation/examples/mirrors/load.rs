@@ -169,7 +169,8 @@ fn pick<T: Copy>(all: &[T]) -> Option<T> {
 }
 
 fn any_partition(topic: &str) -> PartitionKey {
-    let index = below(PARTITIONS.unsigned_abs().into());
+    let has_grown = context::with(|context| context.grown_topics.contains(topic));
+    let index = below(u64::from(PARTITIONS.unsigned_abs()) + u64::from(has_grown));
     PartitionKey::new(topic, i32::try_from(index).unwrap_or(0))
 }
 

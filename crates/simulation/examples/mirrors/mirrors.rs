@@ -248,7 +248,9 @@ impl Operator {
             }
         }
         for finding in report.findings.iter().filter(|finding| finding.kind == finding::CONFLICT) {
-            if !finding.subject.is_empty() {
+            if finding.message.ends_with("Add the missing partitions there.") {
+                self.add_partition(&finding.subject).await?;
+            } else if !finding.subject.is_empty() {
                 self.delete_copy(&finding.subject).await?;
             }
         }
@@ -300,7 +302,7 @@ impl Operator {
             return Ok(Err(blockers));
         }
         confirmed(async || self.compare(CUTOVER_IS_EQUAL).await).await?;
-        if !self.was_restored && !self.abandoned.is_empty() {
+        if !self.abandoned.is_empty() {
             confirmed(async || check_saved(self.standby, &self.abandoned).await).await?;
             context::count("failbacks after a failover");
         }

@@ -89,7 +89,7 @@ pub struct Operator {
     pub may_diverge: bool,
     /// Whether a site has gone back in time, so that one leader epoch may have had different records.
     pub was_restored: bool,
-    /// The records that the standby had acknowledged before the last failover.
+    /// The records that the standby had before the last failover, or before the active site started from a backup.
     pub abandoned: Ledger,
     /// The blockers of the last cut-over.
     pub blockers: Vec<Finding>,
@@ -180,7 +180,7 @@ impl Operator {
                 Ok(())
             }
             Command::ReplaceTopic => self.replace_topic().await,
-            Command::AddPartition => self.add_partition().await,
+            Command::AddPartition => self.add_partition(pick(&LASTING).unwrap_or(TIERED)).await,
             Command::DeleteRecords => self.delete_records().await,
             Command::ElectUncleanly => self.elect_uncleanly().await,
             Command::BackUp => self.back_up().await,
@@ -219,6 +219,10 @@ impl Operator {
     /// Checks the active site, and expects it to keep all that it has now.
     pub async fn adopt_records(&mut self) -> Checked {
         let logs = self.check().await?;
+        let added = logs.keys().filter(|key| key.partition == topics::PARTITIONS);
+        context::with(|context| {
+            context.grown_topics = added.map(|key| key.topic.clone()).collect()
+        });
         let ledger = logs.into_iter().map(|(key, log)| (key, log.entries));
         self.history.borrow_mut().ledger = ledger.collect();
         self.create_topics().await
@@ -255,14 +259,16 @@ impl Operator {
         self.active.delete_topic(PASSING).await
     }
 
-    async fn add_partition(&self) -> Checked {
+    pub async fn add_partition(&self, topic: &str) -> Checked {
         let more = MorePartitions { total: topics::PARTITIONS + 1, assignment: None };
-        let topics = pick(&LASTING).map(|topic| (topic.to_owned(), more)).into_iter().collect();
+        let topics = [(topic.to_owned(), more)].into();
         let call = CreatePartitions { topics, ..CreatePartitions::default() };
         let has_them = Some(ErrorCode::InvalidPartitions);
         let add =
             async || all_ok(self.active.admin().create_partitions(call.clone()).await, has_them);
-        retry("add a partition", add).await
+        retry("add a partition", add).await?;
+        context::with(|context| context.grown_topics.insert(topic.to_owned()));
+        Ok(())
     }
 
     async fn delete_records(&self) -> Checked {

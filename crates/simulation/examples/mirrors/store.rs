@@ -10,7 +10,7 @@ use headwater_simulation::agenda::{MS, Micros, SECOND};
 use headwater_tier::internal::{
     Error, ErrorKind, Manifest, Parts, RemoteLocation, Store, StoreSettings, Version, load,
 };
-use headwater_types::PartitionIndex;
+use headwater_types::{EndOffset, PartitionIndex};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -31,6 +31,8 @@ pub struct Bucket {
     pub fault: Option<(StoreFault, Micros)>,
     /// The end of the uploaded records of each partition of the topic `TIERED`.
     pub uploaded: BTreeMap<PartitionKey, i64>,
+    /// The starts that only the site's metadata has, because the bucket was full when it deleted the segments.
+    pub unwritten_starts: BTreeMap<PartitionKey, EndOffset>,
     /// Whether a segment was added since the last backup.
     pub has_grown: bool,
     /// Whether the site runs from a backup that is older than the bucket.
@@ -170,6 +172,7 @@ impl Client {
         let may_cut = with_bucket(self.site, |bucket| {
             bucket.has_grown |= after.end() > before.end() && !after.segments.is_empty();
             bucket.uploaded.insert(key.clone(), after.end().0);
+            bucket.unwritten_starts.retain(|at, start| *at != key || start.covers(after.start));
             bucket.may_cut
         });
         let keeps_start = after.start.0 <= before.start.0.max(deleted.unwrap_or(0));
@@ -192,7 +195,11 @@ impl Client {
         let mut kept = manifest.segments.iter().filter(|it| it.end.0 > deleted.unwrap_or(0));
         let is_needed = key == location.manifest_key()
             || kept.any(|segment| location.key(segment, "log") == key);
-        let may_delete = with_bucket(self.site, |bucket| bucket.may_delete);
+        let listed = manifest.segments.iter().find(|segment| location.key(segment, "log") == key);
+        let may_delete = with_bucket(self.site, |bucket| {
+            bucket.unwritten_starts.extend(listed.map(|segment| (partition, segment.end)));
+            bucket.may_delete
+        });
         ensure(may_delete || !is_needed, KEEPS_RECORDS, || format!("{key} is deleted"))
     }
 }
