@@ -161,11 +161,6 @@ def an_idle_mirror_of_2000_partitions() -> None:
             wait(IDLE_S)
             say(f"figure: with {name}, the source needs {cpu_seconds(kafka) - before:.2f} s of CPU in {IDLE_S} s")
 
-        with Mirror(source.at, target) as mirror:
-            await_records(mirror, IDLE_PARTITIONS)
-            idle("an idle mirror", time.sleep)
-        target.process.kill()
-        idle("no client", time.sleep)
         with closing(consumer(source.at)) as reader:
             reader.assign([TopicPartition(TOPIC, one, 1) for one in range(IDLE_PARTITIONS)])
             idle("an idle librdkafka consumer", lambda seconds: equal(reader.poll(seconds), None, "a record"))
@@ -173,6 +168,13 @@ def an_idle_mirror_of_2000_partitions() -> None:
                                  "--group", "idle"], None)
         member.wait_until(lambda: equal(command_line("-b", source.at, "group", "describe", "idle")["groups"][0]["state"], "Stable", "the group"))
         idle("an idle Java consumer", time.sleep)
+        member.kill()
+        idle("no client", time.sleep)
+        with Mirror(source.at, target) as mirror:
+            await_records(mirror, IDLE_PARTITIONS)
+            idle("an idle mirror", time.sleep)
+            mirror.do("alter", "--config", f"mirror.sync.interval.ms={1000 * IDLE_S}")
+            idle(f"an idle mirror that syncs every {IDLE_S} s", time.sleep)
 
 
 def write_mb(site: Any, count: int) -> int:
