@@ -18,6 +18,7 @@ mod error;
 mod group_member;
 mod inbox;
 pub mod limits;
+pub(crate) mod log_limiter;
 mod metadata;
 pub(crate) mod mirror;
 mod negotiation;
