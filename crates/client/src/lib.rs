@@ -47,9 +47,12 @@ pub use net::*;
 pub mod internal {
     pub use crate::core::log_limiter::LogLimiter;
     pub use crate::core::mirror::MirrorOrigin;
-    #[cfg(feature = "net")]
-    pub use crate::net::backoff::ExponentialBackoff;
     #[cfg(feature = "tls")]
     pub use crate::net::token_response::TokenResponse;
+    #[cfg(feature = "net")]
+    pub use crate::net::{
+        backoff::ExponentialBackoff, latency::Latency, librdkafka::LibrdkafkaSettings,
+        meter::BrokerMeter, record_writer::RecordWriter,
+    };
     pub use crate::prometheus::{CONTENT_TYPE as METRICS_CONTENT_TYPE, Family, Page};
 }

@@ -4,6 +4,7 @@
 // Tests may panic on unexpected results.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
+mod failures;
 mod fake;
 mod sessions;
 

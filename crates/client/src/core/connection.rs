@@ -345,6 +345,12 @@ impl<T> Connection<T> {
         self.in_flight.len()
     }
 
+    /// The API of each in-flight request.
+    #[cfg(feature = "net")]
+    pub(crate) fn apis_in_flight(&self) -> impl Iterator<Item = ApiKey> {
+        self.in_flight.iter().map(|waiting| waiting.api)
+    }
+
     fn check_version<R: Request>(&self, version: i16) -> Result<(), SendError> {
         let best = self.version::<R>()?;
         let ours = VersionRange {

@@ -4,13 +4,14 @@
 //! It prefers the brokers listed in Metadata, and uses the bootstrap addresses at the start and when none of those
 //! brokers is reachable.
 
-use super::connection::Connection;
+use super::connection::{Connection, Owner, Siblings};
 use super::environment;
+use super::meter::BrokerMeter;
 use super::security::Security;
 use super::transport::{TcpTransport, Transport};
 use crate::calls::{self, Brokers, Peer};
 use crate::core::{
-    Address, AdminError, Backoff, CallError, ClientConfig, Cluster, Destination,
+    Address, AdminError, Backoff, Broker, CallError, ClientConfig, Cluster, Destination,
     MetadataRequestFor, Operation, Repeats, Route,
 };
 use headwater_protocol::Request;
@@ -44,6 +45,8 @@ struct Common {
     repeats: Mutex<Repeats>,
     /// Brokers to which the last attempt to connect has failed, with the reason.
     unreachable: Mutex<BTreeMap<BrokerId, CallError>>,
+    meter: BrokerMeter,
+    siblings: Arc<Siblings>,
 }
 
 /// Holds one connection. Its lock is held while connecting, so that concurrent callers open only one connection.
@@ -87,6 +90,8 @@ impl Client {
     pub fn with_transport(config: ClientConfig, transport: Box<dyn Transport>) -> Self {
         let seed = config.seed.unwrap_or_else(environment::seed);
         let common = Common {
+            meter: BrokerMeter::new(config.connection.client_id.as_deref().unwrap_or_default()),
+            siblings: Arc::default(),
             config,
             transport,
             started: Instant::now(),
@@ -208,6 +213,10 @@ impl Client {
         self.inner.common.started + Duration::from_millis(ms.min(u64::from(u32::MAX) * 1_000))
     }
 
+    pub(super) fn meter(&self) -> &BrokerMeter {
+        &self.inner.common.meter
+    }
+
     async fn open_slot(&self, peer: Peer, address: &Address) -> Result<Connection, CallError> {
         let slot = self.slot(peer);
         if let Some(connection) = slot.live_at(address) {
@@ -230,7 +239,10 @@ impl Client {
         let transport = self.inner.common.transport.as_ref();
         let connection = config.of_connection();
         let timeout = config.connect_timeout_after(opening.backoff.failures());
-        let mut opened = Connection::open(transport, address, id, connection, timeout).await;
+        let (stats, siblings) = (self.meter().broker(id), &self.inner.common.siblings);
+        let owner = Owner { stats: Arc::clone(&stats), siblings: Arc::clone(siblings) };
+        let mut opened =
+            Connection::open_for(owner, transport, address, id, connection, timeout).await;
         if let Ok(connection) = &opened
             && slot.may_lack_login()
             && !transport.security_settings().is_some_and(Security::has_sasl)
@@ -249,6 +261,7 @@ impl Client {
             Ok(connection) => {
                 tracing::debug!(broker = %connection.broker(), "connected");
                 opening.backoff.succeeded();
+                siblings.add(&connection);
                 slot.state.lock().current = Some((address.clone(), connection.clone()));
                 Ok(connection)
             }
@@ -256,6 +269,7 @@ impl Client {
                 let wait = Duration::from_millis(opening.backoff.failed());
                 opening.not_before = Instant::now() + wait;
                 slot.record_failure(error.clone());
+                stats.record_failure(&Broker { id, address: address.to_string() }, &error);
                 Err(error)
             }
         }

@@ -7,35 +7,38 @@
 //! limit.
 
 mod login;
+mod probe;
+mod task;
 
-use super::security::{self, Security};
+pub(super) use probe::Siblings;
+
+use super::meter::BrokerStats;
+use super::security;
 use super::transport::{Streams, Transport};
 use crate::calls::Link;
 use crate::core::limits::OUTBOX_BYTES_MAX;
 use crate::core::{
-    self, Address, Broker, BrokerVersions, CallError, ConnectionConfig, ConnectionError, Event,
+    self, Address, Broker, BrokerVersions, CallError, ConnectionConfig, ConnectionError,
     RawResponse, SendError, SendOptions,
 };
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use headwater_protocol::wire::Reader;
 use headwater_protocol::{Message, Request};
 use headwater_types::BrokerId;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::future::{Future, poll_fn};
-use std::io::{self, IoSlice};
 use std::marker::PhantomData;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use task::run_connection;
+use tokio::io::AsyncWrite;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// The maximum number of slices in one vectored write.
-const WRITE_SLICES_MAX: usize = 64;
 /// Up to this many bytes, the calling task writes to the socket directly. Larger output is written by the connection's
 /// background task.
 const INLINE_WRITE_BYTES_MAX: usize = 64 << 10;
@@ -45,8 +48,21 @@ type Reply = oneshot::Sender<Result<RawResponse, ConnectionError>>;
 /// Delivers a response to its caller, and frees the in-flight slot when dropped.
 struct Waiter {
     reply: Reply,
-    /// The request's in-flight slot. `None` for a SASL request, which needs no slot.
-    _permit: Option<OwnedSemaphorePermit>,
+    /// The request's in-flight slot. `None` for a SASL request, which needs no slot and is not counted.
+    permit: Option<OwnedSemaphorePermit>,
+    sent: Instant,
+}
+
+impl Waiter {
+    fn new(reply: Reply, permit: Option<OwnedSemaphorePermit>) -> Self {
+        Self { reply, permit, sent: Instant::now() }
+    }
+}
+
+/// The parts of a client to which a connection reports.
+pub(super) struct Owner {
+    pub stats: Arc<BrokerStats>,
+    pub siblings: Arc<Siblings>,
 }
 
 struct State {
@@ -58,6 +74,10 @@ struct State {
     login_due_ms: u64,
     /// Whether the broker has answered a request after ApiVersions.
     has_responded: bool,
+    /// When the broker last sent any bytes.
+    received_ms: u64,
+    /// Whether a caller's request has failed because the connection broke.
+    has_failed_request: bool,
 }
 
 /// The socket's write side, used by one writer at a time.
@@ -85,6 +105,7 @@ struct Shared {
     permits: Arc<Semaphore>,
     started: Instant,
     broker: Broker,
+    owner: Owner,
 }
 
 /// Aborts the task when the last handle is dropped.
@@ -106,7 +127,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Opens a connection and asks the broker for its versions. Over a [`Security`] with SASL it also logs in, now and
+    /// Opens a connection and asks the broker for its versions. Over a `Security` with SASL it also logs in, now and
     /// whenever the session is about to end. Must be called within a tokio runtime.
     ///
     /// Cancel-safe: if dropped early, the socket is closed.
@@ -115,6 +136,19 @@ impl Connection {
     /// [`CallError::Connect`] with the reason for each address, or an error that
     /// [`is_authentication`](CallError::is_authentication).
     pub async fn open(
+        transport: &dyn Transport,
+        address: &Address,
+        id: Option<BrokerId>,
+        config: ConnectionConfig,
+        connect_timeout: Duration,
+    ) -> Result<Self, CallError> {
+        let owner =
+            Owner { stats: Arc::new(BrokerStats::new(Arc::default())), siblings: Arc::default() };
+        Self::open_for(owner, transport, address, id, config, connect_timeout).await
+    }
+
+    pub(super) async fn open_for(
+        owner: Owner,
         transport: &dyn Transport,
         address: &Address,
         id: Option<BrokerId>,
@@ -141,6 +175,8 @@ impl Connection {
                 timer_ms: 0,
                 login_due_ms: if logs_in { 0 } else { u64::MAX },
                 has_responded: false,
+                received_ms: 0,
+                has_failed_request: false,
             }),
             login_wanted: Notify::new(),
             login_ended: Notify::new(),
@@ -149,6 +185,7 @@ impl Connection {
             timer: Notify::new(),
             started,
             broker: broker.clone(),
+            owner,
         });
         let (ready, negotiated) = oneshot::channel();
         let task = tokio::spawn(run_connection(Arc::clone(&shared), reader, ready, security));
@@ -200,7 +237,7 @@ impl Connection {
         let options = SendOptions { version, timeout_ms: millis(timeout) };
         let state = self.shared.wait_for_login().await;
         self.shared
-            .enqueue(state, request, options, Waiter { reply, _permit: Some(permit) })
+            .enqueue(state, request, options, Waiter::new(reply, Some(permit)))
             .map_err(failed)?;
         Ok(Pending { connection: self.clone(), response: answer, version, request: PhantomData })
     }
@@ -225,6 +262,7 @@ impl Connection {
             api: R::KEY,
             cause,
         })?;
+        self.shared.owner.stats.requests.fetch_add(1, Relaxed);
         self.shared.write_or_wake();
         Ok(())
     }
@@ -365,6 +403,7 @@ impl Shared {
     ) -> Result<(), SendError> {
         let now_ms = self.now_ms();
         state.core.send(now_ms, request, options, waiter)?;
+        self.owner.stats.requests.fetch_add(1, Relaxed);
         let due_ms = now_ms.saturating_add(options.timeout_ms);
         let earlier = due_ms < state.timer_ms;
         drop(state);
@@ -386,6 +425,19 @@ impl Shared {
             });
         if !is_written {
             self.write_wanted.notify_one();
+        }
+    }
+
+    /// Counts a request that failed. The first one also reports the broken connection, before any caller can retry.
+    fn record_failed_request(&self, error: &ConnectionError) {
+        let Owner { stats, siblings } = &self.owner;
+        stats.failed_requests.fetch_add(1, Relaxed);
+        if std::mem::replace(&mut self.state.lock().has_failed_request, true) {
+            return;
+        }
+        stats.record_failure(&self.broker, error);
+        if let ConnectionError::TimedOut { waited_ms, .. } = error {
+            siblings.probe(*waited_ms);
         }
     }
 
@@ -417,215 +469,6 @@ impl Shared {
 
     fn at(&self, ms: u64) -> Instant {
         self.started + Duration::from_millis(ms)
-    }
-}
-
-type Ready = oneshot::Sender<Result<Arc<BrokerVersions>, ConnectionError>>;
-
-/// The connection's task: it ends when the connection is over.
-async fn run_connection(
-    shared: Arc<Shared>,
-    mut reader: Box<dyn AsyncRead + Send + Unpin>,
-    ready: Ready,
-    security: Option<Security>,
-) {
-    let mut last = CloseGuard { shared, ready: Some(ready) };
-    let shared = Arc::clone(&last.shared);
-    let logs_in = security.is_some();
-    let reading = async {
-        let error = read(&shared, &mut reader, &mut last.ready).await;
-        if logs_in {
-            // A broker closes the connection right after rejecting a login. Yield so that the login sees the rejection
-            // first.
-            tokio::task::yield_now().await;
-        }
-        error
-    };
-    let error = tokio::select! {
-        // Poll the branches in order. Reading cannot starve writing or the timer, because a broker only responds to
-        // requests that were written.
-        biased;
-        error = login::serve(&shared, security) => error,
-        error = reading => error,
-        error = write(&shared) => error,
-        error = run_timer(&shared) => error,
-    };
-    shared.state.lock().core.close(error);
-}
-
-/// Notifies all waiters that the connection has closed, however its task ends, so that none waits forever.
-struct CloseGuard {
-    shared: Arc<Shared>,
-    ready: Option<Ready>,
-}
-
-impl Drop for CloseGuard {
-    fn drop(&mut self) {
-        // If an error has already closed the core, this call keeps that error. So callers only see `Closed` if the task
-        // was aborted.
-        self.shared.state.lock().core.close(ConnectionError::Closed);
-        *self.shared.write_side.lock() = WriteSide { writer: None, unwritten: VecDeque::new() };
-        deliver_responses(&self.shared, &mut self.ready);
-        self.shared.drained.notify_waiters();
-        self.shared.login_ended.notify_waiters();
-    }
-}
-
-async fn read(
-    shared: &Shared,
-    reader: &mut (dyn AsyncRead + Send + Unpin),
-    ready: &mut Option<Ready>,
-) -> ConnectionError {
-    loop {
-        let read = poll_fn(|cx| {
-            let mut state = shared.state.lock();
-            // The read future is created, polled and dropped under the lock. That loses no data, because `read_buf` is
-            // cancel-safe.
-            let count = {
-                let reading = pin!(reader.read_buf(state.core.space()));
-                ready!(reading.poll(cx))
-            };
-            if count.as_ref().is_ok_and(|&count| count > 0) {
-                state.core.received(shared.now_ms());
-                // If the broker rejected the ApiVersions version, the core has queued a retry that must be written.
-                if state.core.output_bytes() > 0 {
-                    shared.write_wanted.notify_one();
-                }
-            }
-            Poll::Ready(count)
-        });
-        match read.await {
-            Ok(0) => return ConnectionError::ClosedByPeer,
-            Ok(_) => {
-                if let Some(error) = deliver_responses(shared, ready) {
-                    return error;
-                }
-            }
-            Err(error) => return from_io(&error),
-        }
-    }
-}
-
-/// Delivers responses to their callers. Returns the error if the connection has closed.
-fn deliver_responses(shared: &Shared, ready: &mut Option<Ready>) -> Option<ConnectionError> {
-    loop {
-        let mut state = shared.state.lock();
-        let event = state.core.poll_event()?;
-        state.has_responded |= matches!(event, Event::Answered { .. });
-        drop(state);
-        // Ignore send errors, because the caller may have stopped waiting.
-        match event {
-            Event::Ready(versions) => {
-                if let Some(ready) = ready.take() {
-                    let _ = ready.send(Ok(versions));
-                }
-            }
-            Event::Answered { token, answer } => {
-                let _ = token.reply.send(Ok(answer));
-            }
-            Event::Failed { token, error, .. } => {
-                let _ = token.reply.send(Err(error));
-            }
-            Event::Closed(error) => {
-                if let Some(ready) = ready.take() {
-                    let _ = ready.send(Err(error.clone()));
-                }
-                return Some(error);
-            }
-        }
-    }
-}
-
-async fn write(shared: &Shared) -> ConnectionError {
-    loop {
-        let writing = poll_fn(|cx| shared.write_side.lock().poll(cx, shared));
-        let written = tokio::select! {
-            biased;
-            written = writing => Some(written),
-            // A caller may have polled the socket and replaced this task's waker, so poll again.
-            () = shared.write_wanted.notified() => None,
-        };
-        match written {
-            Some(Ok(())) => shared.write_wanted.notified().await,
-            Some(Err(error)) => return from_io(&error),
-            None => {}
-        }
-    }
-}
-
-impl WriteSide {
-    /// Writes all pending output.
-    fn poll(&mut self, cx: &mut Context<'_>, shared: &Shared) -> Poll<io::Result<()>> {
-        let Some(writer) = &mut self.writer else {
-            return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
-        };
-        loop {
-            if self.unwritten.is_empty() {
-                self.unwritten.extend(shared.state.lock().core.take_output());
-                if self.unwritten.is_empty() {
-                    return Pin::new(writer).poll_flush(cx);
-                }
-                shared.drained.notify_waiters();
-            }
-            let mut slices = [IoSlice::new(&[]); WRITE_SLICES_MAX];
-            let filled = slices.iter_mut().zip(&self.unwritten);
-            let count = filled.map(|(slice, bytes)| *slice = IoSlice::new(bytes)).count();
-            let slices = slices.get(..count).unwrap_or_default();
-            let written = ready!(Pin::new(&mut *writer).poll_write_vectored(cx, slices))?;
-            if written == 0 {
-                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
-            }
-            advance(&mut self.unwritten, written);
-        }
-    }
-}
-
-/// Drops the first `count` bytes of the queue.
-fn advance(queue: &mut VecDeque<Bytes>, mut count: usize) {
-    while let Some(front) = queue.front_mut() {
-        if front.len() > count {
-            front.advance(count);
-            return;
-        }
-        count -= front.len();
-        queue.pop_front();
-    }
-}
-
-async fn run_timer(shared: &Shared) -> ConnectionError {
-    loop {
-        let due_ms = {
-            let mut state = shared.state.lock();
-            let now_ms = shared.now_ms();
-            state.core.tick(now_ms);
-            if state.core.is_closed() {
-                // The returned error is a placeholder that callers never see. The core has already queued the real
-                // error as an event.
-                return ConnectionError::Closed;
-            }
-            state.timer_ms = state.core.deadline_ms().unwrap_or(u64::MAX);
-            state.timer_ms
-        };
-        if due_ms == u64::MAX {
-            shared.timer.notified().await;
-        } else {
-            tokio::select! {
-                biased;
-                () = tokio::time::sleep_until(shared.at(due_ms)) => {}
-                () = shared.timer.notified() => {}
-            }
-        }
-    }
-}
-
-fn from_io(error: &io::Error) -> ConnectionError {
-    use io::ErrorKind;
-    match error.kind() {
-        ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof => {
-            ConnectionError::ClosedByPeer
-        }
-        _ => security::refusal_in(error)
-            .unwrap_or_else(|| ConnectionError::Io { message: error.to_string() }),
     }
 }
 

@@ -15,9 +15,13 @@ pub mod environment;
 #[cfg(feature = "tls")]
 #[doc(hidden)]
 pub mod http;
+pub(crate) mod latency;
+pub(crate) mod librdkafka;
+pub(crate) mod meter;
 #[doc(hidden)]
 pub mod names;
 mod own_runtime;
+pub(crate) mod record_writer;
 mod security;
 #[cfg(feature = "tls")]
 pub(crate) mod token_response;

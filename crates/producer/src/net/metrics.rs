@@ -1,16 +1,12 @@
 //! The producer's metrics. They are updated per batch, not per record.
 
 use crate::core::{ProduceError, Sealed, Written};
+use headwater_client::internal::Latency;
 use headwater_client::metrics::{Metric, Metrics};
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 use tokio::time::Instant;
 
 const GROUP: &str = "producer-metrics";
-
-/// The sample window. Latency metrics cover the last one or two windows, as in Java's client by default.
-const SAMPLE_WINDOW: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct ProducerMetrics {
@@ -22,53 +18,6 @@ pub(super) struct ProducerMetrics {
     retried_records: AtomicU64,
     bytes: AtomicU64,
     failed: AtomicU64,
-}
-
-/// Recent latency samples: the previous window and the current one.
-#[derive(Debug)]
-struct Latency(Mutex<[Window; 2]>);
-
-/// The samples of one [`SAMPLE_WINDOW`].
-#[derive(Clone, Copy, Debug)]
-struct Window {
-    since: Instant,
-    count: u64,
-    total_ms: f64,
-    max_ms: f64,
-}
-
-impl Window {
-    fn new(since: Instant) -> Self {
-        Self { since, count: 0, total_ms: 0.0, max_ms: 0.0 }
-    }
-}
-
-impl Latency {
-    fn new(now: Instant) -> Self {
-        Self(Mutex::new([Window::new(now); 2]))
-    }
-
-    /// Records `count` samples, given their total and their maximum.
-    fn record(&self, now: Instant, count: u64, total_ms: f64, max_ms: f64) {
-        let [before, current] = &mut *self.0.lock();
-        if now.duration_since(current.since) >= SAMPLE_WINDOW {
-            *before = std::mem::replace(current, Window::new(now));
-        }
-        current.count += count;
-        current.total_ms += total_ms;
-        current.max_ms = current.max_ms.max(max_ms);
-    }
-
-    /// The recent average and maximum in milliseconds; 0 if there are no recent samples.
-    fn recent(&self, now: Instant) -> (f64, f64) {
-        let spans = *self.0.lock();
-        let late = spans.iter().filter(|span| now.duration_since(span.since) < 2 * SAMPLE_WINDOW);
-        let (count, total_ms, max_ms) =
-            late.fold((0, 0.0, 0.0_f64), |(count, total, max), span| {
-                (count + span.count, total + span.total_ms, max.max(span.max_ms))
-            });
-        (total_ms / count.max(1) as f64, max_ms)
-    }
 }
 
 fn add(counter: &AtomicU64, count: u64) {
@@ -92,9 +41,7 @@ impl ProducerMetrics {
 
     /// Records the latency of an answered request that was sent at `since`.
     pub fn record_response(&self, since: Instant) {
-        let now = Instant::now();
-        let took_ms = now.duration_since(since).as_secs_f64() * 1_000.0;
-        self.request_latency.record(now, 1, took_ms, took_ms);
+        self.request_latency.record_since(since);
     }
 
     /// Counts a request that is being sent.
@@ -140,25 +87,5 @@ impl ProducerMetrics {
             Metric { group: GROUP, name, help, labels, value }
         };
         figures.into_iter().map(metric).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn latency_metrics_cover_only_recent_samples() {
-        let start = Instant::now();
-        let at = |seconds| start + Duration::from_secs(seconds);
-        let latency = Latency::new(start);
-        assert_eq!(latency.recent(start), (0.0, 0.0));
-        latency.record(at(1), 1, 50.0, 50.0);
-        latency.record(at(29), 3, 10.0, 6.0);
-        assert_eq!(latency.recent(at(29)), (15.0, 50.0));
-        latency.record(at(31), 1, 40.0, 40.0);
-        assert_eq!(latency.recent(at(59)), (20.0, 50.0));
-        assert_eq!(latency.recent(at(61)), (40.0, 40.0));
-        assert_eq!(latency.recent(at(91)), (0.0, 0.0));
     }
 }

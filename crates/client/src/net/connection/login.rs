@@ -134,11 +134,8 @@ impl Shared {
 
     async fn send_sasl<R: Request>(&self, request: &R) -> Result<R::Response, ConnectionError> {
         let (reply, response) = oneshot::channel();
-        let sent = self.state.lock().core.send_login(
-            self.now_ms(),
-            request,
-            Waiter { reply, _permit: None },
-        );
+        let sent =
+            self.state.lock().core.send_login(self.now_ms(), request, Waiter::new(reply, None));
         sent.map_err(|error| match error {
             SendError::Closed(cause) => cause,
             _ => without_sasl(),

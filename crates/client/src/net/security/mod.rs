@@ -18,7 +18,7 @@ pub use files::read_properties;
 pub use token::OAuthToken;
 
 use super::transport::{ConnectFuture, TcpTransport, Transport};
-use crate::core::{Address, ConfigError, ConnectionError, FrameError, warn_without_effect};
+use crate::core::{Address, ConfigError, ConnectionError, FrameError};
 use headwater_security::sasl::ClientLogin;
 use sasl::Sasl;
 use settings::Settings;
@@ -113,7 +113,7 @@ impl Security {
                     if settings::may_be_ignored(&name, nearest)
                         && others.iter().any(|(given, _)| *given == name) =>
                 {
-                    warn_without_effect(&name);
+                    super::librdkafka::warn_ignored(&name);
                     others.retain(|(given, _)| *given != name);
                 }
                 outcome => return Ok((security, outcome?)),
