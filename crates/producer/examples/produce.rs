@@ -33,6 +33,6 @@ pub(crate) async fn produce(bootstrap: &str) -> Result<(), Box<dyn Error>> {
             metadata.topic, metadata.partition, metadata.offset
         );
     }
-    producer.close(Duration::from_secs(30)).await?;
+    producer.shutdown(Duration::from_secs(30)).await?;
     Ok(())
 }

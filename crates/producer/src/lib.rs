@@ -44,8 +44,9 @@ pub mod core;
 mod net;
 
 pub use crate::core::{
-    Acks, CustomPartitioner, Draft, ProduceError, ProducerConfig, ProducerInterceptor, Record,
-    RecordMetadata, TraceHeader, TransactionalConfig, Written, murmur2,
+    Acks, CustomPartitioner, Draft, LibrdkafkaPartitioner, ProduceError, ProducerConfig,
+    ProducerInterceptor, Record, RecordMetadata, TraceHeader, TransactionalConfig, Written,
+    murmur2,
 };
 pub use headwater_client::core::admin::PartitionKey;
 pub use headwater_client::core::{GroupMember, TraceContext};

@@ -2,25 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod log;
+
 use headwater_producer::{
     Acks, BatchError, CallError, ErrorCode, Offset, ProduceError, ProducerConfig, RecordMetadata,
     Refusal, Str,
 };
-use std::io::Write;
-use std::sync::{Arc, Mutex};
-
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl Write for Log {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
+use log::Log;
 
 /// An application can name the types inside `ProduceError` and `RecordMetadata` without depending on another crate.
 #[test]

@@ -11,6 +11,7 @@ mod config;
 mod dispatch;
 mod error;
 mod interceptor;
+mod librdkafka_partitioner;
 mod limits;
 mod partition;
 mod partitioner;
@@ -25,6 +26,7 @@ pub use config::{Acks, ProducerConfig};
 pub use dispatch::{Dispatch, Sealed};
 pub use error::ProduceError;
 pub use interceptor::{Draft, DraftHeader, ProducerInterceptor, TraceHeader};
+pub use librdkafka_partitioner::LibrdkafkaPartitioner;
 pub use partitioner::{CustomPartitioner, murmur2};
 pub use producer::{
     Accepted, Action, Opening, ProduceOutcome, Producer, ProducerIdAndEpoch, Refused,

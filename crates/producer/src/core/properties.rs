@@ -91,6 +91,7 @@ impl ProducerConfig {
         // Apply `compression.type` first, because a compression level only takes effect for the selected codec.
         properties.sort_by_key(|(key, _)| key.as_ref() != "compression.type");
         let reconnects_evenly = reconnects_evenly(&properties);
+        let request_given = properties.iter().any(|(key, _)| key.as_ref() == "request.timeout.ms");
         for (key, value) in properties {
             idempotence_given |= key.as_ref() == "enable.idempotence";
             delivery_given |= key.as_ref() == "delivery.timeout.ms";
@@ -110,6 +111,10 @@ impl ProducerConfig {
         if !delivery_given {
             let least = config.linger.saturating_add(config.request_timeout);
             config.delivery_timeout = config.delivery_timeout.max(least);
+        } else if !request_given && config.delivery_timeout > config.linger {
+            // A short delivery timeout shortens the default request timeout. Java's client rejects it instead.
+            let most = config.delivery_timeout.saturating_sub(config.linger);
+            config.request_timeout = config.request_timeout.min(most);
         }
         config.check()?;
         Ok(config)
@@ -304,6 +309,15 @@ mod tests {
         assert!(taken("interceptor.classes", "").is_ok());
         let classes = taken("interceptor.classes", "a.B").unwrap_err().to_string();
         assert!(classes.contains("ProducerConfig::interceptors"), "{classes}");
+    }
+
+    #[test]
+    fn a_short_delivery_timeout_shortens_only_the_default_request_timeout() {
+        let short = ("delivery.timeout.ms", "5000");
+        let config = ProducerConfig::from_properties([short]).unwrap();
+        assert_eq!(config.request_timeout, Duration::from_millis(4_995));
+        assert!(ProducerConfig::from_properties([short, ("request.timeout.ms", "6000")]).is_err());
+        assert!(ProducerConfig::from_properties([short, ("linger.ms", "5000")]).is_err());
     }
 
     #[test]

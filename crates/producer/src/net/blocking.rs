@@ -1,7 +1,7 @@
 //! A blocking producer for programs without an async runtime. It runs the async producer on its own thread.
 
 use super::shared::ThreadOwner;
-use super::{CloseError, Delivery, Producer, Transaction, TransactionalProducer};
+use super::{CloseError, Delivery, Producer, ShutdownError, Transaction, TransactionalProducer};
 use crate::core::{ProduceError, ProducerConfig, Record, TransactionalConfig};
 use headwater_client::core::ConfigError;
 use headwater_client::{OwnRuntime, Security};
@@ -9,7 +9,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 /// A [`Producer`] whose methods block. They panic if called in async code. It may be dropped anywhere, but dropping it
-/// without [`BlockingProducer::close`] fails all unacknowledged records.
+/// without [`BlockingProducer::shutdown`] fails all unacknowledged records.
 ///
 /// Its interceptors may block too, e.g. to query a database.
 ///
@@ -23,7 +23,7 @@ use std::time::Duration;
 /// let producer = BlockingProducer::new(ProducerConfig::new("localhost:9092"))?;
 /// let delivery = producer.send(Record::to("orders").value("an order"))?;
 /// println!("{:?}", producer.wait(delivery)?);
-/// producer.close(Duration::from_secs(30))?;
+/// producer.shutdown(Duration::from_secs(30))?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
@@ -82,6 +82,14 @@ impl BlockingProducer {
     /// Waits until all accepted records are acknowledged or have failed, see [`Producer::flush`].
     pub fn flush(&self) {
         self.runtime.wait(self.producer.flush());
+    }
+
+    /// Ends the producer, see [`Producer::shutdown`].
+    ///
+    /// # Errors
+    /// Records were not delivered.
+    pub fn shutdown(self, timeout: Duration) -> Result<(), ShutdownError> {
+        self.runtime.wait(self.producer.shutdown(timeout))
     }
 
     /// Ends the producer, see [`Producer::close`].
@@ -187,6 +195,14 @@ impl BlockingTransactionalProducer {
     /// Runs `work` on the underlying async producer, and blocks until it completes.
     pub fn wait<T>(&mut self, work: impl AsyncFnOnce(&mut TransactionalProducer) -> T) -> T {
         self.runtime.wait(work(&mut self.producer))
+    }
+
+    /// See [`TransactionalProducer::shutdown`].
+    ///
+    /// # Errors
+    /// As `TransactionalProducer::shutdown`.
+    pub fn shutdown(self, timeout: Duration) -> Result<(), ProduceError> {
+        self.runtime.wait(self.producer.shutdown(timeout))
     }
 
     /// See [`TransactionalProducer::close`].

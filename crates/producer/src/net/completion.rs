@@ -1,7 +1,9 @@
 //! The outcome of a batch, shared by the `Delivery` futures of all its records.
 
+use super::failures::Failures;
 use crate::core::{ProduceError, RecordMetadata, Written};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::future::Future;
 use std::ops::Range;
@@ -24,6 +26,10 @@ struct State {
     outcomes: Vec<(Range<u32>, Result<Written, ProduceError>)>,
     /// The waiting tasks, each with the index of its record.
     waiting: Vec<(u32, Waker)>,
+    /// The producer's failures, if a record of this batch has failed.
+    failures: Option<Arc<Failures>>,
+    /// The records whose error the application has received.
+    seen: BTreeSet<u32>,
 }
 
 impl Completion {
@@ -32,14 +38,20 @@ impl Completion {
         &self,
         records: Range<u32>,
         outcome: Result<Written, ProduceError>,
+        failures: &Arc<Failures>,
     ) -> impl Iterator<Item = Waker> + use<> {
         let mut state = self.state.lock();
+        if let Err(error) = &outcome {
+            failures.add(records.end.saturating_sub(records.start), error);
+            state.failures = Some(Arc::clone(failures));
+        }
         state.outcomes.push((records, outcome));
         std::mem::take(&mut state.waiting).into_iter().map(|(_, waker)| waker)
     }
 }
 
-/// A future that resolves to the position at which a record was written. Dropping it does not cancel the send.
+/// A future that resolves to the position at which a record was written. Dropping it does not cancel the send. If
+/// the record then fails, [`Producer::shutdown`](super::Producer::shutdown) reports it.
 ///
 /// It needs no runtime to be awaited. It resolves at the latest when the delivery timeout expires or the producer is
 /// closed.
@@ -67,7 +79,19 @@ impl Delivery {
     /// The outcome, if it is known already.
     #[doc(alias = "try_place")]
     pub fn try_metadata(&self) -> Option<Result<RecordMetadata, ProduceError>> {
-        self.outcome(&self.batch.state.lock())
+        self.receive(&mut self.batch.state.lock())
+    }
+
+    /// Returns the outcome to the application, so that a shutdown does not report it again.
+    fn receive(&self, state: &mut State) -> Option<Result<RecordMetadata, ProduceError>> {
+        let outcome = self.outcome(state)?;
+        if outcome.is_err()
+            && state.seen.insert(self.index)
+            && let Some(failures) = &state.failures
+        {
+            failures.mark_seen();
+        }
+        Some(outcome)
     }
 
     fn outcome(&self, state: &State) -> Option<Result<RecordMetadata, ProduceError>> {
@@ -86,7 +110,7 @@ impl Future for Delivery {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let batch = Arc::clone(&self.batch);
         let mut state = batch.state.lock();
-        if let Some(outcome) = self.outcome(&state) {
+        if let Some(outcome) = self.receive(&mut state) {
             drop(state);
             if let Some(span) = self.span.take() {
                 record_in_span(&span, &outcome);
@@ -123,6 +147,7 @@ fn record_in_span(span: &Span, outcome: &Result<RecordMetadata, ProduceError>) {
 
 impl fmt::Debug for Delivery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Delivery").field("settled", &self.try_metadata()).finish_non_exhaustive()
+        let outcome = self.outcome(&self.batch.state.lock());
+        f.debug_struct("Delivery").field("settled", &outcome).finish_non_exhaustive()
     }
 }

@@ -7,6 +7,8 @@ mod blocking;
 mod clock;
 mod completion;
 mod coordination;
+mod failures;
+mod librdkafka;
 mod metrics;
 mod producer;
 mod queue;
@@ -17,6 +19,7 @@ mod typed;
 
 pub use blocking::{BlockingProducer, BlockingTransactionalProducer};
 pub use completion::Delivery;
+pub use failures::ShutdownError;
 pub use producer::{CloseError, Producer, TrySendError};
 pub use transaction::{OwnedTransaction, Transaction, TransactionalProducer};
 pub use typed::TypedProducer;

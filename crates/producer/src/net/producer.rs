@@ -1,25 +1,29 @@
 //! The public API of the async producer.
 
 use super::completion::Delivery;
+use super::failures::{ShutdownError, without_broker_message};
 use super::queue::Waiter;
 use super::shared::{Shared, ThreadOwner, Token, UnderlyingClient};
 use crate::core::{self, Draft, ProduceError, ProducerConfig, Record, Refused};
 use headwater_client::core::{ConfigError, ConnectionConfig};
+use headwater_client::internal::{BrokerMeter, RecordWriter};
 use headwater_client::metrics::Metrics;
 use headwater_client::{
     Client, ClientConfig, Security, TcpTransport, Transport, environment, parse_bootstrap,
 };
+use headwater_protocol::records::RecordHeader;
 use headwater_protocol::wire::Str;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 /// A producer. Clones are cheap and share the same producer. Its methods may be called from any thread.
 ///
-/// When the last clone is dropped, accepted records are still sent as long as the runtime lives; [`Producer::close`]
-/// waits for them.
+/// When the last clone is dropped, accepted records are still sent as long as the runtime lives.
+/// [`Producer::shutdown`] waits for them. The producer logs a warning for records that it cannot deliver.
 ///
 /// ```
 /// fn can_go_everywhere<T: Clone + Send + Sync + 'static>() {}
@@ -145,6 +149,7 @@ impl Producer {
             ..defaults
         };
         let client = Client::with_transport(client, transport);
+        BrokerMeter::of(&client).log_failures();
         let shared = Shared::start(core(seed), UnderlyingClient::Own(client), runtime, threads);
         Ok(Self { inner: Arc::new(Inner { shared }) })
     }
@@ -187,6 +192,12 @@ impl Producer {
         // Yield now and then. Otherwise a send loop never waits while the buffer has space, and on a single-threaded
         // runtime it would starve the tasks that send batches.
         tokio::task::coop::consume_budget().await;
+        // The budget counts calls, which is too coarse if the application computes between them.
+        let should_yield = &self.inner.shared.should_yield;
+        if should_yield.load(Ordering::Relaxed) {
+            should_yield.store(false, Ordering::Relaxed);
+            tokio::task::yield_now().await;
+        }
         if let Some(draft) = self.intercepted(&record) {
             // Boxed, so that this path does not enlarge the future of sends without interceptors.
             return Box::pin(self.send_draft(draft)).await;
@@ -224,7 +235,8 @@ impl Producer {
         Some(draft)
     }
 
-    /// Queues a record if that is possible without waiting.
+    /// Queues a record if that is possible without waiting. Unlike `send`, it cannot yield, so async code that calls it
+    /// in a loop must let the producer's tasks run.
     ///
     /// # Errors
     /// The record was not accepted.
@@ -265,6 +277,18 @@ impl Producer {
     /// If the future is dropped early, the producer stays closed and keeps sending its queued records.
     ///
     /// # Errors
+    /// Records were not delivered: the timeout expired first, or they failed at any earlier time and no [`Delivery`]
+    /// has returned their error.
+    pub async fn shutdown(&self, timeout: Duration) -> Result<(), ShutdownError> {
+        let abandoned = self.close(timeout).await.err().map_or(0, |error| error.records);
+        self.inner.shared.failures.shutdown_result(abandoned)
+    }
+
+    /// Like [`Producer::shutdown`], but succeeds even if records have failed. Prefer `shutdown`.
+    ///
+    /// If the future is dropped early, the producer stays closed and keeps sending its queued records.
+    ///
+    /// # Errors
     /// The timeout expired. The remaining records are abandoned, and each [`Delivery`] returns an error.
     pub async fn close(&self, within: Duration) -> Result<(), CloseError> {
         let shared = &self.inner.shared;
@@ -290,7 +314,7 @@ impl Producer {
     /// Keeps the brokers from creating a missing topic for this producer.
     #[doc(hidden)]
     pub fn disable_topic_creation(&self) {
-        self.inner.shared.creates_topics.store(false, std::sync::atomic::Ordering::Relaxed);
+        self.inner.shared.creates_topics.store(false, Ordering::Relaxed);
     }
 
     /// The underlying client.
@@ -334,7 +358,8 @@ impl Producer {
         self.inner.shared.read_core(core::Producer::used_bytes)
     }
 
-    /// The producer's metrics, named as in Java's client: records, batches, bytes, errors, and the memory in use. See
+    /// The producer's metrics, named as in Java's client: records, batches, bytes, errors, and the memory in use. The
+    /// names that begin with `broker-` have a value for each broker. See
     /// [`metrics`](headwater_client::metrics) for how to export them.
     ///
     /// ```no_run
@@ -345,10 +370,14 @@ impl Producer {
     /// ```
     pub fn metrics(&self) -> Metrics {
         let shared = &self.inner.shared;
-        shared.read_core(|core| {
+        let totals = shared.read_core(|core| {
             let config = core.config();
             shared.metrics.snapshot(&config.client_id, config.buffer_bytes, core.used_bytes())
-        })
+        });
+        totals
+            .into_iter()
+            .chain(BrokerMeter::of(&shared.client).metrics("producer-node-metrics"))
+            .collect()
     }
 
     /// Retries a record that was not accepted at first, waiting for buffer space or metadata. A permanent error is
@@ -430,6 +459,22 @@ impl Producer {
             waited_ms: millis(since.elapsed()),
             last: self.last_error(),
         }
+    }
+}
+
+impl RecordWriter for Producer {
+    fn write<'a>(
+        &'a self,
+        topic: &'a str,
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
+        headers: &'a [RecordHeader<'a>],
+    ) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>> {
+        Box::pin(async move {
+            let record = Record { key, value, headers, ..Record::to(topic) };
+            let outcome = async { self.send(record).await?.await }.await;
+            outcome.map(drop).map_err(|error| without_broker_message(&error).to_string())
+        })
     }
 }
 

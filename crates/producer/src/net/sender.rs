@@ -23,7 +23,13 @@ pub(super) async fn serve(shared: Arc<Shared>, mut dispatches: mpsc::UnboundedRe
                 // The channel send cannot fail, because the `answers` loop drains the channel before it ends.
                 Ok(handed_over) => {
                     let now = Instant::now();
-                    shared.metrics.record_request(now, &dispatch.sealed());
+                    let sealed = dispatch.sealed();
+                    shared.metrics.record_request(now, &sealed);
+                    if sealed.records_again > 0
+                        && !shared.read_core(|core| core.config().idempotence)
+                    {
+                        shared.failures.log_retry(shared.now_ms(), sealed.records_again);
+                    }
                     drop(sent.send((dispatch, handed_over, now)));
                 }
                 Err(error) => handle_response(&shared, dispatch, ProduceOutcome::NotSent(error)),

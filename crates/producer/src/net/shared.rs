@@ -2,6 +2,7 @@
 
 use super::clock::WallClock;
 use super::completion::{Completion, Delivery};
+use super::failures::Failures;
 use super::metrics::ProducerMetrics;
 use super::queue::{WaitQueue, Waiter};
 use super::sender;
@@ -29,6 +30,9 @@ use tracing::Span;
 use tracing::field::Empty;
 use tracing::level_filters::LevelFilter;
 
+/// While records are pending, a sender yields to the producer's tasks after this many ms.
+const BUSY_MS_MAX: u64 = 10;
+
 pub(super) type Token = Arc<Completion>;
 
 pub(super) struct Shared {
@@ -36,6 +40,9 @@ pub(super) struct Shared {
     pub client: Client,
     pub interceptors: Vec<Arc<dyn ProducerInterceptor>>,
     pub metrics: ProducerMetrics,
+    pub failures: Arc<Failures>,
+    /// Whether the next `send` should yield, because the application may be starving the producer's tasks.
+    pub should_yield: AtomicBool,
     runtime: Handle,
     threads: ThreadOwner,
     /// Whether the producer shares its client with other users. If so, it must not evict topics from the client's
@@ -56,6 +63,8 @@ struct State {
     core: core::Producer<Token>,
     /// Supplies the timestamp for records that were sent without one.
     clock: WallClock,
+    /// The wall-clock time at which a sender last found the producer idle or was asked to yield.
+    busy_since_ms: i64,
     /// The channel to each broker's send task. Dispatches are enqueued under the lock, which keeps them in order.
     senders: BTreeMap<BrokerId, mpsc::UnboundedSender<Dispatch>>,
     /// The time at which the timer task wakes next.
@@ -105,9 +114,12 @@ impl Shared {
         let shared = Arc::new(Self {
             interceptors: core.config().interceptors.clone(),
             metrics: ProducerMetrics::new(),
+            failures: Arc::new(Failures::new(core.config().client_id.clone())),
+            should_yield: AtomicBool::new(false),
             state: Mutex::new(State {
                 core,
                 clock: WallClock::new(),
+                busy_since_ms: 0,
                 senders: BTreeMap::new(),
                 timer_ms: 0,
                 queue: WaitQueue::default(),
@@ -143,7 +155,14 @@ impl Shared {
             self.poll_core(guard, Caller::Other);
             return Err(refused);
         }
-        let timestamp_ms = record.timestamp_ms.unwrap_or_else(|| state.clock.now_ms());
+        let wall_ms = state.clock.now_ms();
+        if state.core.used_bytes() == 0 {
+            state.busy_since_ms = wall_ms;
+        } else if wall_ms.abs_diff(state.busy_since_ms) >= BUSY_MS_MAX {
+            state.busy_since_ms = wall_ms;
+            self.should_yield.store(true, Ordering::Relaxed);
+        }
+        let timestamp_ms = record.timestamp_ms.unwrap_or(wall_ms);
         match state.core.push(record, timestamp_ms, opening) {
             Ok(Accepted { token, index, poll }) => {
                 if poll {
@@ -220,7 +239,8 @@ impl Shared {
     fn poll_core(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, caller: Caller) -> u64 {
         let mut actions = Vec::new();
         let state = &mut *guard;
-        let next_ms = state.core.poll(self.now_ms(), &mut actions);
+        let now_ms = self.now_ms();
+        let next_ms = state.core.poll(now_ms, &mut actions);
         let mut wakers = Vec::new();
         let mut told = Vec::new();
         let mut settled = false;
@@ -243,7 +263,7 @@ impl Shared {
                     }
                     // Store the outcome under the lock, so that any thread that sees the batch as complete also finds
                     // its outcome.
-                    wakers.extend(token.complete(records, outcome));
+                    wakers.extend(token.complete(records, outcome, &self.failures));
                     settled = true;
                 }
             }
@@ -266,7 +286,13 @@ impl Shared {
         // were already reported as failed, and those responses produce no `Settle` action that would wake it.
         settled |= state.core.transaction_failure().is_some();
         let has_unadded = state.core.has_partitions_to_add();
+        let is_over = state.core.is_over();
         drop(guard);
+        if is_over {
+            self.failures.log();
+        } else if settled || caller == Caller::Timer {
+            self.failures.log_if_due(now_ms);
+        }
         if has_unadded {
             self.partitions_pending.notify_one();
         }
@@ -355,7 +381,7 @@ impl Shared {
         is_final.then_some(ProduceError::TopicRefused(refusal))
     }
 
-    fn now_ms(&self) -> u64 {
+    pub fn now_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 }

@@ -13,11 +13,12 @@ use super::{Delivery, Producer};
 use crate::calls::Coordinator;
 use crate::core::{self, ProduceError, ProducerConfig, Record, TransactionalConfig};
 use headwater_client::core::admin::PartitionKey;
-use headwater_client::core::{AdminError, ConfigError, GroupMember};
+use headwater_client::core::{AdminError, CallError, ConfigError, GroupMember};
 use headwater_client::metrics::Metrics;
-use headwater_client::{Client, Security, TcpTransport, Transport};
+use headwater_client::{ApiKey, Client, Security, TcpTransport, Transport};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -204,6 +205,28 @@ impl TransactionalProducer {
 
     /// Waits until any dropped transaction is aborted, and closes the producer. If a program exits without this call,
     /// that transaction may stay open until it times out or another producer takes over the transactional id.
+    ///
+    /// If the future is dropped early, the abort goes on as long as the runtime lives.
+    ///
+    /// # Errors
+    /// A commit whose outcome the application has not received has failed, or the producer has already ended. If the
+    /// timeout expires, the error is [`ProduceError::CommitInDoubt`] during a commit, and otherwise
+    /// [`ProduceError::Abortable`].
+    pub async fn shutdown(mut self, timeout: Duration) -> Result<(), ProduceError> {
+        let started = tokio::time::Instant::now();
+        let waited_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+        let timed_out =
+            || AdminError::Call(CallError::TimedOut { api: ApiKey::EndTxn, waited_ms, last: None });
+        if self.open_commit.is_some() {
+            let settled = tokio::time::timeout(timeout, self.settle_commit()).await;
+            settled.map_err(|_| ProduceError::CommitInDoubt { cause: timed_out() })??;
+        }
+        let left = timeout.saturating_sub(started.elapsed());
+        tokio::time::timeout(left, self.close()).await.map_err(|_| abortable(timed_out()))?
+    }
+
+    /// Like [`TransactionalProducer::shutdown`], but has no timeout, and does not report that a cancelled commit has
+    /// failed. Prefer `shutdown`.
     ///
     /// # Errors
     /// The producer has already ended, its last commit is in doubt, or its coordinator is unavailable.
