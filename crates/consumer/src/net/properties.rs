@@ -1,5 +1,7 @@
 //! Parses consumer properties, which have the same names as in the Java client.
 
+mod librdkafka;
+
 use super::config::ConsumerConfig;
 use super::duration;
 use crate::core::{Assignor, GroupProtocol, GroupSettings, Isolation, OffsetReset, Settings};
