@@ -138,7 +138,6 @@ impl Broker {
         self.started.shared.upgrade().map(|shared| Arc::clone(&shared.node.view().image))
     }
 
-    #[cfg(test)]
     pub(crate) fn shared(&self) -> Option<Arc<crate::shared::Shared>> {
         self.started.shared.upgrade()
     }

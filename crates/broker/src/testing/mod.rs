@@ -4,7 +4,8 @@
 //! use headwater_broker::testing::{Api, DiskState, ErrorCode, TestBroker};
 //! use std::time::Duration;
 //!
-//! let mut broker = TestBroker::start();
+//! let mut broker = TestBroker::start_fast();
+//! broker.create_topic("orders", 3);
 //! println!("bootstrap.servers={}", broker.bootstrap());
 //! // ... use any Kafka client ...
 //!
@@ -24,10 +25,12 @@
 
 mod cluster;
 mod disk;
+mod fast;
 mod files;
 pub(crate) mod port;
 mod refusal;
 mod security;
+mod setup;
 mod wait;
 
 pub use cluster::TestCluster;
@@ -68,6 +71,7 @@ pub fn open_stores_with(open: OpenStore) {
 #[derive(Debug)]
 pub struct TestBroker {
     settings: Vec<(String, String)>,
+    share_groups_start_earliest: bool,
     bootstrap: String,
     listeners: String,
     pub(crate) faults: Arc<InjectedFaults>,
@@ -79,7 +83,8 @@ pub struct TestBroker {
 }
 
 impl TestBroker {
-    /// Starts a broker with Kafka's defaults.
+    /// Starts a broker with Kafka's defaults. Its groups take seconds to rebalance, which
+    /// [`TestBroker::start_fast`] avoids.
     ///
     /// # Panics
     /// It cannot be started.
@@ -112,6 +117,7 @@ impl TestBroker {
         settings: impl IntoIterator<Item = (&'s str, &'s str)>,
         controller: Option<String>,
     ) -> Self {
+        fast::warn_if_tokio_is_paused();
         let log_dir = must("make a temporary folder", tempfile::tempdir());
         let port = must("get a port", Port::take());
         let settings = settings.into_iter();
@@ -120,6 +126,7 @@ impl TestBroker {
         let listeners = std::iter::once(format!("PLAINTEXT://{bootstrap}")).chain(controller);
         Self {
             settings: settings.collect(),
+            share_groups_start_earliest: false,
             listeners: listeners.collect::<Vec<_>>().join(","),
             bootstrap,
             faults: Arc::default(),
@@ -267,13 +274,15 @@ impl TestBroker {
         for (name, value) in &self.settings {
             server = server.set(name, value);
         }
+        let mut server = server.build()?;
+        server.share_groups_start_earliest = self.share_groups_start_earliest;
         let faults = Arc::clone(&self.disk);
         let wrap = move |inner| Arc::new(FaultyDisk { inner, faults: Arc::clone(&faults) }) as _;
         Ok(BrokerOptions {
             faults: Arc::clone(&self.faults),
             open_cloud_store: OPEN_STORE.get().copied(),
             wrap_disk: Some(Arc::new(wrap)),
-            ..BrokerOptions::from(server.build()?)
+            ..BrokerOptions::from(server)
         })
     }
 

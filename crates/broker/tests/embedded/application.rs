@@ -4,7 +4,9 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
 
 use headwater_broker::testing::{Api, DiskState, ErrorCode, TestBroker};
-use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset, StartAt};
+use headwater_consumer::{
+    Consumer, ConsumerConfig, OffsetReset, ShareConfig, ShareConsumer, StartAt,
+};
 use headwater_exactly_once::exactly_once;
 use headwater_producer::{
     BlockingProducer, Producer, ProducerConfig, Record, TransactionalProducer,
@@ -14,7 +16,7 @@ use tokio::sync::Notify;
 
 #[tokio::test]
 async fn an_order_is_published_and_billed() {
-    let broker = TestBroker::start();
+    let broker = TestBroker::start_fast();
 
     let producer = Producer::new(ProducerConfig::new(broker.bootstrap())).unwrap();
     producer.send(Record::to("orders").value("an order")).await.unwrap().await.unwrap();
@@ -28,15 +30,29 @@ async fn an_order_is_published_and_billed() {
 
 #[test]
 fn a_program_without_a_runtime_has_the_same_broker() {
-    let broker = TestBroker::start_with([("num.partitions", "3")]);
+    let broker = TestBroker::start_fast_with([("num.partitions", "3")]);
     let producer = BlockingProducer::new(ProducerConfig::new(broker.bootstrap())).unwrap();
     let delivery = producer.send(Record::to("orders").value("an order")).unwrap();
     assert!(producer.wait(delivery).unwrap().partition < 3);
 }
 
 #[tokio::test]
+async fn a_queued_job_reaches_a_worker() {
+    let broker = TestBroker::start_fast();
+    broker.create_topic("images", 3);
+    broker.set_group_config("resizers", "share.delivery.count.limit", "4");
+    let producer = Producer::new(ProducerConfig::new(broker.bootstrap())).unwrap();
+    producer.send(Record::to("images").value("cat.png")).await.unwrap().await.unwrap();
+
+    let config = ShareConfig::new(broker.bootstrap(), "resizers").unwrap();
+    let mut worker = ShareConsumer::new(config).unwrap();
+    worker.subscribe(["images"]);
+    assert_eq!(worker.poll().await.unwrap()[0].value_as(), Ok("cat.png"));
+}
+
+#[tokio::test]
 async fn old_orders_are_gone_after_a_week() {
-    let broker = TestBroker::start();
+    let broker = TestBroker::start_fast();
     let producer = Producer::new(ProducerConfig::new(broker.bootstrap())).unwrap();
     producer.send(Record::to("orders").value("old")).await.unwrap().await.unwrap();
 
@@ -53,7 +69,7 @@ async fn old_orders_are_gone_after_a_week() {
 
 #[tokio::test]
 async fn orders_survive_whatever_happens_to_the_broker() {
-    let mut broker = TestBroker::start();
+    let mut broker = TestBroker::start_fast();
     let producer = Producer::new(ProducerConfig::new(broker.bootstrap())).unwrap();
     let send = async |order: &str| producer.send(Record::to("orders").value(order)).await.unwrap();
 
@@ -76,7 +92,7 @@ async fn orders_survive_whatever_happens_to_the_broker() {
 
 #[tokio::test]
 async fn each_order_is_billed_once_although_the_service_is_killed() {
-    let broker = TestBroker::start_with([("group.initial.rebalance.delay.ms", "0")]);
+    let broker = TestBroker::start_fast();
     let shop = Producer::new(ProducerConfig::new(broker.bootstrap())).unwrap();
     let order = async |order: &str| {
         shop.send(Record::to("orders").value(order)).await.unwrap().await.unwrap()

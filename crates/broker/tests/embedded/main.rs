@@ -4,5 +4,6 @@ mod application;
 mod cluster;
 mod ends;
 mod latencies;
+mod setup;
 mod slow_reader;
 mod testing;

@@ -180,6 +180,9 @@ typed_config! {
         group_share_initialize_retry_interval_ms: u64 = "group.share.initialize.retry.interval.ms";
         group_share_max_size: usize = "group.share.max.size";
         group_share_max_share_sessions: usize = "group.share.max.share.sessions";
+        /// Whether it defaults to `earliest`.
+        #[doc(hidden)]
+        share_groups_start_earliest: bool = "share.auto.offset.reset", |from, _| from.server.share_groups_start_earliest;
         group_share_delivery_count_limit: i16 = "group.share.delivery.count.limit";
         group_share_partition_max_record_locks: usize = "group.share.partition.max.record.locks";
         group_share_record_lock_duration_ms: i32 = "group.share.record.lock.duration.ms";

@@ -275,15 +275,18 @@ fn describe_group_config(
         synonyms.push(synonym(spec.name, Some(own.to_text()), ConfigSource::Group));
     }
     let inherited: Option<Value> = layers.value(&broker_name);
+    let default = match spec.name {
+        "share.auto.offset.reset" if layers.server.share_groups_start_earliest => Some("earliest"),
+        _ => spec.default_text(),
+    };
     if behind.is_empty() {
-        let default = spec.default_text().map(str::to_owned);
-        synonyms.push(synonym(spec.name, default, ConfigSource::Default));
+        synonyms.push(synonym(spec.name, default.map(str::to_owned), ConfigSource::Default));
     }
     synonyms.extend(behind);
     let value = own.or(inherited).map(|value| value.to_text());
     DescribedConfig {
         name: spec.name.to_owned(),
-        value: value.or_else(|| spec.default_text().map(str::to_owned)),
+        value: value.or_else(|| default.map(str::to_owned)),
         source: synonyms.first().map_or(ConfigSource::Default, |first| first.source),
         read_only: false,
         sensitive: false,

@@ -198,6 +198,7 @@ impl MergedSettings {
             first_users: BTreeMap::new(),
             added_users: Vec::new(),
             first_credentials: Vec::new(),
+            share_groups_start_earliest: false,
             node_id: node_id.unwrap_or(DEFAULT_NODE_ID),
             roles,
             listeners: net.listeners,

@@ -71,6 +71,9 @@ pub struct ServerConfig {
     /// The SCRAM credentials of all initial users. The shell derives them, because salts are random.
     #[doc(hidden)]
     pub first_credentials: Vec<crate::extension::ScramChange>,
+    /// Whether `share.auto.offset.reset` defaults to `earliest`. Kafka has no such setting, and only test brokers use it.
+    #[doc(hidden)]
+    pub share_groups_start_earliest: bool,
     /// `node.id`, or its older name `broker.id`.
     pub node_id: BrokerId,
     /// `process.roles`. Defaults to both broker and controller.
@@ -396,6 +399,7 @@ impl Default for ServerConfig {
             first_users: BTreeMap::new(),
             added_users: Vec::new(),
             first_credentials: Vec::new(),
+            share_groups_start_earliest: false,
             node_id: BrokerId(1),
             roles: BTreeSet::from([Role::Broker, Role::Controller]),
             listeners: vec![listener.clone()],

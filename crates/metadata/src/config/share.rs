@@ -56,7 +56,10 @@ impl ShareGroupConfig {
                 .unwrap_or(broker.group_share_heartbeat_interval_ms),
             assignment_interval_ms: number(own, "share.assignment.interval.ms")
                 .unwrap_or(broker.group_share_assignment_interval_ms),
-            start: start(text("share.auto.offset.reset")),
+            start: match text("share.auto.offset.reset") {
+                "" if broker.share_groups_start_earliest => ShareStart::Earliest,
+                reset => start(reset),
+            },
             is_read_committed: is("share.isolation.level", "read_committed"),
             delivery_count_limit: number(own, "share.delivery.count.limit")
                 .unwrap_or(broker.group_share_delivery_count_limit),

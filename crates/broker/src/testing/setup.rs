@@ -1,0 +1,84 @@
+//! Creates the topics and group configs that a test needs.
+//!
+//! The commands go straight to the controller. So they need no credentials, and use up no injected fault.
+
+use super::wait::wait_for;
+use super::{TestBroker, must};
+use crate::Broker;
+use headwater_metadata::command::{
+    Command, CommandReply, ConfigChange, ConfigOp, CreateTopics, IncrementalAlterConfigs, NewTopic,
+    ResourceChanges,
+};
+use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
+use headwater_metadata::internal::{OpenCommand, OpenReply};
+use std::error::Error;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+const NOT_RUNNING: &str = "it is not running";
+
+impl TestBroker {
+    /// Creates a topic with the default replication factor.
+    ///
+    /// # Panics
+    /// The topic exists, an argument is invalid, or the broker is stopped.
+    #[track_caller]
+    pub fn create_topic(&self, name: &str, partitions: i32) {
+        self.create_topic_with(name, partitions, []);
+    }
+
+    /// Creates a topic with its own configs, such as `[("cleanup.policy", "compact")]`.
+    ///
+    /// # Panics
+    /// As [`TestBroker::create_topic`].
+    #[track_caller]
+    pub fn create_topic_with<'s>(
+        &self,
+        name: &str,
+        partitions: i32,
+        configs: impl IntoIterator<Item = (&'s str, &'s str)>,
+    ) {
+        let config = |(name, value): (&str, &str)| (name.to_owned(), Some(value.to_owned()));
+        let configs = configs.into_iter().map(config).collect();
+        let topic = NewTopic { name: name.to_owned(), partitions, configs, ..NewTopic::default() };
+        let create = CreateTopics { topics: vec![topic], validate_only: false };
+        must(&format!("create topic {name}"), self.submit(Command::CreateTopics(create)));
+    }
+
+    /// Sets one config of a group, such as `share.delivery.count.limit`. The group need not exist yet.
+    ///
+    /// # Panics
+    /// The name or the value is invalid, or the broker is stopped.
+    #[track_caller]
+    pub fn set_group_config(&self, group: &str, name: &str, value: &str) {
+        let resource = ConfigResource { kind: ConfigResourceKind::Group, name: group.into() };
+        let change = ConfigChange {
+            name: name.to_owned(),
+            op: ConfigOp::Set,
+            value: Some(value.to_owned()),
+        };
+        let resources = vec![ResourceChanges { resource, changes: vec![change] }];
+        let alter = IncrementalAlterConfigs { resources, validate_only: false };
+        let outcome = self.submit(Command::IncrementalAlterConfigs(alter));
+        must(&format!("configure group {group}"), outcome);
+    }
+
+    /// Runs a command, and waits until this broker has applied it.
+    fn submit(&self, command: Command) -> Result<(), Box<dyn Error>> {
+        let shared = self.running.as_ref().and_then(Broker::shared).ok_or(NOT_RUNNING)?;
+        let controller = shared.controller.get().ok_or(NOT_RUNNING)?;
+        let (sender, receiver) = oneshot::channel();
+        let own = Arc::clone(&shared);
+        let reply = move |outcome| own.applier.then(move || drop(sender.send(outcome)));
+        controller.submit_open_to_leader(OpenCommand::Plain(command), Box::new(reply));
+        match wait_for(receiver)?? {
+            OpenReply::Plain(CommandReply::TopicsCreated(results)) => {
+                Ok(results.into_iter().try_for_each(|result| result.map(drop))?)
+            }
+            OpenReply::Plain(CommandReply::ConfigsAltered(results)) => {
+                Ok(results.into_iter().try_for_each(|(_, result)| result)?)
+            }
+            other => Err(format!("unexpected reply {other:?}").into()),
+        }
+    }
+}
