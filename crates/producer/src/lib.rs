@@ -35,7 +35,7 @@
 //! The core runs immediately on the thread that causes an event: a `send` fills a batch, a response frees an in-flight
 //! slot, or a linger timer fires. Each request goes to its broker's task. That task compresses the batches and writes
 //! their sequence numbers and checksums, in order and outside the lock. It passes the bytes to the socket without
-//! copying.
+//! copying. If `send` itself causes a small request to an idle broker, it does that work and saves the task switch.
 
 pub mod calls;
 mod compat;

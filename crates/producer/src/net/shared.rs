@@ -5,7 +5,7 @@ use super::completion::{Completion, Delivery};
 use super::failures::Failures;
 use super::metrics::ProducerMetrics;
 use super::queue::{WaitQueue, Waiter};
-use super::sender;
+use super::sender::Sender;
 use crate::calls;
 use crate::core::{
     self, Accepted, Action, Dispatch, Opening, ProduceError, ProduceOutcome, ProducerInterceptor,
@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::Empty;
@@ -32,6 +32,13 @@ use tracing::level_filters::LevelFilter;
 
 /// While records are pending, a sender yields to the producer's tasks after this many ms.
 const BUSY_MS_MAX: u64 = 10;
+
+/// With at most this many bytes pending, the caller of `send` compresses and writes a request itself.
+const INLINE_SEND_BYTES_MAX: usize = 16 << 10;
+
+/// Once the timer task is notified, it also wakes after this many ms. Later deadlines then need no notification, such
+/// as the one for freeing idle buffers, which follows each response.
+const TICK_MS: u64 = 1_000;
 
 pub(super) type Token = Arc<Completion>;
 
@@ -65,8 +72,8 @@ struct State {
     clock: WallClock,
     /// The wall-clock time at which a sender last found the producer idle or was asked to yield.
     busy_since_ms: i64,
-    /// The channel to each broker's send task. Dispatches are enqueued under the lock, which keeps them in order.
-    senders: BTreeMap<BrokerId, mpsc::UnboundedSender<Dispatch>>,
+    /// Each broker's sender. Dispatches are enqueued under the lock, which keeps them in order.
+    senders: BTreeMap<BrokerId, Arc<Sender>>,
     /// The time at which the timer task wakes next.
     timer_ms: u64,
     queue: WaitQueue,
@@ -95,9 +102,13 @@ pub(super) enum UnderlyingClient {
 /// Identifies which task is calling `poll_core`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Caller {
-    /// The timer task. After the call, it sleeps until the core's next deadline.
-    Timer,
-    /// Any other caller. It wakes the timer task if the deadline has moved earlier.
+    /// The timer task. After the call, it sleeps until the core's next deadline or its next tick. The other
+    /// callers wake it if the deadline has moved earlier.
+    Timer {
+        tick_ms: u64,
+    },
+    /// A task that has just added a record.
+    Send,
     Other,
 }
 
@@ -166,7 +177,7 @@ impl Shared {
         match state.core.push(record, timestamp_ms, opening) {
             Ok(Accepted { token, index, poll }) => {
                 if poll {
-                    self.poll_core(guard, Caller::Other);
+                    self.poll_core(guard, Caller::Send);
                 } else {
                     drop(guard);
                 }
@@ -244,10 +255,18 @@ impl Shared {
         let mut wakers = Vec::new();
         let mut told = Vec::new();
         let mut settled = false;
+        let mut senders = Vec::new();
         let mut hints = Vec::new();
         for action in actions {
             match action {
-                Action::Send(dispatch) => self.dispatch(&mut state.senders, dispatch),
+                Action::Send(dispatch) => {
+                    let sender = state
+                        .senders
+                        .entry(dispatch.broker())
+                        .or_insert_with(|| self.start_sender());
+                    sender.enqueue(dispatch);
+                    senders.push(Arc::clone(sender));
+                }
                 Action::Refresh(topics) => {
                     self.runtime.spawn(refresh(Arc::clone(self), topics));
                 }
@@ -271,8 +290,11 @@ impl Shared {
         // Also wake the timer task once the producer has finished, because its exit ends all other tasks and
         // connections.
         let sleeps_too_long = next_ms < state.timer_ms || state.core.is_over();
-        let wake = caller == Caller::Other && sleeps_too_long;
-        if wake || caller == Caller::Timer {
+        let is_timer = matches!(caller, Caller::Timer { .. });
+        let wake = !is_timer && sleeps_too_long;
+        if let Caller::Timer { tick_ms } = caller {
+            state.timer_ms = next_ms.min(tick_ms);
+        } else if wake {
             state.timer_ms = next_ms;
         }
         let notification = state.next_notification;
@@ -287,10 +309,19 @@ impl Shared {
         settled |= state.core.transaction_failure().is_some();
         let has_unadded = state.core.has_partitions_to_add();
         let is_over = state.core.is_over();
+        let sends_inline =
+            caller == Caller::Send && state.core.used_bytes() <= INLINE_SEND_BYTES_MAX;
         drop(guard);
+        for sender in senders {
+            if sends_inline && self.is_within_runtime() {
+                sender.send_now(self);
+            } else {
+                sender.wake();
+            }
+        }
         if is_over {
             self.failures.log();
-        } else if settled || caller == Caller::Timer {
+        } else if settled || is_timer {
             self.failures.log_if_due(now_ms);
         }
         if has_unadded {
@@ -337,8 +368,7 @@ impl Shared {
     pub fn run_callback(&self, call: impl FnOnce()) {
         // Check that this thread belongs to the producer's own runtime. The producer may also be called from another
         // runtime, where `block_in_place` could panic.
-        let is_within = || Handle::try_current().is_ok_and(|now| now.id() == self.runtime.id());
-        if self.threads == ThreadOwner::Producer && is_within() {
+        if self.threads == ThreadOwner::Producer && self.is_within_runtime() {
             tokio::task::block_in_place(call);
         } else {
             call();
@@ -353,19 +383,14 @@ impl Shared {
         self.with(|core, now_ms| core.update_metadata(now_ms, &cluster));
     }
 
-    fn dispatch(
-        self: &Arc<Self>,
-        senders: &mut BTreeMap<BrokerId, mpsc::UnboundedSender<Dispatch>>,
-        dispatch: Dispatch,
-    ) {
-        let broker = dispatch.broker();
-        let broker_sender = senders.entry(broker).or_insert_with(|| {
-            let (sender, dispatches) = mpsc::unbounded_channel();
-            self.runtime.spawn(sender::serve(Arc::clone(self), dispatches));
-            sender
-        });
-        // The send only fails when the runtime shuts down, which ends the whole producer.
-        let _ = broker_sender.send(dispatch);
+    fn start_sender(self: &Arc<Self>) -> Arc<Sender> {
+        let sender = Arc::<Sender>::default();
+        self.runtime.spawn(Arc::clone(&sender).serve(Arc::clone(self)));
+        sender
+    }
+
+    fn is_within_runtime(&self) -> bool {
+        Handle::try_current().is_ok_and(|current| current.id() == self.runtime.id())
     }
 
     /// Converts a topic's metadata error code into an error, if the code is fatal.
@@ -389,17 +414,25 @@ impl Shared {
 /// The timer task. It polls the core at each deadline until the producer has finished.
 async fn run_timer(close_guard: CloseGuard) {
     let shared = &close_guard.0;
+    // Cap a distant deadline, which never expires anyway, so that it cannot overflow.
+    let at = |ms: u64| shared.started + Duration::from_millis(ms.min(u64::from(u32::MAX) * 1_000));
+    let mut tick_ms = u64::MAX;
+    let mut tick = pin!(tokio::time::sleep_until(at(tick_ms)));
     loop {
-        let next_ms = shared.poll_core(shared.state.lock(), Caller::Timer);
+        let next_ms = shared.poll_core(shared.state.lock(), Caller::Timer { tick_ms });
         if shared.read_core(core::Producer::is_over) {
             return;
         }
-        // Cap a distant deadline, which never expires anyway, so that it cannot overflow.
-        let wait = Duration::from_millis(next_ms.min(u64::from(u32::MAX) * 1_000));
         tokio::select! {
             biased;
-            () = tokio::time::sleep_until(shared.started + wait) => {}
-            () = shared.timer_changed.notified() => {}
+            () = tokio::time::sleep_until(at(next_ms)), if next_ms < tick_ms => {}
+            () = &mut tick, if tick_ms < u64::MAX => tick_ms = u64::MAX,
+            () = shared.timer_changed.notified() => {
+                if tick_ms == u64::MAX {
+                    tick_ms = shared.now_ms().saturating_add(TICK_MS);
+                    tick.as_mut().reset(at(tick_ms));
+                }
+            }
         }
     }
 }
@@ -411,7 +444,8 @@ impl Drop for CloseGuard {
     fn drop(&mut self) {
         let shared = &self.0;
         shared.with(|core, _| core.abandon());
-        shared.state.lock().senders.clear();
+        let senders = std::mem::take(&mut shared.state.lock().senders);
+        senders.values().for_each(|sender| sender.close());
         shared.progress.notify_waiters();
     }
 }
