@@ -39,8 +39,8 @@ pub use bytes::Bytes;
 pub use core::share::{Acknowledgement, ShareRecord};
 pub use core::{
     Assignor, Batch, CommittedOffset, ConsumerError, ConsumerInterceptor, GroupProtocol,
-    GroupSettings, Isolation, OffsetReset, Record, RecordHeader, Settings, StartAt, TopicPartition,
-    Unreadable,
+    GroupSettings, Isolation, OffsetReset, Rebalance, Record, RecordHeader, Settings, StartAt,
+    TopicPartition, Unreadable,
 };
 /// The client crate, which provides admin calls, connections, and the types used in this crate's errors and settings.
 pub use headwater_client as client;
@@ -97,3 +97,7 @@ struct FromRdkafka;
 #[cfg(all(doctest, feature = "net"))]
 #[doc = include_str!("../manual/job-queues.md")]
 struct JobQueues;
+
+#[cfg(all(doctest, feature = "net"))]
+#[doc = include_str!("../manual/consumers.md")]
+struct Consumers;

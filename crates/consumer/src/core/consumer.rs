@@ -13,6 +13,7 @@ use super::fetcher::{Fetcher, MetadataChanges, is_transient};
 use super::group::{
     ClassicMember, ConsumerMember, GroupCall, Member, Step, Topics, coordinator_error,
 };
+use super::incidents::Incident;
 use super::limits::CLOSE_MS;
 use super::metadata_refresher::MetadataRefresher;
 use super::missing_topics::MissingTopics;
@@ -26,7 +27,10 @@ use headwater_client::core::{Backoff, Cluster, Disposition, LeaderHint, Metadata
 use headwater_types::{SplitMix64, Uuid};
 use std::collections::{BTreeSet, VecDeque};
 
+mod acks;
 mod application;
+#[cfg(feature = "net")]
+mod shell;
 
 /// How the consumer gets its partitions.
 #[derive(Debug)]
@@ -98,6 +102,13 @@ pub struct Consumer {
     ownership: Ownership,
     /// Commits before this barrier must complete before revoked partitions are released.
     revocation_barrier: CommitBarrier,
+    /// When the current revocation stops waiting for unfinished records.
+    revocation_deadline_ms: u64,
+    draining: Option<acks::Draining>,
+    /// Whether the application has ever taken an ack.
+    uses_acks: bool,
+    /// Whether the application has called `commit` since its last rebalance callback began.
+    has_callback_committed: bool,
     /// The number of rebalances that have changed this consumer's assignment.
     rebalances: u64,
     positions: Positions,
@@ -113,6 +124,8 @@ pub struct Consumer {
     /// When the application last stopped polling; `None` while it is waiting for records.
     last_poll_ms: Option<u64>,
     closing: Closing,
+    /// When a closing consumer finishes, even with requests in flight.
+    close_deadline_ms: u64,
 }
 
 impl Consumer {
@@ -130,6 +143,10 @@ impl Consumer {
             coordinator_error: None,
             ownership: Ownership::default(),
             revocation_barrier: CommitBarrier::default(),
+            revocation_deadline_ms: 0,
+            draining: None,
+            uses_acks: false,
+            has_callback_committed: false,
             rebalances: 0,
             positions,
             fetcher: Fetcher::new(settings.clone()),
@@ -142,6 +159,7 @@ impl Consumer {
             delivered: Vec::new(),
             last_poll_ms: Some(now_ms),
             closing: Closing::No,
+            close_deadline_ms: u64::MAX,
             settings,
         }
     }
@@ -209,6 +227,7 @@ impl Consumer {
             self.positions.resume_ms(now_ms),
             self.fetcher.resume_ms(now_ms),
             self.poll_deadline_ms(),
+            self.is_draining().then_some(self.revocation_deadline_ms),
         ];
         let until_ms = more.into_iter().flatten().fold(until_ms, u64::min);
         Action::Wait { until_ms: until_ms.max(now_ms + 1) }
@@ -290,12 +309,6 @@ impl Consumer {
         self.missing.take_unknown()
     }
 
-    /// Topics whose positions were reset since the last call, because the topics were recreated.
-    #[cfg(feature = "net")]
-    pub(crate) fn take_recreated_topics(&mut self) -> BTreeSet<String> {
-        std::mem::take(&mut self.fetcher.recreated)
-    }
-
     /// Whether records, errors or rebalance events may be waiting for the application.
     pub fn has_something(&self) -> bool {
         self.ownership.has_events() || self.fetcher.has_records_or_errors()
@@ -337,8 +350,14 @@ impl Consumer {
         if let Some(call) = self.calls.pop_front() {
             return Action::Call(call);
         }
-        if self.closing == Closing::Leaving && self.leave_in_flight.is_some() {
-            return Action::Wait { until_ms: u64::MAX };
+        if self.closing == Closing::Leaving
+            && self.leave_in_flight.is_some()
+            && now_ms < self.close_deadline_ms
+        {
+            return Action::Wait { until_ms: self.close_deadline_ms };
+        }
+        if self.closing == Closing::Leaving && !self.commits.is_idle() {
+            self.fetcher.incidents.add(Incident::CommitFailed, 1, "it timed out at shutdown");
         }
         self.closing = Closing::Finished;
         Action::Finished
@@ -350,7 +369,11 @@ impl Consumer {
         if self.leaving.is_some() {
             return u64::MAX;
         }
-        if self.ownership.can_apply_target() && self.commits.is_complete(self.revocation_barrier) {
+        self.poll_draining(now_ms);
+        if !self.is_draining()
+            && self.ownership.can_apply_target()
+            && self.commits.is_complete(self.revocation_barrier)
+        {
             self.apply_assignment(now_ms);
         }
         // Do not let a fenced member rejoin while one of its commits is in flight. It rejoins with the same member id,
@@ -367,6 +390,9 @@ impl Consumer {
                 }
                 Step::Reconcile(target) => {
                     if let Some(leaving) = self.ownership.set_target(target) {
+                        // The group waits for `max.poll.interval.ms`. The other half is left for the commit.
+                        self.revocation_deadline_ms =
+                            now_ms.saturating_add(self.settings.poll_interval_max_ms / 2);
                         for partition in leaving {
                             if let Some(assigned) = self.positions.get_mut(&partition) {
                                 assigned.pending_revocation = true;
@@ -378,10 +404,8 @@ impl Consumer {
                 }
                 Step::PartitionsLost => {
                     self.commits.fail_lost();
-                    for partition in self.ownership.lose_all() {
-                        self.positions.remove(&partition);
-                    }
                     member.set_owned(now_ms, &BTreeSet::new());
+                    self.lose_partitions();
                 }
                 Step::Refresh(wanted) => self.refresher.request_for_member(wanted),
                 Step::Unsupported => self.join_classic(),
@@ -402,6 +426,9 @@ impl Consumer {
         let (gone, come) = self.ownership.apply_target();
         self.rebalances += u64::from(!gone.is_empty() || !come.is_empty());
         self.commits.remove_revoked(&gone);
+        if self.closing == Closing::No {
+            self.report_unfinished(|partition| gone.contains(partition));
+        }
         for partition in gone {
             self.positions.remove(&partition);
         }
@@ -421,11 +448,26 @@ impl Consumer {
             self.auto_commit_ms = now_ms.saturating_add(every_ms);
             let offsets = self.uncommitted_offsets(|_| true);
             if !offsets.is_empty() {
-                let _ = self.commits.push(offsets);
+                self.push_commit(offsets);
             }
         }
         let auto_ms = if self.settings.group.is_some() { self.auto_commit_ms } else { u64::MAX };
         self.poll_commits_now(now_ms).min(auto_ms)
+    }
+
+    /// Queues a commit whose result nobody waits for.
+    fn push_commit(&mut self, offsets: Offsets) {
+        if let Err(error) = self.commits.push(offsets) {
+            self.fetcher.incidents.add(Incident::CommitFailed, 1, error);
+        }
+    }
+
+    /// Lets revoked partitions go once the pending commits have completed. If `commits` is set, it adds one for them.
+    fn commit_revoked(&mut self, partitions: &[TopicPartition], commits: bool) {
+        if commits {
+            self.push_commit(self.uncommitted_offsets(|partition| partitions.contains(partition)));
+        }
+        self.revocation_barrier = self.commits.barrier();
     }
 
     fn poll_commits_now(&mut self, now_ms: u64) -> u64 {
@@ -467,13 +509,23 @@ impl Consumer {
         if self.poll_deadline_ms().is_none_or(|silent_ms| silent_ms > now_ms) {
             return;
         }
+        let limit_ms = self.settings.poll_interval_max_ms;
+        let detail =
+            format_args!("the limit is {limit_ms} ms; raise it, or lower max.poll.records");
+        self.fetcher.incidents.add(Incident::PollTimeout, 1, detail);
         self.leave_until_next_poll();
     }
 
     /// Leaves the group and drops the assignment until the application polls again.
     fn leave_until_next_poll(&mut self) {
         self.begin_leave();
+        self.lose_partitions();
+    }
+
+    fn lose_partitions(&mut self) {
+        self.draining = None;
         for partition in self.ownership.lose_all() {
+            self.fetcher.incidents.add(Incident::PartitionLost, 1, &partition);
             self.positions.remove(&partition);
         }
     }
@@ -490,6 +542,7 @@ impl Consumer {
     fn leave(&mut self) {
         self.begin_leave();
         self.ownership = Ownership::default();
+        self.draining = None;
         self.delivered.clear();
         self.positions.clear();
     }

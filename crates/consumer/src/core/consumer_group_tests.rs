@@ -246,6 +246,25 @@ fn a_commit_after_the_partitions_were_lost_is_refused() {
 }
 
 #[test]
+fn a_revocation_waits_for_an_ack_for_half_of_the_poll_interval() {
+    let mut harness = member_with(&[0]);
+    harness.core.seek(&at(0), StartAt::Offset(0)).unwrap();
+    harness.core.hold(&at(0), 0).unwrap();
+    harness.core.begin_poll();
+    harness.now_ms += 5_000;
+    harness.respond_to_heartbeat(accepted(1, Some(&[])));
+    assert!(matches!(harness.core.take_next(), Next::Rebalance(Rebalance::Revoked(_))));
+    harness.core.confirm_after_acks();
+    for (step_ms, partitions) in [(9_999, 1), (1, 0)] {
+        harness.now_ms += step_ms;
+        harness.pump();
+        assert_eq!(harness.core.assignment().len(), partitions);
+    }
+    let incident = harness.core.fetcher.incidents.pop().unwrap().0;
+    assert_eq!(incident, crate::core::incidents::Incident::Unfinished);
+}
+
+#[test]
 fn an_ack_from_an_earlier_membership_does_not_rewind_offsets() {
     let mut harness = member_with(&[0]);
     assert_eq!(harness.core.hold(&at(0), 3), None, "nobody knows yet where the group is");

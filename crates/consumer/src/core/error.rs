@@ -149,6 +149,33 @@ pub enum ConsumerError {
         /// The broker versions that support the feature.
         needs: &'static str,
     },
+    /// A shutdown reached its time limit. The records that it could not commit are delivered again.
+    #[error("the shutdown timed out {}", waiting_for(*.unfinished))]
+    #[non_exhaustive]
+    ShutdownTimedOut {
+        /// The number of records that were still being processed. It is 0 if a broker or the rebalance hook was late.
+        unfinished: usize,
+    },
+    /// The worker loop stopped at a record that it could neither process nor send to a dead letter topic. No commit has
+    /// passed the record.
+    #[error("{partition}: the record at offset {offset} cannot be processed: {reason}")]
+    #[non_exhaustive]
+    HandlerFailed {
+        /// The record's partition.
+        partition: TopicPartition,
+        /// The record's offset.
+        offset: i64,
+        /// Why the last attempt failed.
+        reason: String,
+    },
+}
+
+fn waiting_for(unfinished: usize) -> String {
+    match unfinished {
+        0 => "while it waited for a broker or a rebalance hook".to_owned(),
+        1 => "with 1 unfinished record".to_owned(),
+        _ => format!("with {unfinished} unfinished records"),
+    }
 }
 
 fn start_of_log(offset: i64) -> String {
@@ -182,6 +209,8 @@ impl ConsumerError {
             | Self::TopicRecreated { .. }
             | Self::Damaged { .. }
             | Self::Unsupported { .. }
+            | Self::ShutdownTimedOut { .. }
+            | Self::HandlerFailed { .. }
             | Self::NoGroup
             | Self::NothingToRead
             | Self::NotAssigned { .. }
@@ -236,8 +265,14 @@ impl ConsumerError {
             ),
             Self::TooManyCommits { .. } => Some("wait for commits before you ask for more"),
             Self::Abandoned { .. } => Some(
-                "keep polling to get the record again; call Ack::done for one that cannot be worked on",
+                "keep polling to get the record again; call Ack::done to skip a record, or use Consumer::work for retries and a dead letter topic",
             ),
+            Self::ShutdownTimedOut { .. } => {
+                Some("expect some records again; raise the timeout if handlers need longer")
+            }
+            Self::HandlerFailed { .. } => {
+                Some("fix the cause and restart, or set WorkOptions::dead_letter_topic")
+            }
             Self::NoGroup => Some("set group.id"),
             Self::NothingToRead => {
                 Some("call `subscribe` or `assign` with something to read first")

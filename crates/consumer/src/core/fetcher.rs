@@ -5,6 +5,7 @@
 
 use super::error::ConsumerError;
 use super::fetched::Fetched;
+use super::incidents::{Incident, Incidents};
 use super::limits::{ERRORS_MAX, FETCH_BYTES_MIN, REPLICA_MS};
 use super::partition::TopicPartition;
 use super::positions::{FetchState, Position, Positions};
@@ -49,9 +50,9 @@ pub(super) struct Fetcher {
     /// Records that wait for the application, with the broker they came from, oldest first.
     buffered: VecDeque<(BrokerId, Box<Fetched>)>,
     errors: VecDeque<ConsumerError>,
-    /// The names of topics that were found to be deleted and recreated. They stay here until the shell takes them to
-    /// write a log message.
-    pub(super) recreated: BTreeSet<String>,
+    pub(super) incidents: Incidents,
+    /// Whether the application wants an event at each partition's end.
+    pub(super) tracks_ends: bool,
 }
 
 impl Fetcher {
@@ -61,7 +62,8 @@ impl Fetcher {
             brokers: BTreeMap::new(),
             buffered: VecDeque::new(),
             errors: VecDeque::new(),
-            recreated: BTreeSet::new(),
+            incidents: Incidents::default(),
+            tracks_ends: false,
         }
     }
 
@@ -201,6 +203,15 @@ impl Fetcher {
                 }
             }
         }
+        // An incremental response omits an unchanged partition, even if it was revoked and assigned again meanwhile.
+        // Only a full fetch then gives its end.
+        let lacks_end = |at| {
+            positions.get(at).is_some_and(|assigned| assigned.end.is_none())
+                && !answers.iter().any(|(answered, ..)| answered == at)
+        };
+        if self.tracks_ends && source.session.partitions().keys().any(lacks_end) {
+            source.session.handle_error(None);
+        }
         for (at, params, data) in answers {
             changes.hints.extend(hint(&at, &data, &response.node_endpoints));
             self.handle_partition_data(
@@ -286,6 +297,20 @@ impl Fetcher {
         resting.map(|source| source.resume_ms).filter(|&at| at > now_ms).min()
     }
 
+    /// Applies `auto.offset.reset`, and reports either the incident or the error.
+    fn reset(
+        &mut self,
+        positions: &mut Positions,
+        at: &TopicPartition,
+        incident: Incident,
+        error: ConsumerError,
+    ) {
+        match positions.reset(at, error.clone()) {
+            Some(error) => self.report_error(error),
+            None => self.incidents.add(incident, 1, error),
+        }
+    }
+
     fn can_fetch(&self, broker: BrokerId, now_ms: u64) -> bool {
         let source = self.brokers.get(&broker);
         source.is_none_or(|source| !source.in_flight && source.resume_ms <= now_ms)
@@ -367,10 +392,7 @@ impl Fetcher {
             positions.forget_topic(at);
             let error =
                 ConsumerError::TopicRecreated { partition: at.clone(), offset: params.offset };
-            match positions.reset(at, error) {
-                Some(error) => self.report_error(error),
-                None => _ = self.recreated.insert(at.topic.to_string()),
-            }
+            self.reset(positions, at, Incident::TopicRecreated, error);
             return;
         }
         if code != Some(ErrorCode::None) {
@@ -393,9 +415,7 @@ impl Fetcher {
                 let partition = at.clone();
                 let offset = params.offset;
                 let error = ConsumerError::OffsetOutOfRange { partition, offset, log_start };
-                if let Some(error) = positions.reset(at, error) {
-                    self.report_error(error);
-                }
+                self.reset(positions, at, Incident::OffsetReset, error);
                 return;
             }
             assigned.resume_ms = retry_ms;
@@ -436,11 +456,15 @@ impl Fetcher {
             let end = data.diverging_epoch.end_offset;
             let partition = at.clone();
             let error = ConsumerError::Truncated { partition, offset: params.offset, end };
-            match positions.reset(at, error) {
-                Some(error) => self.report_error(error),
-                // Resume at the point of divergence, because the log up to there matches the records that were read.
-                None => positions.reposition(at, StartAt::Offset(end)),
+            if let Some(error) = positions.reset(at, error.clone()) {
+                return self.report_error(error);
             }
+            // After compaction a replica may not know the last record's epoch, although it has lost nothing.
+            if end < params.offset {
+                self.incidents.add(Incident::Truncation, 1, error);
+            }
+            // Resume at the point of divergence, because the log up to there matches the records that were read.
+            positions.reposition(at, StartAt::Offset(end));
             return;
         }
         if data.preferred_read_replica >= 0 {

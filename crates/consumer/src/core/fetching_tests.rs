@@ -164,6 +164,8 @@ fn held_records_are_not_committed_when_the_log_is_truncated() {
     respond(&mut harness, 1, log_ends_at(5));
     assert_eq!(harness.core.assignment()[&at(0)], Some(5));
     assert_eq!(committable(&harness), 3);
+    let incident = harness.core.fetcher.incidents.pop().unwrap().0;
+    assert_eq!(incident, crate::core::incidents::Incident::Truncation);
     harness.core.release(&at(0), held, 3);
     assert_eq!(committable(&harness), 5);
 }
@@ -301,6 +303,27 @@ fn an_abandoned_record_is_reported_and_delivered_again() {
     assert_eq!(committed(&mut harness), Some(14), "the first one is still worked on");
     harness.core.release(&at(0), since, 14);
     assert_eq!(committed(&mut harness), Some(LOG_END));
+}
+
+#[test]
+fn a_record_that_keeps_failing_is_fetched_after_a_growing_delay() {
+    let mut harness = Harness::new(settings());
+    harness.core.assign([(at(0), StartAt::Offset(0))]);
+    for delay_ms in [0, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000] {
+        next_fetch(&mut harness).unwrap();
+        respond(&mut harness, 1, records(0, batch_at(0)));
+        harness.delivered.insert(0, 0);
+        harness.take(2);
+        // A later record fails first, which must not reset the count.
+        for (offset, generation) in [1, 0].map(|it| (it, harness.core.hold(&at(0), it).unwrap())) {
+            assert!(harness.core.abandon(&at(0), generation, offset));
+            harness.core.back_off(harness.now_ms, &at(0), offset);
+        }
+        assert!(matches!(harness.core.take_next(), Next::Error(_)));
+        let resume_ms = harness.core.positions.resume_ms(harness.now_ms);
+        harness.now_ms += delay_ms;
+        assert_eq!(resume_ms, (delay_ms > 0).then_some(harness.now_ms));
+    }
 }
 
 /// A consumer positioned after the first batch, with a fetch in flight to follower 2.

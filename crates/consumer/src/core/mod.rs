@@ -12,6 +12,8 @@ mod error;
 mod fetched;
 mod fetcher;
 mod group;
+mod in_progress;
+pub(crate) mod incidents;
 mod interceptor;
 pub mod limits;
 pub mod membership;
@@ -22,6 +24,9 @@ mod ownership;
 mod partition;
 mod positions;
 mod record;
+mod retry_delay;
+#[cfg(feature = "net")]
+pub(crate) mod schedule;
 pub(crate) mod session;
 mod settings;
 pub(crate) mod share;
@@ -40,6 +45,7 @@ pub use offsets::{CommitOffsets, CommittedOffset, FetchOffsets, Identity};
 pub use ownership::Rebalance;
 pub use partition::TopicPartition;
 pub use record::{Batch, Record, RecordHeader};
+pub(crate) use retry_delay::RetryDelay;
 pub use settings::{GroupProtocol, GroupSettings, Isolation, OffsetReset, Settings, StartAt};
 pub use unreadable::Unreadable;
 

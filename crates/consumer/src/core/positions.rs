@@ -5,13 +5,14 @@
 //! responses to requests of earlier generations are ignored.
 
 use super::error::ConsumerError;
+use super::in_progress::InProgress;
 use super::offsets::CommittedOffset;
 use super::partition::TopicPartition;
 use super::settings::{OffsetReset, StartAt};
 use headwater_client::core::admin::{ListedOffset, OffsetSpec, PartitionKey};
 use headwater_client::core::{AdminError, Cluster, Refusal};
 use headwater_types::{BrokerId, LeaderEpoch, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// How long the consumer delays an offset reset, in ms, if `OFFSET_OUT_OF_RANGE` comes from a leader whose epoch is
 /// older than that of the consumer's position. The wait for a newer leader is limited, because a recreated topic
@@ -84,10 +85,13 @@ pub(super) struct PartitionState {
     pub end: Option<i64>,
     /// The error with which the broker rejected the last fetch, if any.
     pub refused: Option<Refusal>,
-    /// The offsets of records that are still being processed.
-    pub held: BTreeSet<i64>,
-    /// The value of `generation` at the application's last seek, which cleared `held`. Calls to release or abandon a
-    /// record from an earlier generation are ignored.
+    /// The last position that was reported to the application as the partition's end.
+    pub reported_end: Option<i64>,
+    /// The records that are still being processed.
+    pub in_progress: InProgress,
+    /// The offset of the oldest abandoned record, and how many of its retries have failed.
+    pub retried: Option<(i64, u32)>,
+    /// A number that changes with each seek of the application. It tells an old ack from a new one for the same offset.
     pub held_since: u64,
 }
 
@@ -166,7 +170,9 @@ impl Positions {
             may_diverge: false,
             end: None,
             refused: None,
-            held: BTreeSet::new(),
+            reported_end: None,
+            in_progress: InProgress::default(),
+            retried: None,
             held_since: generation,
         };
         self.partitions.insert(source.clone(), assigned);
@@ -183,14 +189,18 @@ impl Positions {
 
     /// Seeks at the application's request. Returns false if the partition is not assigned.
     pub(super) fn seek(&mut self, source: &TopicPartition, start: StartAt) -> bool {
-        if let Some(assigned) = self.partitions.get_mut(source) {
-            assigned.first = None;
-            assigned.topic_id = None;
+        let held_since = self.next_number();
+        let Some(assigned) = self.partitions.get_mut(source) else { return false };
+        (assigned.first, assigned.topic_id, assigned.reported_end) = (None, None, None);
+        assigned.held_since = held_since;
+        let is_forward = match start {
+            StartAt::Offset(offset) => assigned.next.is_some_and(|next| next.offset < offset),
+            start => start == StartAt::Latest,
+        };
+        if is_forward {
+            (assigned.in_progress.skipped_before, assigned.in_progress.failed) = (held_since, None);
         }
         self.reposition(source, start);
-        let Some(assigned) = self.partitions.get_mut(source) else { return false };
-        assigned.held.clear();
-        assigned.held_since = assigned.generation;
         true
     }
 
@@ -203,8 +213,7 @@ impl Positions {
         }
     }
 
-    /// Moves the position, e.g. after log truncation. Unlike with `seek`, records that are still being processed keep
-    /// blocking commits.
+    /// Moves the position, e.g. after log truncation. Records that are still being processed keep blocking commits.
     pub(super) fn reposition(&mut self, source: &TopicPartition, start: StartAt) {
         let generation = self.next_number();
         let Some(assigned) = self.partitions.get_mut(source) else { return };
@@ -270,6 +279,7 @@ impl Positions {
         self.seek(source, StartAt::Earliest);
         if let Some(assigned) = self.partitions.get_mut(source) {
             (assigned.committed, assigned.end, assigned.refused) = (None, None, None);
+            assigned.in_progress = InProgress::default();
         }
     }
 
@@ -404,6 +414,9 @@ impl Positions {
 
 impl PartitionState {
     fn start_at(&mut self, position: Position) {
+        let failed = self.in_progress.failed.take().filter(|&failed| failed < position.offset);
+        let position = failed.map_or(position, Position::at);
+        self.in_progress.restart_at(position.offset, self.held_since);
         self.fetch_state = FetchState::At(position);
         self.first = Some(self.first.map_or(position.offset, |first| first.min(position.offset)));
         self.next = Some(position);
@@ -430,12 +443,20 @@ impl PartitionState {
         self.resume_ms = retry_ms;
     }
 
+    /// The position, if it is at the partition's end and was not reported yet.
+    #[cfg(feature = "net")]
+    pub(super) fn new_end(&self) -> Option<i64> {
+        let next = self.next?.offset;
+        let is_new = self.reported_end != Some(next) && !self.pending_revocation;
+        (is_new && next >= self.end?).then_some(next)
+    }
+
     /// The position that may be committed. It stops at the first record that is still being processed.
     pub(super) fn committable(&self) -> Option<Position> {
         let is_recreated = self.topic_id.zip(self.current_topic_id).is_some_and(|(a, b)| a != b);
         let processed = self.processed.filter(|_| !is_recreated)?;
-        match self.held.first() {
-            Some(&held) if held < processed.offset => Some(Position::at(held)),
+        match self.in_progress.first() {
+            Some(held) if held < processed.offset => Some(Position::at(held)),
             _ => Some(processed),
         }
     }
@@ -533,11 +554,11 @@ mod tests {
         positions.add(source(), StartAt::Offset(0));
         let assigned = positions.get_mut(&source()).unwrap();
         assigned.processed = Some(Position { offset: 10, epoch: 2 });
-        assigned.held.extend([4, 7]);
+        assigned.in_progress.held.extend([(4, 0), (7, 0)]);
         assert_eq!(assigned.committable(), Some(Position::at(4)));
-        assigned.held.remove(&4);
+        assigned.in_progress.held.remove(&4);
         assert_eq!(assigned.committable(), Some(Position::at(7)));
-        assigned.held.remove(&7);
+        assigned.in_progress.held.remove(&7);
         assert_eq!(assigned.committable(), Some(Position { offset: 10, epoch: 2 }));
     }
 }

@@ -90,6 +90,13 @@ impl Record {
         }
     }
 
+    /// The size of the key, the value and the headers.
+    #[cfg(feature = "net")]
+    pub(crate) fn bytes(&self) -> usize {
+        let spans = [self.key, self.value, self.headers];
+        spans.into_iter().filter_map(Span::range).map(|range| range.len()).sum()
+    }
+
     /// A record in a format from before Kafka 0.11. Copying it is acceptable, because that format is no longer written.
     pub(super) fn legacy(source: &TopicPartition, record: &records::Record) -> Self {
         let mut bytes = BytesMut::new();

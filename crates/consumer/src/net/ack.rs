@@ -5,7 +5,7 @@ use crate::core::{ConsumerError, Record, TopicPartition};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use tokio::sync::oneshot;
 
 /// Marks one record as still being processed, on any task and for any length of time.
@@ -13,7 +13,10 @@ use tokio::sync::oneshot;
 /// Nothing is committed past the record before [`Ack::done`]. Dropping the `Ack` instead, e.g. through a panic, an
 /// aborted task or an early return, means that processing failed. The next poll then returns
 /// [`ConsumerError::Abandoned`], and the one after it resumes at that record, so some later records are delivered
-/// twice. If a record can never be processed, set it aside and call [`Ack::done`], or it is redelivered forever.
+/// twice. If the record fails again, its partition waits for 1 s, and the delay doubles up to 10 s. If a record can
+/// never be processed, set it aside and call [`Ack::done`], or it is redelivered forever.
+///
+/// A revocation waits for open acks, for half of `max.poll.interval.ms` at most.
 #[must_use = "a record that is never done is read again"]
 pub struct Ack {
     /// The consumer whose commits this `Ack` holds back. `None` if the `Ack` is done or has no effect.
@@ -34,7 +37,21 @@ impl Ack {
     /// Marks the record as processed.
     pub fn done(mut self) {
         if let Some(shared) = self.shared.take() {
-            shared.state.lock().core.release(&self.partition, self.generation, self.offset);
+            let mut state = shared.state.lock();
+            state.core.release(&self.partition, self.generation, self.offset);
+            let (is_draining, closer) = (state.core.is_draining(), state.closer.take());
+            drop(state);
+            closer.into_iter().for_each(Waker::wake);
+            if is_draining {
+                shared.changed.notify_one();
+            }
+        }
+    }
+
+    /// Leaves the record to its partition's next owner. The consumer must be about to release the partition.
+    pub(super) fn hand_over(mut self) {
+        if let Some(shared) = self.shared.take() {
+            shared.state.lock().core.hand_over(&self.partition, self.generation, self.offset);
         }
     }
 }
@@ -42,16 +59,13 @@ impl Ack {
 impl Drop for Ack {
     fn drop(&mut self) {
         let Some(shared) = self.shared.take() else { return };
-        let goes_back = {
-            let core = &mut shared.state.lock().core;
-            core.abandon(&self.partition, self.generation, self.offset)
-        };
-        if goes_back {
-            let (partition, offset) = (&self.partition, self.offset);
-            tracing::warn!(%partition, offset, "a record was not done with and is read again");
-            // Wake the task, so that a waiting poll gets the error.
-            shared.changed.notify_one();
+        let mut state = shared.state.lock();
+        if state.core.abandon(&self.partition, self.generation, self.offset) {
+            state.core.back_off(shared.client.now_ms(), &self.partition, self.offset);
         }
+        drop(state);
+        // Wake the task, because a poll, a revocation or a shutdown may be waiting.
+        shared.changed.notify_one();
     }
 }
 

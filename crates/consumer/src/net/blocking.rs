@@ -25,7 +25,7 @@ use tokio::time::timeout;
 ///         println!("{}: {:?}", record.offset(), record.value());
 ///     }
 /// }
-/// consumer.close()?;
+/// consumer.shutdown(Duration::from_secs(25))?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
@@ -33,8 +33,8 @@ use tokio::time::timeout;
 /// [`RebalanceListener`](super::RebalanceListener), interceptors) may block too, e.g. on a database client or the
 /// blocking producer.
 ///
-/// If it is dropped without [`BlockingConsumer::close`], the consumer commits nothing more, and the group removes it
-/// when its session times out. Dropping never blocks, so it is safe anywhere.
+/// If it is dropped without [`BlockingConsumer::shutdown`], the consumer commits nothing more, and the group removes
+/// it when its session times out. Dropping never blocks, so it is safe anywhere.
 #[derive(Debug)]
 pub struct BlockingConsumer {
     consumer: Consumer,
@@ -105,6 +105,14 @@ impl BlockingConsumer {
     /// Waits for any future, e.g. `consumer.wait(consumer.committed(partitions))`.
     pub fn wait<F: Future>(&self, future: F) -> F::Output {
         self.runtime.wait(future)
+    }
+
+    /// Stops the consumer within `timeout`, and commits only finished records. See [`Consumer::shutdown`].
+    ///
+    /// # Errors
+    /// The time ran out, or the final commit failed.
+    pub fn shutdown(self, timeout: Duration) -> Result<(), ConsumerError> {
+        self.runtime.wait(self.consumer.shutdown(timeout))
     }
 
     /// Commits the records that were read if auto-commit is on, and leaves the group, see [`Consumer::close`].

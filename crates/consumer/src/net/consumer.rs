@@ -6,21 +6,27 @@ use super::engine::{Callbacks, Shared, run};
 use super::handle::ConsumerHandle;
 use super::listener::{Listener, RebalanceListener};
 use super::meter::Meter;
+use super::pacer::Pacer;
+use super::polling::{Event, PollGuard, Polled, StopAt};
+use super::rebalance::Hook;
 use super::stream::Records;
 use crate::core::{
-    Batch, CommittedOffset, ConsumerError, Isolation, Next, Pattern, Rebalance, Record, Settings,
+    Batch, CommittedOffset, ConsumerError, Isolation, Pattern, Rebalance, Record, Settings,
     StartAt, TopicPartition, Topics,
 };
 use headwater_client::core::GroupMember;
+use headwater_client::internal::BrokerMeter;
 use headwater_client::{Client, ConfigError, Security, environment};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::Poll;
 use tokio::runtime::Handle;
 use tracing::Instrument;
 
 /// Reads records, by assignment or as a member of a group.
+///
+/// Most services need only [`Consumer::work`]. This example polls instead:
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -41,19 +47,22 @@ use tracing::Instrument;
 /// `auto.commit.interval.ms`, and their partitions may move to other members. Use an [`Ack`] for work that outlasts the
 /// next poll.
 ///
-/// The consumer sends its heartbeats on the same runtime's threads as your code. Run work that computes or blocks for
-/// seconds in [`tokio::task::block_in_place`] or `spawn_blocking`, or the group may consider the member dead.
+/// The consumer sends its heartbeats on the same runtime's threads as your code, so polls yield to the runtime every
+/// 10 ms. If your code computes or blocks for seconds between two polls, run it in [`tokio::task::block_in_place`] or
+/// `spawn_blocking`, or the group may consider the member dead.
 ///
 /// Dropping a consumer never blocks: it leaves its group in the background, as long as the runtime
-/// runs. [`Consumer::close`] waits for that, and for the last commit.
+/// runs. [`Consumer::shutdown`] waits for that, and for the last commit.
 pub struct Consumer {
-    handle: ConsumerHandle,
-    listener: Option<Listener>,
+    pub(super) handle: ConsumerHandle,
+    pub(super) listener: Option<Listener>,
+    pub(super) hook: Hook,
+    pub(super) pacer: Pacer,
     /// The assigned partitions, as last reported to the listener.
-    reported_assignment: BTreeSet<TopicPartition>,
+    pub(super) reported_assignment: BTreeSet<TopicPartition>,
     /// Whether a poll is in progress: the core has seen `begin_poll`, but not yet `end_poll`.
-    waiting: bool,
-    records_max: usize,
+    pub(super) waiting: bool,
+    pub(super) records_max: usize,
     pub(super) isolation: Isolation,
 }
 
@@ -94,6 +103,7 @@ impl Consumer {
         config.check()?;
         Handle::try_current().map_err(|_| ConfigError::NoRuntime)?;
         let client = Client::with_security(config.client, security);
+        BrokerMeter::of(&client).log_failures();
         Ok(Self::start_on(client, config.settings, callbacks))
     }
 
@@ -120,6 +130,8 @@ impl Consumer {
         Self {
             handle: ConsumerHandle { shared },
             listener: None,
+            hook: Hook::default(),
+            pacer: Pacer::default(),
             reported_assignment: BTreeSet::new(),
             waiting: false,
             records_max,
@@ -162,14 +174,14 @@ impl Consumer {
         self.handle.change(|core| core.subscribe(now_ms, topics))
     }
 
-    /// Manually assigns exactly these partitions. Records that were read earlier count as processed.
+    /// Manually assigns exactly these partitions. It releases the earlier ones as [`Consumer::unsubscribe`] does.
     pub fn assign(
         &mut self,
         partitions: impl IntoIterator<Item = (impl Into<TopicPartition>, StartAt)>,
     ) {
         let partitions: Vec<_> =
             partitions.into_iter().map(|(partition, start)| (partition.into(), start)).collect();
-        self.revoke_all();
+        self.release_all();
         self.handle.change(|core| core.assign(partitions));
     }
 
@@ -177,7 +189,7 @@ impl Consumer {
     pub fn assign_more(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
         let partitions: Vec<_> = partitions.into_iter().collect();
         if !self.handle.shared.state.lock().core.is_assigned() {
-            self.revoke_all();
+            self.release_all();
         }
         self.handle.change(|core| core.assign_more(partitions));
     }
@@ -187,10 +199,10 @@ impl Consumer {
         self.handle.change(|core| core.unassign(partition));
     }
 
-    /// Releases all partitions and leaves the group. Records that were read count as processed, and are committed first
-    /// if auto-commit is on.
+    /// Releases all partitions and leaves the group. With auto-commit, it commits first. Unless the consumer uses acks,
+    /// all records of the last poll count as processed. It does not wait for open acks.
     pub fn unsubscribe(&mut self) {
-        self.revoke_all();
+        self.release_all();
         self.handle.change(|core| core.unsubscribe());
     }
 
@@ -208,9 +220,26 @@ impl Consumer {
     /// [`ConsumerError::NothingToRead`] without a subscription or assignment. A missing topic is not an error for a
     /// group member, which logs a warning and waits for it.
     pub async fn poll_batch(&mut self) -> Result<Batch, ConsumerError> {
-        let waiting = PollGuard(self);
-        let records_max = waiting.0.records_max;
-        poll_fn(|cx| waiting.0.poll_records(cx, records_max)).await
+        loop {
+            if let Some(batch) = self.poll_until(StopAt::Nothing).await?.into_batch() {
+                return Ok(batch);
+            }
+        }
+    }
+
+    /// As [`Consumer::poll_batch`], but also reports each time that the consumer reaches the end of a partition, even
+    /// of an empty one. This is librdkafka's `enable.partition.eof`.
+    ///
+    /// Cancel-safe: if dropped early, no record or event is lost.
+    ///
+    /// # Errors
+    /// As [`Consumer::poll_batch`].
+    pub async fn poll_event(&mut self) -> Result<Event, ConsumerError> {
+        loop {
+            if let Polled::Event(event) = self.poll_until(StopAt::PartitionEnd).await? {
+                return Ok(event);
+            }
+        }
     }
 
     /// As [`Consumer::poll_batch`], but returns `None` if partitions are being revoked or were lost. The consumer keeps
@@ -221,9 +250,13 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::poll_batch`].
     pub async fn poll_until_revoked(&mut self) -> Result<Option<Batch>, ConsumerError> {
+        Ok(self.poll_until(StopAt::Revocation).await?.into_batch())
+    }
+
+    async fn poll_until(&mut self, stop_at: StopAt) -> Result<Polled, ConsumerError> {
         let waiting = PollGuard(self);
         let records_max = waiting.0.records_max;
-        poll_fn(|cx| waiting.0.poll_next(cx, records_max, OnRevoke::Stop)).await
+        poll_fn(|cx| waiting.0.poll_next(cx, records_max, stop_at)).await
     }
 
     /// The group metadata for committing this consumer's offsets in a transaction. Waits while the group is
@@ -334,7 +367,7 @@ impl Consumer {
         self.handle.commit_offsets(offsets)
     }
 
-    /// Moves a partition's position.
+    /// Moves a partition's position. See [`ConsumerHandle::seek`].
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`]
@@ -408,197 +441,10 @@ impl Consumer {
         self.handle.committed(partitions).await
     }
 
-    /// Closes the consumer: marks all records that were read as processed, commits them if auto-commit is on, and
-    /// leaves the group.
-    ///
-    /// If the future is dropped early, closing continues in the background.
-    ///
-    /// # Errors
-    /// The final commit failed. The consumer still leaves the group.
-    pub async fn close(mut self) -> Result<(), ConsumerError> {
-        let commits = self.handle.shared.state.lock().core.is_auto_commit_enabled();
-        let committing = commits.then(|| self.commit());
-        self.revoke_all();
-        self.handle.change(|core| core.close());
-        let outcome = match committing {
-            Some(committing) => committing.await,
-            None => Ok(()),
-        };
-        poll_fn(|cx| {
-            let mut state = self.handle.shared.state.lock();
-            if state.finished {
-                return Poll::Ready(());
-            }
-            state.closer = Some(cx.waker().clone());
-            Poll::Pending
-        })
-        .await;
-        outcome
-    }
-
-    /// Marks the delivered records as processed, and notifies the listener that all partitions are revoked.
-    fn revoke_all(&mut self) {
-        self.mark_processed();
-        let heard: Vec<_> = std::mem::take(&mut self.reported_assignment).into_iter().collect();
-        if !heard.is_empty()
-            && let Some(listener) = &mut self.listener
-        {
-            listener.notify(&self.handle, &Rebalance::Revoked(heard));
-        }
-    }
-
-    pub(super) fn poll_record(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Poll<Result<Record, ConsumerError>> {
-        // Take only one record from the core instead of buffering a batch here. The core then knows the exact position
-        // for a pause, a revocation or a commit.
-        if !self.handle.shared.is_intercepted() {
-            let now_ms = self.handle.shared.client.now_ms();
-            if let Some(record) = self.handle.shared.state.lock().core.read_on(now_ms) {
-                self.waiting = false;
-                self.handle.shared.metrics.records.add(1);
-                return Poll::Ready(Ok(record));
-            }
-        }
-        loop {
-            let batch = ready!(self.poll_records(cx, 1))?;
-            if let Some(record) = batch.into_iter().next() {
-                return Poll::Ready(Ok(record));
-            }
-        }
-    }
-
-    fn poll_records(
-        &mut self,
-        cx: &mut Context<'_>,
-        count: usize,
-    ) -> Poll<Result<Batch, ConsumerError>> {
-        let batch = ready!(self.poll_next(cx, count, OnRevoke::Continue))?;
-        // `batch` is always `Some` here, because `poll_next` returns `None` only with `OnRevoke::Stop`.
-        Poll::Ready(batch.ok_or(ConsumerError::Rebalanced))
-    }
-
-    fn poll_next(
-        &mut self,
-        cx: &mut Context<'_>,
-        count: usize,
-        on_revoke: OnRevoke,
-    ) -> Poll<Result<Option<Batch>, ConsumerError>> {
-        if !self.waiting {
-            self.waiting = true;
-            if self.handle.shared.state.lock().core.begin_poll() {
-                self.handle.shared.changed.notify_one();
-            }
-        }
-        loop {
-            let next = {
-                let mut state = self.handle.shared.state.lock();
-                if state.finished {
-                    return Poll::Ready(Err(ConsumerError::Closed));
-                }
-                let next = state.core.take_next();
-                if matches!(next, Next::Nothing) {
-                    state.reader = Some(cx.waker().clone());
-                    return Poll::Pending;
-                }
-                next
-            };
-            match next {
-                Next::Records(broker, mut fetched) => {
-                    let taken = fetched.take(count);
-                    let source = fetched.source().clone();
-                    match taken {
-                        Ok(mut records) => {
-                            // Once all of this fetched data is read, prefetch space is free, so the background task is
-                            // woken below to fetch more.
-                            let exhausted = fetched.is_exhausted();
-                            let metrics = &self.handle.shared.metrics;
-                            metrics.records.add(records.len());
-                            metrics.bytes.add(if exhausted { fetched.bytes() } else { 0 });
-                            self.handle.shared.intercept(&mut records);
-                            self.handle.shared.state.lock().core.read(broker, fetched);
-                            if exhausted {
-                                self.handle.shared.changed.notify_one();
-                            }
-                            if !records.is_empty() {
-                                self.end_poll();
-                                return Poll::Ready(Ok(Some(Batch::new(source, records))));
-                            }
-                        }
-                        Err(cause) => {
-                            let offset = fetched.next_offset();
-                            self.handle.change(|core| core.damaged(&source));
-                            self.end_poll();
-                            let partition = source;
-                            let error = ConsumerError::Damaged { partition, offset, cause };
-                            return Poll::Ready(Err(error));
-                        }
-                    }
-                }
-                Next::Rebalance(Rebalance::Revoked(_) | Rebalance::Lost(_))
-                    if on_revoke == OnRevoke::Stop =>
-                {
-                    self.end_poll();
-                    return Poll::Ready(Ok(None));
-                }
-                Next::Rebalance(rebalance) => {
-                    self.notify_listener(&rebalance);
-                    self.handle.change(|core| core.confirm_rebalance());
-                }
-                Next::Error(error) => {
-                    self.end_poll();
-                    return Poll::Ready(Err(error));
-                }
-                // Unreachable: this case returned above.
-                Next::Nothing => {}
-            }
-        }
-    }
-
-    fn notify_listener(&mut self, rebalance: &Rebalance) {
-        match rebalance {
-            Rebalance::Assigned(partitions) => {
-                self.reported_assignment.extend(partitions.iter().cloned())
-            }
-            Rebalance::Revoked(partitions) | Rebalance::Lost(partitions) => {
-                self.reported_assignment.retain(|partition| !partitions.contains(partition));
-            }
-        }
-        if let Some(listener) = &mut self.listener {
-            listener.notify(&self.handle, rebalance);
-        }
-    }
-
-    /// Marks all delivered records as processed, except those with an outstanding ack.
-    pub(super) fn mark_processed(&self) {
-        self.handle.shared.state.lock().core.mark_processed();
-    }
-
-    /// Notifies the core that the application is no longer waiting for records.
-    pub(super) fn end_poll(&mut self) {
-        if std::mem::take(&mut self.waiting) {
-            let now_ms = self.handle.shared.client.now_ms();
-            self.handle.shared.state.lock().core.end_poll(now_ms);
-        }
-    }
-}
-
-/// How a poll handles revoked or lost partitions.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum OnRevoke {
-    /// The poll notifies the listener, and releases the partitions.
-    Continue,
-    /// The poll returns, and leaves the rebalance event to a later poll.
-    Stop,
-}
-
-/// Ends the poll when dropped, so that the application no longer counts as waiting for records.
-struct PollGuard<'a>(&'a mut Consumer);
-
-impl Drop for PollGuard<'_> {
-    fn drop(&mut self) {
-        self.0.end_poll();
+    /// Prepares for a call that releases all partitions at once.
+    fn release_all(&mut self) {
+        self.handle.shared.state.lock().core.mark_processed_without_acks();
+        self.revoke_all(Rebalance::Lost);
     }
 }
 

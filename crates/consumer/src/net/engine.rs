@@ -4,7 +4,9 @@
 //! application. The core's lock is never held across an await.
 
 use super::meter::ConsumerMetrics;
+use super::warnings::Warnings;
 use crate::calls::{Connections, execute};
+use crate::core::incidents::Incident;
 use crate::core::{
     self, Action, Call, CommitId, CommittedOffset, ConsumerError, ConsumerInterceptor, Outcome,
     Record, Settings, TopicPartition,
@@ -44,6 +46,7 @@ pub(super) struct Shared {
     interceptors: Vec<Arc<dyn ConsumerInterceptor>>,
     callbacks: Callbacks,
     pub(super) metrics: ConsumerMetrics,
+    pub(super) warnings: Arc<Warnings>,
     group: Option<String>,
 }
 
@@ -57,7 +60,7 @@ pub(super) struct State {
     pub(super) commits: BTreeMap<CommitId, oneshot::Sender<Result<(), ConsumerError>>>,
     /// Whether the consumer's background task has ended.
     pub(super) finished: bool,
-    /// The waker of a `close` call that waits for the task to end.
+    /// The waker of a shutdown that waits for acks, or for the task to end.
     pub(super) closer: Option<Waker>,
 }
 
@@ -81,6 +84,7 @@ impl Shared {
             interceptors,
             callbacks,
             metrics: ConsumerMetrics::default(),
+            warnings: Arc::new(Warnings::new(group.clone())),
             group,
         }
     }
@@ -88,6 +92,16 @@ impl Shared {
     /// The group's id, for consumers that have one.
     pub(super) fn group(&self) -> Option<&str> {
         self.group.as_deref()
+    }
+
+    /// Whether the application may run on the thread of the background task.
+    pub(super) fn shares_runtime(&self) -> bool {
+        self.callbacks == Callbacks::NonBlocking
+    }
+
+    /// Counts and logs an incident.
+    pub(super) fn report(&self, incident: Incident, count: usize, detail: impl std::fmt::Display) {
+        self.warnings.report(self.client.now_ms(), incident, count, detail);
     }
 
     /// Runs an application callback.
@@ -133,24 +147,25 @@ impl Shared {
     fn notify_waiters(&self) -> bool {
         let mut waited = false;
         let mut state = self.state.lock();
+        let mut incidents = state.core.take_incidents();
         for (id, outcome) in state.core.take_committed() {
+            if let Err(error) = &outcome {
+                incidents.add(Incident::CommitFailed, 1, error);
+            }
             // Some commits, such as automatic ones, have no waiter.
             if let Some(waiter) = state.commits.remove(&id) {
                 waited |= waiter.send(outcome).is_ok();
             }
         }
-        let reader = if state.core.has_something() { state.reader.take() } else { None };
+        let has_news = state.core.has_something() || state.core.has_partition_end();
+        let reader = if has_news { state.reader.take() } else { None };
         let unknown = state.core.take_unknown_topics();
-        let recreated = state.core.take_recreated_topics();
-        let awaits_member = state.awaits_member.take();
+        let others = [state.awaits_member.take(), state.closer.take()];
         drop(state);
-        awaits_member.into_iter().for_each(Waker::wake);
-        for topic in recreated {
-            tracing::warn!(
-                topic,
-                "the topic was recreated; auto.offset.reset gives the new position"
-            );
+        while let Some((incident, (count, details))) = incidents.pop() {
+            self.report(incident, count, details);
         }
+        others.into_iter().flatten().for_each(Waker::wake);
         for topic in unknown {
             tracing::warn!(topic, "the topic does not exist; it is read when it does");
         }
@@ -293,13 +308,18 @@ fn log_outcome(outcome: &Outcome) {
             }
         }
         Outcome::FetchedOffsets(_, outcomes) => {
+            for (key, _) in outcomes.iter().filter(|(_, outcome)| matches!(outcome, Ok(None))) {
+                let partition = TopicPartition::from(key);
+                tracing::info!(%partition, "the group has no committed offset");
+            }
             for error in outcomes.values().filter_map(|outcome| outcome.as_ref().err()) {
                 tracing::warn!(%error, "a committed offset cannot be looked up");
             }
         }
         Outcome::Committed(outcomes) => {
             for error in outcomes.values().filter_map(|outcome| outcome.as_ref().err()) {
-                tracing::warn!(%error, "an offset was not committed");
+                // The commit may be retried. If it fails for good, `notify_waiters` warns.
+                tracing::debug!(%error, "an offset was not committed");
             }
         }
         Outcome::Group(_, Ok(answer)) => tracing::trace!(?answer, "the coordinator answered"),

@@ -65,6 +65,9 @@ impl ConsumerHandle {
 
     /// Moves a partition's position, and discards its prefetched records.
     ///
+    /// Unfinished records before the new position still hold back commits. If one of their acks is dropped, the consumer
+    /// goes back to that record, unless the seek went forward to an offset or to the end.
+    ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`], or [`ConsumerError::NegativeOffset`].
     pub fn seek(&self, partition: &TopicPartition, to: StartAt) -> Result<(), ConsumerError> {

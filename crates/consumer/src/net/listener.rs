@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 /// Offsets that the listener commits, to the group or to another system, are stored before another member resumes.
 /// Partitions are released only after [`RebalanceListener::revoked`] has returned and the commits that it started have
 /// completed, so it need not await them.
+/// The release also waits for open acks, and then repeats the listener's [`ConsumerHandle::commit`]. For callbacks that
+/// must await, use [`Consumer::on_rebalance_async`](super::Consumer::on_rebalance_async).
 ///
 /// This listener stores its offsets in a database, together with the results of processing:
 ///

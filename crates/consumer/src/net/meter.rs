@@ -1,10 +1,13 @@
 //! The consumer's metrics.
 
 use super::engine::Shared;
+use headwater_client::internal::BrokerMeter;
 use headwater_client::metrics::{Metric, Metrics};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+const GENERAL: &str = "consumer-metrics";
+const BROKERS: &str = "consumer-node-metrics";
 const FETCHING: &str = "consumer-fetch-manager-metrics";
 const COORDINATION: &str = "consumer-coordinator-metrics";
 
@@ -38,7 +41,8 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// The consumer's metrics, named as in Java's client: records, bytes, lag, commits, rebalances. See
+    /// The consumer's metrics, named as in Java's client: records, bytes, lag, commits, rebalances. It also has
+    /// statistics for each broker, and counts the events that lose, skip or repeat records. See
     /// [`metrics`](headwater_client::metrics) for how to export them.
     pub fn metrics(&self) -> Metrics {
         let shared = &self.shared;
@@ -75,7 +79,11 @@ impl Meter {
             metric.labels.push(("partition", at.partition.to_string()));
             metric
         });
-        of_client.into_iter().map(metric).chain(of_partitions).collect()
+        let incidents =
+            shared.warnings.totals().map(|(name, help, total)| (GENERAL, name, help, total));
+        let of_brokers = BrokerMeter::of(&shared.client).metrics(BROKERS);
+        let of_client = of_client.into_iter().chain(incidents).map(metric);
+        of_client.chain(of_partitions).chain(of_brokers).collect()
     }
 }
 

@@ -87,11 +87,7 @@ impl Stream for AckedRecords<'_> {
         let next = ready!(Pin::new(&mut self.records).poll_next(cx));
         Poll::Ready(next.map(|record| {
             let record = record?;
-            let consumer = &self.records.consumer;
-            let ack = consumer.ack_later(&record);
-            // Mark the record as processed, so that only its pending ack keeps it from being committed. Once the ack is
-            // done, the next commit includes the record.
-            consumer.mark_processed();
+            let ack = self.records.consumer.ack_later(&record);
             Ok((record, ack))
         }))
     }

@@ -1,9 +1,13 @@
 //! A consumer that deserializes keys and values.
 
 use super::Consumer;
+use super::warnings::Warnings;
+use crate::core::incidents::Incident;
 use crate::core::{ConsumerError, Record, StartAt, Unreadable};
 use headwater_client::typed::Deserialize;
 use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// A [`Consumer`] that reads every key as a `K` and every value as a `V`.
 ///
@@ -85,6 +89,9 @@ where
             && cause.is_unavailable()
         {
             self.consumer.seek(record.source(), StartAt::Offset(record.offset()))?;
+        } else if let Err(unreadable) = &read {
+            let shared = &self.consumer.handle.shared;
+            report_skipped(&shared.warnings, shared.client.now_ms(), unreadable);
         }
         Ok(read?)
     }
@@ -102,7 +109,12 @@ where
         impl Iterator<Item = Result<TypedRecord<K, V>, Unreadable>> + use<K, V>,
         ConsumerError,
     > {
-        Ok(self.consumer.poll_batch().await?.into_iter().map(Self::read))
+        let batch = self.consumer.poll_batch().await?;
+        let shared = &self.consumer.handle.shared;
+        let (warnings, now_ms) = (Arc::clone(&shared.warnings), shared.client.now_ms());
+        Ok(batch.into_iter().map(move |record| {
+            Self::read(record).inspect_err(|it| report_skipped(&warnings, now_ms, it))
+        }))
     }
 
     fn read(record: Record) -> Result<TypedRecord<K, V>, Unreadable> {
@@ -112,13 +124,29 @@ where
     }
 }
 
+fn report_skipped(warnings: &Warnings, now_ms: u64, Unreadable { record, .. }: &Unreadable) {
+    // Omit the cause, because it may quote the record.
+    let detail = format_args!("{}@{} cannot be deserialized", record.source(), record.offset());
+    warnings.report(now_ms, Incident::Skipped, 1, detail);
+}
+
 impl<K, V> TypedConsumer<K, V> {
+    /// Stops the consumer within `timeout`, and commits only finished records. See [`Consumer::shutdown`].
+    ///
+    /// If the future is dropped early, the consumer commits and leaves in the background.
+    ///
+    /// # Errors
+    /// The time ran out, or the final commit failed.
+    pub async fn shutdown(self, timeout: Duration) -> Result<(), ConsumerError> {
+        self.consumer.shutdown(timeout).await
+    }
+
     /// The underlying consumer, for all operations other than reading records.
     pub fn get_mut(&mut self) -> &mut Consumer {
         &mut self.consumer
     }
 
-    /// Returns the underlying untyped consumer, e.g. to close it.
+    /// Returns the underlying untyped consumer.
     pub fn into_inner(self) -> Consumer {
         self.consumer
     }

@@ -72,10 +72,10 @@ impl Consumer {
         if self.is_auto_commit_enabled() {
             let offsets = self.uncommitted_offsets(|_| true);
             if !offsets.is_empty() {
-                // If the commit queue is full, skip the commit. Some records are then read again.
-                let _ = self.commits.push(offsets);
+                self.push_commit(offsets);
             }
         }
+        self.report_unfinished(|_| true);
         self.leave();
     }
 
@@ -102,7 +102,9 @@ impl Consumer {
     #[doc(alias = "settle")]
     pub fn mark_processed(&mut self) {
         for DeliveredPosition { source, generation, position } in self.delivered.drain(..) {
-            if let Some(assigned) = self.positions.current(&source, generation) {
+            let Some(assigned) = self.positions.get_mut(&source) else { continue };
+            assigned.in_progress.finish_polled();
+            if assigned.generation == generation {
                 assigned.processed = Some(position);
             }
         }
@@ -122,6 +124,7 @@ impl Consumer {
         let source = record.source().clone();
         if let Some(assigned) = self.positions.current(&source, generation) {
             assigned.next = Some(position);
+            assigned.in_progress.polled.push_back(record.offset());
         }
         self.delivered.push(DeliveredPosition { source, generation, position });
         self.last_poll_ms = Some(now_ms);
@@ -130,20 +133,26 @@ impl Consumer {
 
     /// The next rebalance event, error or records for the application.
     pub fn take_next(&mut self) -> Next {
-        if self.closing != Closing::No {
-            return Next::Error(ConsumerError::Closed);
-        }
-        if let Some(rebalance) = self.ownership.next_event() {
-            return Next::Rebalance(rebalance);
-        }
-        if let Some(error) = self.fetcher.next_error() {
-            return Next::Error(error);
+        let notice = self.take_notice();
+        if !matches!(notice, Next::Nothing) {
+            return notice;
         }
         match self.fetcher.next_fetched(&self.positions) {
             Some((broker, fetched)) => Next::Records(broker, fetched),
             None if self.reads_nothing() => Next::Error(ConsumerError::NothingToRead),
             None => Next::Nothing,
         }
+    }
+
+    /// The next rebalance event or error.
+    pub(crate) fn take_notice(&mut self) -> Next {
+        if self.closing != Closing::No {
+            return Next::Error(ConsumerError::Closed);
+        }
+        if let Some(rebalance) = self.ownership.next_event() {
+            return Next::Rebalance(rebalance);
+        }
+        self.fetcher.next_error().map_or(Next::Nothing, Next::Error)
     }
 
     /// Whether no record can ever arrive, because nothing is subscribed or assigned.
@@ -200,12 +209,7 @@ impl Consumer {
     #[doc(alias = "heard")]
     pub fn confirm_rebalance(&mut self) {
         let Some(leaving) = self.ownership.confirm_event() else { return };
-        if self.settings.auto_commit_ms.is_some() {
-            let offsets = self.uncommitted_offsets(|partition| leaving.contains(partition));
-            // If the commit queue is full, skip the commit. The next owner then reads some records again.
-            let _ = self.commits.push(offsets);
-        }
-        self.revocation_barrier = self.commits.barrier();
+        self.commit_revoked(&leaving, self.is_auto_commit_enabled());
     }
 
     /// Whether auto-commit is in effect.
@@ -220,6 +224,7 @@ impl Consumer {
     /// There is no group, or too many commits are queued. If the partitions were lost since the last poll, the commit's
     /// result is [`ConsumerError::Rebalanced`].
     pub fn commit(&mut self) -> Result<CommitId, ConsumerError> {
+        self.has_callback_committed = true;
         if self.ownership.has_lost() {
             return Ok(self.commits.push_lost());
         }
@@ -307,7 +312,6 @@ impl Consumer {
     pub fn seek(&mut self, partition: &TopicPartition, to: StartAt) -> Result<(), ConsumerError> {
         self.positions.get(partition).ok_or_else(|| not_assigned(partition))?;
         let to = self.resolve_start(partition, to)?;
-        self.delivered.retain(|delivered| delivered.source != *partition);
         self.positions.seek(partition, to);
         Ok(())
     }
@@ -392,53 +396,6 @@ impl Consumer {
         self.rebalances
     }
 
-    /// Marks a record as still being processed, so that no commit goes past it until [`Consumer::release`]. Returns the
-    /// position's generation, which the caller must pass back when it releases the record. `None` if the partition is
-    /// no longer assigned, or its position was moved past the record.
-    pub fn hold(&mut self, partition: &TopicPartition, offset: i64) -> Option<u64> {
-        let assigned = self.positions.get_mut(partition)?;
-        // Ignore a record below the offset at which reading began after the last assignment or seek. Holding it would
-        // commit its older offset, overwriting later commits by other members.
-        assigned.first.filter(|&first| first <= offset)?;
-        assigned.held.insert(offset);
-        Some(assigned.held_since)
-    }
-
-    /// Marks a record that was passed to `hold` as processed, so that commits may go past it.
-    pub fn release(&mut self, partition: &TopicPartition, generation: u64, offset: i64) {
-        let assigned = self.positions.get_mut(partition);
-        if let Some(assigned) = assigned.filter(|assigned| assigned.held_since == generation) {
-            assigned.held.remove(&offset);
-        }
-    }
-
-    /// Reports that processing failed for a record that was passed to `hold`. Seeks back to the record, and queues an
-    /// error for the application. Returns `false` if the record will be delivered again anyway, or now belongs to
-    /// another member.
-    pub fn abandon(&mut self, partition: &TopicPartition, generation: u64, offset: i64) -> bool {
-        if self.closing != Closing::No {
-            // A closing consumer does not seek back. The record stays uncommitted, so the partition's next consumer
-            // gets it.
-            return false;
-        }
-        let assigned = self.positions.get_mut(partition);
-        let Some(assigned) = assigned.filter(|assigned| assigned.held_since == generation) else {
-            return false;
-        };
-        if !assigned.held.remove(&offset) || assigned.next.is_none_or(|next| next.offset <= offset)
-        {
-            return false;
-        }
-        // Use `reposition` instead of `seek`, so that other records that are still being processed keep blocking
-        // commits.
-        self.positions.reposition(partition, StartAt::Offset(offset));
-        let error = ConsumerError::Abandoned { partition: partition.clone(), offset };
-        self.fetcher.replace_error(error, |told| {
-            matches!(told, ConsumerError::Abandoned { partition: of, .. } if of == partition)
-        });
-        true
-    }
-
     /// Closes the consumer. With auto-commit it commits the processed records first. Then it leaves its group.
     pub fn close(&mut self) {
         if self.closing != Closing::No {
@@ -446,8 +403,9 @@ impl Consumer {
         }
         if self.is_auto_commit_enabled() {
             let offsets = self.uncommitted_offsets(|_| true);
-            let _ = self.commits.push(offsets);
+            self.push_commit(offsets);
         }
+        self.report_unfinished(|_| true);
         self.closing = Closing::Committing { until_ms: None };
     }
 }
