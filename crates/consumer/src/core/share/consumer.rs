@@ -48,6 +48,8 @@ pub struct Consumer {
     serial: u64,
     is_draining: bool,
     close_by_ms: Option<u64>,
+    has_close_timed_out: bool,
+    poll_timeouts: u64,
 }
 
 impl Consumer {
@@ -67,6 +69,8 @@ impl Consumer {
             serial: settings.seed,
             is_draining: false,
             close_by_ms: None,
+            has_close_timed_out: false,
+            poll_timeouts: 0,
             settings,
         }
     }
@@ -110,8 +114,7 @@ impl Consumer {
         while records.len() < count
             && let Some(record) = self.records.pop_front()
         {
-            let session = self.sessions.get_mut(&record.broker);
-            if !session.is_some_and(|session| session.holds(now_ms, &record)) {
+            if !self.holds(now_ms, &record) {
                 continue;
             }
             if !self.options.is_explicit {
@@ -123,6 +126,36 @@ impl Consumer {
             self.demand = count;
         }
         Ok(records)
+    }
+
+    /// Sets how many records to fetch. The fetches in flight count toward that.
+    pub fn set_demand(&mut self, count: usize) {
+        self.demand = count;
+    }
+
+    /// Whether this delivery is still locked, and not acknowledged.
+    pub fn holds(&mut self, now_ms: u64, record: &ShareRecord) -> bool {
+        self.sessions.get_mut(&record.broker).is_some_and(|session| session.holds(now_ms, record))
+    }
+
+    /// Whether the record's broker supports lock renewals.
+    pub fn can_renew(&self, record: &ShareRecord) -> bool {
+        self.sessions.get(&record.broker).is_some_and(|session| session.can_renew)
+    }
+
+    /// Whether no fetch is in flight, and no acknowledgement is queued or in flight.
+    pub fn is_idle(&self) -> bool {
+        self.sessions.values().all(|session| session.reserved() == 0 && session.is_settled())
+    }
+
+    /// How many records the next poll or commit would accept in implicit mode.
+    pub fn unaccepted(&self) -> usize {
+        self.taken.len()
+    }
+
+    /// How often the member has left its group because of `max.poll.interval.ms`.
+    pub fn poll_timeouts(&self) -> u64 {
+        self.poll_timeouts
     }
 
     /// Whether records or errors are queued for [`Consumer::take`].
@@ -169,9 +202,19 @@ impl Consumer {
 
     /// Releases all unacknowledged records, closes the sessions and leaves the group.
     pub fn close(&mut self, now_ms: u64) {
+        self.close_by(now_ms.saturating_add(CLOSE_MS));
+    }
+
+    /// As [`Consumer::close`], with its own deadline. Only the first deadline counts.
+    pub fn close_by(&mut self, deadline_ms: u64) {
         self.drain();
         self.taken.clear();
-        self.close_by_ms.get_or_insert(now_ms.saturating_add(CLOSE_MS));
+        self.close_by_ms.get_or_insert(deadline_ms);
+    }
+
+    /// Whether the deadline for closing passed before the brokers had responded.
+    pub fn has_close_timed_out(&self) -> bool {
+        self.has_close_timed_out
     }
 
     /// Handles the outcome of a call.
@@ -207,6 +250,8 @@ impl Consumer {
             return action;
         }
         self.route(cluster);
+        self.has_close_timed_out |= self.close_by_ms.is_some_and(|ms| ms <= now_ms)
+            && !(self.member.has_left() && self.sessions.values().all(Session::is_over));
         let renewal_ms = self.maintain_locks(now_ms);
         if let Some(action) = self.out.actions.pop_front() {
             return action;
@@ -238,6 +283,7 @@ impl Consumer {
             None => is_reading && stalls_ms.is_none_or(|ms| ms > now_ms),
         };
         if let Some(request) = self.member.poll(now_ms, stays) {
+            self.poll_timeouts += u64::from(is_reading && !stays);
             return Action::Call(Call::Heartbeat(request));
         }
         let refresh_ms = self.refresher.wait_ms().filter(|_| is_reading);

@@ -1,11 +1,13 @@
 //! The share consumer (KIP-932) without I/O or clock.
 //!
 //! Start with [`Consumer`]. `member` sends the heartbeats, each `session` tracks the locks that one broker has granted,
-//! and `acquired` decodes the records of a ShareFetch response.
+//! and `acquired` decodes the records of a ShareFetch response. `jobs` schedules the handlers of the worker loop.
 
 mod acquired;
 mod action;
 mod consumer;
+#[cfg(feature = "net")]
+pub(crate) mod jobs;
 mod member;
 mod record;
 mod session;

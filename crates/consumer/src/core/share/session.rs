@@ -162,7 +162,7 @@ pub(super) struct Session {
     lock_ms: u64,
     /// The time at which this broker last returned records.
     acquired_ms: u64,
-    can_renew: bool,
+    pub can_renew: bool,
     /// Whether the last fetch brought records.
     pub has_records: bool,
     /// Whether the last request was a fetch.

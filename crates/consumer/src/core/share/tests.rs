@@ -1,5 +1,8 @@
 //! Tests the share consumer's core against hand-written responses.
 
+#[cfg(feature = "net")]
+mod worker;
+
 use super::*;
 use crate::core::{ConsumerError, Settings};
 use bytes::Bytes;

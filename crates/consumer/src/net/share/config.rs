@@ -1,5 +1,6 @@
 //! The settings of a share consumer.
 
+use crate::core::RetryDelay;
 use crate::core::share::Options;
 use crate::net::ConsumerConfig;
 use headwater_client::ConfigError;
@@ -10,6 +11,11 @@ const ACKNOWLEDGEMENT_MODE: &str = "share.acknowledgement.mode";
 const ACQUIRE_MODE: &str = "share.acquire.mode";
 const RETRY_DELAY: &str = "share.retry.delay.ms";
 const RETRY_DELAY_MAX: &str = "share.retry.delay.max.ms";
+const PREFETCH: &str = "share.prefetch.records";
+const ISOLATE_FROM: &str = "share.isolate.from.delivery";
+
+/// The worker loop's properties, which Java does not have.
+const WORKER_PROPERTIES: [&str; 4] = [RETRY_DELAY, RETRY_DELAY_MAX, PREFETCH, ISOLATE_FROM];
 
 const NO_OFFSETS: &str = "a share consumer acknowledges records, and commits no offsets";
 const NO_ASSIGNOR: &str = "share groups have one protocol, and the broker assigns their partitions";
@@ -28,22 +34,17 @@ const REFUSED: &[(&str, &str)] = &[
     ("session.timeout.ms", "set share.session.timeout.ms on the group"),
 ];
 
-/// How long the worker loop holds a failed record before it releases it.
+/// The settings that only the worker loop uses.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RetryDelay {
-    first: Duration,
-    max: Duration,
+pub(super) struct WorkerConfig {
+    pub retry_delay: RetryDelay,
+    pub prefetch: usize,
+    pub isolate_from: u16,
 }
 
-impl RetryDelay {
-    /// The default delays are 1, 2, 4 and 8 s, so five delivery attempts outlast a 15 s outage. The maximum is below
-    /// Kafka's minimum lock duration.
-    const DEFAULT: Self = Self { first: Duration::from_secs(1), max: Duration::from_secs(10) };
-
-    pub fn after(self, delivery_count: u16) -> Duration {
-        let factor = 2_u32.saturating_pow(delivery_count.saturating_sub(1).into());
-        self.first.saturating_mul(factor).min(self.max.max(self.first))
-    }
+impl WorkerConfig {
+    /// Jobs run alone from their third delivery, because any restart of a worker causes second ones.
+    const DEFAULT: Self = Self { retry_delay: RetryDelay::DEFAULT, prefetch: 0, isolate_from: 3 };
 }
 
 /// The settings of a [`ShareConsumer`](super::ShareConsumer), with Java's defaults. The common ones
@@ -55,7 +56,7 @@ impl RetryDelay {
 pub struct ShareConfig {
     pub(super) consumer: ConsumerConfig,
     pub(super) options: Options,
-    pub(super) retry_delay: RetryDelay,
+    pub(super) worker: WorkerConfig,
 }
 
 impl ShareConfig {
@@ -65,10 +66,11 @@ impl ShareConfig {
     /// [`ConfigError::Bootstrap`] if an address is invalid.
     pub fn new(bootstrap: &str, group: impl Into<String>) -> Result<Self, ConfigError> {
         let consumer = ConsumerConfig::new(bootstrap)?.group(group);
-        Ok(Self { consumer, options: Options::default(), retry_delay: RetryDelay::DEFAULT })
+        Ok(Self { consumer, options: Options::default(), worker: WorkerConfig::DEFAULT })
     }
 
-    /// Parses the Java share consumer's properties, and the two properties of [`ShareConfig::retry_delay`].
+    /// Parses the Java share consumer's properties, and those of [`ShareConfig::retry_delay`],
+    /// [`ShareConfig::prefetch`] and [`ShareConfig::isolate_from_delivery`].
     ///
     /// # Errors
     /// The first property that is unknown, has an invalid value, or does not apply to share groups.
@@ -76,7 +78,7 @@ impl ShareConfig {
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigError> {
         let mut properties: Vec<(K, V)> = properties.into_iter().collect();
-        let (mut options, mut retry_delay) = (Options::default(), RetryDelay::DEFAULT);
+        let (mut options, mut worker) = (Options::default(), WorkerConfig::DEFAULT);
         for (name, value) in &properties {
             let (name, value) = (name.as_ref(), value.as_ref().trim());
             if let Some(&(_, instead)) = REFUSED.iter().find(|(refused, _)| *refused == name) {
@@ -89,6 +91,10 @@ impl ShareConfig {
                     .map_err(|_| ConfigError::value(name, value, "a number of milliseconds"));
                 ms.map(Duration::from_millis)
             };
+            let count = || {
+                let count = value.parse::<u16>();
+                count.map_err(|_| ConfigError::value(name, value, "a number from 0 to 65535"))
+            };
             match (name, value.to_ascii_lowercase().as_str()) {
                 (ACKNOWLEDGEMENT_MODE, "implicit") => options.is_explicit = false,
                 (ACKNOWLEDGEMENT_MODE, "explicit") => options.is_explicit = true,
@@ -96,23 +102,25 @@ impl ShareConfig {
                 (ACQUIRE_MODE, "batch_optimized") => options.is_strict = false,
                 (ACQUIRE_MODE, "record_limit") => options.is_strict = true,
                 (ACQUIRE_MODE, _) => return wrong("batch_optimized or record_limit"),
-                (RETRY_DELAY, _) => retry_delay.first = duration()?,
-                (RETRY_DELAY_MAX, _) => retry_delay.max = duration()?,
+                (RETRY_DELAY, _) => worker.retry_delay.first = duration()?,
+                (RETRY_DELAY_MAX, _) => worker.retry_delay.max = duration()?,
+                (PREFETCH, _) => worker.prefetch = count()?.into(),
+                (ISOLATE_FROM, _) => worker.isolate_from = count()?,
                 _ => {}
             }
         }
-        properties.retain(|(name, _)| !matches!(name.as_ref(), RETRY_DELAY | RETRY_DELAY_MAX));
+        properties.retain(|(name, _)| !WORKER_PROPERTIES.contains(&name.as_ref()));
         let consumer =
             ConsumerConfig::from_properties(properties).map_err(|error| match error {
                 // Suggest the nearest share setting for a misspelt name, because the regular consumer's parser had no
                 // suggestion.
                 ConfigError::Unknown { name, nearest: None } => ConfigError::unknown(
                     &name,
-                    [ACKNOWLEDGEMENT_MODE, ACQUIRE_MODE, RETRY_DELAY, RETRY_DELAY_MAX],
+                    [ACKNOWLEDGEMENT_MODE, ACQUIRE_MODE].into_iter().chain(WORKER_PROPERTIES),
                 ),
                 other => other,
             })?;
-        Ok(Self { consumer, options, retry_delay })
+        Ok(Self { consumer, options, worker })
     }
 
     /// Turns off implicit acknowledgement, so that the application must accept each record itself
@@ -145,7 +153,27 @@ impl ShareConfig {
     /// shorter than `first`.
     #[must_use]
     pub fn retry_delay(mut self, first: Duration, max: Duration) -> Self {
-        self.retry_delay = RetryDelay { first, max };
+        self.worker.retry_delay = RetryDelay { first, max };
+        self
+    }
+
+    /// How many records [`ShareConsumer::work`](super::ShareConsumer::work) fetches beyond its free slots
+    /// (`share.prefetch.records`, 0).
+    ///
+    /// Set it for short jobs, because each fetch downloads whole batches, however few records it locks. No other worker
+    /// can take a prefetched record, and a shutdown or a crash uses up one of its deliveries.
+    #[must_use]
+    pub fn prefetch(mut self, records: usize) -> Self {
+        self.worker.prefetch = records;
+        self
+    }
+
+    /// The delivery count from which [`ShareConsumer::work`](super::ShareConsumer::work) runs a job alone, in case it
+    /// crashes the process (`share.isolate.from.delivery`, 3). Keep it below the group's delivery limit. 0 turns
+    /// isolation off.
+    #[must_use]
+    pub fn isolate_from_delivery(mut self, count: u16) -> Self {
+        self.worker.isolate_from = count;
         self
     }
 
@@ -201,10 +229,18 @@ mod tests {
     }
 
     #[test]
+    fn the_worker_loops_properties_are_read() {
+        let text = "share.prefetch.records=200\nshare.isolate.from.delivery=2";
+        let worker = text.parse::<ShareConfig>().unwrap().worker;
+        assert_eq!((worker.prefetch, worker.isolate_from), (200, 2));
+        assert!("share.prefetch.records=-1".parse::<ShareConfig>().is_err());
+    }
+
+    #[test]
     fn the_retry_delay_doubles_up_to_its_maximum() {
         let delays = |text: &str| {
-            let delay = text.parse::<ShareConfig>().unwrap().retry_delay;
-            [0, 1, 2, 4, u16::MAX].map(|count| delay.after(count).as_millis())
+            let delay = text.parse::<ShareConfig>().unwrap().worker.retry_delay;
+            [0, 1, 2, 4, u16::MAX].map(|count| delay.after(count.into()).as_millis())
         };
         assert_eq!(delays("group.id=g"), [1_000, 1_000, 2_000, 8_000, 10_000]);
         assert_eq!(

@@ -1,16 +1,20 @@
 //! The share consumer's public API: subscribing, polling and acknowledging records.
 
-use super::config::{RetryDelay, ShareConfig};
+use super::config::{ShareConfig, WorkerConfig};
 use super::engine::{Shared, State, run};
 use super::meter::ShareMeter;
 use crate::core::share::{Acknowledgement, Consumer, ShareRecord};
 use crate::core::{ConsumerError, TopicPartition, Unreadable};
+use crate::net::pacer::Pacer;
+use crate::net::shutdown::{Deadlines, SHUTDOWN_TIMEOUT};
+use headwater_client::internal::BrokerMeter;
 use headwater_client::typed::Deserialize;
 use headwater_client::{Client, ConfigError, Security, environment};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tracing::Instrument;
 
@@ -50,7 +54,8 @@ use tracing::Instrument;
 pub struct ShareConsumer {
     pub(super) shared: Arc<Shared>,
     pub(super) records_max: usize,
-    pub(super) retry_delay: RetryDelay,
+    pub(super) worker: WorkerConfig,
+    pacer: Pacer,
 }
 
 /// A delivered record with its deserialized key and value.
@@ -105,7 +110,7 @@ impl ShareConsumer {
     /// # Errors
     /// As [`ShareConsumer::new`].
     pub fn with_security(config: ShareConfig, security: Security) -> Result<Self, ConfigError> {
-        let ShareConfig { consumer: config, options, retry_delay } = config;
+        let ShareConfig { consumer: config, options, worker } = config;
         config.check()?;
         let mut settings = config.settings;
         let Some(group) = settings.group.take() else {
@@ -113,13 +118,14 @@ impl ShareConsumer {
         };
         Handle::try_current().map_err(|_| ConfigError::NoRuntime)?;
         let client = Client::with_security(config.client, security);
+        BrokerMeter::of(&client).log_failures();
         settings.seed = environment::seed();
         let records_max = settings.poll_records_max;
         let core = Consumer::new(&group.id, settings, options, client.now_ms());
         let shared = Arc::new(Shared::new(client, core));
         let span = tracing::debug_span!("share_consumer", group = group.id.as_str());
         tokio::spawn(run(Arc::clone(&shared)).instrument(span));
-        Ok(Self { shared, records_max, retry_delay })
+        Ok(Self { shared, records_max, worker, pacer: Pacer::default() })
     }
 
     /// Creates a consumer from client properties, including those of [`Security`].
@@ -150,7 +156,8 @@ impl ShareConsumer {
     /// be polled again. Lost connections and leader changes are not errors here.
     pub async fn poll(&mut self) -> Result<Vec<ShareRecord>, ConsumerError> {
         self.shared.change(|core, _| core.accept_taken());
-        self.take(self.records_max).await
+        self.pacer.cancel();
+        poll_fn(|cx| self.poll_records(cx)).await
     }
 
     /// As [`ShareConsumer::poll`], with every key read as a `K` and every value as a `V`.
@@ -198,13 +205,25 @@ impl ShareConsumer {
         self.outcomes(|state| state.core.is_settled()).await
     }
 
-    /// Sends the pending acknowledgements, releases all other records and leaves the group. It gives up after 30
-    /// seconds.
+    /// Sends the pending acknowledgements, releases all other records and leaves the group, within `timeout`.
     ///
-    /// Closing does not implicitly accept any record. In implicit mode, commit first if the last records have been
-    /// processed.
+    /// It accepts no record implicitly. In implicit mode, commit first if the last records have been processed.
+    ///
+    /// # Errors
+    /// [`ConsumerError::ShutdownTimedOut`] if a broker has not responded in time, or the error of an acknowledgement
+    /// since the last commit. Records whose acknowledgements were not confirmed may be delivered again.
+    pub async fn shutdown(self, timeout: Duration) -> Result<(), ConsumerError> {
+        self.begin_close(timeout);
+        let outcomes = self.outcomes(|_| false).await;
+        if self.shared.state.lock().core.has_close_timed_out() {
+            return Err(ConsumerError::ShutdownTimedOut { unfinished: 0 });
+        }
+        outcomes.into_result()
+    }
+
+    /// As [`ShareConsumer::shutdown`], with a timeout of 25 seconds and an outcome for each partition.
     pub async fn close(self) -> ShareCommit {
-        self.shared.change(Consumer::close);
+        self.begin_close(SHUTDOWN_TIMEOUT);
         self.outcomes(|_| false).await
     }
 
@@ -213,22 +232,38 @@ impl ShareConsumer {
         ShareMeter { shared: Arc::clone(&self.shared) }
     }
 
-    /// Waits for up to `count` records. Cancel-safe.
-    pub(super) async fn take(&self, count: usize) -> Result<Vec<ShareRecord>, ConsumerError> {
-        poll_fn(|cx| -> Poll<Result<_, ConsumerError>> {
-            let mut state = self.shared.state.lock();
-            let records = state.core.take(self.shared.client.now_ms(), count)?;
-            self.shared.changed.notify_one();
-            if records.is_empty() {
-                state.reader = Some(cx.waker().clone());
-                return Poll::Pending;
-            }
-            let again = records.iter().filter(|record| record.delivery_count() > 1).count();
-            state.counts.records += records.len() as u64;
-            state.counts.redelivered += again as u64;
-            Poll::Ready(Ok(records))
-        })
-        .await
+    fn poll_records(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Vec<ShareRecord>, ConsumerError>> {
+        let now_ms = self.shared.client.now_ms();
+        let mut state = self.shared.state.lock();
+        if state.core.has_something() {
+            ready!(self.pacer.poll_yield(cx, now_ms));
+        }
+        let records = state.core.take(now_ms, self.records_max)?;
+        self.shared.changed.notify_one();
+        if records.is_empty() {
+            self.pacer.reset();
+            state.reader = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        state.counts.record_consumed(&records);
+        Poll::Ready(Ok(records))
+    }
+
+    fn begin_close(&self, timeout: Duration) {
+        let count = self.shared.change(|core, now_ms| {
+            let count = core.unaccepted();
+            core.close_by(Deadlines::new(now_ms, timeout).end_ms);
+            count
+        });
+        if count > 0 {
+            tracing::warn!(
+                count,
+                "the last polled records were not committed, so they are released"
+            );
+        }
     }
 
     /// Waits until `is_ready` holds or the consumer's task has ended, and then takes the acknowledgement outcomes.
@@ -249,7 +284,7 @@ impl ShareConsumer {
 
 impl Drop for ShareConsumer {
     fn drop(&mut self) {
-        self.shared.change(Consumer::close);
+        self.begin_close(SHUTDOWN_TIMEOUT);
     }
 }
 

@@ -7,6 +7,7 @@ use crate::core::{ConsumerError, TopicPartition};
 use crate::share_calls::execute;
 use headwater_client::Client;
 use headwater_client::calls::InFlightCalls;
+use headwater_client::internal::LogLimiter;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -30,7 +31,21 @@ pub(super) struct State {
     pub reader: Option<Waker>,
     /// The waker of a `commit` that waits for its outcomes, or of a `close` that waits for the task to end.
     pub committer: Option<Waker>,
+    /// The waker of a worker loop that waits until the consumer is idle.
+    pub worker: Option<Waker>,
     pub is_finished: bool,
+    warnings: Warnings,
+}
+
+/// Each kind of warning has its own rate limit, so that a frequent one hides no other.
+#[derive(Default)]
+struct Warnings {
+    locks_lost: LogLimiter,
+    unconfirmed: LogLimiter,
+    poll_timeout: LogLimiter,
+    unreadable: LogLimiter,
+    unsupported: LogLimiter,
+    other: LogLimiter,
 }
 
 impl State {
@@ -39,13 +54,20 @@ impl State {
         let cluster = client.cluster();
         loop {
             match self.core.poll(now_ms, &cluster) {
-                Action::Acknowledged(acknowledged) => self.record_acknowledged(acknowledged),
+                Action::Acknowledged(acknowledged) => {
+                    self.record_acknowledged(acknowledged, now_ms)
+                }
                 Action::LocksLost(partition, count) => {
-                    tracing::warn!(%partition, count, "locks ended before an acknowledgement");
+                    if let Some(suppressed) = self.warnings.locks_lost.allow(now_ms) {
+                        tracing::warn!(%partition, count, suppressed, "locks ended before an acknowledgement");
+                    }
                     self.counts.locks_lost += count as u64;
                 }
-                Action::Warn(error) => tracing::warn!(%error, "the share consumer met an error"),
-                other => return other,
+                Action::Warn(error) => self.warn(&error, now_ms),
+                other => {
+                    self.record_poll_timeouts(now_ms);
+                    return other;
+                }
             }
         }
     }
@@ -56,10 +78,36 @@ impl State {
         while matches!(self.next_action(client, u64::MAX), Action::Learn(_)) {}
     }
 
-    fn record_acknowledged(&mut self, Acknowledged { partition, batches, outcome }: Acknowledged) {
+    fn warn(&mut self, error: &ConsumerError, now_ms: u64) {
+        let limiter = match error {
+            ConsumerError::BatchReleased { .. } => &mut self.warnings.unreadable,
+            ConsumerError::Unsupported { .. } => &mut self.warnings.unsupported,
+            _ => &mut self.warnings.other,
+        };
+        if let Some(suppressed) = limiter.allow(now_ms) {
+            tracing::warn!(%error, suppressed, "the share consumer met an error");
+        }
+    }
+
+    fn record_poll_timeouts(&mut self, now_ms: u64) {
+        let total = self.core.poll_timeouts();
+        if std::mem::replace(&mut self.counts.poll_timeouts, total) < total
+            && let Some(suppressed) = self.warnings.poll_timeout.allow(now_ms)
+        {
+            tracing::warn!(
+                suppressed,
+                "max.poll.interval.ms has passed, so the share consumer leaves its group until the next poll"
+            );
+        }
+    }
+
+    fn record_acknowledged(&mut self, acknowledged: Acknowledged, now_ms: u64) {
+        let Acknowledged { partition, batches, outcome } = acknowledged;
         self.counts.record(&batches, outcome.is_ok());
-        if let Err(error) = &outcome {
-            tracing::warn!(%partition, %error, "acknowledgements were not confirmed");
+        if let Err(error) = &outcome
+            && let Some(suppressed) = self.warnings.unconfirmed.allow(now_ms)
+        {
+            tracing::warn!(%partition, %error, suppressed, "acknowledgements were not confirmed");
         }
         let so_far = self.outcomes.entry(partition).or_insert(Ok(()));
         if so_far.is_ok() {
@@ -76,22 +124,30 @@ impl Shared {
             outcomes: BTreeMap::new(),
             reader: None,
             committer: None,
+            worker: None,
             is_finished: false,
+            warnings: Warnings::default(),
         };
         Self { state: Mutex::new(state), changed: Notify::new(), client }
     }
 
     /// Calls `change` with the core and the current time, and wakes the task.
-    pub fn change(&self, change: impl FnOnce(&mut Consumer, u64)) {
-        change(&mut self.state.lock().core, self.client.now_ms());
+    pub fn change<T>(&self, change: impl FnOnce(&mut Consumer, u64) -> T) -> T {
+        let result = change(&mut self.state.lock().core, self.client.now_ms());
         self.changed.notify_one();
+        result
     }
 
     fn wake(&self) {
         let mut state = self.state.lock();
         let has_news = state.is_finished || state.core.has_something();
         let is_settled = state.is_finished || state.core.is_settled();
-        let wakers = [state.reader.take_if(|_| has_news), state.committer.take_if(|_| is_settled)];
+        let is_idle = state.worker.is_some() && state.core.is_idle();
+        let wakers = [
+            state.reader.take_if(|_| has_news),
+            state.committer.take_if(|_| is_settled),
+            state.worker.take_if(|_| is_idle),
+        ];
         drop(state);
         wakers.into_iter().flatten().for_each(Waker::wake);
     }

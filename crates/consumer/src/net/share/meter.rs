@@ -1,18 +1,23 @@
 //! The metrics of a share consumer.
 
 use super::engine::Shared;
-use crate::core::share::Acknowledgement;
+use crate::core::share::{Acknowledgement, ShareRecord};
+use headwater_client::internal::BrokerMeter;
 use headwater_client::metrics::{Metric, Metrics};
 use headwater_protocol::messages::share_acknowledge::AcknowledgementBatch;
 use std::sync::Arc;
 
 const FETCHING: &str = "consumer-share-fetch-manager-metrics";
 const COORDINATION: &str = "consumer-share-coordinator-metrics";
+const BROKERS: &str = "consumer-share-node-metrics";
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
-    pub records: u64,
-    pub redelivered: u64,
+    records: u64,
+    redelivered: u64,
+    pub isolated: u64,
+    pub deduplicated: u64,
+    pub poll_timeouts: u64,
     pub fetches: u64,
     pub locks_lost: u64,
     acknowledged: u64,
@@ -23,6 +28,11 @@ pub(super) struct Counts {
 }
 
 impl Counts {
+    pub fn record_consumed(&mut self, records: &[ShareRecord]) {
+        self.records += records.len() as u64;
+        self.redelivered += records.iter().filter(|it| it.delivery_count() > 1).count() as u64;
+    }
+
     pub fn record(&mut self, batches: &[AcknowledgementBatch], is_confirmed: bool) {
         for batch in batches {
             let offsets = batch.last_offset.abs_diff(batch.first_offset) + 1;
@@ -68,6 +78,8 @@ impl ShareMeter {
         let fetching = [
             ("records-consumed-total", "Records handed out.", counts.records),
             ("records-redelivered-total", "Those that were delivered before.", counts.redelivered),
+            ("records-isolated-total", "Jobs that ran alone.", counts.isolated),
+            ("records-deduplicated-total", "Redeliveries that ran no job.", counts.deduplicated),
             ("records-released-total", "Confirmed releases.", counts.released),
             ("records-rejected-total", "Confirmed rejections.", counts.rejected),
             ("locks-renewed-total", "Confirmed renewals.", counts.renewed),
@@ -76,9 +88,13 @@ impl ShareMeter {
             ("acknowledgements-error-total", "Those that were not confirmed.", counts.unconfirmed),
             ("fetch-total", "Requests for records.", counts.fetches),
         ];
-        let assigned = ("assigned-partitions", "Partitions that are read.", assigned);
+        let coordination = [
+            ("assigned-partitions", "Partitions that are read.", assigned),
+            ("poll-timeout-total", "Times that max.poll.interval.ms passed.", counts.poll_timeouts),
+        ];
         let fetching = fetching.into_iter().map(|one| metric(FETCHING, one));
-        fetching.chain([metric(COORDINATION, assigned)]).collect()
+        let brokers = BrokerMeter::of(&self.shared.client).metrics(BROKERS);
+        fetching.chain(coordination.map(|one| metric(COORDINATION, one))).chain(brokers).collect()
     }
 }
 

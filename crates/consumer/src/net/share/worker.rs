@@ -1,17 +1,25 @@
 //! The worker loop. It runs a handler task for each record, and acknowledges the record according to the handler's
-//! result.
+//! result. [`Jobs`] decides which records run.
 
+use super::config::WorkerConfig;
 use super::consumer::ShareConsumer;
+use super::engine::Shared;
 use crate::core::ConsumerError;
+use crate::core::share::jobs::{JobId, JobLimits, Jobs, Started};
 use crate::core::share::{Acknowledgement, Options, ShareRecord};
+use crate::net::pacer::Pacer;
 use headwater_client::core::Disposition;
+use headwater_client::internal::LogLimiter;
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use tokio::task::{Id, JoinError, JoinSet};
 
-/// The failure of a handler in [`ShareConsumer::work`]. The reason is logged.
+/// The failure of a handler in [`ShareConsumer::work`] or [`Consumer::work`](crate::Consumer::work). The reason is
+/// logged.
 ///
 /// The `?` operator turns any error into [`JobError::retry`].
 #[derive(Clone, Debug)]
@@ -22,12 +30,13 @@ pub struct JobError {
 
 impl JobError {
     /// Releases the record after [a delay](super::ShareConfig::retry_delay). It is delivered again,
-    /// up to the group's delivery limit.
+    /// up to the group's delivery limit. In a consumer group, the worker itself retries the record.
     pub fn retry(reason: impl Display) -> Self {
         Self { acknowledgement: Acknowledgement::Release, reason: reason.to_string() }
     }
 
-    /// Rejects the record. It is not delivered again.
+    /// Rejects the record. A share group does not deliver it again. In a consumer group, it goes to the dead letter
+    /// topic or stops the worker.
     pub fn reject(reason: impl Display) -> Self {
         Self { acknowledgement: Acknowledgement::Reject, reason: reason.to_string() }
     }
@@ -54,11 +63,15 @@ type Joined = Result<(Id, Result<(), JobError>), JoinError>;
 impl ShareConsumer {
     /// Runs `handler` for each record, each in a task of its own, until `shutdown` completes.
     ///
-    /// - At most `concurrency` handlers run at a time (0 counts as 1), and records are fetched only for the free slots.
+    /// - At most `concurrency` handlers run at a time (0 counts as 1). Records are fetched only for the free slots, unless
+    ///   you set [a prefetch](super::ShareConfig::prefetch).
     /// - `Ok` accepts the record, and a [`JobError`] releases or rejects it. A panic releases it.
     /// - A record is released after [a delay](super::ShareConfig::retry_delay) that grows with its delivery count, and
     ///   stays locked meanwhile. Up to `max.poll.records` such records do not count against `concurrency`.
     /// - Locks are renewed for as long as a handler runs, so a handler that may hang needs its own timeout.
+    /// - From [its third delivery](super::ShareConfig::isolate_from_delivery) on, a job runs alone, unless its handler
+    ///   has returned in this worker before. So a job that crashes the process does not use up the others' deliveries.
+    /// - If a lock is lost and the record comes back to this worker, its job is not started again.
     /// - At shutdown the running handlers finish and are acknowledged, and the consumer closes.
     ///   That releases the delayed records. Dropping the future aborts the handlers instead,
     ///   and releases their records.
@@ -100,78 +113,139 @@ impl ShareConsumer {
         self.shared.change(|core, _| core.set_options(options));
         let handler = Arc::new(handler);
         let mut shutdown = pin!(shutdown);
-        let mut tasks = JoinSet::new();
-        let mut running = BTreeMap::new();
-        let mut delayed = JoinSet::<ShareRecord>::new();
-        let outcome = loop {
-            // Each delayed record beyond `records_max` counts against `concurrency`. Otherwise a handler that keeps
-            // failing would pull the whole queue into memory.
-            let busy = tasks.len() + delayed.len().saturating_sub(self.records_max);
-            let free = concurrency.max(1).saturating_sub(busy).min(self.records_max);
+        let WorkerConfig { retry_delay, prefetch, isolate_from } = self.worker;
+        let (concurrency, records_max) = (concurrency.max(1), self.records_max);
+        let jobs = Jobs::new(JobLimits { concurrency, records_max, prefetch, isolate_from });
+        let mut worker = Worker::new(&self.shared, jobs);
+        let (mut tasks, mut delayed) = (JoinSet::new(), JoinSet::new());
+        let mut pacer = Pacer::default();
+        let mut outcome = Ok(());
+        while !worker.jobs.is_stopped() {
+            poll_fn(|cx| pacer.poll_yield(cx, self.shared.client.now_ms())).await;
             tokio::select! {
                 biased;
-                () = &mut shutdown => break Ok(()),
+                () = &mut shutdown, if !worker.jobs.is_stopping() => worker.stop(),
                 Some(joined) = tasks.join_next_with_id() => {
-                    self.finish(&mut running, &mut delayed, joined);
+                    if let Some(failed) = worker.finish(joined) {
+                        delayed.spawn(async move {
+                            tokio::time::sleep(retry_delay.after(failed.delivery_count().into())).await;
+                            failed
+                        });
+                    }
                 }
                 Some(ended) = delayed.join_next() => {
                     // Ignore an error, because the task that delays a record's release fails only when the runtime
                     // shuts down.
                     if let Ok(record) = ended {
-                        self.acknowledge(&record, Acknowledgement::Release);
+                        self.shared.change(|core, _| worker.jobs.release(core, &record));
                     }
                 }
-                taken = self.take(free), if free > 0 => match taken {
+                started = poll_fn(|cx| worker.poll_start(cx)) => match started {
                     Ok(records) => {
                         for record in records {
-                            let (handler, job) = (Arc::clone(&handler), record.clone());
+                            let (handler, id) = (Arc::clone(&handler), JobId::of(&record));
                             // Call the handler inside the task, because it may panic even before it returns its future.
-                            let task = tasks.spawn(async move { handler(job).await });
-                            running.insert(task.id(), record);
+                            let task = tasks.spawn(async move { handler(record).await });
+                            worker.running.insert(task.id(), id);
                         }
                     }
-                    Err(error) if error.disposition() == Disposition::Fatal => break Err(error),
+                    Err(error) if error.disposition() == Disposition::Fatal => {
+                        outcome = Err(error);
+                        worker.stop();
+                    }
                     // Keep polling after a non-fatal error. The consumer's task has already logged it.
                     Err(_) => {}
                 },
             }
-        };
-        self.shared.change(|core, _| core.drain());
-        while let Some(joined) = tasks.join_next_with_id().await {
-            self.finish(&mut running, &mut delayed, joined);
         }
         // Closing releases the delayed records. Ignore its result: failed acknowledgements were already logged and
         // counted, and their records are redelivered.
         let _ = self.close().await;
         outcome
     }
+}
 
-    fn finish(
-        &self,
-        running: &mut BTreeMap<Id, ShareRecord>,
-        delayed: &mut JoinSet<ShareRecord>,
-        joined: Joined,
-    ) {
-        let (id, result) = joined.unwrap_or_else(|error| (error.id(), Err(JobError::retry(error))));
-        let Some(record) = running.remove(&id) else { return };
-        let Err(JobError { acknowledgement, reason }) = result else {
-            return self.acknowledge(&record, Acknowledgement::Accept);
-        };
-        tracing::warn!(
-            partition = %record.source(),
-            offset = record.offset(),
-            delivery_count = record.delivery_count(),
-            ?acknowledgement,
-            reason,
-            "a handler failed"
-        );
-        if acknowledgement != Acknowledgement::Release {
-            return self.acknowledge(&record, acknowledgement);
+/// Connects [`Jobs`] to the consumer's task, the metrics and the log.
+struct Worker<'a> {
+    shared: &'a Shared,
+    jobs: Jobs,
+    running: BTreeMap<Id, JobId>,
+    retries: LogLimiter,
+    rejections: LogLimiter,
+    isolations: LogLimiter,
+}
+
+impl<'a> Worker<'a> {
+    fn new(shared: &'a Shared, jobs: Jobs) -> Self {
+        let (retries, rejections, isolations) = Default::default();
+        Self { shared, jobs, running: BTreeMap::new(), retries, rejections, isolations }
+    }
+
+    /// Waits for records whose handlers may start. Returns none if the worker has stopped.
+    fn poll_start(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Vec<ShareRecord>, ConsumerError>> {
+        let now_ms = self.shared.client.now_ms();
+        let mut state = self.shared.state.lock();
+        let Started { records, is_isolated, duplicates } =
+            self.jobs.poll(&mut state.core, now_ms)?;
+        self.shared.changed.notify_one();
+        state.counts.record_consumed(&records);
+        state.counts.isolated += u64::from(is_isolated);
+        state.counts.deduplicated += duplicates;
+        if records.is_empty() && !self.jobs.is_stopped() {
+            // A waker for a condition that already holds would make the two tasks wake each other without end.
+            let awaits_idle = self.jobs.has_suspects() && !state.core.is_idle();
+            state.worker = awaits_idle.then(|| cx.waker().clone());
+            state.reader = (!self.jobs.is_stopping()).then(|| cx.waker().clone());
+            return Poll::Pending;
         }
-        let delay = self.retry_delay.after(record.delivery_count());
-        delayed.spawn(async move {
-            tokio::time::sleep(delay).await;
-            record
-        });
+        drop(state);
+        if let Some(record) = records.first().filter(|_| is_isolated)
+            && let Some(suppressed) = self.isolations.allow(now_ms)
+        {
+            tracing::warn!(
+                partition = %record.source(),
+                offset = record.offset(),
+                delivery_count = record.delivery_count(),
+                suppressed,
+                "a job runs alone, because its earlier deliveries may have crashed their workers"
+            );
+        }
+        Poll::Ready(Ok(records))
+    }
+
+    /// Handles a handler's result. Returns the record if it must be released after the retry delay.
+    fn finish(&mut self, joined: Joined) -> Option<ShareRecord> {
+        let (task, result) =
+            joined.unwrap_or_else(|error| (error.id(), Err(JobError::retry(error))));
+        let (id, error) = (self.running.remove(&task)?, result.err());
+        let acknowledgement =
+            error.as_ref().map_or(Acknowledgement::Accept, JobError::acknowledgement);
+        let record = self.shared.change(|core, _| self.jobs.finish(core, id, acknowledgement))?;
+        let reason = error?.reason;
+        let is_retry = acknowledgement == Acknowledgement::Release;
+        let limiter = if is_retry { &mut self.retries } else { &mut self.rejections };
+        let (partition, offset) = (record.source(), record.offset());
+        match limiter.allow(self.shared.client.now_ms()) {
+            Some(suppressed) => tracing::warn!(
+                %partition,
+                offset,
+                delivery_count = record.delivery_count(),
+                ?acknowledgement,
+                reason,
+                suppressed,
+                "a handler failed"
+            ),
+            None => {
+                tracing::debug!(%partition, offset, ?acknowledgement, reason, "a handler failed")
+            }
+        }
+        is_retry.then_some(record)
+    }
+
+    fn stop(&mut self) {
+        self.shared.change(|core, _| self.jobs.stop(core));
     }
 }

@@ -1,5 +1,7 @@
 //! The share consumer and its worker loop.
 
+mod safety;
+
 use headwater_broker::testing::TestBroker;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{
@@ -42,6 +44,7 @@ async fn all(mut cluster: Cluster) {
     the_worker_acknowledges_by_result(&cluster).await;
     the_worker_holds_failed_records_and_goes_on(&cluster).await;
     the_worker_renews_locks_and_finishes_at_shutdown(&cluster).await;
+    safety::all(&mut cluster).await;
     a_confirmed_acceptance_survives_a_restart(&mut cluster).await;
 }
 

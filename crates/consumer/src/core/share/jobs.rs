@@ -1,0 +1,272 @@
+//! Decides which records the worker loop runs, and when.
+//!
+//! A crash uses up one delivery of every record that the worker holds. So a record with a high delivery count is a
+//! *suspect*: it runs alone, and nothing is fetched while the worker holds it.
+//!
+//! A broken connection ends all locks, and the broker delivers their records again. Such a delivery starts no handler
+//! if the job is still running here, or has finished recently.
+
+use super::{Acknowledgement, Consumer, Key, ShareRecord};
+use crate::core::ConsumerError;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The results of at least this many jobs are remembered, and of at most twice as many.
+pub(super) const RESULTS_MIN: usize = 4_096;
+
+/// Identifies a record across its deliveries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct JobId {
+    offset: i64,
+    partition: Key,
+    /// After an unclean election, another record may have the same offset.
+    leader_epoch: i32,
+}
+
+impl JobId {
+    pub fn of(record: &ShareRecord) -> Self {
+        Self { offset: record.offset(), partition: record.key, leader_epoch: record.leader_epoch() }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct JobLimits {
+    pub concurrency: usize,
+    /// The limit for the records of one fetch, and for the delayed records that take no handler's slot.
+    pub records_max: usize,
+    /// How many records are fetched beyond the free slots.
+    pub prefetch: usize,
+    /// The lowest delivery count of a suspect, or 0 if there are no suspects.
+    pub isolate_from: u16,
+}
+
+/// The result of [`Jobs::poll`].
+#[derive(Debug, Default)]
+pub(crate) struct Started {
+    /// The caller must run a handler for each, and then call [`Jobs::finish`].
+    pub records: Vec<ShareRecord>,
+    /// Whether `records` is one suspect.
+    pub is_isolated: bool,
+    /// The number of redeliveries that needed no handler.
+    pub duplicates: u64,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    record: ShareRecord,
+    /// Whether this may be the last delivery. A client does not know the group's limit, but brokers send a last
+    /// delivery in a response of its own.
+    may_be_last: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Jobs {
+    limits: JobLimits,
+    waiting: VecDeque<Waiting>,
+    /// The last one runs first.
+    suspects: Vec<Waiting>,
+    /// The latest delivery of each running job.
+    running: BTreeMap<JobId, ShareRecord>,
+    /// The number of failed records that wait for their release.
+    delayed: usize,
+    results: Results,
+    is_isolating: bool,
+    is_stopping: bool,
+}
+
+impl Jobs {
+    pub fn new(limits: JobLimits) -> Self {
+        Self {
+            limits,
+            waiting: VecDeque::new(),
+            suspects: Vec::new(),
+            running: BTreeMap::new(),
+            delayed: 0,
+            results: Results::default(),
+            is_isolating: false,
+            is_stopping: false,
+        }
+    }
+
+    /// Takes the consumer's records, starts the jobs that may run now, and tells the consumer how many more to fetch.
+    pub fn poll(&mut self, consumer: &mut Consumer, now_ms: u64) -> Result<Started, ConsumerError> {
+        let mut started = Started::default();
+        if !self.is_stopping {
+            let records = consumer.take(now_ms, usize::MAX)?;
+            started.duplicates = self.admit(consumer, &records);
+        }
+        while self.free_slots() > 0
+            && let Some((Waiting { record, .. }, is_suspect)) = self.next(consumer)
+        {
+            // A lock can end while its record waits. The consumer reports that.
+            if consumer.holds(now_ms, &record) {
+                (self.is_isolating, started.is_isolated) = (is_suspect, is_suspect);
+                self.running.insert(JobId::of(&record), record.clone());
+                started.records.push(record);
+            }
+        }
+        consumer.set_demand(self.demand());
+        Ok(started)
+    }
+
+    /// Ends a job, and returns its latest delivery. An acceptance or rejection is sent at once. For a release the caller
+    /// calls [`Jobs::release`] after the retry delay.
+    pub fn finish(
+        &mut self,
+        consumer: &mut Consumer,
+        id: JobId,
+        result: Acknowledgement,
+    ) -> Option<ShareRecord> {
+        let record = self.running.remove(&id)?;
+        self.is_isolating = false;
+        self.results.insert(&record, result);
+        if result == Acknowledgement::Release {
+            self.delayed += 1;
+        } else {
+            consumer.acknowledge(&record, result);
+        }
+        Some(record)
+    }
+
+    pub fn release(&mut self, consumer: &mut Consumer, record: &ShareRecord) {
+        self.delayed = self.delayed.saturating_sub(1);
+        // A busy worker has forgotten the result during the delay.
+        if self.results.get(JobId::of(record)).is_none() {
+            self.results.insert(record, Acknowledgement::Release);
+        }
+        consumer.acknowledge(record, Acknowledgement::Release);
+    }
+
+    /// Stops fetching, and releases the waiting records. A record that may be in its last delivery still runs, because
+    /// the broker would drop it.
+    pub fn stop(&mut self, consumer: &mut Consumer) {
+        self.is_stopping = true;
+        consumer.drain();
+        let mut stays = |waiting: &Waiting| {
+            if !waiting.may_be_last {
+                consumer.acknowledge(&waiting.record, Acknowledgement::Release);
+            }
+            waiting.may_be_last
+        };
+        self.waiting.retain(&mut stays);
+        self.suspects.retain(stays);
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    pub fn is_stopped(&self) -> bool {
+        self.is_stopping
+            && self.running.is_empty()
+            && self.waiting.is_empty()
+            && !self.has_suspects()
+    }
+
+    /// Whether a suspect waits. If so, poll again when the consumer [is idle](Consumer::is_idle).
+    pub fn has_suspects(&self) -> bool {
+        !self.suspects.is_empty()
+    }
+
+    /// Queues the records that need a handler, and returns the number of the others.
+    fn admit(&mut self, consumer: &mut Consumer, records: &[ShareRecord]) -> u64 {
+        let mut duplicates = 0;
+        for response in records.chunk_by(|one, next| one.serial == next.serial) {
+            for record in response {
+                if self.absorb(consumer, record) {
+                    duplicates += 1;
+                    continue;
+                }
+                let may_be_last = response.len() == 1 && record.delivery_count > 1;
+                let waiting = Waiting { record: record.clone(), may_be_last };
+                if self.is_suspect(consumer, record) {
+                    self.suspects.push(waiting);
+                } else {
+                    self.waiting.push_back(waiting);
+                }
+            }
+        }
+        // The suspect with the fewest deliveries left runs first. Among equals the order flips with each delivery, so
+        // that no record waits behind a crashing one twice in a row.
+        self.suspects.sort_by(|Waiting { record: one, .. }, Waiting { record: other, .. }| {
+            let order = JobId::of(one).cmp(&JobId::of(other));
+            let order = if one.delivery_count.is_multiple_of(2) { order } else { order.reverse() };
+            one.delivery_count.cmp(&other.delivery_count).then(order)
+        });
+        duplicates
+    }
+
+    /// Handles the redelivery of a job that is running or done. Returns false for any other record.
+    fn absorb(&mut self, consumer: &mut Consumer, record: &ShareRecord) -> bool {
+        let id = JobId::of(record);
+        if let Some(running) = self.running.get_mut(&id) {
+            running.clone_from(record);
+            return true;
+        }
+        // A count that has not grown may come from a reset of the group's offsets, which must run the job again.
+        let done = self.results.get(id).filter(|&(count, result)| {
+            result != Acknowledgement::Release && count < record.delivery_count
+        });
+        let Some((_, result)) = done else { return false };
+        consumer.acknowledge(record, result);
+        true
+    }
+
+    /// A job that has returned here before is no suspect, so retries after an outage stay parallel. Without renewals
+    /// there are no suspects, because their locks would expire while they wait.
+    fn is_suspect(&self, consumer: &Consumer, record: &ShareRecord) -> bool {
+        (1..=record.delivery_count).contains(&self.limits.isolate_from)
+            && self.results.get(JobId::of(record)).is_none()
+            && consumer.can_renew(record)
+    }
+
+    /// The next record to run, and whether it is a suspect.
+    fn next(&mut self, consumer: &Consumer) -> Option<(Waiting, bool)> {
+        if let Some(waiting) = self.waiting.pop_front() {
+            return Some((waiting, false));
+        }
+        // A crash must not hit the records of a fetch in flight, or those whose acknowledgement is not confirmed.
+        let suspect = self.suspects.pop_if(|_| self.running.is_empty() && consumer.is_idle())?;
+        Some((suspect, true))
+    }
+
+    fn free_slots(&self) -> usize {
+        if self.is_isolating {
+            return 0;
+        }
+        // Each delayed record beyond `records_max` takes a slot. Otherwise a handler that keeps failing would pull the
+        // whole queue into memory.
+        let delayed = if self.is_stopping { 0 } else { self.delayed };
+        let busy = self.running.len() + delayed.saturating_sub(self.limits.records_max);
+        self.limits.concurrency.saturating_sub(busy)
+    }
+
+    fn demand(&self) -> usize {
+        let JobLimits { prefetch, records_max, .. } = self.limits;
+        // Refill only a half-empty queue, because each fetch downloads whole batches, however few records it acquires.
+        let has_enough = self.waiting.len() > prefetch / 2;
+        if has_enough || self.is_stopping || self.is_isolating || self.has_suspects() {
+            return 0;
+        }
+        self.free_slots().saturating_add(prefetch - self.waiting.len()).min(records_max)
+    }
+}
+
+/// The delivery counts and results of the latest jobs.
+#[derive(Debug, Default)]
+struct Results {
+    newer: BTreeMap<JobId, (u16, Acknowledgement)>,
+    older: BTreeMap<JobId, (u16, Acknowledgement)>,
+}
+
+impl Results {
+    fn insert(&mut self, record: &ShareRecord, result: Acknowledgement) {
+        if self.newer.len() == RESULTS_MIN {
+            self.older = std::mem::take(&mut self.newer);
+        }
+        self.newer.insert(JobId::of(record), (record.delivery_count, result));
+    }
+
+    fn get(&self, id: JobId) -> Option<(u16, Acknowledgement)> {
+        self.newer.get(&id).or_else(|| self.older.get(&id)).copied()
+    }
+}
