@@ -3,6 +3,7 @@
 mod application;
 mod cluster;
 mod ends;
+mod examples;
 mod latencies;
 mod setup;
 mod slow_reader;
