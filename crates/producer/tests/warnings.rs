@@ -57,7 +57,8 @@ fn each_loss_is_logged() {
     let blocking = BlockingProducer::new(config.clone().linger(PATIENCE)).unwrap();
     drop(blocking.send(valid).unwrap());
     drop(blocking);
-    assert_eq!(undelivered(&log), [1], "the blocking producer was dropped");
+    // The producer's thread may be the one that logs.
+    runtime().block_on(headwater_client_tests::until(async || undelivered(&log) == [1]));
 
     runtime().block_on(async {
         let producer = Producer::new(config).unwrap();

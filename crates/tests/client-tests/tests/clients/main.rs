@@ -3,9 +3,11 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
 mod cuts;
+mod delivery;
 mod disturbances;
 mod exactly_once;
 mod given_up;
+mod group_safety;
 mod leaders;
 mod outages;
 mod rights;
