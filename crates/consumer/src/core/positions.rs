@@ -86,6 +86,7 @@ pub(super) struct PartitionState {
     /// The error with which the broker rejected the last fetch, if any.
     pub refused: Option<Refusal>,
     /// The last position that was reported to the application as the partition's end.
+    #[cfg_attr(not(feature = "net"), allow(dead_code))]
     pub reported_end: Option<i64>,
     /// The records that are still being processed.
     pub in_progress: InProgress,

@@ -116,6 +116,11 @@ struct Worker {
 
 impl Worker {
     fn new(consumer: Consumer, options: WorkOptions) -> Self {
+        if let Some(group) = consumer.handle.shared.group()
+            && !consumer.is_auto_commit_enabled()
+        {
+            tracing::warn!(group, "auto-commit is off, so the worker loop commits no offsets");
+        }
         Self {
             schedule: Schedule::new(options.concurrency.saturating_add(consumer.records_max)),
             consumer,
