@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 const SEARCHES: u64 = 6;
 
 /// The test programs that draw their cases, besides the libraries' own.
-const PROPERTY_TESTS: [&str; 6] =
-    ["agreement", "batches", "coordinator", "copier", "log", "streams"];
+const PROPERTY_TESTS: [&str; 7] =
+    ["agreement", "batches", "consumer_calls", "coordinator", "copier", "log", "streams"];
 
 /// Simulated runs: more than there is ever time for.
 const SEEDS_MAX: &str = "1000000";
@@ -64,10 +64,11 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
 fn property_tests(first_seed: u64, time: Duration) -> Result<()> {
     let began = Instant::now();
     for seed in first_seed.. {
-        println!("PROPTEST_RNG_SEED={seed} COPIER_SEEDS={seed}..{}", seed + 1);
+        let seeds = format!("{seed}..{}", seed + 1);
+        println!("PROPTEST_RNG_SEED={seed} COPIER_SEEDS={seeds} CONSUMER_SEEDS={seeds}");
         let mut command = commands::cargo(&["test", "--quiet", "--workspace", "--lib"])?;
         command.args(PROPERTY_TESTS.iter().flat_map(|name| ["--test", name]));
-        command.env("COPIER_SEEDS", format!("{seed}..{}", seed + 1));
+        command.env("COPIER_SEEDS", &seeds).env("CONSUMER_SEEDS", &seeds);
         commands::run(command.env("PROPTEST_RNG_SEED", seed.to_string()))?;
         if began.elapsed() >= time {
             break;

@@ -68,6 +68,7 @@ const PARTS: &[(&str, &str)] = &[
     ("simulate-long", "cargo xtask simulate --seeds 3500 --long"),
     ("simulate-builds", "cargo xtask simulate --seeds 200 --twice --builds"),
     ("simulate-copier", "COPIER_SEEDS=0..200 cargo test --workspace --test copier"),
+    ("simulate-consumer", "CONSUMER_SEEDS=0..200 cargo test --workspace --test consumer_calls"),
     ("simulate-mirrors", "cargo xtask simulate --seeds 2000 --mirrors"),
     ("simulate-shares", "cargo xtask simulate --seeds 200 --shares"),
     ("simulate-sql", "REPLAY_SEEDS=0..200 cargo test --workspace --test server replay::"),
