@@ -171,6 +171,19 @@ impl Commits {
         self.lost
     }
 
+    /// Removes an offset that the coordinator already has from the queued commits. They then do not fail when its
+    /// partition is revoked.
+    pub(super) fn remove_stored(&mut self, partition: &PartitionKey, stored: i64) {
+        for Commit { offsets, .. } in &mut self.waiting {
+            if offsets
+                .get(partition)
+                .is_some_and(|it| it.offset == stored && it.metadata.is_empty())
+            {
+                offsets.remove(partition);
+            }
+        }
+    }
+
     /// Removes revoked partitions from the pending commits. This member must not commit them in a later generation,
     /// because their new owners have already resumed from the previous committed offsets.
     pub(super) fn remove_revoked(&mut self, gone: &[TopicPartition]) {

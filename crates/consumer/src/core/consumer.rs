@@ -29,6 +29,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 mod acks;
 mod application;
+mod rejoining;
 #[cfg(feature = "net")]
 mod shell;
 
@@ -74,6 +75,8 @@ struct LeavingMember {
     /// response: if the coordinator saw the leave before the join, it would keep a dead member until its session times
     /// out.
     joining: Option<u64>,
+    /// Set while the member must finish a rebalance before it can commit.
+    rejoining: Option<rejoining::Rejoining>,
 }
 
 /// The position up to which a partition's records were delivered to the application.
@@ -285,6 +288,11 @@ impl Consumer {
                     // The joining heartbeat has ended, so the leave request may follow. Send it even after a failure,
                     // because the join may have succeeded and only its response was lost.
                     leaving.joining = None;
+                } else if let Some(LeavingMember { rejoining: Some(rejoining), .. }) =
+                    &mut self.leaving
+                    && rejoining.serial == member
+                {
+                    rejoining.member.handle_response(now_ms, outcome);
                 }
                 Vec::new()
             }
@@ -365,6 +373,9 @@ impl Consumer {
 
     /// Drives the group membership state machine, and returns the time at which to poll it again.
     fn poll_member(&mut self, now_ms: u64, cluster: &Cluster) -> u64 {
+        if let Some(until_ms) = self.poll_rejoining(now_ms, cluster) {
+            return until_ms;
+        }
         self.maybe_send_leave();
         if self.leaving.is_some() {
             return u64::MAX;
@@ -425,6 +436,11 @@ impl Consumer {
     fn apply_assignment(&mut self, now_ms: u64) {
         let (gone, come) = self.ownership.apply_target();
         self.rebalances += u64::from(!gone.is_empty() || !come.is_empty());
+        for partition in &gone {
+            if let Some(stored) = self.positions.get(partition).and_then(|it| it.committed) {
+                self.commits.remove_stored(&partition.key(), stored);
+            }
+        }
         self.commits.remove_revoked(&gone);
         if self.closing == Closing::No {
             self.report_unfinished(|partition| gone.contains(partition));
@@ -572,8 +588,13 @@ impl Consumer {
             self.member_serial += 1;
             Call::Group { member: number, call }
         });
-        self.leaving =
-            Some(LeavingMember { identity, after: self.commits.barrier(), leave_request, joining });
+        self.leaving = Some(LeavingMember {
+            identity,
+            after: self.commits.barrier(),
+            leave_request,
+            joining,
+            rejoining: None,
+        });
         self.maybe_send_leave();
     }
 

@@ -26,23 +26,37 @@ const KEYS: i64 = 4;
 
 #[test]
 fn no_commit_passes_an_unfinished_record() {
-    run(&Cluster::new(3), Mode::Rough, None);
+    run(Cluster::new(3).seeds(seeds()).without_comparison(), Mode::Rough, None);
 }
 
 #[test]
 fn graceful_stops_and_rebalances_repeat_nothing() {
     for protocol in [Some(GroupProtocol::Consumer), Some(GroupProtocol::Classic), None] {
-        run(&Cluster::new(1).calm().without_comparison(), Mode::Graceful, protocol);
+        run(Cluster::new(1).calm().seeds(seeds()), Mode::Graceful, protocol);
     }
 }
 
-/// Without a `protocol`, each member draws its own.
-fn run(cluster: &Cluster, mode: Mode, protocol: Option<GroupProtocol>) {
+#[test]
+fn an_unsubscribe_during_a_cooperative_rebalance_repeats_nothing() {
+    let cluster = Cluster::new(1).calm().seed(15).without_comparison();
+    run(cluster, Mode::Graceful, Some(GroupProtocol::Classic));
+}
+
+#[test]
+fn a_shutdown_during_a_revocation_succeeds() {
+    let cluster = Cluster::new(1).calm().seed(28).without_comparison();
+    run(cluster, Mode::Graceful, Some(GroupProtocol::Classic));
+}
+
+fn seeds() -> std::ops::Range<u64> {
     let seeds = std::env::var("CONSUMER_SEEDS").unwrap_or("0..1".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
+/// Without a `protocol`, each member draws its own.
+fn run(cluster: Cluster, mode: Mode, protocol: Option<GroupProtocol>) {
     let cluster = cluster
-        .clone()
-        .seeds(first.parse().unwrap()..end.parse().unwrap())
         .set("num.partitions", &PARTITIONS.to_string())
         .set("group.initial.rebalance.delay.ms", "0")
         .set("group.consumer.min.session.timeout.ms", "6000")

@@ -76,6 +76,7 @@ impl Consumer {
             }
         }
         self.report_unfinished(|_| true);
+        self.defer_leave();
         self.leave();
     }
 
@@ -406,6 +407,8 @@ impl Consumer {
             self.push_commit(offsets);
         }
         self.report_unfinished(|_| true);
+        // A revocation in progress must wait for the last commit too.
+        self.revocation_barrier = self.commits.barrier();
         self.closing = Closing::Committing { until_ms: None };
     }
 }
