@@ -51,6 +51,8 @@ pub(super) struct Commits {
     in_flight: Vec<Commit>,
     /// Whether the assignment was lost while a commit request was in flight. That request is then not retried.
     lost: bool,
+    /// Whether the member sent a JoinGroup while the request was in flight. The join may overtake the commit.
+    has_rejoined: bool,
     /// Partitions that were revoked while the request was in flight. A retry omits them.
     revoked: BTreeSet<PartitionKey>,
     resume_ms: u64,
@@ -66,6 +68,7 @@ impl Commits {
             waiting: VecDeque::new(),
             in_flight: Vec::new(),
             lost: false,
+            has_rejoined: false,
             revoked: BTreeSet::new(),
             resume_ms: 0,
             done: Vec::new(),
@@ -110,6 +113,7 @@ impl Commits {
         if !self.in_flight.is_empty() || self.waiting.is_empty() || self.resume_ms > now_ms {
             return None;
         }
+        self.has_rejoined = false;
         self.in_flight = std::mem::take(&mut self.waiting).into();
         let mut offsets = Offsets::new();
         for commit in &self.in_flight {
@@ -134,6 +138,7 @@ impl Commits {
         let is_early = outcomes.values().any(|outcome| {
             let code = outcome.as_ref().err().and_then(AdminError::error_code);
             matches!(code, Some(ErrorCode::StaleMemberEpoch | ErrorCode::RebalanceInProgress))
+                || (self.has_rejoined && code == Some(ErrorCode::IllegalGeneration))
         });
         let is_lost = std::mem::take(&mut self.lost);
         let given_up = std::mem::take(&mut self.revoked);
@@ -156,6 +161,11 @@ impl Commits {
         }
         self.complete(&outcomes);
         stored.into_iter().collect()
+    }
+
+    /// Notes that the member sends a JoinGroup, which starts a new generation.
+    pub(super) fn note_join(&mut self) {
+        self.has_rejoined = true;
     }
 
     /// Fails the queued commits after the assignment was lost. Sending them after a rejoin would rewind the new owners'

@@ -397,6 +397,9 @@ impl Consumer {
             };
             match member.poll(now_ms, topics, cluster) {
                 Step::Send(call) => {
+                    if matches!(call, GroupCall::Join { .. }) {
+                        self.commits.note_join();
+                    }
                     self.calls.push_back(Call::Group { member: self.member_serial, call });
                 }
                 Step::Reconcile(target) => {

@@ -48,6 +48,12 @@ fn a_shutdown_during_a_revocation_succeeds() {
     run(cluster, Mode::Graceful, Some(GroupProtocol::Classic));
 }
 
+#[test]
+fn a_commit_that_a_join_overtakes_is_retried() {
+    let cluster = Cluster::new(1).calm().seed(30).without_comparison();
+    run(cluster, Mode::Graceful, Some(GroupProtocol::Classic));
+}
+
 fn seeds() -> std::ops::Range<u64> {
     let seeds = std::env::var("CONSUMER_SEEDS").unwrap_or("0..1".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
