@@ -51,6 +51,8 @@ pub(super) struct Commits {
     in_flight: Vec<Commit>,
     /// Whether the assignment was lost while a commit request was in flight. That request is then not retried.
     lost: bool,
+    /// Whether the member sent a JoinGroup while the request was in flight. The join may overtake the commit.
+    has_rejoined: bool,
     /// Partitions that were revoked while the request was in flight. A retry omits them.
     revoked: BTreeSet<PartitionKey>,
     resume_ms: u64,
@@ -66,6 +68,7 @@ impl Commits {
             waiting: VecDeque::new(),
             in_flight: Vec::new(),
             lost: false,
+            has_rejoined: false,
             revoked: BTreeSet::new(),
             resume_ms: 0,
             done: Vec::new(),
@@ -110,6 +113,7 @@ impl Commits {
         if !self.in_flight.is_empty() || self.waiting.is_empty() || self.resume_ms > now_ms {
             return None;
         }
+        self.has_rejoined = false;
         self.in_flight = std::mem::take(&mut self.waiting).into();
         let mut offsets = Offsets::new();
         for commit in &self.in_flight {
@@ -134,6 +138,7 @@ impl Commits {
         let is_early = outcomes.values().any(|outcome| {
             let code = outcome.as_ref().err().and_then(AdminError::error_code);
             matches!(code, Some(ErrorCode::StaleMemberEpoch | ErrorCode::RebalanceInProgress))
+                || (self.has_rejoined && code == Some(ErrorCode::IllegalGeneration))
         });
         let is_lost = std::mem::take(&mut self.lost);
         let given_up = std::mem::take(&mut self.revoked);
@@ -158,6 +163,11 @@ impl Commits {
         stored.into_iter().collect()
     }
 
+    /// Notes that the member sends a JoinGroup, which starts a new generation.
+    pub(super) fn note_join(&mut self) {
+        self.has_rejoined = true;
+    }
+
     /// Fails the queued commits after the assignment was lost. Sending them after a rejoin would rewind the new owners'
     /// offsets.
     pub(super) fn fail_lost(&mut self) {
@@ -169,6 +179,19 @@ impl Commits {
     /// Whether a commit request from before the loss of the assignment is still in flight.
     pub(super) fn has_lost_in_flight(&self) -> bool {
         self.lost
+    }
+
+    /// Removes an offset that the coordinator already has from the queued commits. They then do not fail when its
+    /// partition is revoked.
+    pub(super) fn remove_stored(&mut self, partition: &PartitionKey, stored: i64) {
+        for Commit { offsets, .. } in &mut self.waiting {
+            if offsets
+                .get(partition)
+                .is_some_and(|it| it.offset == stored && it.metadata.is_empty())
+            {
+                offsets.remove(partition);
+            }
+        }
     }
 
     /// Removes revoked partitions from the pending commits. This member must not commit them in a later generation,
