@@ -203,7 +203,10 @@ impl Operator {
         let describe = async || mirror::describe(&self.standby.admin(), NAME).await;
         let report = definite("describe", describe).await?.ok();
         for topic in report.iter().flat_map(|report| &report.topics) {
-            let must_work = !self.may_diverge && [PLAIN, TIERED, AGING].contains(&&*topic.name);
+            // A stopped topic keeps the failures from before its stop.
+            let must_work = !self.may_diverge
+                && topic.state != State::Stopped
+                && [PLAIN, TIERED, AGING].contains(&&*topic.name);
             let failure = topic.partitions.iter().find_map(|partition| partition.failure.as_ref());
             ensure(!must_work || failure.is_none(), SURVIVES, || {
                 format!("{}: {failure:?}", topic.name)
