@@ -54,6 +54,14 @@ fn each_loss_is_logged() {
     });
     assert_eq!(undelivered(&log), [1], "the runtime ended before the record was sent");
 
+    runtime().block_on(async {
+        let producer = Producer::new(config.clone()).unwrap();
+        producer.disable_close_warning();
+        producer.send(rejected).await.unwrap().await.unwrap_err();
+        drop(producer.send(valid).await.unwrap());
+    });
+    assert_eq!(undelivered(&log), [1], "only the rejected record counts");
+
     let blocking = BlockingProducer::new(config.clone().linger(PATIENCE)).unwrap();
     drop(blocking.send(valid).unwrap());
     drop(blocking);

@@ -278,6 +278,8 @@ pub(crate) struct OwnProducer(pub Producer);
 impl Drop for OwnProducer {
     fn drop(&mut self) {
         let producer = self.0.clone();
+        // Nothing is lost, because the next task reads these records again.
+        producer.disable_close_warning();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { producer.close(Duration::ZERO).await });
         }

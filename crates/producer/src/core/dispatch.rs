@@ -62,6 +62,12 @@ pub(super) struct OutgoingBatch {
     pub partition: i32,
     /// The time since the batch's first record was added, in ms.
     pub waited_ms: u64,
+    /// Whether an earlier attempt may have been written.
+    #[cfg_attr(
+        not(feature = "net"),
+        allow(dead_code, reason = "only the shell's warning needs it")
+    )]
+    pub is_in_doubt: bool,
     pub stamp: Option<ProducerStamp>,
     pub content: Content,
 }
@@ -118,6 +124,13 @@ impl Dispatch {
     /// Statistics of the batches that have been sealed.
     pub fn sealed(&self) -> Sealed {
         self.sealed
+    }
+
+    /// Whether the retried batches may be duplicated or reordered.
+    #[cfg(feature = "net")]
+    pub(crate) fn is_retry_risky(&self, config: &super::ProducerConfig) -> bool {
+        !config.idempotence
+            && (config.in_flight_max > 1 || self.batches.iter().any(|batch| batch.is_in_doubt))
     }
 
     /// The highest Produce version that this request can use. Transaction protocol V1 limits the version, and so does a

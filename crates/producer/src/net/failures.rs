@@ -29,6 +29,7 @@ struct State {
     /// Failed records that no log line has counted yet.
     unlogged: u64,
     last: Option<ProduceError>,
+    is_close_silent: bool,
     failure_limiter: LogLimiter,
     retry_limiter: LogLimiter,
 }
@@ -45,9 +46,15 @@ impl Failures {
         state.unseen += u64::from(records);
         // An abort discards records on purpose.
         if *error != ProduceError::Aborted {
-            state.unlogged += u64::from(records);
+            if !(state.is_close_silent && *error == ProduceError::Closed) {
+                state.unlogged += u64::from(records);
+            }
             state.last = Some(error.clone());
         }
+    }
+
+    pub fn disable_close_warning(&self) {
+        self.state.lock().is_close_silent = true;
     }
 
     /// Notes that the application has received one record's error.

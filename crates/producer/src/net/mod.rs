@@ -10,6 +10,7 @@ mod coordination;
 mod failures;
 mod librdkafka;
 mod metrics;
+mod pacer;
 mod producer;
 mod queue;
 mod sender;

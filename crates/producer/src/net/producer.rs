@@ -189,15 +189,7 @@ impl Producer {
     /// # Errors
     /// The record was not accepted.
     pub async fn send(&self, record: Record<'_>) -> Result<Delivery, ProduceError> {
-        // Yield now and then. Otherwise a send loop never waits while the buffer has space, and on a single-threaded
-        // runtime it would starve the tasks that send batches.
-        tokio::task::coop::consume_budget().await;
-        // The budget counts calls, which is too coarse if the application computes between them.
-        let should_yield = &self.inner.shared.should_yield;
-        if should_yield.load(Ordering::Relaxed) {
-            should_yield.store(false, Ordering::Relaxed);
-            tokio::task::yield_now().await;
-        }
+        self.inner.shared.pacer.pace().await;
         if let Some(draft) = self.intercepted(&record) {
             // Boxed, so that this path does not enlarge the future of sends without interceptors.
             return Box::pin(self.send_draft(draft)).await;
@@ -315,6 +307,12 @@ impl Producer {
     #[doc(hidden)]
     pub fn disable_topic_creation(&self) {
         self.inner.shared.creates_topics.store(false, Ordering::Relaxed);
+    }
+
+    /// Turns off the warning about records that closing abandons. It is for callers that will send them again.
+    #[doc(hidden)]
+    pub fn disable_close_warning(&self) {
+        self.inner.shared.failures.disable_close_warning();
     }
 
     /// The underlying client.

@@ -138,7 +138,9 @@ impl Pipeline {
             Ok(sent) => {
                 let (now, sealed) = (Instant::now(), dispatch.sealed());
                 shared.metrics.record_request(now, &sealed);
-                if sealed.records_again > 0 && !shared.read_core(|core| core.config().idempotence) {
+                if sealed.records_again > 0
+                    && shared.read_core(|core| dispatch.is_retry_risky(core.config()))
+                {
                     shared.failures.log_retry(shared.now_ms(), sealed.records_again);
                 }
                 self.in_flight.push_back((dispatch, now, Box::pin(sent.answer())));

@@ -4,6 +4,7 @@ use super::clock::WallClock;
 use super::completion::{Completion, Delivery};
 use super::failures::Failures;
 use super::metrics::ProducerMetrics;
+use super::pacer::Pacer;
 use super::queue::{WaitQueue, Waiter};
 use super::sender::Sender;
 use crate::calls;
@@ -48,8 +49,7 @@ pub(super) struct Shared {
     pub interceptors: Vec<Arc<dyn ProducerInterceptor>>,
     pub metrics: ProducerMetrics,
     pub failures: Arc<Failures>,
-    /// Whether the next `send` should yield, because the application may be starving the producer's tasks.
-    pub should_yield: AtomicBool,
+    pub pacer: Pacer,
     runtime: Handle,
     threads: ThreadOwner,
     /// Whether the producer shares its client with other users. If so, it must not evict topics from the client's
@@ -126,7 +126,7 @@ impl Shared {
             interceptors: core.config().interceptors.clone(),
             metrics: ProducerMetrics::new(),
             failures: Arc::new(Failures::new(core.config().client_id.clone())),
-            should_yield: AtomicBool::new(false),
+            pacer: Pacer::default(),
             state: Mutex::new(State {
                 core,
                 clock: WallClock::new(),
@@ -171,7 +171,7 @@ impl Shared {
             state.busy_since_ms = wall_ms;
         } else if wall_ms.abs_diff(state.busy_since_ms) >= BUSY_MS_MAX {
             state.busy_since_ms = wall_ms;
-            self.should_yield.store(true, Ordering::Relaxed);
+            self.pacer.request_yield();
         }
         let timestamp_ms = record.timestamp_ms.unwrap_or(wall_ms);
         match state.core.push(record, timestamp_ms, opening) {

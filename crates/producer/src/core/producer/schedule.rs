@@ -117,6 +117,7 @@ impl<T: Clone> Producer<T> {
                 ready.push_front(slot);
                 break;
             }
+            let is_in_doubt = batch.is_in_doubt;
             let taken = partition.take(index, self.identity, &self.settings);
             let Some((key, stamp, content)) = taken else { continue };
             bytes += size;
@@ -130,6 +131,7 @@ impl<T: Clone> Producer<T> {
                 topic_id,
                 partition: index_of(slot),
                 waited_ms,
+                is_in_doubt,
                 stamp,
                 content,
             });

@@ -302,7 +302,11 @@ impl Output {
     pub async fn abort(&mut self) {
         match &mut self.writer {
             Writer::Transactional(transaction) => drop(transaction.abort().await),
-            Writer::Plain(producer) => drop(producer.close(std::time::Duration::ZERO).await),
+            Writer::Plain(producer) => {
+                // Nothing is lost, because the input is processed again.
+                producer.disable_close_warning();
+                drop(producer.close(std::time::Duration::ZERO).await);
+            }
         }
     }
 }

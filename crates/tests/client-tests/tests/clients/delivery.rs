@@ -37,6 +37,7 @@ async fn all(cluster: Cluster) {
     shutdown_reports_the_failures_that_nobody_has_seen(config.clone()).await;
     a_blocking_shutdown_reports_failures(config.clone()).await;
     shutdown_reports_a_cancelled_commit_that_failed(config.clone()).await;
+    joined_sends_keep_their_order(config.clone()).await;
     a_busy_sender_lets_other_tasks_run(config).await;
     librdkafka_settings_keep_partitions_and_isolation(&cluster).await;
 }
@@ -90,13 +91,32 @@ async fn a_busy_sender_lets_other_tasks_run(config: ProducerConfig) {
     let other_task = tokio::spawn(async {});
     for _ in 0..3 {
         drop(producer.send(Record::to(COMPACTED).key("k")).await.unwrap());
-        let started = Instant::now();
-        while started.elapsed() < Duration::from_millis(20) {
-            std::hint::spin_loop();
-        }
+        compute();
     }
     assert!(other_task.is_finished());
     producer.shutdown(PATIENCE).await.unwrap();
+}
+
+async fn joined_sends_keep_their_order(config: ProducerConfig) {
+    let producer = Producer::new(config).unwrap();
+    let send = async || producer.send(Record::to(COMPACTED).key("k")).await.unwrap();
+    drop(send().await);
+    compute();
+    // The second of these yields.
+    let sent = tokio::join!(send(), send(), send(), send());
+    let mut offsets = Vec::new();
+    for delivery in <[_; 4]>::from(sent) {
+        offsets.push(soon(delivery).await.unwrap().offset);
+    }
+    assert!(offsets.is_sorted(), "{offsets:?}");
+}
+
+/// Keeps the thread busy for longer than a sender may run without a yield.
+fn compute() {
+    let started = Instant::now();
+    while started.elapsed() < Duration::from_millis(20) {
+        std::hint::spin_loop();
+    }
 }
 
 async fn librdkafka_settings_keep_partitions_and_isolation(cluster: &Cluster) {
