@@ -128,6 +128,16 @@ impl Consumer {
         Ok(records)
     }
 
+    /// Returns the buffered records, even if errors are queued. Their locks may have ended.
+    #[cfg(feature = "net")]
+    pub(super) fn take_buffered(&mut self) -> Vec<ShareRecord> {
+        std::mem::take(&mut self.records).into()
+    }
+
+    pub(super) fn is_fetching(&self) -> bool {
+        self.sessions.values().any(|session| session.reserved() > 0)
+    }
+
     /// Sets how many records to fetch. The fetches in flight count toward that.
     pub fn set_demand(&mut self, count: usize) {
         self.demand = count;
@@ -138,14 +148,14 @@ impl Consumer {
         self.sessions.get_mut(&record.broker).is_some_and(|session| session.holds(now_ms, record))
     }
 
-    /// Whether the record's broker supports lock renewals.
+    /// Whether the record's broker supports lock renewals, and has not refused the last one.
     pub fn can_renew(&self, record: &ShareRecord) -> bool {
-        self.sessions.get(&record.broker).is_some_and(|session| session.can_renew)
+        self.sessions.get(&record.broker).is_some_and(Session::grants_renewals)
     }
 
     /// Whether no fetch is in flight, and no acknowledgement is queued or in flight.
     pub fn is_idle(&self) -> bool {
-        self.sessions.values().all(|session| session.reserved() == 0 && session.is_settled())
+        !self.is_fetching() && self.sessions.values().all(Session::is_settled)
     }
 
     /// How many records the next poll or commit would accept in implicit mode.

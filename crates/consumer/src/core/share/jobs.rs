@@ -13,6 +13,12 @@ use std::collections::{BTreeMap, VecDeque};
 /// The results of at least this many jobs are remembered, and of at most twice as many.
 pub(super) const RESULTS_MIN: usize = 4_096;
 
+/// A job that has run for this many ms no longer holds others back. Otherwise a hung job would stall its worker.
+pub(super) const ISOLATION_MS_MAX: u64 = 30_000;
+
+/// How long a stopping worker waits for its fetches in flight, in ms. They may bring a last delivery.
+pub(super) const LAST_FETCH_MS_MAX: u64 = 5_000;
+
 /// Identifies a record across its deliveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct JobId {
@@ -44,33 +50,50 @@ pub(crate) struct JobLimits {
 pub(crate) struct Started {
     /// The caller must run a handler for each, and then call [`Jobs::finish`].
     pub records: Vec<ShareRecord>,
-    /// Whether `records` is one suspect.
+    /// Whether `records` is one suspect that runs alone.
     pub is_isolated: bool,
+    /// A suspect that does not run alone, because it or another job has exceeded [`ISOLATION_MS_MAX`].
+    pub not_isolated: Option<ShareRecord>,
     /// The number of redeliveries that needed no handler.
     pub duplicates: u64,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct Running {
+    /// The job's latest delivery.
     record: ShareRecord,
-    /// Whether this may be the last delivery. A client does not know the group's limit, but brokers send a last
-    /// delivery in a response of its own.
-    may_be_last: bool,
+    started_ms: u64,
+}
+
+impl Running {
+    fn is_long(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.started_ms) >= ISOLATION_MS_MAX
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Fetching,
+    /// The worker is stopping, and waits for its fetches in flight.
+    LastFetch {
+        until_ms: u64,
+    },
+    Draining,
 }
 
 #[derive(Debug)]
 pub(crate) struct Jobs {
     limits: JobLimits,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<ShareRecord>,
     /// The last one runs first.
-    suspects: Vec<Waiting>,
-    /// The latest delivery of each running job.
-    running: BTreeMap<JobId, ShareRecord>,
+    suspects: Vec<ShareRecord>,
+    running: BTreeMap<JobId, Running>,
     /// The number of failed records that wait for their release.
     delayed: usize,
     results: Results,
-    is_isolating: bool,
-    is_stopping: bool,
+    /// No other job starts while this suspect runs.
+    isolated: Option<JobId>,
+    phase: Phase,
 }
 
 impl Jobs {
@@ -82,27 +105,42 @@ impl Jobs {
             running: BTreeMap::new(),
             delayed: 0,
             results: Results::default(),
-            is_isolating: false,
-            is_stopping: false,
+            isolated: None,
+            phase: Phase::Fetching,
         }
     }
 
     /// Takes the consumer's records, starts the jobs that may run now, and tells the consumer how many more to fetch.
     pub fn poll(&mut self, consumer: &mut Consumer, now_ms: u64) -> Result<Started, ConsumerError> {
         let mut started = Started::default();
-        if !self.is_stopping {
-            let records = consumer.take(now_ms, usize::MAX)?;
-            started.duplicates = self.admit(consumer, &records);
-        }
+        let records = match self.phase {
+            Phase::Fetching => consumer.take(now_ms, usize::MAX)?,
+            Phase::LastFetch { until_ms } => {
+                if !consumer.is_fetching() || until_ms <= now_ms {
+                    self.phase = Phase::Draining;
+                    consumer.drain();
+                }
+                consumer.take_buffered()
+            }
+            Phase::Draining => Vec::new(),
+        };
+        started.duplicates = self.admit(consumer, records);
+        started.not_isolated = self.limit_isolation(consumer, now_ms);
         while self.free_slots() > 0
-            && let Some((Waiting { record, .. }, is_suspect)) = self.next(consumer)
+            && let Some((record, is_suspect)) = self.next(consumer, now_ms)
         {
             // A lock can end while its record waits. The consumer reports that.
-            if consumer.holds(now_ms, &record) {
-                (self.is_isolating, started.is_isolated) = (is_suspect, is_suspect);
-                self.running.insert(JobId::of(&record), record.clone());
-                started.records.push(record);
+            if !consumer.holds(now_ms, &record) {
+                continue;
             }
+            let id = JobId::of(&record);
+            if is_suspect {
+                self.isolated = Some(id);
+                started.is_isolated = self.running.is_empty();
+                started.not_isolated = (!started.is_isolated).then(|| record.clone());
+            }
+            self.running.insert(id, Running { record: record.clone(), started_ms: now_ms });
+            started.records.push(record);
         }
         consumer.set_demand(self.demand());
         Ok(started)
@@ -116,8 +154,8 @@ impl Jobs {
         id: JobId,
         result: Acknowledgement,
     ) -> Option<ShareRecord> {
-        let record = self.running.remove(&id)?;
-        self.is_isolating = false;
+        let record = self.running.remove(&id)?.record;
+        self.isolated.take_if(|isolated| *isolated == id);
         self.results.insert(&record, result);
         if result == Acknowledgement::Release {
             self.delayed += 1;
@@ -136,58 +174,56 @@ impl Jobs {
         consumer.acknowledge(record, Acknowledgement::Release);
     }
 
-    /// Stops fetching, and releases the waiting records. A record that may be in its last delivery still runs, because
-    /// the broker would drop it.
-    pub fn stop(&mut self, consumer: &mut Consumer) {
-        self.is_stopping = true;
-        consumer.drain();
-        let mut stays = |waiting: &Waiting| {
-            if !waiting.may_be_last {
-                consumer.acknowledge(&waiting.record, Acknowledgement::Release);
+    /// Stops fetching, and releases the waiting records that are in their first delivery. The others still run.
+    pub fn stop(&mut self, consumer: &mut Consumer, now_ms: u64) {
+        self.phase = Phase::LastFetch { until_ms: now_ms.saturating_add(LAST_FETCH_MS_MAX) };
+        consumer.set_demand(0);
+        let mut stays = |record: &ShareRecord| {
+            if !may_be_last(record) {
+                consumer.acknowledge(record, Acknowledgement::Release);
             }
-            waiting.may_be_last
+            may_be_last(record)
         };
         self.waiting.retain(&mut stays);
         self.suspects.retain(stays);
     }
 
     pub fn is_stopping(&self) -> bool {
-        self.is_stopping
+        self.phase != Phase::Fetching
     }
 
     pub fn is_stopped(&self) -> bool {
-        self.is_stopping
+        self.phase == Phase::Draining
             && self.running.is_empty()
             && self.waiting.is_empty()
-            && !self.has_suspects()
+            && self.suspects.is_empty()
     }
 
-    /// Whether a suspect waits. If so, poll again when the consumer [is idle](Consumer::is_idle).
-    pub fn has_suspects(&self) -> bool {
+    /// Whether a suspect or a last fetch holds the worker up. If so, poll again when the consumer
+    /// [is idle](Consumer::is_idle), and at short intervals.
+    pub fn is_blocked(&self) -> bool {
         !self.suspects.is_empty()
+            || self.isolated.is_some()
+            || matches!(self.phase, Phase::LastFetch { .. })
     }
 
-    /// Queues the records that need a handler, and returns the number of the others.
-    fn admit(&mut self, consumer: &mut Consumer, records: &[ShareRecord]) -> u64 {
+    /// Queues the records that need a handler, and returns the number of duplicates.
+    fn admit(&mut self, consumer: &mut Consumer, records: Vec<ShareRecord>) -> u64 {
         let mut duplicates = 0;
-        for response in records.chunk_by(|one, next| one.serial == next.serial) {
-            for record in response {
-                if self.absorb(consumer, record) {
-                    duplicates += 1;
-                    continue;
-                }
-                let may_be_last = response.len() == 1 && record.delivery_count > 1;
-                let waiting = Waiting { record: record.clone(), may_be_last };
-                if self.is_suspect(consumer, record) {
-                    self.suspects.push(waiting);
-                } else {
-                    self.waiting.push_back(waiting);
-                }
+        for record in records {
+            if self.absorb(consumer, &record) {
+                duplicates += 1;
+            } else if self.is_stopping() && !may_be_last(&record) {
+                consumer.acknowledge(&record, Acknowledgement::Release);
+            } else if self.is_suspect(consumer, &record) {
+                self.suspects.push(record);
+            } else {
+                self.waiting.push_back(record);
             }
         }
         // The suspect with the fewest deliveries left runs first. Among equals the order flips with each delivery, so
         // that no record waits behind a crashing one twice in a row.
-        self.suspects.sort_by(|Waiting { record: one, .. }, Waiting { record: other, .. }| {
+        self.suspects.sort_by(|one, other| {
             let order = JobId::of(one).cmp(&JobId::of(other));
             let order = if one.delivery_count.is_multiple_of(2) { order } else { order.reverse() };
             one.delivery_count.cmp(&other.delivery_count).then(order)
@@ -199,7 +235,7 @@ impl Jobs {
     fn absorb(&mut self, consumer: &mut Consumer, record: &ShareRecord) -> bool {
         let id = JobId::of(record);
         if let Some(running) = self.running.get_mut(&id) {
-            running.clone_from(record);
+            running.record.clone_from(record);
             return true;
         }
         // A count that has not grown may come from a reset of the group's offsets, which must run the job again.
@@ -219,23 +255,38 @@ impl Jobs {
             && consumer.can_renew(record)
     }
 
+    /// Stops holding jobs back if their locks cannot be renewed, or if the isolated job runs too long. Returns that job
+    /// in the second case.
+    fn limit_isolation(&mut self, consumer: &Consumer, now_ms: u64) -> Option<ShareRecord> {
+        for record in self.suspects.extract_if(.., |record| !consumer.can_renew(record)) {
+            self.waiting.push_front(record);
+        }
+        let job = self.running.get(&self.isolated?)?;
+        if job.is_long(now_ms) || !consumer.can_renew(&job.record) {
+            self.isolated = None;
+        }
+        job.is_long(now_ms).then(|| job.record.clone())
+    }
+
     /// The next record to run, and whether it is a suspect.
-    fn next(&mut self, consumer: &Consumer) -> Option<(Waiting, bool)> {
+    fn next(&mut self, consumer: &Consumer, now_ms: u64) -> Option<(ShareRecord, bool)> {
         if let Some(waiting) = self.waiting.pop_front() {
             return Some((waiting, false));
         }
         // A crash must not hit the records of a fetch in flight, or those whose acknowledgement is not confirmed.
-        let suspect = self.suspects.pop_if(|_| self.running.is_empty() && consumer.is_idle())?;
+        let suspect = self.suspects.pop_if(|_| {
+            self.running.values().all(|job| job.is_long(now_ms)) && consumer.is_idle()
+        })?;
         Some((suspect, true))
     }
 
     fn free_slots(&self) -> usize {
-        if self.is_isolating {
+        if self.isolated.is_some() {
             return 0;
         }
         // Each delayed record beyond `records_max` takes a slot. Otherwise a handler that keeps failing would pull the
         // whole queue into memory.
-        let delayed = if self.is_stopping { 0 } else { self.delayed };
+        let delayed = if self.is_stopping() { 0 } else { self.delayed };
         let busy = self.running.len() + delayed.saturating_sub(self.limits.records_max);
         self.limits.concurrency.saturating_sub(busy)
     }
@@ -244,11 +295,16 @@ impl Jobs {
         let JobLimits { prefetch, records_max, .. } = self.limits;
         // Refill only a half-empty queue, because each fetch downloads whole batches, however few records it acquires.
         let has_enough = self.waiting.len() > prefetch / 2;
-        if has_enough || self.is_stopping || self.is_isolating || self.has_suspects() {
+        if has_enough || self.is_stopping() || self.is_blocked() {
             return 0;
         }
         self.free_slots().saturating_add(prefetch - self.waiting.len()).min(records_max)
     }
+}
+
+/// Whether a release may make the broker drop the record. A client knows only that the delivery limit is at least 2.
+fn may_be_last(record: &ShareRecord) -> bool {
+    record.delivery_count > 1
 }
 
 /// The delivery counts and results of the latest jobs.

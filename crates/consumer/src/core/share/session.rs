@@ -162,7 +162,9 @@ pub(super) struct Session {
     lock_ms: u64,
     /// The time at which this broker last returned records.
     acquired_ms: u64,
-    pub can_renew: bool,
+    can_renew: bool,
+    /// Whether the broker refused the last renewal, as it does with `share.renew.acknowledge.enable=false`.
+    is_renewal_refused: bool,
     /// Whether the last fetch brought records.
     pub has_records: bool,
     /// Whether the last request was a fetch.
@@ -186,6 +188,7 @@ impl Session {
             lock_ms: SHARE_LOCK_MS,
             acquired_ms: 0,
             can_renew: true,
+            is_renewal_refused: false,
             has_records: false,
             has_fetched: false,
             has_renewed: false,
@@ -196,6 +199,10 @@ impl Session {
 
     pub fn is_over(&self) -> bool {
         self.wanted.is_empty() && self.epoch == INITIAL_EPOCH && self.in_flight.is_none()
+    }
+
+    pub fn grants_renewals(&self) -> bool {
+        self.can_renew && !self.is_renewal_refused
     }
 
     /// Whether no acknowledgement is queued or in flight.
@@ -482,6 +489,9 @@ impl Session {
             let unanswered = (ErrorCode::UnknownServerError.code(), Some(&left_out));
             let (code, message) = answers.get(&key).copied().unwrap_or(unanswered);
             let outcome = self.check(API, Some(&source), code, message);
+            if batches.iter().any(is_renewal) {
+                self.is_renewal_refused = code == ErrorCode::InvalidRecordState.code();
+            }
             if outcome.is_err() {
                 self.handle_refusal(key, code, out);
             } else if let Some(held) = self.held.get_mut(&key) {

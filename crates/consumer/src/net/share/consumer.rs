@@ -3,10 +3,11 @@
 use super::config::{ShareConfig, WorkerConfig};
 use super::engine::{Shared, State, run};
 use super::meter::ShareMeter;
+use crate::core::limits::CLOSE_MS;
 use crate::core::share::{Acknowledgement, Consumer, ShareRecord};
 use crate::core::{ConsumerError, TopicPartition, Unreadable};
 use crate::net::pacer::Pacer;
-use crate::net::shutdown::{Deadlines, SHUTDOWN_TIMEOUT};
+use crate::net::shutdown::Deadlines;
 use headwater_client::internal::BrokerMeter;
 use headwater_client::typed::Deserialize;
 use headwater_client::{Client, ConfigError, Security, environment};
@@ -221,9 +222,9 @@ impl ShareConsumer {
         outcomes.into_result()
     }
 
-    /// As [`ShareConsumer::shutdown`], with a timeout of 25 seconds and an outcome for each partition.
+    /// As [`ShareConsumer::shutdown`], with a timeout of 30 seconds and an outcome for each partition.
     pub async fn close(self) -> ShareCommit {
-        self.begin_close(SHUTDOWN_TIMEOUT);
+        self.begin_close(Duration::from_millis(CLOSE_MS));
         self.outcomes(|_| false).await
     }
 
@@ -284,7 +285,7 @@ impl ShareConsumer {
 
 impl Drop for ShareConsumer {
     fn drop(&mut self) {
-        self.begin_close(SHUTDOWN_TIMEOUT);
+        self.begin_close(Duration::from_millis(CLOSE_MS));
     }
 }
 

@@ -55,7 +55,7 @@ impl State {
         loop {
             match self.core.poll(now_ms, &cluster) {
                 Action::Acknowledged(acknowledged) => {
-                    self.record_acknowledged(acknowledged, now_ms)
+                    self.record_acknowledged(acknowledged, now_ms);
                 }
                 Action::LocksLost(partition, count) => {
                     if let Some(suppressed) = self.warnings.locks_lost.allow(now_ms) {

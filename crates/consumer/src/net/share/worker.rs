@@ -16,7 +16,11 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::task::{Id, JoinError, JoinSet};
+
+/// How often a blocked worker checks its time limits, and whether a renewal was refused.
+const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The failure of a handler in [`ShareConsumer::work`] or [`Consumer::work`](crate::Consumer::work). The reason is
 /// logged.
@@ -71,7 +75,9 @@ impl ShareConsumer {
     /// - Locks are renewed for as long as a handler runs, so a handler that may hang needs its own timeout.
     /// - From [its third delivery](super::ShareConfig::isolate_from_delivery) on, a job runs alone, unless its handler
     ///   has returned in this worker before. So a job that crashes the process does not use up the others' deliveries.
-    /// - If a lock is lost and the record comes back to this worker, its job is not started again.
+    ///   No job holds the others back for more than 30 seconds.
+    /// - If a lock is lost and the record comes back to this worker, a running job is not started again.
+    /// - A fetched redelivery runs even after `shutdown` has completed, because it may be the record's last.
     /// - At shutdown the running handlers finish and are acknowledged, and the consumer closes.
     ///   That releases the delayed records. Dropping the future aborts the handlers instead,
     ///   and releases their records.
@@ -156,6 +162,7 @@ impl ShareConsumer {
                     // Keep polling after a non-fatal error. The consumer's task has already logged it.
                     Err(_) => {}
                 },
+                () = async { tokio::time::sleep(BLOCKED_CHECK_INTERVAL).await }, if worker.jobs.is_blocked() => {}
             }
         }
         // Closing releases the delayed records. Ignore its result: failed acknowledgements were already logged and
@@ -173,30 +180,35 @@ struct Worker<'a> {
     retries: LogLimiter,
     rejections: LogLimiter,
     isolations: LogLimiter,
+    long_jobs: LogLimiter,
 }
 
 impl<'a> Worker<'a> {
     fn new(shared: &'a Shared, jobs: Jobs) -> Self {
-        let (retries, rejections, isolations) = Default::default();
-        Self { shared, jobs, running: BTreeMap::new(), retries, rejections, isolations }
+        let (retries, rejections, isolations, long_jobs) = Default::default();
+        Self { shared, jobs, running: BTreeMap::new(), retries, rejections, isolations, long_jobs }
     }
 
-    /// Waits for records whose handlers may start. Returns none if the worker has stopped.
+    /// Waits for records whose handlers may start. Returns none if only the state of the worker has changed.
     fn poll_start(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Vec<ShareRecord>, ConsumerError>> {
         let now_ms = self.shared.client.now_ms();
         let mut state = self.shared.state.lock();
-        let Started { records, is_isolated, duplicates } =
+        let was_blocked = self.jobs.is_blocked();
+        let Started { records, is_isolated, not_isolated, duplicates } =
             self.jobs.poll(&mut state.core, now_ms)?;
         self.shared.changed.notify_one();
         state.counts.record_consumed(&records);
         state.counts.isolated += u64::from(is_isolated);
         state.counts.deduplicated += duplicates;
-        if records.is_empty() && !self.jobs.is_stopped() {
+        let has_changed = self.jobs.is_stopped()
+            || self.jobs.is_blocked() != was_blocked
+            || not_isolated.is_some();
+        if records.is_empty() && !has_changed {
             // A waker for a condition that already holds would make the two tasks wake each other without end.
-            let awaits_idle = self.jobs.has_suspects() && !state.core.is_idle();
+            let awaits_idle = self.jobs.is_blocked() && !state.core.is_idle();
             state.worker = awaits_idle.then(|| cx.waker().clone());
             state.reader = (!self.jobs.is_stopping()).then(|| cx.waker().clone());
             return Poll::Pending;
@@ -211,6 +223,17 @@ impl<'a> Worker<'a> {
                 delivery_count = record.delivery_count(),
                 suppressed,
                 "a job runs alone, because its earlier deliveries may have crashed their workers"
+            );
+        }
+        if let Some(record) = not_isolated
+            && let Some(suppressed) = self.long_jobs.allow(now_ms)
+        {
+            tracing::warn!(
+                partition = %record.source(),
+                offset = record.offset(),
+                delivery_count = record.delivery_count(),
+                suppressed,
+                "a job that may crash the worker runs beside others, because it or another job takes too long"
             );
         }
         Poll::Ready(Ok(records))
@@ -239,13 +262,13 @@ impl<'a> Worker<'a> {
                 "a handler failed"
             ),
             None => {
-                tracing::debug!(%partition, offset, ?acknowledgement, reason, "a handler failed")
+                tracing::debug!(%partition, offset, ?acknowledgement, reason, "a handler failed");
             }
         }
         is_retry.then_some(record)
     }
 
     fn stop(&mut self) {
-        self.shared.change(|core, _| self.jobs.stop(core));
+        self.shared.change(|core, now_ms| self.jobs.stop(core, now_ms));
     }
 }

@@ -1,6 +1,8 @@
 //! Tests which records the worker loop runs, and when.
 
-use super::super::jobs::{JobId, JobLimits, Jobs, RESULTS_MIN};
+use super::super::jobs::{
+    ISOLATION_MS_MAX, JobId, JobLimits, Jobs, LAST_FETCH_MS_MAX, RESULTS_MIN,
+};
 use super::*;
 use Acknowledgement::{Accept, Reject, Release};
 
@@ -62,6 +64,19 @@ impl Worker {
         self.finish(offset, Accept);
         assert_eq!(self.acknowledged(ErrorCode::None), [(offset, offset, 1)]);
         self.poll()
+    }
+
+    fn stop(&mut self) {
+        self.jobs.stop(&mut self.rig.consumer, self.rig.now_ms);
+    }
+
+    /// Renews the locks until `end_ms`, and expects that no job starts before then.
+    fn renew_until(&mut self, end_ms: u64) {
+        while self.rig.now_ms < end_ms {
+            assert!(self.fetches().is_empty());
+            self.rig.now_ms += LOCK_MS / 3;
+            self.acknowledged(ErrorCode::None);
+        }
     }
 
     /// Fails the next acknowledgements with their session, and lets the backoff pass.
@@ -128,7 +143,7 @@ fn a_lost_session_repeats_neither_running_nor_finished_jobs() {
     worker.lose_session();
     assert!(worker.deliver(&[(0, 2, 2)]).is_empty());
     worker.finish(2, Accept);
-    worker.jobs.stop(&mut worker.rig.consumer);
+    worker.stop();
     assert_eq!(worker.rig.sent().1, [(0, 0, 1), (1, 1, 3), (2, 2, 1)]);
 }
 
@@ -177,10 +192,59 @@ fn a_stop_releases_waiting_records_but_runs_a_last_delivery() {
     let mut worker = Worker::new(JobLimits { concurrency: 1, prefetch: 4, ..LIMITS });
     assert_eq!(worker.deliver(&[(0, 1, 1)]), [0]);
     assert!(worker.deliver(&[(2, 2, 5)]).is_empty());
-    worker.jobs.stop(&mut worker.rig.consumer);
+    worker.stop();
     assert_eq!(worker.acknowledged(ErrorCode::None), [(1, 1, 2)]);
     assert_eq!(worker.accept(0), [2]);
     assert!(!worker.jobs.is_stopped());
     worker.accept(2);
     assert!(worker.jobs.is_stopped());
+}
+
+#[test]
+fn a_stop_runs_all_redeliveries_including_those_of_a_fetch_in_flight() {
+    let mut worker = Worker::new(JobLimits { concurrency: 1, prefetch: 4, ..LIMITS });
+    assert_eq!(worker.deliver(&[(0, 1, 2)]), [0]);
+    assert_eq!(worker.fetches(), [3]);
+    worker.stop();
+    assert!(worker.fetches().is_empty());
+    worker.rig.deliver(&[batch(0, 4)], &[(2, 2, 2), (3, 3, 1)]);
+    assert!(worker.rig.calls().is_empty() && worker.poll().is_empty());
+    assert_eq!(worker.acknowledged(ErrorCode::None), [(3, 3, 2)]);
+    assert_eq!([0, 1].map(|offset| worker.accept(offset)), [[1], [2]]);
+}
+
+#[test]
+fn a_stop_gives_up_on_a_fetch_without_a_response() {
+    let mut worker = Worker::new(LIMITS);
+    assert_eq!(worker.fetches(), [4]);
+    worker.stop();
+    for now_ms in [LAST_FETCH_MS_MAX - 1, LAST_FETCH_MS_MAX] {
+        worker.rig.now_ms = now_ms;
+        worker.poll();
+        assert_eq!(worker.jobs.is_stopped(), now_ms == LAST_FETCH_MS_MAX);
+    }
+}
+
+#[test]
+fn a_refused_renewal_ends_isolation() {
+    let mut worker = Worker::new(JobLimits { concurrency: 5, ..LIMITS });
+    assert_eq!(worker.deliver(&[(0, 2, 3)]), [0]);
+    worker.rig.now_ms += LOCK_MS / 3;
+    assert_eq!(worker.rig.sent().1, [(0, 2, 4)]);
+    worker.rig.reply(ErrorCode::None, ErrorCode::InvalidRecordState);
+    assert_eq!(worker.poll(), [1, 2]);
+    assert_eq!(worker.deliver(&[(3, 4, 3)]), [3, 4]);
+}
+
+#[test]
+fn a_hung_job_holds_others_back_for_a_limited_time() {
+    let mut worker = Worker::new(LIMITS);
+    assert_eq!(worker.deliver(&[(0, 1, 3), (2, 2, 1)]), [2]);
+    worker.renew_until(ISOLATION_MS_MAX);
+    assert_eq!(worker.poll(), [0]);
+    assert_eq!(worker.accept(0), [1]);
+    worker.renew_until(2 * ISOLATION_MS_MAX);
+    let started = worker.jobs.poll(&mut worker.rig.consumer, worker.rig.now_ms).unwrap();
+    assert_eq!(started.not_isolated.unwrap().offset(), 1);
+    assert_eq!(worker.fetches(), [2]);
 }
