@@ -193,6 +193,14 @@ impl Operator {
         Ok(())
     }
 
+    /// Follows the manual for a topic that the source has deleted.
+    pub async fn remove_copy(&mut self, topic: &str) -> Checked {
+        if force(self.standby, &[topic.to_owned()]).await? {
+            self.delete_copy(topic).await?;
+        }
+        Ok(())
+    }
+
     async fn delete_copy(&mut self, topic: &str) -> Checked {
         self.abandoned.retain(|key, _| key.topic != topic);
         self.standby.delete_topic(topic).await
@@ -244,8 +252,7 @@ impl Operator {
             let is_stuck =
                 matches!(topic.state, State::Failed | State::Recovering | State::Deleted);
             if is_stuck && listed.iter().all(|original| original.name != topic.name) {
-                force(self.standby, std::slice::from_ref(&topic.name)).await?;
-                self.delete_copy(&topic.name).await?;
+                self.remove_copy(&topic.name).await?;
             } else {
                 has_failure |= topic.state == State::Failed;
             }

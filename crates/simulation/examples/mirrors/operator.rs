@@ -242,6 +242,9 @@ impl Operator {
         if chance(700) {
             self.delete_passing().await?;
             pause(below(3 * SECOND)).await;
+            if !self.is_mirror_stopped && chance(500) {
+                self.remove_copy(PASSING).await?;
+            }
         }
         if chance(800) {
             self.active.create_topic(PASSING).await?;
