@@ -57,7 +57,7 @@ async fn restore_source(source: &mut TestBroker, pair: &Pair, configs: Settings<
     for value in ["1", "2"] {
         drop(producer.send(Record::to("orders").key(value).value(value)).await.unwrap());
     }
-    producer.close().await.unwrap();
+    producer.flush().await;
     pair.until_copied("orders").await;
     pair.must("the pause", mirror::pause(&pair.target.admin, MIRROR, &[])).await;
 

@@ -43,7 +43,9 @@ async fn connections_that_go_silent_together_do_not_time_out_one_after_another()
 #[tokio::test(start_paused = true)]
 async fn a_timeout_leaves_healthy_connections_open() {
     let (client, brokers) = after_a_timeout(1).await;
-    tokio::time::sleep(60 * SECOND).await;
+    for _ in 0..600 {
+        tokio::time::advance(SECOND / 10).await;
+    }
     client.refresh(&MetadataRequestFor::NoTopics).await.unwrap();
     assert_eq!(brokers.opened("one:1"), 2);
 }

@@ -354,6 +354,12 @@ impl Consumer {
         {
             // The commits have completed or timed out, so leave now.
             self.calls.extend(leaving.leave_request);
+            if let Some(mut rejoining) = leaving.rejoining
+                && let Some(call) = rejoining.member.leave()
+            {
+                self.leave_in_flight = Some(rejoining.leave_serial);
+                self.calls.push_back(Call::Group { member: rejoining.leave_serial, call });
+            }
         }
         if let Some(call) = self.calls.pop_front() {
             return Action::Call(call);

@@ -22,6 +22,7 @@ pub(crate) enum Incident {
     Skipped,
     HandlerFailed,
     DeadLetter,
+    DeadLetterFailed,
 }
 
 /// The count and the details of each kind of incident that the shell has not taken yet.

@@ -195,8 +195,12 @@ impl Positions {
         (assigned.first, assigned.topic_id, assigned.reported_end) = (None, None, None);
         assigned.held_since = held_since;
         let is_forward = match start {
-            StartAt::Offset(offset) => assigned.next.is_some_and(|next| next.offset < offset),
-            start => start == StartAt::Latest,
+            // A seek that skips one failed record must not skip the earlier ones that are still in progress.
+            StartAt::Offset(offset) => {
+                assigned.next.is_some_and(|next| next.offset < offset)
+                    && assigned.retried.is_none_or(|(failed, _)| failed.saturating_add(1) != offset)
+            }
+            start => matches!(start, StartAt::Latest | StartAt::Timestamp(_) | StartAt::Ago(_)),
         };
         if is_forward {
             (assigned.in_progress.skipped_before, assigned.in_progress.failed) = (held_since, None);

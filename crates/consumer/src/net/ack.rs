@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 /// twice. If the record fails again, its partition waits for 1 s, and the delay doubles up to 10 s. If a record can
 /// never be processed, set it aside and call [`Ack::done`], or it is redelivered forever.
 ///
-/// A revocation waits for open acks, for half of `max.poll.interval.ms` at most.
+/// A revocation waits for open acks, for 30 s or half of `max.poll.interval.ms`, whichever is less.
 #[must_use = "a record that is never done is read again"]
 pub struct Ack {
     /// The consumer whose commits this `Ack` holds back. `None` if the `Ack` is done or has no effect.

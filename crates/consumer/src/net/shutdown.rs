@@ -48,7 +48,7 @@ impl Consumer {
         self.shutdown_by(deadlines).await
     }
 
-    /// Closes the consumer within 25 s. Prefer [`Consumer::shutdown`].
+    /// Closes the consumer within 25 s, unless a callback takes most of that. Prefer [`Consumer::shutdown`].
     ///
     /// Unless the consumer uses acks, this **counts all records of the last poll as processed**, as Java's client does.
     /// It commits if auto-commit is on, and leaves the group. It does not wait for open acks.
@@ -61,7 +61,9 @@ impl Consumer {
         let deadlines = Deadlines::new(self.client().now_ms(), SHUTDOWN_TIMEOUT);
         self.handle.shared.state.lock().core.mark_processed_without_acks();
         let callbacks = self.run_last_callbacks(deadlines).await;
-        self.leave(self.is_auto_commit_enabled(), deadlines).await.and(callbacks)
+        // A listener that blocks must not use up the time for the commit.
+        let end_ms = deadlines.end_ms.max(self.client().now_ms().saturating_add(CLOSING_MS_MAX));
+        self.leave(self.is_auto_commit_enabled(), end_ms).await.and(callbacks)
     }
 
     pub(super) async fn shutdown_by(mut self, deadlines: Deadlines) -> Result<(), ConsumerError> {
@@ -71,8 +73,13 @@ impl Consumer {
         let _ = timeout_at(self.client().at(deadlines.work_ms), acks).await;
         let (unfinished, commits) =
             self.handle.change(|core| (core.open_acks(), core.commits_on_release()));
-        self.leave(commits, deadlines).await?;
-        if unfinished > 0 { Err(ConsumerError::ShutdownTimedOut { unfinished }) } else { callbacks }
+        self.leave(commits, deadlines.end_ms).await?;
+        let has_timed_out = self.handle.shared.state.lock().core.has_close_timed_out();
+        if unfinished > 0 || has_timed_out {
+            Err(ConsumerError::ShutdownTimedOut { unfinished })
+        } else {
+            callbacks
+        }
     }
 
     async fn run_last_callbacks(&mut self, deadlines: Deadlines) -> Result<(), ConsumerError> {
@@ -85,15 +92,23 @@ impl Consumer {
         if self.hook.is_idle() {
             return Ok(());
         }
-        let deadline = self.client().at(deadlines.work_ms);
+        // The hook gets half of the reserve, because a worker's handlers may have used all other time.
+        let deadline = self.client().at(deadlines.work_ms.midpoint(deadlines.end_ms));
         let finished = timeout_at(deadline, poll_fn(|cx| self.poll_callbacks(cx))).await;
-        finished.map_err(|_| ConsumerError::ShutdownTimedOut { unfinished: 0 })
+        finished.map_err(|_| {
+            let group = self.handle.shared.group();
+            tracing::warn!(
+                group,
+                "the rebalance hook was cancelled, because the shutdown timed out"
+            );
+            ConsumerError::ShutdownTimedOut { unfinished: 0 }
+        })
     }
 
-    async fn leave(&self, commits: bool, deadlines: Deadlines) -> Result<(), ConsumerError> {
+    async fn leave(&self, commits: bool, end_ms: u64) -> Result<(), ConsumerError> {
         let committing = commits.then(|| self.handle.commit());
         let now_ms = self.client().now_ms();
-        self.handle.change(|core| core.close_by(now_ms, deadlines.end_ms));
+        self.handle.change(|core| core.close_by(now_ms, end_ms));
         self.wait_until(|state| state.finished).await;
         let Some(committing) = committing else { return Ok(()) };
         let has_timed_out = self.handle.shared.state.lock().core.has_close_timed_out();

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use std::sync::{Mutex, PoisonError};
 
 /// Each incident with its metric and its warning. The warning is also the metric's help text.
-const KINDS: [(Incident, &str, &str); 11] = [
+const KINDS: [(Incident, &str, &str); 12] = [
     (
         Incident::OffsetReset,
         "offset-reset-total",
@@ -50,6 +50,7 @@ const KINDS: [(Incident, &str, &str); 11] = [
     (Incident::Skipped, "records-skipped-total", "a record was skipped"),
     (Incident::HandlerFailed, "handler-failed-total", "a handler failed"),
     (Incident::DeadLetter, "dead-letter-total", "a record was sent to the dead letter topic"),
+    (Incident::DeadLetterFailed, "dead-letter-failed-total", "a dead letter was not delivered"),
 ];
 
 /// A consumer's incident counters and log limiters.

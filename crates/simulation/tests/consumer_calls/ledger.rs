@@ -1,10 +1,10 @@
 //! The oracle. It knows only what the handlers did, and nothing of the consumer's state.
 
 use crate::member::Mode;
-use headwater_consumer::Meter;
 use headwater_consumer::client::environment;
+use headwater_consumer::{CommittedOffset, ConsumerInterceptor, Meter, TopicPartition};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The number of calls that a failure report shows.
@@ -95,5 +95,14 @@ impl Ledger {
             self.fail(&format!("the commit of {committed} passes {partition}@{offset}"));
         }
         self.state.lock().violation.clone().map_or(Ok(()), Err)
+    }
+}
+
+/// Checks each commit at once, because a handler may finish before the next look at the broker's offsets.
+impl ConsumerInterceptor for Ledger {
+    fn on_commit(&self, offsets: &BTreeMap<TopicPartition, CommittedOffset>) {
+        for (at, committed) in offsets {
+            drop(self.check_commit(at.partition, committed.offset));
+        }
     }
 }

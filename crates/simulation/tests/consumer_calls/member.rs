@@ -96,6 +96,7 @@ impl Member {
     fn start(&self, common: Option<GroupProtocol>) -> Consumer {
         let drawn = if below(2) == 0 { GroupProtocol::Classic } else { GroupProtocol::Consumer };
         let protocol = common.unwrap_or(drawn);
+        let records_max = 1 + below(12) as usize;
         let mut config = ConsumerConfig::new(&self.bootstrap)
             .unwrap()
             .group(NAME)
@@ -103,9 +104,13 @@ impl Member {
             .session_timeout(Duration::from_secs(6))
             .heartbeat_interval(Duration::from_millis(500))
             .poll_interval_max(Duration::from_secs(if self.mode == Mode::Rough { 5 } else { 120 }))
-            .poll_records_max(1 + below(12) as usize)
+            .poll_records_max(records_max)
             .offset_reset(OffsetReset::Earliest)
             .auto_commit(Some(up_to_ms(if below(3) == 0 { 10_000 } else { 200 })));
+        // An interceptor turns off a fast path of the polls, so not all members get one.
+        if records_max.is_multiple_of(2) {
+            config = config.interceptor(self.ledger.clone());
+        }
         let is_cooperative = below(2) == 0;
         if is_cooperative {
             config.settings.group.as_mut().unwrap().assignors = vec![Assignor::CooperativeSticky];

@@ -6,6 +6,9 @@ use super::{Closing, Consumer};
 use crate::core::incidents::Incident;
 use crate::core::{ConsumerError, Record, RetryDelay, StartAt, TopicPartition};
 
+/// The longest wait for open acks, in ms. An application that completes them in chunks may wait for more records.
+const ACK_WAIT_MS_MAX: u64 = 30_000;
+
 /// A confirmed revocation that waits for open acks.
 #[derive(Debug)]
 pub(super) struct Draining {
@@ -83,11 +86,15 @@ impl Consumer {
             return false;
         }
         match assigned.next {
+            // A seek is in progress. It ends at this record at the latest.
             None => in_progress.failed = Some(in_progress.failed.unwrap_or(offset).min(offset)),
-            Some(next) if next.offset <= offset => return false,
-            Some(_) => self.positions.reposition(partition, StartAt::Offset(offset)),
+            Some(next) if next.offset <= offset => {}
+            Some(_) => {
+                self.positions.reposition(partition, StartAt::Offset(offset));
+                return true;
+            }
         }
-        true
+        false
     }
 
     /// Delays the next fetch if an abandoned record has failed before. Each retry repeats the later records too.
@@ -163,6 +170,8 @@ impl Consumer {
     /// Ends a revocation's wait once its acks are done or its time is up.
     pub(super) fn poll_draining(&mut self, now_ms: u64) {
         let Some(draining) = self.draining.take() else { return };
+        self.revocation_deadline_ms =
+            self.revocation_deadline_ms.min(now_ms.saturating_add(ACK_WAIT_MS_MAX));
         let may_wait = now_ms < self.revocation_deadline_ms && self.closing == Closing::No;
         if may_wait && self.has_open_acks(&draining.partitions) {
             self.draining = Some(draining);

@@ -16,7 +16,7 @@ pub(super) struct Rejoining {
     pub serial: u64,
     topics: Topics,
     /// The serial number that is reserved for its leave request.
-    leave_serial: u64,
+    pub leave_serial: u64,
 }
 
 impl Consumer {

@@ -285,7 +285,11 @@ impl Worker {
         let (partition, offset) = (job.record.source().clone(), job.record.offset());
         let (failures, reason) = (job.failures, error.reason().to_owned());
         let detail = format_args!("{partition}@{offset}, attempt {failures}: {reason}");
-        self.consumer.handle.shared.report(Incident::HandlerFailed, 1, detail);
+        let incident = match job.dead_letter {
+            Some(_) => Incident::DeadLetterFailed,
+            None => Incident::HandlerFailed,
+        };
+        self.consumer.handle.shared.report(incident, 1, detail);
         if error.acknowledgement() != Acknowledgement::Reject
             && failures < self.options.attempts_max
         {

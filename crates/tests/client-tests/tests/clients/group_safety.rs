@@ -35,6 +35,8 @@ async fn with_apache_kafka() {
 async fn all(mut cluster: Cluster) {
     a_shutdown_commits_only_finished_records(&cluster).await;
     a_seek_commits_no_unfinished_record(&cluster).await;
+    skipping_a_failed_record_skips_no_other(&cluster).await;
+    a_hung_handler_leaves_time_for_the_hook(&cluster).await;
     a_busy_loop_lets_timers_run(&cluster).await;
     skips_and_repeats_are_logged_and_counted(&cluster).await;
     for protocol in [GroupProtocol::Consumer, GroupProtocol::Classic] {
@@ -126,6 +128,49 @@ async fn a_seek_commits_no_unfinished_record(cluster: &Cluster) {
     assert_eq!(topic.committed().await, 1);
     soon(consumer.commit()).await.unwrap();
     assert_eq!(topic.committed().await, 7);
+}
+
+async fn skipping_a_failed_record_skips_no_other(cluster: &Cluster) {
+    let topic = Topic::new(cluster, "skip", 3).await;
+    let (mut consumer, mut acks) = (topic.member(), Vec::new());
+    for _ in 0..2 {
+        let record = soon(consumer.poll_one()).await.unwrap();
+        acks.push(consumer.ack_later(&record));
+    }
+    drop(acks.pop());
+    soon(consumer.poll_one()).await.unwrap_err();
+    consumer.seek(&topic.partition, StartAt::Offset(2)).unwrap();
+    drop(acks.pop());
+    let error = soon(consumer.poll_one()).await.unwrap_err();
+    assert!(matches!(error, ConsumerError::Abandoned { offset: 0, .. }), "{error}");
+
+    // Acks that are dropped after a rewind are no error.
+    let record = soon(consumer.poll_one()).await.unwrap();
+    let ack = consumer.ack_later(&record);
+    consumer.seek(&topic.partition, StartAt::Earliest).unwrap();
+    drop(ack);
+    assert_eq!(soon(consumer.poll_one()).await.unwrap().offset(), 0);
+}
+
+async fn a_hung_handler_leaves_time_for_the_hook(cluster: &Cluster) {
+    let mut consumer = Topic::new(cluster, "hung", 1).await.member();
+    let (events, mut finished) = mpsc::unbounded_channel();
+    consumer.on_rebalance_async(move |_, rebalance| {
+        let events = events.clone();
+        async move {
+            tokio::task::yield_now().await;
+            events.send(matches!(rebalance, Rebalance::Revoked(_))).unwrap();
+        }
+    });
+    let (start, mut started) = mpsc::unbounded_channel();
+    let handler = move |_| {
+        start.send(()).unwrap();
+        pending()
+    };
+    let options = WorkOptions::new(1).shutdown_timeout(Duration::from_secs(6));
+    let outcome = soon(consumer.work(options, handler, async { _ = started.recv().await })).await;
+    assert_eq!(outcome, Err(ConsumerError::ShutdownTimedOut { unfinished: 1 }));
+    assert_eq!([finished.try_recv(), finished.try_recv()], [Ok(false), Ok(true)]);
 }
 
 async fn a_busy_loop_lets_timers_run(cluster: &Cluster) {

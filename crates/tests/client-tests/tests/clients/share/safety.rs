@@ -132,7 +132,8 @@ async fn a_busy_poll_loop_lets_acknowledgements_through(cluster: &Cluster) {
     process(async move {
         let mut consumer = member(&config, "busy");
         let meter = consumer.meter();
-        for handled in 0..200 {
+        for handled in 0..=200 {
+            assert!(handled < 200, "nothing was acknowledged during the backlog");
             consumer.poll().await.unwrap();
             if count(&meter, "acknowledgements-send-total") > 0.0 {
                 return;
@@ -143,7 +144,6 @@ async fn a_busy_poll_loop_lets_acknowledgements_through(cluster: &Cluster) {
                 std::thread::yield_now();
             }
         }
-        panic!("nothing was acknowledged during the backlog");
     })
     .await;
 }
