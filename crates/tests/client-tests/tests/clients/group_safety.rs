@@ -169,7 +169,7 @@ async fn a_hung_handler_leaves_time_for_the_hook(cluster: &Cluster) {
     };
     let options = WorkOptions::new(1).shutdown_timeout(Duration::from_secs(6));
     let outcome = soon(consumer.work(options, handler, async { _ = started.recv().await })).await;
-    assert_eq!(outcome, Err(ConsumerError::ShutdownTimedOut { unfinished: 1 }));
+    assert!(matches!(outcome, Err(ConsumerError::ShutdownTimedOut { unfinished: 1, .. })));
     assert_eq!([finished.try_recv(), finished.try_recv()], [Ok(false), Ok(true)]);
 }
 
