@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 #[allow(dead_code, reason = "its main function")]
-#[path = "../../examples/order_service.rs"]
-mod order_service;
+#[path = "../../examples/axum_service.rs"]
+mod axum_service;
 
 use headwater_broker::testing::TestBroker;
 use headwater_consumer::{Consumer, ConsumerConfig, StartAt};
@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 async fn with_service(broker: &TestBroker, scenario: impl AsyncFnOnce(SocketAddr)) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let shutdown = scenario(listener.local_addr().unwrap());
-    let service = order_service::run(broker.bootstrap(), listener, shutdown);
+    let service = axum_service::run(broker.bootstrap(), listener, shutdown);
     tokio::time::timeout(PATIENCE, service).await.unwrap().unwrap();
 }
 

@@ -1,7 +1,7 @@
 //! A service with axum, a producer and a worker loop. It takes orders over HTTP, and writes an invoice for each.
 //!
 //! ```text
-//! cargo run -p headwater-broker --example order_service -- localhost:9092 127.0.0.1:8080
+//! cargo run -p headwater-broker --example axum_service -- localhost:9092 127.0.0.1:8080
 //! curl -d tea http://127.0.0.1:8080/orders/alice     # the topic `invoices` gets "tea: 300 cents"
 //! curl -d soup http://127.0.0.1:8080/orders/bob      # goes to the topic `orders-dead`
 //! curl http://127.0.0.1:8080/metrics
