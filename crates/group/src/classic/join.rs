@@ -6,6 +6,7 @@ use crate::api::{Caller, Response, refused_join};
 use crate::copy::copy_str;
 use crate::event::CoordinatorEvent;
 use crate::{Cause, Event, GroupCoordinator, Removal, Settings, Turn};
+use bytes::Bytes;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::join_group::{
     JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember,
@@ -245,6 +246,17 @@ impl ClassicGroup {
         self.members.insert(member_id, member);
     }
 
+    /// Replaces a member's protocols. No name may occur twice.
+    pub(crate) fn set_protocols(&mut self, member_id: &str, protocols: Vec<(Str, Bytes)>) {
+        let Some(member) = self.members.get_mut(member_id) else { return };
+        for (protocol, _) in std::mem::replace(&mut member.protocols, protocols) {
+            release_protocol(&mut self.supported_protocols, &protocol);
+        }
+        for (protocol, _) in &member.protocols {
+            *self.supported_protocols.entry(protocol.clone()).or_default() += 1;
+        }
+    }
+
     /// Updates a rejoining member's protocols and timeouts. The member then waits for the generation to begin.
     fn update(
         &mut self,
@@ -253,14 +265,8 @@ impl ClassicGroup {
         request: &JoinGroupRequest,
         member_id: &str,
     ) {
+        self.set_protocols(member_id, copy_protocols(&request.protocols));
         let Some(member) = self.members.get_mut(member_id) else { return };
-        for (protocol, _) in &member.protocols {
-            release_protocol(&mut self.supported_protocols, protocol);
-        }
-        member.protocols = copy_protocols(&request.protocols);
-        for (protocol, _) in &member.protocols {
-            *self.supported_protocols.entry(protocol.clone()).or_default() += 1;
-        }
         member.rebalance_timeout_ms = rebalance_timeout_ms(request);
         member.session_timeout_ms = request.session_timeout_ms;
         match member.awaiting_join.replace(ticket) {

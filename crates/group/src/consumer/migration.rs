@@ -13,6 +13,7 @@ use crate::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicMember};
 use crate::groups::Members;
 use crate::record::Record;
 use crate::{ClusterView, GroupCoordinator, MigrationPolicy, Turn};
+use bytes::Bytes;
 use headwater_protocol::messages::classic_group_records::{GroupMetadataValue, MemberMetadata};
 use headwater_protocol::messages::consumer_group_records::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupMemberMetadataValue,
@@ -85,12 +86,20 @@ impl GroupCoordinator {
         };
         let settled = group.remaining_members(leaving).all(|(_, member)| is_settled(member));
         let rebalance = !leaving.is_empty() || !settled;
+        let members = group.remaining_members(leaving);
+        let protocols: Vec<_> = members.map(|(id, it)| (id.clone(), protocols_of(it))).collect();
         let mut records = group.tombstones(group_id);
         records.push(Record::GroupMetadata(classic_key(group_id), Some(value)));
         for record in records {
             turn.emit(self, record);
         }
         self.restore_classic(group_id, turn.now);
+        // The record holds only the chosen protocol, but a new member may share just another one.
+        if let Some(group) = self.groups.get_mut(group_id).and_then(|it| it.classic_mut()) {
+            for (member_id, protocols) in protocols {
+                group.set_protocols(&member_id, protocols);
+            }
+        }
         if rebalance {
             self.rebalance_classic_group(turn, group_id);
         }
@@ -281,4 +290,12 @@ fn downgrade_value(
         leader: None,
         ..Default::default()
     }
+}
+
+/// A classic member's protocols with their metadata. If a name repeats, the first one wins.
+fn protocols_of(member: &Member) -> Vec<(Str, Bytes)> {
+    let all = member.classic().into_iter().flat_map(|it| &it.supported_protocols);
+    let mut names = BTreeSet::new();
+    let distinct = all.filter(|it| names.insert(it.name.clone()));
+    distinct.map(|it| (it.name.clone(), it.metadata.clone())).collect()
 }

@@ -139,6 +139,16 @@ fn a_group_is_downgraded_when_its_last_consumer_protocol_member_leaves() {
 }
 
 #[test]
+fn a_downgraded_group_accepts_a_member_that_shares_only_the_second_protocol() {
+    let mut coordinator = classic(MigrationPolicy::Bidirectional);
+    coordinator.beat(joining("new", &["a"]));
+    coordinator.beat(alive("new", -1));
+    let mut request = join("", &["a"], &Partitions::new());
+    request.protocols.remove(0);
+    assert_eq!(coordinator.join(request).error_code, ErrorCode::MemberIdRequired.code());
+}
+
+#[test]
 fn the_rebalance_after_a_downgrade_survives_a_new_coordinator_and_a_failed_write() {
     let mut coordinator = classic(MigrationPolicy::Bidirectional);
     coordinator.beat(joining("new", &["a"]));
