@@ -34,8 +34,7 @@ impl Pacer {
 
     /// Yields if that is due. The calls of one task return in the order of their first polls. Cancel-safe.
     pub fn pace(&self) -> impl Future<Output = ()> {
-        let mut turn =
-            Turn { pacer: self, place: None, has_yielded: false, progress: 0, idle_yields: 0 };
+        let mut turn = Turn { pacer: self, place: None, progress: 0, idle_yields: 0 };
         poll_fn(move |cx| {
             let poll = turn.poll(cx);
             match poll {
@@ -81,7 +80,6 @@ struct Turn<'a> {
     pacer: &'a Pacer,
     /// The send's queue and ticket, once it has had to wait.
     place: Option<(Caller, u64)>,
-    has_yielded: bool,
     /// The queue's `progress` at the last poll.
     progress: u64,
     idle_yields: u8,
@@ -92,9 +90,12 @@ impl Turn<'_> {
         if self.pacer.has_queues.load(Ordering::Relaxed) && self.must_wait() {
             return pin!(task::yield_now()).poll(cx);
         }
-        if !self.has_yielded && self.pacer.should_yield.load(Ordering::Relaxed) {
+        // A queued send has yielded already. Each further yield would poll the whole queue again.
+        if self.place.is_some() {
+            return Poll::Ready(());
+        }
+        if self.pacer.should_yield.load(Ordering::Relaxed) {
             self.pacer.should_yield.store(false, Ordering::Relaxed);
-            self.has_yielded = true;
             return pin!(task::yield_now()).poll(cx);
         }
         ready!(coop::poll_proceed(cx)).made_progress();
