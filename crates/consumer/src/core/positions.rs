@@ -197,7 +197,7 @@ impl Positions {
         let is_forward = match start {
             // A seek that skips one failed record must not skip the earlier ones that are still in progress.
             StartAt::Offset(offset) => {
-                assigned.next.is_some_and(|next| next.offset < offset)
+                assigned.next.is_some_and(|next| next.offset.saturating_add(1) < offset)
                     && assigned.retried.is_none_or(|(failed, _)| failed.saturating_add(1) != offset)
             }
             start => matches!(start, StartAt::Latest | StartAt::Timestamp(_) | StartAt::Ago(_)),

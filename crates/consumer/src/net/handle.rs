@@ -66,7 +66,7 @@ impl ConsumerHandle {
     /// Moves a partition's position, and discards its prefetched records.
     ///
     /// Unfinished records before the new position still hold back commits. If one of their acks is dropped, the consumer
-    /// goes back to that record, unless the seek went forward to an offset or to the end.
+    /// goes back to that record, unless the seek went to a time, to the end, or forward by more than one offset.
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`], or [`ConsumerError::NegativeOffset`].

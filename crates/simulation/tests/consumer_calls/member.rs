@@ -8,9 +8,6 @@ use headwater_consumer::{
     Ack, Assignor, Consumer, ConsumerConfig, ConsumerError, ConsumerHandle, Event, GroupProtocol,
     OffsetReset, Record, StartAt, TopicPartition,
 };
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -41,14 +38,12 @@ pub struct Member {
     pub bootstrap: String,
     pub mode: Mode,
     pub ledger: Ledger,
-    /// The number of forward seeks in each partition. A record that fails after one stays skipped.
-    skips: Arc<Mutex<BTreeMap<i32, u32>>>,
 }
 
 impl Member {
     pub fn new(name: &'static str, bootstrap: &str, mode: Mode, ledger: &Ledger) -> Self {
         let (bootstrap, ledger) = (bootstrap.to_owned(), ledger.clone());
-        Self { name, bootstrap, mode, ledger, skips: Arc::default() }
+        Self { name, bootstrap, mode, ledger }
     }
 
     pub async fn run(self, protocol: Option<GroupProtocol>) {
@@ -189,15 +184,10 @@ impl Member {
 
     fn spawn(&self, ack: Ack, record: Record) {
         let (member, partition, offset) = (self.clone(), record.partition(), record.offset());
-        let skips = move |member: &Self| member.skips.lock().get(&partition).copied();
-        let skips_before = skips(self);
         tokio::spawn(async move {
             sleep(member.handler_time()).await;
             if member.misbehaves(25) {
                 member.note(&format!("drop {ack:?}"));
-                if skips(&member) != skips_before {
-                    member.ledger.finish(partition, offset);
-                }
                 panic_quietly();
             }
             member.ledger.finish(partition, offset);
@@ -224,7 +214,6 @@ impl Member {
             4 => StartAt::Committed,
             5 if handle.lag(&partition) > Some(0) => {
                 self.ledger.finish(partition.partition, position);
-                *self.skips.lock().entry(partition.partition).or_default() += 1;
                 StartAt::Offset(position + 1)
             }
             _ => return,

@@ -153,7 +153,7 @@ async fn skipping_a_failed_record_skips_no_other(cluster: &Cluster) {
 }
 
 async fn a_hung_handler_leaves_time_for_the_hook(cluster: &Cluster) {
-    let mut consumer = Topic::new(cluster, "hung", 1).await.member();
+    let mut consumer = Topic::new(cluster, "hung-handler", 1).await.member();
     let (events, mut finished) = mpsc::unbounded_channel();
     consumer.on_rebalance_async(move |_, rebalance| {
         let events = events.clone();
