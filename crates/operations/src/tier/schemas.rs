@@ -4,8 +4,8 @@
 //! another schema, and it reserves more ids than the backup has.
 
 use crate::Error;
-use headwater_client::AdminClient;
 use headwater_client::core::{AdminError, Answers, Destination, Operation, Refusal, Subject};
+use headwater_client::{AdminClient, MetadataRequestFor};
 use headwater_consumer::{Consumer, ConsumerError, Isolation, Settings, StartAt};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::produce::{
@@ -56,6 +56,9 @@ struct Registered {
 
 impl SchemaLog {
     pub async fn read(admin: &AdminClient, topic: &str) -> Result<Self, Error> {
+        // The client may still have a refusal from before the caller got its permission.
+        let topics = MetadataRequestFor::Topics(vec![topic.to_owned()]);
+        admin.client().refresh(&topics).await.map_err(AdminError::from)?;
         let reading = async {
             let settings = Settings { isolation: Isolation::ReadCommitted, ..Settings::default() };
             let mut consumer = Consumer::on(admin.client().clone(), settings);
