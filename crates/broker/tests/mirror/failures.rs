@@ -93,8 +93,14 @@ async fn a_cut_within_a_batch_saves_the_whole_batch() {
     pair.source.write("orders", 101..105).await;
     resume(&pair).await;
     failure(&pair).await;
-    recover(&pair).await;
+    let admin = &pair.target.admin;
+    let plan = pair.must("the plan", mirror::plan_recovery(admin, MIRROR, &[])).await;
+    let report = pair.must("the cut", plan.execute(admin, |_| {})).await;
+    assert_eq!((report.cuts[0].offset, report.is_complete), (1, false));
     check_saved(&pair).await;
+    // The source's next batch has the epoch of the tail, so only a new copy can take it.
+    pair.until_state("orders", State::Failed).await;
+    recover(&pair).await;
 }
 
 #[tokio::test]

@@ -126,7 +126,10 @@ impl Logs for NodeLogs {
         self.has_appended = true;
         if appended != Err(MirrorError::Stale) {
             let mut progress = self.progress(key, *appended.as_ref().unwrap_or(at));
-            progress.contact_ms = Some(now.monotonic_ms);
+            // A recovery takes a contact as proof that the partition has not failed.
+            if !matches!(appended, Err(MirrorError::Failed(_))) {
+                progress.contact_ms = Some(now.monotonic_ms);
+            }
             if source_end.0 >= 0 {
                 progress.source_end = Some(source_end);
             }
