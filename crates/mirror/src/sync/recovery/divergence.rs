@@ -38,6 +38,7 @@ pub(super) struct Search {
     log_end: EndOffset,
     /// The epoch in which the source writes now.
     source_epoch: Option<LeaderEpoch>,
+    source_start: Offset,
     /// The epochs after `epoch`, the latest first.
     passed: Vec<(LeaderEpoch, Offset)>,
 }
@@ -47,12 +48,23 @@ impl Search {
         log_start: Offset,
         (epoch, log_end): (LeaderEpoch, EndOffset),
         source_epoch: Option<LeaderEpoch>,
+        source_start: Offset,
     ) -> Self {
-        Self { epoch, epoch_end: log_end, log_start, log_end, source_epoch, passed: Vec::new() }
+        let (epoch_end, passed) = (log_end, Vec::new());
+        Self { epoch, epoch_end, log_start, log_end, source_epoch, source_start, passed }
+    }
+
+    /// A source reports its log start as the end of each epoch that it has deleted, so the logs may differ before that.
+    /// A cut right there could leave a transaction open that the source never ends. After an earlier cut, the copy
+    /// restarts at the source's start instead, without its producers.
+    fn before_source_start(&self, end: EndOffset) -> EndOffset {
+        let is_within = end.0 > 0 && end.next() >= self.log_start && end < self.log_end;
+        if is_within && end.next() == self.source_start { EndOffset(end.0 - 1) } else { end }
     }
 
     /// Takes the source's answer for `epoch`, and the copy's answer for the epoch before it.
     pub fn step(mut self, theirs: EpochEnd, previous: EpochEnd) -> Outcome {
+        let theirs = theirs.map(|(epoch, end)| (epoch, self.before_source_start(end)));
         let previous =
             previous.filter(|(epoch, end)| *epoch < self.epoch && end.next() > self.log_start);
         let start = previous.map_or(self.log_start, |(_, end)| end.next());
@@ -116,7 +128,8 @@ mod tests {
     fn search(copy: Log<'_>, source: Log<'_>) -> Outcome {
         let latest = |log: Log<'_>| LeaderEpoch(log.0.last().unwrap().0);
         let end = (latest(copy), EndOffset(copy.1));
-        let mut search = Search::new(Offset(copy.0[0].1), end, Some(latest(source)));
+        let mut search =
+            Search::new(Offset(copy.0[0].1), end, Some(latest(source)), Offset(source.0[0].1));
         loop {
             let epoch = search.epoch.0;
             match search.step(end_of(source, epoch), end_of(copy, epoch - 1)) {
@@ -158,6 +171,14 @@ mod tests {
     fn a_divergence_before_the_log_start_is_found_by_the_source_alone() {
         assert_eq!(search((&[(0, 102)], 103), STANDBY), tail(&[(0, 100)], 103));
         assert_eq!(search((&[(1, 103)], 103), STANDBY), tail(&[(1, 100)], 103));
+    }
+
+    #[test]
+    fn a_tail_never_begins_at_the_start_of_a_source_that_has_deleted_the_common_records() {
+        let purged: Log<'_> = (&[(1100, 102)], 110);
+        assert_eq!(search((&[(0, 0)], 105), purged), tail(&[(0, 101)], 105));
+        assert_eq!(search((&[(0, 0), (1, 102)], 105), purged), tail(&[(0, 101), (1, 102)], 105));
+        assert_eq!(search((&[(0, 0)], 102), purged), Outcome::Same);
     }
 
     #[test]

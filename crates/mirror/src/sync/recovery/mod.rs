@@ -16,7 +16,7 @@ use super::findings::Findings;
 use crate::shared::change;
 use groups::CutOffsets;
 use headwater_client::AdminError;
-use headwater_client::admin::PartitionKey;
+use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
 use headwater_metadata::extension::{Cut, MirrorChange, MirrorState, MirrorTopic};
 use headwater_metadata::image::TopicImage;
 use headwater_protocol::extension::mirror::finding;
@@ -117,7 +117,7 @@ async fn describe_topic(
         records: None,
         leader_epoch: cut.leader_epoch.0,
     }));
-    let offsets = offsets_of(&entry.name, plan.cuts.iter().map(|(cut, _)| cut));
+    let offsets = offsets_of(pass, &entry.name, plan.cuts.iter().map(|(cut, _)| cut)).await?;
     let rewinds = groups::find(pass, &offsets).await?;
     steps.extend(rewinds.iter().map(|one| Step::Rewind { group: one.group.clone() }));
     groups::check_idle(&rewinds)
@@ -144,10 +144,10 @@ async fn cut(
 ) -> Result<(), String> {
     let (image, name, mirror) = (pass.image(), &entry.name, &pass.mirror.name);
     let topic = image.topic(entry.id).ok_or("the copy was deleted")?;
-    let offsets = offsets_of(name, plan.cuts.iter().map(|(cut, _)| cut));
+    let offsets = offsets_of(pass, name, plan.cuts.iter().map(|(cut, _)| cut)).await?;
     groups::check_idle(&groups::find(pass, &offsets).await?)?;
     let cuts = save_tails(pass, topic, plan, notes).await?;
-    groups::rewind(pass, name, &offsets_of(name, cuts.iter())).await?;
+    groups::rewind(pass, name, &offsets_of(pass, name, cuts.iter()).await?).await?;
     record_saved(pass, name, &cuts);
     let command = MirrorChange::Cut { cuts, shrinks_isr: plan.may_discard };
     change(pass.shared, mirror, command).await.map(drop).map_err(|error| error.to_string())
@@ -196,13 +196,27 @@ async fn finish(pass: &Pass<'_>, entry: &MirrorTopic) -> Result<(), String> {
         let end = ends.get(&cut.partition.partition.0).copied().flatten();
         end.is_some_and(|(_, end)| !end.covers(cut.offset))
     });
-    groups::rewind(pass, &entry.name, &offsets_of(&entry.name, fresh)).await?;
+    groups::rewind(pass, &entry.name, &offsets_of(pass, &entry.name, fresh).await?).await?;
     let recovered = change(pass.shared, &pass.mirror.name, MirrorChange::Recovered(entry.id)).await;
     recovered.map(drop).map_err(|error| error.to_string())
 }
 
-fn offsets_of<'a>(topic: &str, cuts: impl Iterator<Item = &'a Cut>) -> CutOffsets {
-    cuts.map(|cut| (PartitionKey::new(topic, cut.partition.partition.0), cut.offset.0)).collect()
+/// The offsets to which groups go back. None is before the source's start, where a consumer would reset its position.
+async fn offsets_of(
+    pass: &Pass<'_>,
+    topic: &str,
+    cuts: impl Iterator<Item = &Cut>,
+) -> Result<CutOffsets, String> {
+    let mut offsets: CutOffsets = cuts
+        .map(|cut| (PartitionKey::new(topic, cut.partition.partition.0), cut.offset.0))
+        .collect();
+    let partitions = offsets.keys().map(|key| (key.clone(), OffsetSpec::Earliest)).collect();
+    let call = ListOffsets { partitions, ..Default::default() };
+    for (key, listed) in pass.source.list_offsets(call).await {
+        let start = listed.map_err(at_source)?.offset.unwrap_or(0);
+        offsets.entry(key).and_modify(|offset| *offset = start.max(*offset));
+    }
+    Ok(offsets)
 }
 
 fn here(error: AdminError) -> String {

@@ -106,12 +106,15 @@ pub(super) async fn plan(pass: &Pass<'_>, entry: &MirrorTopic) -> Result<Plan, S
     let count = topic.partition_count();
     let starts = list(pass.local, name, count, OffsetSpec::Earliest).await.map_err(here)?;
     let ends = list(pass.local, name, count, OffsetSpec::Latest).await.map_err(here)?;
+    let source_starts =
+        list(pass.source, name, count, OffsetSpec::Earliest).await.map_err(at_source)?;
     let latest = ends.iter().filter(|(_, end)| end.offset > Some(0));
     let latest = latest.filter_map(|(&index, end)| Some((index, end.leader_epoch?)));
     let log_ends = local_ends(pass, topic, latest).await?;
     let searches = log_ends.into_iter().filter_map(|(index, end)| {
         let source_epoch = epoch_in(&source_epochs, index);
-        Some((index, Search::new(offset_in(&starts, index), end?, source_epoch)))
+        let [start, source_start] = [&starts, &source_starts].map(|it| offset_in(it, index));
+        Some((index, Search::new(start, end?, source_epoch, source_start)))
     });
     let Some(tails) = find_tails(pass, topic, searches.collect()).await? else {
         return copy("its leader epochs do not show where it has diverged");
@@ -123,15 +126,12 @@ pub(super) async fn plan(pass: &Pass<'_>, entry: &MirrorTopic) -> Result<Plan, S
     }
     // The cuts would clear the failure of a partition that has no tail. That is right only if the source has deleted
     // all of its records.
-    let mut uncut: Vec<i32> = entry.failures.keys().map(|index| index.0).collect();
-    uncut.retain(|index| ends.contains_key(index) && !tails.contains_key(index));
-    if !uncut.is_empty() {
-        let theirs =
-            list(pass.source, name, count, OffsetSpec::Earliest).await.map_err(at_source)?;
-        if uncut.iter().any(|&index| offset_in(&theirs, index) < offset_in(&ends, index)) {
-            let known_tails = tails.iter().map(|(&index, tail)| (index, tail.offset)).collect();
-            return Ok(Plan::Copy(Replacement { known_tails, ..replacement(NO_TAIL, true) }));
-        }
+    let mut failed = entry.failures.keys().map(|index| index.0);
+    if failed.any(|index| {
+        !tails.contains_key(&index) && offset_in(&source_starts, index) < offset_in(&ends, index)
+    }) {
+        let known_tails = tails.iter().map(|(&index, tail)| (index, tail.offset)).collect();
+        return Ok(Plan::Copy(Replacement { known_tails, ..replacement(NO_TAIL, true) }));
     }
 
     let local_starts =
