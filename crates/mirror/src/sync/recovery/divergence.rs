@@ -57,14 +57,15 @@ impl Search {
     /// A source reports its log start as the end of each epoch that it has deleted, so the logs may differ before that.
     /// A cut right there could leave a transaction open that the source never ends. After an earlier cut, the copy
     /// restarts at the source's start instead, without its producers.
-    fn before_source_start(&self, end: EndOffset) -> EndOffset {
+    fn before_source_start(&self, epoch: LeaderEpoch, end: EndOffset) -> EndOffset {
         let is_within = end.0 > 0 && end.next() >= self.log_start && end < self.log_end;
-        if is_within && end.next() == self.source_start { EndOffset(end.0 - 1) } else { end }
+        let is_deleted = end.next() == self.source_start && Some(epoch) != self.source_epoch;
+        if is_within && is_deleted { EndOffset(end.0 - 1) } else { end }
     }
 
     /// Takes the source's answer for `epoch`, and the copy's answer for the epoch before it.
     pub fn step(mut self, theirs: EpochEnd, previous: EpochEnd) -> Outcome {
-        let theirs = theirs.map(|(epoch, end)| (epoch, self.before_source_start(end)));
+        let theirs = theirs.map(|(epoch, end)| (epoch, self.before_source_start(epoch, end)));
         let previous =
             previous.filter(|(epoch, end)| *epoch < self.epoch && end.next() > self.log_start);
         let start = previous.map_or(self.log_start, |(_, end)| end.next());
@@ -174,11 +175,12 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_never_begins_at_the_start_of_a_source_that_has_deleted_the_common_records() {
+    fn a_tail_begins_before_the_start_of_a_source_that_has_deleted_the_common_records() {
         let purged: Log<'_> = (&[(1100, 102)], 110);
         assert_eq!(search((&[(0, 0)], 105), purged), tail(&[(0, 101)], 105));
         assert_eq!(search((&[(0, 0), (1, 102)], 105), purged), tail(&[(0, 101), (1, 102)], 105));
         assert_eq!(search((&[(0, 0)], 102), purged), Outcome::Same);
+        assert_eq!(search(STANDBY, (&[(0, 100)], 100)), tail(&[(1100, 100)], 110));
     }
 
     #[test]

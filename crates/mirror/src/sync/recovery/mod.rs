@@ -201,7 +201,7 @@ async fn finish(pass: &Pass<'_>, entry: &MirrorTopic) -> Result<(), String> {
     recovered.map(drop).map_err(|error| error.to_string())
 }
 
-/// The offsets to which groups go back. None is before the source's start, where a consumer would reset its position.
+/// Each cut's offset, or the source's start if that is later. A read before that start would be out of range.
 async fn offsets_of(
     pass: &Pass<'_>,
     topic: &str,

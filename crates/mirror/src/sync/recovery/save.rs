@@ -5,7 +5,7 @@
 
 use super::calls::{FetchOptions, fetch, produce};
 use super::plan::Cuts;
-use super::{Pass, at_source, here};
+use super::{Pass, at_source, here, offsets_of};
 use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
 use headwater_metadata::extension::Cut;
 use headwater_metadata::image::TopicImage;
@@ -57,15 +57,17 @@ pub(super) async fn save(
     progress: impl Fn(&PartitionKey, Offset, EndOffset),
 ) -> Result<Vec<Cut>, String> {
     let mut writer = Writer::open(pass, topic, &plan.saved_in).await?;
+    let partial = plan.cuts.iter().filter(|(cut, log_start)| cut.offset > *log_start);
+    let source_offsets = offsets_of(pass, &topic.name, partial.map(|(cut, _)| cut)).await?;
     let mut cuts = Vec::new();
     for (cut, log_start) in &plan.cuts {
         let key = PartitionKey::new(&*topic.name, cut.partition.partition.0);
         let mut cut = cut.clone();
         // A transaction that was open at the failover may be committed here. The cut removes its marker, and the source
         // has aborted it, so its earlier records are lost too.
-        let aborted = match cut.offset > *log_start {
-            true => aborted_at_source(pass, &key, cut.offset).await?,
-            false => BTreeMap::new(),
+        let aborted = match source_offsets.get(&key) {
+            Some(&offset) => aborted_at_source(pass, &key, Offset(offset)).await?,
+            None => BTreeMap::new(),
         };
         let from =
             aborted.values().fold(cut.offset, |from, first| from.min(*first)).max(*log_start);
