@@ -329,6 +329,8 @@ impl Operator {
             // The standby may have deleted records that the other site still has. Only a new copy repairs that.
             let differs =
                 self.blockers.iter().any(|it| it.is_blocker && it.kind == finding::DIFFERENCE);
+            // The mirror must copy a missing topic by itself.
+            self.blockers.retain(|it| !it.message.contains("has no copy here"));
             self.accept().await?;
             if round == 2 && (self.was_restored || (self.may_diverge && differs)) {
                 self.discard_copies().await?;
