@@ -1,4 +1,4 @@
-//! Broker registration, fencing and shutdown, and the allocation of producer ids.
+//! Broker registration, fencing and shutdown.
 
 use super::configs::{record_default_min_isr, uncordon};
 use super::log_dirs::{handle_broker_start, handle_failed_log_dirs};
@@ -7,13 +7,12 @@ use super::reassignments::grow_internal_topics;
 use super::transition::change_partitions;
 use super::{DecideContext, Emitter};
 use crate::command::{
-    AllocateProducerIds, BrokerStateChange, ChangeBrokerState, CommandError, CommandReply,
-    RegisterBroker,
+    BrokerStateChange, ChangeBrokerState, CommandError, CommandReply, RegisterBroker,
 };
 use crate::image::{BrokerImage, Image};
 use crate::limits;
-use crate::record::{Kind, ProducerIdsRecord, RemoveBrokerRecord};
-use headwater_types::{BrokerId, ErrorCode, ProducerId};
+use crate::record::{Kind, RemoveBrokerRecord};
+use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -204,29 +203,6 @@ pub(super) fn controlled_shutdown(
         handle_deactivated(out, broker, context)?;
     }
     Ok(CommandReply::Done)
-}
-
-pub(super) fn allocate_producer_ids(
-    out: &mut Emitter,
-    command: AllocateProducerIds,
-) -> Result<CommandReply, CommandError> {
-    check_broker_epoch(out.image(), command.broker, command.broker_epoch)?;
-    let first = out.image().next_producer_id();
-    // Fail with Kafka's message if the producer ids are exhausted. At one block per millisecond, that takes millennia.
-    let next = first.checked_add(limits::PRODUCER_ID_BLOCK).ok_or_else(|| {
-        CommandError::new(
-            ErrorCode::UnknownServerError,
-            "Exhausted all producerIds as the next block's end producerId has exceeded the int64 \
-             type limit",
-        )
-    })?;
-    out.emit(Kind::ProducerIds(ProducerIdsRecord {
-        next_producer_id: next,
-        broker_id: command.broker.0,
-        broker_epoch: command.broker_epoch,
-    }))?;
-    let count = i32::try_from(limits::PRODUCER_ID_BLOCK).unwrap_or(i32::MAX);
-    Ok(CommandReply::ProducerIds { first: ProducerId(first), count })
 }
 
 fn registered(image: &Image, broker: BrokerId) -> Result<BrokerImage, CommandError> {

@@ -2,7 +2,7 @@
 
 use super::{
     DecideContext, Emitter, adopt, brokers, configs, elections, extensions, features,
-    initialize_cluster, log_dirs, partitions, reassignments, topic_changes, topics,
+    initialize_cluster, log_dirs, partitions, producer_ids, reassignments, topic_changes, topics,
 };
 use crate::command::open::{OpenCommand, OpenReply};
 use crate::command::{Command, CommandError, CommandReply};
@@ -82,7 +82,7 @@ fn decide_plain(
             configs::incremental_alter(out, command, context)?
         }
         Command::UpdateFeatures(command) => features::update(out, command, context)?,
-        Command::AllocateProducerIds(command) => brokers::allocate_producer_ids(out, *command)?,
+        Command::AllocateProducerIds(command) => producer_ids::allocate(out, *command)?,
         Command::AlterPartition(command) => partitions::alter(out, command, context)?,
         Command::AssignReplicasToDirs(command) => {
             partitions::assign_directories(out, command, context)?

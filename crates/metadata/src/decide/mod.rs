@@ -15,6 +15,7 @@ mod features;
 mod log_dirs;
 mod partitions;
 mod placement;
+mod producer_ids;
 #[cfg(test)]
 mod properties;
 mod reassignments;

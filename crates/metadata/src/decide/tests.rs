@@ -763,6 +763,22 @@ fn a_log_directory_that_replaced_a_lost_one_has_no_eligible_replicas() {
 }
 
 #[test]
+fn two_starts_from_one_backup_allocate_different_producer_ids() {
+    let [first, second] = [21, 22].map(|run| {
+        let mut cluster = one_broker();
+        let restart = RegisterBroker { incarnation_id: Uuid([run; 16]), ..broker(1) };
+        cluster.run(Command::RegisterBroker(restart)).unwrap();
+        let broker_epoch = cluster.image.broker(BrokerId(1)).unwrap().epoch;
+        let ask = AllocateProducerIds { broker: BrokerId(1), broker_epoch };
+        match cluster.run(Command::AllocateProducerIds(ask)) {
+            Ok(CommandReply::ProducerIds { first, .. }) => first.0,
+            other => panic!("{other:?}"),
+        }
+    });
+    assert!(first.abs_diff(second) >= 1 << 32 && first.max(second) < 1 << 53, "{first} {second}");
+}
+
+#[test]
 fn producer_ids_come_in_blocks_and_never_twice() {
     let mut cluster = one_broker();
     let broker_epoch = cluster.image.broker(BrokerId(1)).unwrap().epoch;

@@ -10,16 +10,15 @@ pub(super) use add::create_topic;
 
 use super::{check_capacity, check_record_size, emit, invalid};
 use crate::command::{CommandError, ItemResult};
-use crate::decide::{DecideContext, Emitter, check_item_count, check_topic_name};
+use crate::decide::{DecideContext, Emitter, check_item_count, check_topic_name, producer_ids};
 use crate::extension::{
     Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, Record, Reply,
 };
 use crate::image::Image;
 use crate::limits::{
-    MIRROR_FAILURES_MAX, MIRROR_PRODUCER_ID_STEP, MIRROR_REASON_CHARS_MAX, MIRROR_STOP_EPOCH_JUMP,
-    MIRRORS_MAX,
+    MIRROR_FAILURES_MAX, MIRROR_REASON_CHARS_MAX, MIRROR_STOP_EPOCH_JUMP, MIRRORS_MAX,
 };
-use crate::record::{Kind, ProducerIdsRecord};
+use crate::record::Kind;
 use headwater_types::{ErrorCode, LeaderEpoch, TopicId, TopicPartition};
 
 pub(super) fn decide(
@@ -136,20 +135,7 @@ fn create(
     check_capacity(out.image().mirrors().len(), MIRRORS_MAX, "mirrors")?;
     let (name, state) = (name.to_owned(), MirrorState::Mirroring);
     put_mirror(out, Mirror { name, source_cluster_id, settings, state, fences_source: false })?;
-    // Move this cluster's next producer id far ahead, because the source cluster also counts from 0. If a new producer
-    // got an id that occurs in a mirrored log, its batch could be mistaken for a duplicate.
-    let next = out.image().next_producer_id();
-    if next < MIRROR_PRODUCER_ID_STEP {
-        let [.., high, middle, low] = (context.ids)();
-        let multiple = i64::from(u32::from_be_bytes([0, high & 0x3f, middle, low])) + 1;
-        emit(out, &Record::EarlyProducerIds(next))?;
-        out.emit(Kind::ProducerIds(ProducerIdsRecord {
-            next_producer_id: multiple * MIRROR_PRODUCER_ID_STEP,
-            broker_id: -1,
-            broker_epoch: -1,
-        }))?;
-    }
-    Ok(())
+    producer_ids::avoid_other_cluster(out, context)
 }
 
 /// Starts a stopped mirror again. It takes its topics over anew, and still owns the ACLs and quotas that it has copied.

@@ -9,6 +9,7 @@ use crate::command::{
 use crate::decide::tests::{TestCluster, broker, create as new_topic};
 use crate::extension::{Cut, Extension, SourceTopic};
 use crate::image::apply;
+use crate::limits::MIRROR_PRODUCER_ID_STEP;
 use headwater_types::{BrokerId, EndOffset, Offset, PartitionIndex, Uuid};
 
 const SOURCE_ID: TopicId = Uuid([7; 16]);

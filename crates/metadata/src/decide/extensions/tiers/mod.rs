@@ -12,7 +12,7 @@ use super::{check_record_size, emit, invalid, mirrors};
 use crate::command::{CommandError, ItemResult, NewTopic};
 use crate::config::{REMOTE_STORAGE_ENABLE, is_tiered};
 use crate::decide::{
-    DecideContext, Emitter, Placer, check_item_count, check_nodes_support, too_large,
+    DecideContext, Emitter, Placer, check_item_count, check_nodes_support, producer_ids, too_large,
 };
 use crate::extension::{Record, Reply, SourceTopic, TierChange, TierDeletion, TierTopic};
 use crate::image::{Configs, Image, TopicImage};
@@ -172,5 +172,6 @@ fn restore(
     }
     let mut placer = Placer::new(out.image(), (context.ids)());
     let topic_id = mirrors::create_topic(out, source, &mut placer, context)?;
+    producer_ids::avoid_other_cluster(out, context)?;
     put(out, TierTopic { topic_id, tier_id, uploaded, resume_epoch: None })
 }

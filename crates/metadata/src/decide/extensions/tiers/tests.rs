@@ -79,6 +79,13 @@ fn deletions(cluster: &TestCluster) -> Vec<(&str, Uuid)> {
 }
 
 #[test]
+fn a_restored_cluster_avoids_the_producer_ids_of_its_original() {
+    let mut world = cluster(version::TIERS);
+    run(&mut world, restoring("t", Uuid([7; 16]), 2)).unwrap();
+    assert!(world.image.next_producer_id() >= crate::limits::MIRROR_PRODUCER_ID_STEP);
+}
+
+#[test]
 fn enabling_tiering_assigns_a_new_tier_id_and_ending_it_schedules_a_deletion() {
     let mut world = cluster(version::TIERS);
     run(&mut world, creation(vec![create("plain")])).unwrap();
