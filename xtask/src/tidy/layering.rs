@@ -30,6 +30,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("headwater-settings", &["types"]),
     ("headwater-log", &["protocol", "types"]),
     ("headwater-metadata", &["protocol", "security", "settings", "types"]),
+    ("headwater-balancer", &["types"]),
     ("headwater-replication", &["protocol", "types"]),
     ("headwater-tier", &["protocol", "types"]),
     ("headwater-tier-cloud", &["tier"]),
@@ -47,6 +48,7 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "headwater-node",
         &[
+            "balancer",
             "client",
             "coordinator",
             "group",
@@ -69,6 +71,7 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "headwater-broker",
         &[
+            "balancer",
             "client",
             "controller",
             "log",
@@ -91,7 +94,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("headwater-service", &[]),
     (
         "headwater-operations",
-        &["client", "consumer", "metadata", "protocol", "security", "tier", "types"],
+        &["balancer", "client", "consumer", "metadata", "protocol", "security", "tier", "types"],
     ),
     (
         "headwater-offline",
@@ -309,7 +312,8 @@ const EDGES: &[(&str, &[&str])] = &[
 
 /// Crates whose time, chance and wakefulness come from outside: what they list in `Cargo.toml`
 /// cannot bring any of the three.
-const PURE: [&str; 16] = [
+const PURE: [&str; 17] = [
+    "headwater-balancer",
     "headwater-tier",
     "headwater-formats",
     "headwater-schemas",

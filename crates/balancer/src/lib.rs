@@ -1,0 +1,56 @@
+//! Plans the replica moves that heal and balance a cluster. Only the other crates of Headwater use it.
+//!
+//! The goals, in order. A lower one never harms a higher one.
+//!
+//! 1. Replace the replicas of dead brokers and failed log directories.
+//! 2. Spread each partition over the racks.
+//! 3. Keep each log directory below the disk limit.
+//! 4. Even out traffic by changing preferred leaders. Replicas never move for traffic.
+//! 5. Even out bytes, and then the numbers of replicas and leaders.
+//!
+//! ```
+//! use headwater_balancer::internal::{Balancer, Cluster, Settings};
+//! use std::time::Duration;
+//!
+//! let round = Balancer::default().step(&Cluster::default(), &Settings::default(), Duration::ZERO);
+//! assert!(round.moves.is_empty());
+//! ```
+//!
+//! # Internals
+//!
+//! Start reading at `rounds.rs` for the automatic balancer, or at `manual.rs` for an operator's plans. Both run the
+//! goals of `repair.rs` and `even.rs` on the model of `model.rs`. Nothing here does I/O or reads a clock.
+
+#![allow(
+    clippy::indexing_slicing,
+    reason = "the model makes all its indices, and checks the one in the input"
+)]
+
+mod cluster;
+mod disk;
+mod even;
+mod history;
+mod manual;
+mod model;
+mod problems;
+mod repair;
+mod rounds;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use internal::{
+    BrokerLoad, Cluster, Move, Partition, Problem, ProblemKind, Reason, Refusal, Replica, Settings,
+    Status, Topic,
+};
+
+/// Items for Headwater's own crates. Any release may change them.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::cluster::{
+        Broker, Cluster, Directory, Log, Partition, Reassignment, Replica, Settings, Topic,
+    };
+    pub use crate::manual::{Refusal, balance, check_room, drain, preview_loss, resize};
+    pub use crate::rounds::{Balancer, Round};
+    pub use crate::status::{BrokerLoad, Move, Problem, ProblemKind, Reason, Status};
+}

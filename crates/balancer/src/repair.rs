@@ -1,0 +1,235 @@
+//! The goals that keep records safe: all replicas exist, they are spread over the racks, and no disk fills.
+
+use crate::disk::{Amount, reported};
+use crate::even::SMALL_BYTES_MAX;
+use crate::model::{Model, Node, Part};
+use crate::problems::Problems;
+use crate::{ProblemKind, Reason, Refusal};
+use std::cmp::Reverse;
+
+/// A replica that must move goes to another rack before it fills a disk beyond this, because a full disk stops writes.
+const NEARLY_FULL_PERCENT: Amount = 95;
+
+impl Model<'_> {
+    /// Takes back the automatic moves whose target is lost, cordoned or out of space. The goals then choose another.
+    pub fn redirect(&mut self, is_overdue: impl Fn(&Node) -> bool) {
+        for index in 0..self.parts.len() {
+            let Some(running) = self.parts[index].input.automatic_move() else { continue };
+            for place in 0..self.parts[index].to.len() {
+                let part = &self.parts[index];
+                let node = &self.nodes[part.to[place]];
+                let is_hopeless = match part.is_lost_on(node) {
+                    true => is_overdue(node),
+                    false => {
+                        part.replica(node.id).is_some_and(|one| !one.is_in_sync)
+                            && (!node.is_open || node.disks[node.disk_of(part)].overflows())
+                    }
+                };
+                let old = running.removing.iter().filter_map(|&id| self.node(id));
+                let old = old.filter(|old| !part.to.contains(old)).min_by_key(|&old| {
+                    (part.is_lost_on(&self.nodes[old]), self.in_rack(&part.to, old, part.to[place]))
+                });
+                if is_hopeless
+                    && running.adding.contains(&node.id)
+                    && self.copies(part) > 0
+                    && let Some(old) = old
+                {
+                    self.assign(index, Reason::Redirect, |to| to[place] = old);
+                    self.parts[index].is_movable = false;
+                }
+            }
+        }
+    }
+
+    /// Replaces the replicas that are lost on the nodes that are overdue. It needs no loads.
+    pub fn heal(&mut self, problems: &mut Problems, is_overdue: impl Fn(&Node) -> bool) {
+        let refusals = self.replace(Reason::Heal, |model, part, node| {
+            part.is_lost_on(node)
+                && is_overdue(node)
+                && !part.input.has_manual_move()
+                && model.copies(part) > 0
+        });
+        for (index, refusal) in refusals {
+            let kind = match refusal {
+                Refusal::TooFewBrokers { .. } => ProblemKind::TooFewBrokers,
+                Refusal::NoRoom { .. } => ProblemKind::NoRoom,
+            };
+            problems.note(kind, || self.parts[index].name());
+        }
+    }
+
+    /// Replaces the replicas that `must_go`. Returns the partitions where that is impossible, which block no other.
+    pub fn replace(
+        &mut self,
+        reason: Reason,
+        must_go: impl Fn(&Self, &Part<'_>, &Node) -> bool,
+    ) -> Vec<(usize, Refusal)> {
+        let mut due = Vec::new();
+        for (topic, parts) in self.topics.iter().enumerate() {
+            for (index, part) in parts.clone().zip(&self.parts[parts.clone()]) {
+                if part.to.iter().any(|&node| must_go(self, part, &self.nodes[node])) {
+                    due.push((self.copies(part), topic, index));
+                }
+            }
+        }
+        // The partitions with the fewest copies get the free space first.
+        due.sort_unstable();
+        let mut refusals = Vec::new();
+        for of_topic in due.chunk_by(|one, other| one.1 == other.1) {
+            let mut counts = self.topic_counts(self.topics[of_topic[0].1].clone(), usize::MAX);
+            for &(.., index) in of_topic {
+                let part = &self.parts[index];
+                let (wanted, goes) =
+                    (part.to.len(), |&node: &usize| must_go(self, part, &self.nodes[node]));
+                let mut kept: Vec<_> = part.to.iter().copied().filter(|node| !goes(node)).collect();
+                let places: Vec<_> = (0..wanted).filter(|&place| goes(&part.to[place])).collect();
+                let outcome = places.into_iter().try_for_each(|place| {
+                    let node = self.new_home(&self.parts[index], &kept, wanted, &counts)?;
+                    // The new replica inherits the place, so that leaders stay as even as they were.
+                    self.assign(index, reason, |to| to[place] = node);
+                    kept.push(node);
+                    counts[node] += 1;
+                    Ok(())
+                });
+                refusals.extend(outcome.err().map(|refusal| (index, refusal)));
+            }
+        }
+        refusals
+    }
+
+    /// The best node for a replica beside `kept`. The replica must exist, so it may pass the disk limit.
+    pub fn new_home(
+        &self,
+        part: &Part<'_>,
+        kept: &[usize],
+        wanted: usize,
+        topic_counts: &[Amount],
+    ) -> Result<usize, Refusal> {
+        let replica = |node: usize| part.replica(self.nodes[node].id);
+        let free = || {
+            self.candidates(kept.first()).filter(|&node| {
+                !part.to.contains(&node) && replica(node).is_none_or(|one| !one.is_failed)
+            })
+        };
+        let room = |node: usize| {
+            let disk = &self.nodes[node].disks[self.nodes[node].disk_of(part)];
+            disk.usable.map_or(Amount::MAX, |usable| (usable - disk.incoming).max(0))
+        };
+        let fitting = free().filter(|&node| part.lack(self.nodes[node].id) <= room(node));
+        let best = fitting.min_by_key(|&node| {
+            let is_nearly_full =
+                !self.fits(part, node, NEARLY_FULL_PERCENT.max(self.disk_percent_max));
+            let is_doubtful =
+                !self.nodes[node].has_loads || !self.fits(part, node, self.disk_percent_max);
+            let in_rack = self.in_rack(kept, node, node);
+            let load = self.rank(part, node, topic_counts);
+            (is_nearly_full, in_rack, is_doubtful, replica(node).is_none(), load)
+        });
+        best.ok_or_else(|| match free().max_by_key(|&node| room(node)) {
+            Some(node) => self.no_room(part, node, part.lack(self.nodes[node].id)),
+            None => Refusal::TooFewBrokers {
+                topic: part.topic.name.clone(),
+                partition: part.input.index,
+                wanted,
+                found: kept.len(),
+            },
+        })
+    }
+
+    /// The refusal for a node whose disk cannot take `more` bytes beside those of the plan.
+    pub fn no_room(&self, part: &Part<'_>, node: usize, more: Amount) -> Refusal {
+        let node = &self.nodes[node];
+        let disk = &node.disks[node.disk_of(part)];
+        Refusal::NoRoom {
+            broker: node.id,
+            needed_bytes: reported(disk.incoming + more),
+            usable_bytes: reported(disk.usable.unwrap_or(0)),
+        }
+    }
+
+    /// The open nodes, beginning after `first`, so that ties do not all go to the lowest id.
+    fn candidates(&self, first: Option<&usize>) -> impl Iterator<Item = usize> {
+        let (before, after) =
+            self.open.split_at(self.open.partition_point(|node| Some(node) <= first));
+        after.iter().chain(before).copied()
+    }
+
+    /// The node with the lowest rank needs the replica most. Small partitions go by count.
+    pub fn rank(&self, part: &Part<'_>, node: usize, topic_counts: &[Amount]) -> [Amount; 3] {
+        let tally = &self.nodes[node].replicas;
+        let load = if part.weight() > SMALL_BYTES_MAX { tally.load } else { 0 };
+        [load, topic_counts[node], tally.counts[part.class()]]
+    }
+
+    /// Moves replicas from a rack that has several of a partition to one that has fewer.
+    pub fn spread_over_racks(&mut self) {
+        let rack = |node: &usize| self.nodes[*node].rack;
+        if self.open.iter().all(|node| Some(rack(node)) == self.open.first().map(rack)) {
+            return;
+        }
+        for topic in self.topics.clone() {
+            let mut counts = self.topic_counts(topic.clone(), usize::MAX);
+            for index in topic {
+                while let Some((place, node)) = self.rack_move(&self.parts[index], &counts) {
+                    counts[self.parts[index].to[place]] -= 1;
+                    counts[node] += 1;
+                    self.assign(index, Reason::Rack, |to| to[place] = node);
+                }
+            }
+        }
+    }
+
+    fn rack_move(&self, part: &Part<'_>, counts: &[Amount]) -> Option<(usize, usize)> {
+        let moves = part.to.iter().enumerate().filter_map(|(place, &from)| {
+            let neighbours = self.in_rack(&part.to, from, from);
+            if neighbours == 0 || !part.is_movable {
+                return None;
+            }
+            let to = self.optional_home(part, from, counts)?;
+            let gain = neighbours - self.in_rack(&part.to, to, from);
+            (gain > 0).then(|| (gain, self.rank(part, from, counts), place, to))
+        });
+        moves.max().map(|(.., place, to)| (place, to))
+    }
+
+    /// The best node for a replica that could also stay on `from`.
+    fn optional_home(&self, part: &Part<'_>, from: usize, counts: &[Amount]) -> Option<usize> {
+        self.candidates(Some(&from))
+            .filter(|&to| self.may_move(part, from, to, self.disk_percent_max))
+            .min_by_key(|&to| (self.in_rack(&part.to, to, from), self.rank(part, to, counts)))
+    }
+
+    /// Moves replicas out of the log directories that are above the limit.
+    pub fn relieve_disks(&mut self) {
+        if self.above_limit().next().is_none() {
+            return;
+        }
+        let counts = vec![0; self.nodes.len()];
+        let is_useful =
+            |&index: &usize| self.parts[index].is_movable && self.parts[index].size() > 0;
+        let mut parts: Vec<_> = (0..self.parts.len()).filter(is_useful).collect();
+        parts.sort_by_key(|&index| Reverse(self.parts[index].size()));
+        // First the largest replicas that are not more than the excess, then the smallest that ends it.
+        let within = parts.iter().map(|&index| (index, false));
+        for (index, may_overshoot) in within.chain(parts.iter().rev().map(|&index| (index, true))) {
+            for place in 0..self.parts[index].to.len() {
+                let part = &self.parts[index];
+                let from = &self.nodes[part.to[place]];
+                let excess =
+                    from.disks[from.disk_of(part)].excess(self.disk_percent_max, from.freed);
+                if (part.size() <= excess || may_overshoot && excess > 0)
+                    && let Some(node) = self.optional_home(part, part.to[place], &counts)
+                {
+                    self.assign(index, Reason::Disk, |to| to[place] = node);
+                }
+            }
+        }
+    }
+
+    /// The nodes with a log directory that is above the limit after all moves.
+    pub fn above_limit(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| {
+            node.disks.iter().any(|disk| disk.excess(self.disk_percent_max, node.freed) > 0)
+        })
+    }
+}

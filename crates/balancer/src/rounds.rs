@@ -1,0 +1,275 @@
+//! The automatic balancer. Each round plans from the cluster as it is, and starts only the first few moves.
+
+use crate::disk::Amount;
+use crate::even::{Goal, Reach};
+use crate::history::History;
+use crate::model::{Model, Node, Part};
+use crate::problems::Problems;
+use crate::status::LISTED_MOVES_MAX;
+use crate::{Cluster, Move, Problem, ProblemKind, Reason, Settings, Status};
+use headwater_types::BrokerId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A round changes at most so many partitions without copying, because clients must find each new leader.
+const REORDERS_PER_ROUND_MAX: usize = 50;
+/// A move waits at most so long for a target that is down.
+const TARGET_DOWN_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The memory between rounds. It holds no plan, so another broker can take over with a new one at any time.
+#[derive(Debug, Default)]
+pub struct Balancer {
+    /// When this balancer first saw each broker down (`false`), or active with a failed log directory (`true`).
+    down_since: BTreeMap<(BrokerId, bool), Duration>,
+    /// The brokers that have taken part in balancing, and have not been emptied since.
+    members: BTreeSet<BrokerId>,
+    /// The goals that are not met.
+    uneven: BTreeMap<Goal, Phase>,
+    history: History,
+    reported: BTreeSet<ProblemKind>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The load may even out by itself, for example when retention deletes a segment.
+    Waiting {
+        since: Duration,
+    },
+    Rebalancing,
+}
+
+/// The result of one round.
+#[derive(Debug, Default)]
+pub struct Round {
+    /// The moves to start now. If the controller refuses one, a later round plans it again.
+    pub moves: Vec<Move>,
+    /// The kinds of problems that the last round did not have.
+    pub new_problems: Vec<Problem>,
+    /// The state to show.
+    pub status: Status,
+}
+
+impl Balancer {
+    /// Plans one round. `now` is a monotonic time with any origin.
+    pub fn step(&mut self, cluster: &Cluster, settings: &Settings, now: Duration) -> Round {
+        if let Some(time) = now.checked_sub(settings.rest) {
+            self.history.end_rests(time);
+        }
+        let mut model = self.model(cluster, settings, now);
+        if self.admit_members(&model) {
+            // The fair shares have changed, so earlier moves are no reason to wait.
+            self.history.end_rests(now);
+            self.start_rebalance();
+            model = self.model(cluster, settings, now);
+        }
+        let mut problems = Problems::default();
+        let brokers = model.loads();
+        let mut running = self.history.running(&model, &mut problems, now);
+        if running.iter().any(|one| one.reason == Reason::Inherited) {
+            self.start_rebalance();
+        }
+        self.plan(&mut model, settings, &mut problems, now);
+
+        let (due, later) = split_due(&model, settings);
+        let moves: Vec<_> = due.iter().map(|part| model.to_move(part)).collect();
+        for (part, one) in due.iter().zip(&moves) {
+            self.history.start(part, one.clone(), now);
+        }
+        let problems = problems.into_list();
+        let is_new = |one: &&Problem| !self.reported.contains(&one.kind);
+        let new_problems = problems.iter().filter(is_new).cloned().collect();
+        self.reported = problems.iter().map(|one| one.kind).collect();
+        let running_count = running.len();
+        running.truncate(LISTED_MOVES_MAX);
+        let planned = due.iter().chain(&later).take(LISTED_MOVES_MAX);
+        let status = Status {
+            is_enabled: settings.is_enabled,
+            brokers,
+            running,
+            running_count,
+            planned: planned.map(|part| model.to_move(part)).collect(),
+            planned_count: due.len() + later.len(),
+            recent: self.history.recent(),
+            problems,
+        };
+        Round { moves, new_problems, status }
+    }
+
+    fn model<'a>(&mut self, cluster: &'a Cluster, settings: &Settings, now: Duration) -> Model<'a> {
+        let mut model = Model::new(cluster, settings, |part| {
+            let input = part.input;
+            part.is_movable =
+                !input.is_pinned && input.leader.is_some() && !input.has_manual_move();
+            part.keeps_leader = part.topic.is_internal;
+            self.history.restrict(part, now);
+        });
+        self.history.count_freed(&mut model);
+        model
+    }
+
+    /// Runs the goals in order, as far as the state of the cluster allows.
+    fn plan(
+        &mut self,
+        model: &mut Model<'_>,
+        settings: &Settings,
+        problems: &mut Problems,
+        now: Duration,
+    ) {
+        problems.note_leaderless(model);
+        if problems.note_outage(model) {
+            // The brokers return one by one, and the last ones get the whole time too.
+            self.down_since.clear();
+            return;
+        }
+        self.watch_brokers(model, problems, now);
+        let is_down_for = |node: &Node, time| {
+            let since = self.down_since.get(&(node.id, node.is_active));
+            since.is_some_and(|&since| now.saturating_sub(since) >= time)
+        };
+        let patience = settings.heal_after.unwrap_or(Duration::MAX);
+        model.redirect(|node| is_down_for(node, patience.min(TARGET_DOWN_TIME_MAX)));
+        model.heal(problems, |node| is_down_for(node, patience));
+        if problems.has(ProblemKind::Down) || problems.has(ProblemKind::NoLoads) {
+            return;
+        }
+        let is_calm =
+            !problems.has(ProblemKind::CatchingUp) && !problems.has(ProblemKind::ManualMove);
+        // While a rolling restart adds racks, the rack of the remaining brokers is unknown.
+        if is_calm && model.open.iter().all(|&node| model.nodes[node].rack.is_some()) {
+            model.spread_over_racks();
+        }
+        // This goal does not wait for replicas to catch up, because those on a full disk never do.
+        model.relieve_disks();
+        problems.note_full_disks(model);
+        if is_calm {
+            self.even_out(model, settings, problems, now);
+        }
+    }
+
+    /// Notes which brokers are down or behind.
+    fn watch_brokers(&mut self, model: &Model<'_>, problems: &mut Problems, now: Duration) {
+        let (mut down, mut behind) = (BTreeSet::new(), BTreeSet::new());
+        for part in &model.parts {
+            for replica in &part.input.replicas {
+                if replica.is_failed || !model.is_active(replica.broker) {
+                    down.insert(replica.broker);
+                } else if !replica.is_in_sync && part.input.keeps(replica.broker) {
+                    behind.insert(replica.broker);
+                }
+            }
+            if part.input.has_manual_move() {
+                problems.note(ProblemKind::ManualMove, || part.name());
+            }
+        }
+        let nodes = || model.nodes.iter();
+        let down = || nodes().filter(|node| down.contains(&node.id));
+        problems.note_brokers(ProblemKind::Down, down());
+        problems.note_brokers(
+            ProblemKind::CatchingUp,
+            nodes().filter(|node| behind.contains(&node.id)),
+        );
+        problems.note_brokers(
+            ProblemKind::NoLoads,
+            nodes().filter(|node| node.is_active && !node.has_loads),
+        );
+        let since = |key| (key, self.down_since.get(&key).copied().unwrap_or(now));
+        self.down_since = down().map(|node| since((node.id, node.is_active))).collect();
+    }
+
+    /// Returns whether an empty broker has joined. It may have a few replicas already, such as those of a new topic.
+    fn admit_members(&mut self, model: &Model<'_>) -> bool {
+        let open = || model.open.iter().map(|&node| &model.nodes[node]);
+        let count: Amount = open().map(|node| node.replicas.count()).sum();
+        let bytes: Amount = open().map(|node| node.replicas.load).sum();
+        let is_below_half = |own: Amount, total| own * 2 * (model.open.len() as Amount) < total;
+        let has_joined = open().filter(|node| !self.members.contains(&node.id)).any(|node| {
+            is_below_half(node.replicas.count(), count) || is_below_half(node.replicas.load, bytes)
+        });
+        let stays = |node: &Node| self.members.contains(&node.id) && node.replicas.count() > 0;
+        let members = model.nodes.iter().filter(|node| node.is_open || stays(node));
+        self.members = members.map(|node| node.id).collect();
+        has_joined
+    }
+
+    fn start_rebalance(&mut self) {
+        self.uneven = Goal::ALL.map(|goal| (goal, Phase::Rebalancing)).into();
+    }
+
+    fn even_out(
+        &mut self,
+        model: &mut Model<'_>,
+        settings: &Settings,
+        problems: &mut Problems,
+        now: Duration,
+    ) {
+        let is_changing =
+            |part: &Part<'_>| part.reason.is_some() || part.input.reassignment.is_some();
+        let is_quiet = |model: &Model<'_>| !model.parts.iter().any(is_changing);
+        for goal in Goal::ALL {
+            // Each move of a replica changes the choice of leaders.
+            if goal == Goal::Leaders && !is_quiet(model) {
+                continue;
+            }
+            let since = match self.uneven.remove(&goal) {
+                Some(Phase::Rebalancing) => None,
+                _ if !settings.balances_any_load || !model.is_uneven(goal) => continue,
+                Some(Phase::Waiting { since }) => Some(since),
+                None => Some(now),
+            };
+            if let Some(since) = since
+                && settings.is_enabled
+                && now.saturating_sub(since) < settings.rest
+            {
+                self.uneven.insert(goal, Phase::Waiting { since });
+                problems.note(ProblemKind::Uneven, || format!("{goal:?}").to_lowercase());
+                continue;
+            }
+            self.uneven.insert(goal, Phase::Rebalancing);
+            // Only a part of the plan starts now. Indirect moves wait, because a later plan may not need them.
+            if !model.even_out(goal, Reach::Direct) {
+                model.even_out(goal, Reach::Any);
+            }
+        }
+        if is_quiet(model) {
+            self.uneven.retain(|_, phase| *phase != Phase::Rebalancing);
+        }
+    }
+}
+
+/// Splits the plan into the moves that can start now and the rest. Copying slows producers down on both its ends.
+fn split_due<'m, 'a>(
+    model: &'m Model<'a>,
+    settings: &Settings,
+) -> (Vec<&'m Part<'a>>, Vec<&'m Part<'a>>) {
+    let mut sending: BTreeMap<Option<BrokerId>, usize> = BTreeMap::new();
+    let mut receiving: BTreeMap<BrokerId, usize> = BTreeMap::new();
+    for input in model.parts.iter().map(|part| part.input) {
+        if let Some(running) = input.automatic_move().filter(|one| !one.adding.is_empty()) {
+            *sending.entry(input.leader).or_default() += 1;
+            running.adding.iter().for_each(|&id| *receiving.entry(id).or_default() += 1);
+        }
+    }
+    let is_busy =
+        |count: Option<&usize>| count.copied().unwrap_or(0) >= settings.moves_per_broker_max;
+    let mut reorders = 0;
+    model.changed().into_iter().partition(|part| {
+        let running = part.input.reassignment.as_ref();
+        if !settings.is_enabled || running.is_some() && part.reason > Some(Reason::Redirect) {
+            return false;
+        }
+        let new = || model.ids(part).filter(|&id| part.replica(id).is_none());
+        if new().next().is_none() {
+            reorders += 1;
+            return reorders <= REORDERS_PER_ROUND_MAX;
+        }
+        let is_sending = running.is_some_and(|one| !one.adding.is_empty());
+        if !is_sending && is_busy(sending.get(&part.input.leader))
+            || new().any(|id| is_busy(receiving.get(&id)))
+        {
+            return false;
+        }
+        *sending.entry(part.input.leader).or_default() += usize::from(!is_sending);
+        new().for_each(|id| *receiving.entry(id).or_default() += 1);
+        true
+    })
+}

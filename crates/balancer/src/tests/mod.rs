@@ -1,0 +1,6 @@
+//! The planner against a cluster that carries its moves out.
+
+mod manual;
+mod random;
+mod traps;
+mod world;
