@@ -3,12 +3,13 @@
 import json
 import re
 import shutil
+import socket
 from pathlib import Path
 
 from api_server import api_server
-from containers import Engine, Spec
+from containers import IPV6_PREFIX, Engine, Spec
 from release import NAMESPACE, Release, claim_of
-from support import PACKAGING, ROOT, User, rejected, retry, run, step
+from support import PACKAGING, ROOT, SERVICES, User, get, rejected, retry, run, step
 
 CHART = PACKAGING / "helm"
 SERVICE = f"headwater.{NAMESPACE}.svc"
@@ -19,6 +20,8 @@ ODD_TEXT = 'a "b" \\c #d: {{ .e }} $(POD) <é>\nnode.id=9'
 HOSTS = [f"kafka-{ordinal}.example" for ordinal in range(4)]
 GROWN: Values = {
     "replicas": 4,
+    "ipv6": True,
+    "podLabels": {"azure.workload.identity/use": "true", "app.kubernetes.io/name": "other"},
     "config": {"log.retention.bytes": 1 << 40, "broker.rack": ODD_TEXT},
     "external": {"type": "LoadBalancer", "nodes": [{"host": host} for host in HOSTS]},
     "metrics": {"serviceMonitor": {"enabled": True, "labels": {"release": "true"}, "loginSecret": "prometheus"}},
@@ -113,8 +116,12 @@ def check_releases() -> tuple[Release, Release, Release]:
     helm("upgrade", {"config": {"num.partitions": 2}})
     assert Release().template != first.template, "the pods miss a new setting"
 
+    check_rollouts()
+
     helm("upgrade", GROWN)
     grown = Release()
+    assert grown.selected({"azure.workload.identity/use": "true"}) == grown.pods
+    assert [kind for kind, _ in grown.objects].count("ConfigMap") == 1, "unused settings stay"
     monitor = grown.objects["ServiceMonitor", "headwater"]["spec"]
     wanted = monitor["selector"]["matchLabels"].items()
     (watched,) = [one for (kind, _), one in grown.objects.items() if kind == "Service" and wanted <= one["metadata"]["labels"].items()]
@@ -124,6 +131,33 @@ def check_releases() -> tuple[Release, Release, Release]:
     create_own_secrets(first)
     helm("upgrade", GROWN | OWN_SECRETS)
     return first, grown, Release()
+
+
+def check_rollouts() -> None:
+    step("chart: upgrades while pods are down")
+    running = Release()
+    running.create_pods()
+    running.set_ready(1, 2)
+    rejected("headwater-0 is not ready", helm, "upgrade", {"image": {"tag": "next"}})
+    helm("upgrade", {"replicas": 4}, "--reuse-values")
+    assert Release().template == running.template
+
+    running.set_ready(0, 1, 2)
+    files = Release().files(running.config())
+    helm("upgrade", {"config": {"misspelt": 1}})
+    # The rollout has stopped at its first pod. Both another upgrade and a rollback repair that.
+    running.set_ready(0, 1)
+    helm("upgrade", {"config": {"misspelt": 2}})
+    assert Release().files(running.config()) == files, "a pod that restarts has lost its settings"
+    run("helm", "rollback", "headwater")
+
+    running.set_ready(0, 2)
+    rejected("headwater-1 is not ready", helm, "upgrade", GROWN)
+    run("kubectl", "patch", "statefulset", "headwater", "-p", '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}')
+    helm("upgrade", GROWN)
+    assert Release().set["updateStrategy"] == {"type": "OnDelete"}
+    run("kubectl", "patch", "statefulset", "headwater", "-p", '{"spec":{"updateStrategy":{"type":"RollingUpdate"}}}')
+    run("kubectl", "delete", "pods", *running.pods)
 
 
 def create_own_secrets(release: Release) -> None:
@@ -188,6 +222,10 @@ def check_nodes(engine: Engine, first: Release, grown: Release, own: Release) ->
 
     step("chart: the cluster after the update")
     check_command_line(engine, spec)
+    ipv6 = IPV6_PREFIX + engine.address("headwater-1")
+    get(ipv6, grown.ports["metrics"], "/healthz")
+    for port in SERVICES:
+        retry(socket.create_connection, (ipv6, port))
     outside = f"{HOSTS[1]}:9095"
     brokers = json.loads(admin.kafka(outside, "cluster describe -o json"))["brokers"]
     assert [(one["host"], one["port"], one["rack"]) for one in brokers] == [(host, 9095, ODD_TEXT) for host in HOSTS], brokers

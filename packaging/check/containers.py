@@ -13,6 +13,9 @@ from pathlib import Path
 
 from support import PATIENCE_S, run
 
+# A container's IPv6 address is this prefix and its IPv4 address.
+IPV6_PREFIX = "fd75::"
+
 
 @dataclass
 class Spec:
@@ -47,7 +50,7 @@ class Engine:
         # `ip netns` keeps its names below /run.
         run("mount", "--no-mtab", "-t", "tmpfs", "names", "/run")
         bridge = "link set lo up\nlink add hub type bridge\naddress add 10.0.0.1/24 dev hub\nlink set hub up\n"
-        run("ip", "-batch", "-", stdin=bridge)
+        run("ip", "-batch", "-", stdin=f"{bridge}address add {IPV6_PREFIX}10.0.0.1/64 dev hub nodad\n")
 
     def add_name(self, container: str, name: str) -> None:
         line = f"{self.address(container)} {name}\n"
@@ -64,6 +67,7 @@ class Engine:
                 f"link set veth{number} master hub up\n"
             )
             inside = f"link set lo up\naddress add 10.0.0.{number}/24 dev eth0\nlink set eth0 up\n"
+            inside += f"address add {IPV6_PREFIX}10.0.0.{number}/64 dev eth0 nodad\n"
             run("ip", "-batch", "-", stdin=outside)
             run("ip", "-netns", container, "-batch", "-", stdin=inside)
         return self.addresses[container]

@@ -50,6 +50,23 @@ class Release:
                     if name == self.set["serviceName"] and service["publishNotReadyAddresses"]:
                         engine.add_name(pod, self.host(pod))
 
+    def config(self) -> dict[str, Any]:
+        """The volume with the nodes' files."""
+        return next(volume for volume in self.template["spec"]["volumes"] if volume["name"] == "config")
+
+    def create_pods(self) -> None:
+        """Only the API server gets them. Nothing runs."""
+        claim = {"name": "data", "emptyDir": {}}
+        spec = self.template["spec"] | {"volumes": [claim, *self.template["spec"]["volumes"]]}
+        pods = [{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": pod}, "spec": spec} for pod in self.pods]
+        run("kubectl", "create", "serviceaccount", "default")
+        run("kubectl", "create", "-f", "-", stdin="".join(map(json.dumps, pods)))
+
+    def set_ready(self, *ordinals: int) -> None:
+        for ordinal, pod in enumerate(self.pods):
+            status = {"status": {"conditions": [{"type": "Ready", "status": str(ordinal in ordinals)}]}}
+            run("kubectl", "patch", "pod", pod, "--subresource=status", "--patch", json.dumps(status))
+
     def spec(self, pod: str) -> Spec:
         """Writes the pod's volumes. Only its claim keeps its content."""
         fields = {"metadata.name": pod}

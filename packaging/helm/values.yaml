@@ -62,6 +62,9 @@ resources:
 # zones:     the pods must also spread over zones, and the zone is the broker's rack. Needs Kubernetes 1.35.
 spread: preferred
 
+# Set it if the pods' first address is IPv6. The probes, metrics and services then listen on both IPv6 and IPv4.
+ipv6: false
+
 # Access for Kafka clients outside Kubernetes, through one Service for each node.
 external:
   # NodePort or LoadBalancer. Empty turns it off.
@@ -90,6 +93,7 @@ podSecurityContext:
   seccompProfile: {type: RuntimeDefault}
 
 # These go into the pod as they are.
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

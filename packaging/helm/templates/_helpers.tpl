@@ -61,6 +61,16 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 {{- end -}}
 {{- end -}}
 
+{{/* Other settings give the ConfigMap another name, so only updated pods read them. More replicas keep the name. */}}
+{{- define "headwater.configMap" -}}
+{{ include "headwater.name" . }}-config-{{ list (include "headwater.properties" (list . 0)) .Values.external.nodes | toJson | sha256sum | trunc 8 }}
+{{- end -}}
+
+{{/* An upgrade that keeps this checksum restarts no pod. */}}
+{{- define "headwater.podChecksum" -}}
+{{- list .Chart.Version .Chart.AppVersion (include "headwater.configMap" .) (omit .Values "replicas") | toJson | sha256sum -}}
+{{- end -}}
+
 {{/* A node's file. Takes the root and the node's id. */}}
 {{- define "headwater.properties" -}}
 {{- $root := first . -}}
@@ -81,6 +91,7 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 {{- end -}}
 {{- $subject := ternary "CN=node" $values.tls.subject (empty $values.tls.secret) -}}
 {{- $superUsers := concat (list (printf "User:%s" $subject) (printf "User:%s" $values.admin.user)) ($values.superUsers | default list) -}}
+{{- $everywhere := ternary "0.0.0.0" "[::]" (not $values.ipv6) -}}
 {{- $own := dict
   "node.id" $id
   "process.roles" (ternary "broker,controller" "broker" $isController)
@@ -96,9 +107,9 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
   "log.dirs" "/data/logs"
   "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
   "super.users" (join ";" $superUsers)
-  "metrics.listener" "0.0.0.0:9404"
+  "metrics.listener" (printf "%s:9404" $everywhere)
   "metrics.remote.changes" false
-  "services.host" "0.0.0.0"
+  "services.host" $everywhere
   "config.providers" "dir,env"
   "config.providers.dir.class" "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
   "config.providers.env.class" "org.apache.kafka.common.config.provider.EnvVarConfigProvider"

@@ -2,8 +2,11 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $name | quote }}
+  name: {{ include "headwater.configMap" . }}
   labels: {{- include "headwater.selector" . | nindent 4 }}
+  annotations:
+    # Argo CD then keeps it until all pods use its successor. For Helm, upgrade.yaml does that.
+    argocd.argoproj.io/sync-options: PruneLast=true
 data:
   {{- range $id := until (int .Values.replicas) }}
   {{ $name }}-{{ $id }}.properties: {{ include "headwater.properties" (list $ $id) | trim | printf "%s\n" | toJson }}

@@ -1,6 +1,6 @@
 {{- $name := include "headwater.name" . -}}
 {{- $selector := include "headwater.selector" . | fromYaml -}}
-{{- $annotations := dict "checksum/config" (list (include "headwater.properties" (list . 0)) .Values.external.nodes | toJson | sha256sum) -}}
+{{- $annotations := dict -}}
 {{- if .Values.metrics.annotations -}}
 {{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9404") -}}
 {{- end -}}
@@ -9,6 +9,8 @@ kind: StatefulSet
 metadata:
   name: {{ $name | quote }}
   labels: {{ toJson $selector }}
+  annotations:
+    checksum/pods: {{ include "headwater.podChecksum" . | quote }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
@@ -20,7 +22,7 @@ spec:
     matchLabels: {{ toJson $selector }}
   template:
     metadata:
-      labels: {{ toJson $selector }}
+      labels: {{ merge dict $selector (.Values.podLabels | default dict) | toJson }}
       annotations: {{ merge $annotations (.Values.podAnnotations | default dict) | toJson }}
     spec:
       # The node would take variables such as KAFKA_PORT for settings.
@@ -131,7 +133,7 @@ spec:
       volumes:
         - {name: tmp, emptyDir: {}}
         - name: config
-          configMap: {name: {{ $name | quote }}}
+          configMap: {name: {{ include "headwater.configMap" . }}}
         # With `items`, the pod's events name a key that the secret lacks.
         - name: tls
           secret:
