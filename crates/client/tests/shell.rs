@@ -7,6 +7,7 @@
 mod failures;
 mod fake;
 mod sessions;
+mod sweeps;
 
 use fake::{Handler, MemoryTransport, ReceivedRequest, Reply, api_versions, handler, metadata};
 use headwater_client::core::admin::{

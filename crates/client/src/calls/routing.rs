@@ -10,7 +10,7 @@ use headwater_protocol::Request;
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::metadata::MetadataRequest;
 use headwater_types::{BrokerId, ErrorCode};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
@@ -28,7 +28,9 @@ pub async fn refresh<B: Brokers>(
 ) -> Result<(), CallError> {
     let connection = metadata_connection(brokers).await?;
     let version = connection.version::<MetadataRequest>()?;
-    let request = metadata_request(topics, version);
+    // Before version 4, a request for a deleted topic may create it again.
+    let sweep = if version >= 4 { sweep_topics(brokers, topics) } else { None };
+    let request = metadata_request(sweep.as_ref().unwrap_or(topics), version);
     let response = connection.call(&request, version, brokers.config().request_timeout).await?;
     if response.error_code == ErrorCode::RebootstrapRequired.code() {
         brokers.rebootstrap();
@@ -44,6 +46,24 @@ pub async fn refresh<B: Brokers>(
     Ok(())
 }
 
+/// If a sweep is due, returns a request that also names all cached topics. Its response turns each deleted topic into
+/// an error, which expires. Existing topics never expire, because a consumer that shares the cache may rely on them.
+fn sweep_topics<B: Brokers>(
+    brokers: &B,
+    topics: &MetadataRequestFor,
+) -> Option<MetadataRequestFor> {
+    // `TopicsToWrite` would create the deleted topics again.
+    let MetadataRequestFor::Topics(wanted) = topics else { return None };
+    let (now_ms, mut request) = (brokers.now_ms(), None);
+    brokers.update_cluster(|cluster| {
+        let next = cluster.without_old_topic_errors(now_ms)?;
+        let names: BTreeSet<_> = cluster.topics().map(|topic| &topic.name).chain(wanted).collect();
+        request = Some(MetadataRequestFor::Topics(names.into_iter().cloned().collect()));
+        Some(next)
+    });
+    request
+}
+
 /// Looks up the coordinators of `groups` at any broker, and caches the result.
 ///
 /// # Errors
@@ -56,11 +76,15 @@ pub async fn find_coordinators<B: Brokers>(
     let connection = metadata_connection(brokers).await?;
     let version = connection.version::<FindCoordinatorRequest>()?;
     let timeout = brokers.config().request_timeout;
+    let mut found = Vec::with_capacity(groups.len());
     for request in coordinator_requests(groups, version) {
         let response = connection.call(&request, version, timeout).await?;
-        let found = coordinators_found(&request, &response);
-        update_metadata(brokers, |cluster| cluster.after_coordinators(found));
+        found.extend(coordinators_found(&request, &response));
     }
+    let now_ms = brokers.now_ms();
+    brokers.update_cluster(|cluster| cluster.without_old_coordinators(now_ms));
+    // Each update copies the cache, so apply all responses together.
+    update_metadata(brokers, |cluster| cluster.after_coordinators(found));
     Ok(())
 }
 

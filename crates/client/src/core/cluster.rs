@@ -5,6 +5,7 @@
 //! Produce or Fetch response (KIP-951) applies only if it is newer.
 
 use super::coordinator::FoundCoordinator;
+use super::expiring::Expiring;
 use super::route::{Destination, Route, Unroutable};
 use headwater_protocol::messages::metadata::{
     MetadataResponse, MetadataResponsePartition, MetadataResponseTopic,
@@ -80,9 +81,9 @@ pub struct Cluster {
     topics: BTreeMap<String, Arc<Topic>>,
     names: BTreeMap<TopicId, String>,
     /// Topics whose last response was an error, e.g. UNKNOWN_TOPIC_OR_PARTITION.
-    topic_errors: BTreeMap<String, i16>,
+    topic_errors: Expiring<i16>,
     /// The coordinator of each group that was looked up, or the lookup's error code.
-    coordinators: BTreeMap<String, Result<BrokerId, i16>>,
+    coordinators: Expiring<Result<BrokerId, i16>>,
 }
 
 impl Cluster {
@@ -182,7 +183,7 @@ impl Cluster {
         let mut next = self.with_brokers(response);
         let before = std::mem::take(&mut next.topics);
         next.names = BTreeMap::new();
-        next.topic_errors = BTreeMap::new();
+        next.topic_errors.retain(|_| false);
         for topic in &response.topics {
             next.insert(topic, &before);
         }
@@ -211,7 +212,7 @@ impl Cluster {
         let mut next = self.clone();
         next.topics.retain(|name, _| is_wanted(name));
         next.names.retain(|_, name| is_wanted(name));
-        next.topic_errors.retain(|name, _| is_wanted(name));
+        next.topic_errors.retain(is_wanted);
         Some(next)
     }
 
@@ -265,7 +266,7 @@ impl Cluster {
     /// that broker returns NOT_COORDINATOR or is unreachable.
     #[must_use]
     pub fn without_coordinator(&self, group: &str) -> Option<Cluster> {
-        self.coordinators.contains_key(group).then(|| {
+        self.coordinators.get(group).map(|_| {
             let mut next = self.clone();
             next.coordinators.remove(group);
             next
@@ -275,6 +276,20 @@ impl Cluster {
     /// A copy of the metadata with the cached controller cleared. `None` if `broker` is not that controller.
     pub(crate) fn without_controller(&self, broker: BrokerId) -> Option<Cluster> {
         (self.controller == Some(broker)).then(|| Cluster { controller: None, ..self.clone() })
+    }
+
+    /// A copy of the metadata without old coordinators, or `None` if no sweep is due.
+    pub(crate) fn without_old_coordinators(&self, now_ms: u64) -> Option<Cluster> {
+        let mut next = self.coordinators.is_due(now_ms, 0).then(|| self.clone())?;
+        next.coordinators.sweep(now_ms);
+        Some(next)
+    }
+
+    /// A copy of the metadata without old topic errors, or `None` if no sweep is due.
+    pub(crate) fn without_old_topic_errors(&self, now_ms: u64) -> Option<Cluster> {
+        let mut next = self.topic_errors.is_due(now_ms, self.topics.len()).then(|| self.clone())?;
+        next.topic_errors.sweep(now_ms);
+        Some(next)
     }
 
     fn with_brokers(&self, response: &MetadataResponse) -> Cluster {

@@ -7,6 +7,9 @@ pub const RESPONSE_BYTES_MAX: usize = 100 * 1024 * 1024;
 /// The maximum number of in-flight requests on one connection.
 pub const IN_FLIGHT_MAX: usize = 256;
 
+/// The maximum number of in-flight requests of one admin call. A call to more brokers than this has one for each.
+pub(crate) const IN_FLIGHT_PER_CALL_MAX: usize = 256;
+
 /// The limit for unsent request bytes on one connection. A request is accepted while the queue is below it, so one
 /// large request always fits.
 pub const OUTBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -34,6 +37,12 @@ pub const KEYS_PER_REQUEST_MAX: usize = 1_000;
 /// The maximum number of partitions per DescribeTopicPartitions page. It matches Kafka's default
 /// `max.request.partition.size.limit`.
 pub const PARTITIONS_PER_PAGE: i32 = 2_000;
+
+/// The least time between two sweeps of the cached topics, or of the cached coordinators.
+pub(crate) const SWEEP_INTERVAL_MS: u64 = 60_000;
+
+/// A cache with fewer entries is not swept.
+pub(crate) const SWEEP_ENTRIES_MIN: usize = 64;
 
 const _: () = assert!(RESERVED_BYTES_MAX <= RESPONSE_BYTES_MAX);
 const _: () = assert!(READ_BYTES <= RESERVED_BYTES_MAX);

@@ -15,6 +15,7 @@ mod config_error;
 mod connection;
 mod coordinator;
 mod error;
+mod expiring;
 mod group_member;
 mod inbox;
 pub mod limits;
@@ -30,6 +31,7 @@ mod route;
 mod setting_names;
 mod trace;
 mod versions;
+mod window;
 
 pub use address::{Address, AddressError, DEFAULT_PORT, parse_bootstrap};
 pub use cluster::{BrokerAddress, Cluster, LeaderHint, Partition, Topic};

@@ -12,6 +12,7 @@ use super::metadata::MetadataRequestFor;
 use super::repeats::suspect;
 use super::retry::{Advice, Backoff, BackoffPolicy, advice_for};
 use super::route::{Destination, Route, Unroutable};
+use super::window::Window;
 use headwater_protocol::{Message, Request};
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -206,7 +207,11 @@ pub struct Run<O: Operation> {
     resume_ms: u64,
     refresh: Refresh,
     waiting: BTreeMap<O::Key, PendingKey>,
+    /// The keys of each request, also of those that `window` has not released yet.
     in_flight: BTreeMap<CallId, BTreeMap<O::Key, PendingKey>>,
+    window: Window,
+    /// At least 1. It is halved when the controller rejects a request as too large.
+    keys_per_request: usize,
     results: BTreeMap<O::Key, Result<O::Value, AdminError>>,
     next_call: u64,
     /// A broker whose error suggests that it is isolated from its cluster. The shell fetches it with `take_suspect`, so
@@ -229,6 +234,8 @@ impl<O: Operation> Run<O> {
             refresh: Refresh::Fresh,
             waiting,
             in_flight: BTreeMap::new(),
+            window: Window::default(),
+            keys_per_request: operation.keys_per_request_max().max(1),
             results: BTreeMap::new(),
             next_call: 0,
             suspect: None,
@@ -244,6 +251,10 @@ impl<O: Operation> Run<O> {
             self.expire(now_ms);
         }
         loop {
+            if let Some((call, route)) = self.window.pop() {
+                let keys = self.in_flight.get(&call).into_iter().flat_map(BTreeMap::keys);
+                return Action::Send { call, route, keys: keys.cloned().collect() };
+            }
             if self.waiting.is_empty() {
                 let done = self.in_flight.is_empty();
                 return if done { Action::Done } else { Action::Await };
@@ -258,10 +269,7 @@ impl<O: Operation> Run<O> {
                     self.refresh = Refresh::InFlight;
                     return self.needed_lookup();
                 }
-                Refresh::Fresh => {}
-            }
-            if let Some(action) = self.send_batch(now_ms, cluster) {
-                return action;
+                Refresh::Fresh => self.route_waiting(now_ms, cluster),
             }
         }
     }
@@ -284,9 +292,20 @@ impl<O: Operation> Run<O> {
         outcome: Result<(Broker, i16, <O::Request as Request>::Response), CallError>,
     ) {
         let Some(mut keys) = self.in_flight.remove(&call) else { return };
+        let unsent = self.window.complete(call);
         let (broker, version, response) = match outcome {
             Ok(answer) => answer,
-            Err(error) => return self.handle_failure(now_ms, keys, &AdminError::Call(error)),
+            Err(error) => {
+                // The broker may be down, so route its unsent requests again too.
+                if let Some(unsent) = unsent
+                    && error.disposition() == Disposition::Retriable
+                {
+                    keys.extend(
+                        unsent.drain(..).filter_map(|call| self.in_flight.remove(&call)).flatten(),
+                    );
+                }
+                return self.handle_failure(now_ms, keys, &AdminError::Call(error));
+            }
         };
         let throttle = u64::try_from(self.operation.throttle_ms(&response)).unwrap_or(0);
         self.resume_ms = self.resume_ms.max(now_ms.saturating_add(throttle));
@@ -298,6 +317,10 @@ impl<O: Operation> Run<O> {
             match outcome {
                 Ok(value) => {
                     self.results.insert(key, Ok(value));
+                }
+                Err(refusal) if asked.len() > 1 && is_too_large(&refusal) => {
+                    self.keys_per_request = self.keys_per_request.min(asked.len().div_ceil(2));
+                    self.waiting.insert(key, waiting);
                 }
                 Err(mut refusal) => {
                     refusal.broker = Some(broker.clone());
@@ -349,32 +372,35 @@ impl<O: Operation> Run<O> {
         self.policy.deadline_ms
     }
 
-    /// Returns a `Send` action for a batch of waiting keys that go to the same broker. If no key can be routed,
-    /// requests a metadata refresh and counts a failed attempt for each key.
-    fn send_batch(&mut self, now_ms: u64, cluster: &Cluster) -> Option<Action<O::Key>> {
-        let mut route = None;
-        let mut keys = Vec::new();
+    /// Divides the waiting keys into requests, in one pass. If no key can be routed, requests a metadata refresh and
+    /// counts a failed attempt for each key.
+    fn route_waiting(&mut self, now_ms: u64, cluster: &Cluster) {
+        let first_call = self.next_call;
+        let mut open_calls = BTreeMap::new();
         let mut lost = Vec::new();
-        let most = self.operation.keys_per_request_max().max(1);
-        for key in self.waiting.keys() {
-            match cluster.route(&self.operation.destination(key)) {
-                Ok(found) if route.is_none_or(|route| route == found) && keys.len() < most => {
-                    route = Some(found);
-                    keys.push(key.clone());
+        for (key, waiting) in std::mem::take(&mut self.waiting) {
+            let route = match cluster.route(&self.operation.destination(&key)) {
+                Ok(route) => route,
+                Err(error) => {
+                    lost.push((key.clone(), error));
+                    self.waiting.insert(key, waiting);
+                    continue;
                 }
-                Ok(_) => {}
-                Err(error) => lost.push((key.clone(), error)),
+            };
+            let call = *open_calls.entry(route).or_insert_with(|| {
+                let call = CallId(self.next_call);
+                self.next_call += 1;
+                self.window.push(call, route);
+                call
+            });
+            let keys = self.in_flight.entry(call).or_default();
+            keys.insert(key, waiting);
+            if keys.len() == self.keys_per_request {
+                open_calls.remove(&route);
             }
         }
-        if let Some(route) = route {
-            let call = CallId(self.next_call);
-            self.next_call += 1;
-            let mut taken = BTreeMap::new();
-            for key in &keys {
-                taken.extend(self.waiting.remove_entry(key));
-            }
-            self.in_flight.insert(call, taken);
-            return Some(Action::Send { call, route, keys: keys.into() });
+        if self.next_call > first_call {
+            return;
         }
         self.refresh = self.refresh.wanted();
         // Do not back off on the first attempt, because the metadata may simply not be loaded yet.
@@ -387,7 +413,6 @@ impl<O: Operation> Run<O> {
                 self.retry(key, waiting, CallError::Unroutable(error).into());
             }
         }
-        None
     }
 
     fn handle_failure(
@@ -442,6 +467,7 @@ impl<O: Operation> Run<O> {
     }
 
     fn expire(&mut self, now_ms: u64) {
+        self.window = Window::default();
         let in_flight = std::mem::take(&mut self.in_flight).into_values().flatten();
         let waiting = std::mem::take(&mut self.waiting).into_iter();
         let waited_ms = now_ms.saturating_sub(self.started_ms);
@@ -486,6 +512,13 @@ impl Refresh {
             Self::InFlight => Self::InFlight,
         }
     }
+}
+
+/// Whether the controller has rejected the whole request for its size. Kafka has no error code of its own for that.
+fn is_too_large(refusal: &Refusal) -> bool {
+    let says_so = |text: &String| text.to_ascii_lowercase().contains("excessively large");
+    refusal.error_code() == Some(ErrorCode::PolicyViolation)
+        && refusal.message.as_ref().is_some_and(says_so)
 }
 
 fn is_unknown(error: &AdminError) -> bool {

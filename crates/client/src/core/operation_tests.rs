@@ -473,3 +473,66 @@ fn an_unauthorized_group_fails_at_once_without_affecting_other_groups() {
     let error = outcomes["theirs"].as_ref().unwrap_err();
     assert_eq!(error.error_code(), Some(ErrorCode::GroupAuthorizationFailed));
 }
+
+/// Fetches the offsets of 2,000 groups. Brokers 1 and 2 each coordinate half of them.
+fn many_groups() -> (Run<ListGroupOffsets>, Cluster) {
+    let names: Vec<String> = (0..2_000).map(|number| number.to_string()).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let coordinators = (0..).zip(&names).map(|(at, name)| found(name, Ok(1 + at % 2)));
+    (offsets_of(&names), cluster(&[]).after_coordinators(coordinators.collect()))
+}
+
+#[test]
+fn many_keys_are_routed_once_and_a_hanging_broker_delays_only_its_own() {
+    let (mut run, mut cluster) = many_groups();
+    let (mut answered, mut hanging) = (0, Vec::new());
+    while let Action::Send { call, route, .. } = run.poll(0, &cluster) {
+        // A second pass over the keys would find no route.
+        cluster = Cluster::default();
+        if route == Route::Broker(BrokerId(1)) {
+            hanging.push(call);
+        } else {
+            run.handle_response(0, call, Ok((broker(2), 7, OffsetFetchResponse::default())));
+            answered += 1;
+        }
+    }
+    assert_eq!((answered, hanging.len()), (1_000, 128));
+    for call in hanging {
+        run.handle_response(0, call, Err(lost(headwater_protocol::ApiKey::OffsetFetch)));
+    }
+    let Action::FindCoordinators(groups) = run.poll(5_000, &cluster) else { panic!("no lookup") };
+    assert_eq!(groups.len(), 1_000, "the unsent requests are routed again too");
+}
+
+#[test]
+fn the_deadline_also_fails_unsent_requests() {
+    let (mut run, cluster) = many_groups();
+    sent(&mut run, 0, &cluster);
+    assert_eq!(run.poll(POLICY.deadline_ms, &cluster), Action::Done);
+    assert_eq!(run.finish().values().filter(|outcome| outcome.is_err()).count(), 2_000);
+}
+
+#[test]
+fn a_request_that_is_too_large_for_the_controller_is_split() {
+    for (message, expected) in [
+        ("Excessively large number of partitions per request.", [true, false, true, true]),
+        ("Unable to perform excessively large batch operation.", [true, false, true, true]),
+        ("Our policy forbids this.", [false; 4]),
+    ] {
+        let sizes = BTreeMap::from([("a", 4_000), ("b", 20_000), ("c", 4_000), ("d", 4_000)]);
+        let topics = sizes.keys().map(|&name| (name.to_owned(), NewTopic::default())).collect();
+        let mut run = Run::new(Arc::new(CreateTopics { topics, ..Default::default() }), POLICY, 0);
+        while let Action::Send { call, keys, .. } = run.poll(0, &cluster(&[])) {
+            let fits = keys.iter().map(|name| sizes[name.as_str()]).sum::<i32>() <= 10_000;
+            let topics = keys.iter().map(|name| CreatableTopicResult {
+                name: name.as_str().into(),
+                error_code: if fits { 0 } else { ErrorCode::PolicyViolation.code() },
+                error_message: Some(message.into()),
+                ..Default::default()
+            });
+            let response = CreateTopicsResponse { topics: topics.collect(), ..Default::default() };
+            run.handle_response(0, call, Ok((broker(3), 7, response)));
+        }
+        assert_eq!(run.finish().values().map(Result::is_ok).collect::<Vec<_>>(), expected);
+    }
+}

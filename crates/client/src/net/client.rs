@@ -112,6 +112,12 @@ impl Client {
         Self { inner: Arc::new(Inner { common, slots: Mutex::new(BTreeMap::new()) }) }
     }
 
+    /// The transport of the client's connections, with its TLS and SASL settings.
+    #[doc(hidden)]
+    pub fn transport(&self) -> &dyn Transport {
+        self.inner.common.transport.as_ref()
+    }
+
     /// The client's configuration.
     pub fn config(&self) -> &ClientConfig {
         &self.inner.common.config
