@@ -65,11 +65,9 @@ impl GroupCoordinator {
             MigrationPolicy::Downgrade | MigrationPolicy::Bidirectional => true,
         };
         let Some(group) = self.consumer(group_id) else { return false };
-        let staying: Vec<&Member> =
-            group.remaining_members(leaving).map(|(_, member)| member).collect();
-        may && !staying.is_empty()
-            && staying.len() <= settings.group_max_size
-            && staying.iter().all(|member| member.classic().is_some())
+        let staying = || group.remaining_members(leaving);
+        may && staying().all(|(_, member)| member.classic().is_some())
+            && (1..=settings.group_max_size).contains(&staying().count())
     }
 
     /// Downgrades a group to a classic group. All members except `leaving` must use the classic protocol.

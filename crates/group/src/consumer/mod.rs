@@ -16,6 +16,7 @@ mod offsets;
 mod pattern;
 mod reconcile;
 mod state;
+mod subscriptions;
 mod target;
 
 pub(crate) use offsets::MEMBER_EPOCHS_FROM;

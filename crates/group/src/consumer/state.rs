@@ -5,6 +5,7 @@
 //! because compaction leaves tombstones whose originals are gone.
 
 use super::reconcile::{CurrentAssignment, MemberState, PartitionEpochs};
+use super::subscriptions::Subscriptions;
 use crate::copy::{copy_bytes, copy_str};
 use crate::deadlines::Deadlines;
 use headwater_protocol::messages::consumer_group_records::{
@@ -41,6 +42,9 @@ pub(crate) struct ConsumerGroup {
     /// The member that owns, or may still own, each partition. It remains the owner until its heartbeat confirms the
     /// revocation, or its session or rebalance timeout expires.
     owners: BTreeMap<TopicPartition, Str>,
+    subscriptions: Subscriptions,
+    /// The number of members that have both metadata and a target assignment.
+    members_with_target: usize,
     /// State that is only in memory.
     pub(crate) transient: TransientState,
 }
@@ -54,6 +58,8 @@ pub(crate) struct TransientState {
     pub(crate) expressions_stale: bool,
     /// When the regular expressions were last matched against all topics, on the monotonic clock.
     pub(crate) resolved_ms: Option<u64>,
+    /// The hash of the subscribed topics, unless they may have changed. Computing it visits every partition.
+    pub(crate) topics_hash: Option<i64>,
     /// Recently issued member ids that classic members have not used to join yet. Only ids of members that reported
     /// owned partitions are kept, so that their join is not mistaken for that of a removed member.
     pending_ids: VecDeque<Str>,
@@ -65,6 +71,7 @@ impl Default for TransientState {
             topics_changed: true,
             expressions_stale: true,
             resolved_ms: None,
+            topics_hash: None,
             pending_ids: VecDeque::new(),
         }
     }
@@ -86,6 +93,7 @@ impl TransientState {
     /// Makes the group recheck its topics at its next heartbeat.
     pub(crate) fn request_metadata_refresh(&mut self) {
         self.topics_changed = true;
+        self.topics_hash = None;
         self.expressions_stale = true;
     }
 }
@@ -131,6 +139,7 @@ impl ConsumerGroup {
         expression: &Str,
         value: Option<ConsumerGroupRegularExpressionValue>,
     ) -> Option<ConsumerGroupRegularExpressionValue> {
+        self.transient.topics_hash = None;
         let Some(mut value) = value else { return self.resolved.remove(expression) };
         value.topics.iter_mut().for_each(replace_with_copy);
         self.resolved.insert(copy_str(expression), value)
@@ -143,7 +152,12 @@ impl ConsumerGroup {
     ) -> Option<ConsumerGroupMemberMetadataValue> {
         let value = value.map(copy_metadata);
         let instance_id = value.as_ref().and_then(|value| value.instance_id.clone());
+        let adds_topics = value.as_ref().is_some_and(|it| self.subscriptions.count(it, 1));
         let before = self.change_member(id, |member| mem::replace(&mut member.metadata, value));
+        let removes_topics = before.as_ref().is_some_and(|it| self.subscriptions.count(it, -1));
+        if adds_topics || removes_topics {
+            self.transient.topics_hash = None;
+        }
         if let Some(before) = before.as_ref().and_then(|before| before.instance_id.as_ref())
             && self.instances.get(before) == Some(id)
         {
@@ -194,7 +208,10 @@ impl ConsumerGroup {
             self.members.insert(copy_str(id), Member::default());
         }
         let member = self.members.entry(id.clone()).or_default();
+        let with_target = |it: &Member| usize::from(it.metadata.is_some() && it.has_target());
+        self.members_with_target -= with_target(member);
         let before = change(member);
+        self.members_with_target += with_target(member);
         if member.metadata.is_none() && member.target.is_none() && member.current.is_none() {
             self.members.remove(id);
         }
@@ -251,7 +268,12 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn members_count(&self) -> usize {
-        self.members().count()
+        self.subscriptions.members
+    }
+
+    /// Whether any member has a target assignment, even an empty one.
+    pub(crate) fn has_targets(&self) -> bool {
+        self.members_with_target > 0
     }
 
     pub(crate) fn member(&self, id: &str) -> Option<&Member> {
@@ -296,9 +318,7 @@ impl ConsumerGroup {
 
     /// The regular expressions in the members' subscriptions.
     pub(crate) fn expressions(&self) -> BTreeSet<&Str> {
-        let expressions =
-            self.members().filter_map(|(_, _, it)| it.subscribed_topic_regex.as_ref());
-        expressions.filter(|expression| !expression.is_empty()).collect()
+        self.subscriptions.expressions.keys().collect()
     }
 
     /// The names of the topics that a member subscribes to, either directly or through its regex.
@@ -312,7 +332,12 @@ impl ConsumerGroup {
 
     /// The names of the topics that any member subscribes to.
     pub(crate) fn topics(&self) -> BTreeSet<&Str> {
-        self.members().flat_map(|(_, _, metadata)| self.topics_of(metadata)).collect()
+        self.subscriptions.names.keys().chain(self.matched_topics()).collect()
+    }
+
+    /// The names of the topics that match any member's regular expression.
+    fn matched_topics(&self) -> impl Iterator<Item = &Str> {
+        self.subscriptions.expressions.keys().filter_map(|it| self.resolved(it)).flatten()
     }
 
     /// Whether the group has no members.
@@ -322,7 +347,8 @@ impl ConsumerGroup {
 
     /// Whether any member subscribes to `topic`. Committed offsets of a subscribed topic do not expire.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.members().any(|(_, _, it)| self.topics_of(it).any(|name| name == topic))
+        self.subscriptions.names.contains_key(topic)
+            || self.matched_topics().any(|name| name == topic)
     }
 
     /// The group's state name, as ListGroups reports it.

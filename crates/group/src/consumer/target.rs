@@ -36,7 +36,7 @@ impl GroupCoordinator {
             return;
         }
         let resolved = self.resolve_expressions(turn, group_id);
-        let Some(group) = self.consumer(group_id) else { return };
+        let Some(group) = self.consumer_mut(group_id) else { return };
         let hash = hash_of(group, turn.world);
         if changed || resolved || hash != group.metadata_hash() {
             self.bump_consumer_epoch(turn, group_id, hash);
@@ -45,7 +45,7 @@ impl GroupCoordinator {
 
     /// Bumps the group epoch after a membership change.
     pub(super) fn members_changed(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
-        let Some(group) = self.consumer(group_id) else { return };
+        let Some(group) = self.consumer_mut(group_id) else { return };
         let hash = hash_of(group, turn.world);
         self.bump_consumer_epoch(turn, group_id, hash);
     }
@@ -191,15 +191,17 @@ pub(super) fn assignment_due_in_ms(group: &ConsumerGroup, group_id: &str, turn: 
     let age_ms = turn.now.wall_ms.saturating_sub(group.assignment_wall_ms());
     // Assign without delay if no member has a target assignment yet, or if the wall clock was set back since the last
     // assignment.
-    if age_ms < 0 || group.members().all(|(_, member, _)| !member.has_target()) {
+    if age_ms < 0 || !group.has_targets() {
         return 0;
     }
     interval_ms.saturating_sub(age_ms).max(0)
 }
 
 /// The hash of all existing topics that any member subscribes to.
-fn hash_of(group: &ConsumerGroup, cluster: &(impl ClusterView + ?Sized)) -> i64 {
-    hash_of_topics(group.topics(), cluster)
+fn hash_of(group: &mut ConsumerGroup, cluster: &(impl ClusterView + ?Sized)) -> i64 {
+    let hash =
+        group.transient.topics_hash.unwrap_or_else(|| hash_of_topics(group.topics(), cluster));
+    *group.transient.topics_hash.insert(hash)
 }
 
 /// The new target assignment of each member whose target changes.

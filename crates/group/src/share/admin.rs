@@ -61,8 +61,14 @@ impl GroupCoordinator {
         }
     }
 
-    /// Lists the partitions in which each share group may have a start offset. That includes partitions marked as
-    /// initialising, because a failed offset reset leaves their state in place.
+    /// The partitions in which a share group may have a start offset. That includes partitions marked as initialising,
+    /// because a failed offset reset leaves their state in place.
+    pub fn share_partitions(&self, group_id: &Str) -> Vec<TopicPartition> {
+        let all = self.share_group(group_id).map(ShareGroup::state_partitions).unwrap_or_default();
+        all.initialized.union(&all.initializing).copied().collect()
+    }
+
+    /// Responds with [`Self::share_partitions`] of each group.
     pub(crate) fn share_group_partitions(
         &self,
         turn: &mut Turn<'_>,
@@ -70,16 +76,8 @@ impl GroupCoordinator {
         ids: Vec<Str>,
     ) {
         let groups = ids.into_iter().map(|group_id| {
-            let state_partitions =
-                self.share_group(&group_id).map(ShareGroup::state_partitions).unwrap_or_default();
-            (
-                group_id,
-                Ok(state_partitions
-                    .initialized
-                    .union(&state_partitions.initializing)
-                    .copied()
-                    .collect()),
-            )
+            let partitions = self.share_partitions(&group_id);
+            (group_id, Ok(partitions))
         });
         turn.reply(ticket, Response::ShareGroupPartitions(groups.collect()));
     }

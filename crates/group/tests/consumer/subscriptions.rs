@@ -136,3 +136,15 @@ fn the_number_of_expressions_per_group_is_limited() {
     coordinator.beat(alive("m0", -1));
     coordinator.beat(matching("later", "b"));
 }
+
+#[test]
+fn members_with_the_same_subscription_join_and_leave_without_a_pass_over_the_partitions() {
+    let mut coordinator = crate::Coordinator::new(crate::Cluster::with(&[("orders", 100)]));
+    for member in 0..50 {
+        coordinator.beat(joining(&member.to_string(), &["orders"]));
+    }
+    for member in 0..50 {
+        coordinator.beat(alive(&member.to_string(), -1));
+    }
+    assert_eq!(coordinator.cluster.rack_lookups.load(std::sync::atomic::Ordering::Relaxed), 100);
+}

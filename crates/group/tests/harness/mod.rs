@@ -15,6 +15,8 @@ use headwater_protocol::wire::Str;
 use headwater_types::{EndOffset, ErrorCode, Now, Offset, Ticket, TopicId, Uuid, WorkerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The wall clock when a test begins.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
@@ -29,6 +31,8 @@ pub struct Cluster {
     pub streams: StreamsSettings,
     pub share: ShareSettings,
     pub group_settings: BTreeMap<String, GroupSettings>,
+    /// How often the coordinator has read a partition's racks.
+    pub rack_lookups: Arc<AtomicUsize>,
     topics: BTreeMap<Str, Topic>,
     /// The number of topics ever created, so that topic ids are never reused.
     topics_created: u128,
@@ -92,6 +96,7 @@ impl ClusterView for Cluster {
     }
 
     fn racks(&self, _: TopicId, _: i32) -> Vec<Str> {
+        self.rack_lookups.fetch_add(1, Ordering::Relaxed);
         Vec::new()
     }
 
