@@ -6,7 +6,7 @@
 //! lock, because a machine that was notified of a change must not see the earlier state.
 
 use super::loading::{self, LoadError};
-use super::{CoordinatorKind, Mailbox};
+use super::{CoordinatorKind, Mailbox, OversizedWrite};
 use crate::call::Call;
 use crate::context::RequestContext;
 use crate::error::code_of;
@@ -392,7 +392,14 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         if !records.is_empty() {
             replies.extend(match self.append(&records, transaction, step) {
                 Ok(end) => shard.appended(end),
-                Err(error) => shard.append_failed(step.now, &step.cluster, error.code()),
+                Err(error) => {
+                    let code = error.code();
+                    if matches!(code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) {
+                        let write = OversizedWrite::new(self.partition.replica(), &records);
+                        *self.events.oversized_write.lock() = Some(write);
+                    }
+                    shard.append_failed(step.now, &step.cluster, code)
+                }
             });
         }
         // Ignore an error here. If the partition has gone out of service, the next `poll` detects and handles that.

@@ -6,9 +6,11 @@
 
 mod hosted;
 mod loading;
+mod oversized;
 mod placement;
 
 pub(crate) use hosted::{HostedMachine, TransactionContext};
+pub use oversized::OversizedWrite;
 pub use placement::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, transaction_partition_of};
 pub(crate) use placement::{internal_topic, leader_of, partition_in, partition_of};
 

@@ -164,3 +164,18 @@ fn a_consumer_protocol_member_that_is_silent_after_a_restart_still_expires() {
     broker.advance_time(1);
     assert_eq!(members(&mut broker), 0);
 }
+
+#[test]
+fn a_group_that_is_too_large_to_store_is_reported() {
+    let mut broker = coordinator();
+    let given = broker.request(5, &joining("wide", ""));
+    let mut join = joining("wide", &given.member_id);
+    join.protocols[0].metadata = vec![0; 1_400_000].into();
+    let joined = broker.request(5, &join);
+    assert!(broker.node.take_oversized_write().is_none());
+    let synced = broker.request(3, &syncing("wide", &joined, Vec::new()));
+    assert_eq!(code(synced.error_code), ErrorCode::UnknownServerError, "as in Kafka");
+    let write = broker.node.take_oversized_write().unwrap();
+    assert_eq!((&*write.replica.topic, &*write.id), ("__consumer_offsets", "wide"));
+    assert!(write.bytes > 1_400_000);
+}
