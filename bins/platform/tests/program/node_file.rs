@@ -428,3 +428,13 @@ fn keys_for_other_programs_stay_without_effect() {
         assert!(code == 2 && said.contains("sql: "), "{lines}: {said}");
     }
 }
+
+#[test]
+fn connect_takes_port_like_the_other_services() {
+    let folder = TempDir::new().unwrap();
+    let lines = "services.host=127.0.0.1\nservices.authentication.method=OPEN\nconnect.port=18083";
+    write(&folder, "node.properties", lines);
+    let mut check =
+        Running::start(&mut program(&folder, "--config node.properties --check --strict"));
+    check.after("http://127.0.0.1:18083");
+}

@@ -162,7 +162,8 @@ impl Properties {
     /// The port that counts without `listeners`.
     pub fn port(&self) -> String {
         let (name, usual) = self.names.port;
-        self.get(name).map_or_else(|| usual.to_string(), str::to_owned)
+        // Every service also takes `port`.
+        self.get(name).or(self.get("port")).map_or_else(|| usual.to_string(), str::to_owned)
     }
 
     /// Its listeners. The service itself rejects a malformed one.

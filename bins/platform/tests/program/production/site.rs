@@ -62,6 +62,7 @@ impl Site {
             let lines: Vec<&str> = file.split_inclusive('\n').collect();
             let own = lines[..3].concat().replace("kafka-1", &format!("kafka-{node}"));
             let own = own.replace("node.id=1", &format!("node.id={node}")) + &lines[3..].concat();
+            let own = own + &blocks(2)[1].replace("-1", &format!("-{node}"));
             fs::write(etc.join("node.properties"), site.placed(&own, node)).unwrap();
             let (preparation, _) = blocks(3)[0].trim().rsplit_once('\n').unwrap();
             let said = site.run(&site.placed(preparation, node));
@@ -85,8 +86,6 @@ impl Site {
         let log = self.of(node).join("log");
         let file = File::options().create(true).append(true).open(&log).unwrap();
         let mut command = self.shell(&format!("exec {start}"));
-        // The three nodes cannot share the default address of the admin port.
-        command.env("HEADWATER_METRICS_LISTENER", format!("{}:9404", host(node)));
         let child = command.stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
         Node { child, log }
     }
