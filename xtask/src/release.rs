@@ -66,6 +66,7 @@ const PARTS: &[(&str, &str)] = &[
     // Each of these two simulates about 1,000 hours.
     ("simulate", "cargo xtask simulate --seeds 35000"),
     ("simulate-long", "cargo xtask simulate --seeds 3500 --long"),
+    ("simulate-balancer", "cargo xtask simulate --seeds 5000 --balancer"),
     ("simulate-builds", "cargo xtask simulate --seeds 200 --twice --builds"),
     ("simulate-copier", "COPIER_SEEDS=0..200 cargo test --workspace --test copier"),
     ("simulate-consumer", "CONSUMER_SEEDS=0..200 cargo test --workspace --test consumer_calls"),
@@ -79,6 +80,10 @@ const PARTS: &[(&str, &str)] = &[
         "ICEBERG_COMMITS=10000 cargo test --workspace --test sink costs:: -- --nocapture",
     ),
     ("simulate-mutants", "cargo xtask simulate --mutants"),
+    (
+        "soak",
+        "cargo build --release --locked -p headwater-platform -p headwater-cli && xtask/tools/soak \"${CARGO_TARGET_DIR:-target}/release\"",
+    ),
     ("fuzz", "cargo xtask fuzz --seconds 600"),
     ("bench", "cargo xtask bench"),
     ("bench-production", "cargo xtask bench --production"),
