@@ -255,7 +255,8 @@ impl Model<'_> {
     /// The mean, after the brokers that are too small for it have taken as much as they can.
     fn fair_bytes(&self, mut total: Amount) -> Amount {
         let limit = |&node: &usize| {
-            let capacity: Option<Amount> = self.nodes[node].disks.iter().map(Disk::capacity).sum();
+            let capacity: Option<Amount> =
+                self.nodes[node].storage.disks.iter().map(Disk::capacity).sum();
             capacity.map_or(Amount::MAX, |bytes| bytes * self.fill_percent_max() / 100)
         };
         let mut limits: Vec<_> = self.open.iter().map(limit).collect();
@@ -276,14 +277,13 @@ impl Sweep {
         gap > self.tolerance
             && load * 4 <= gap * 3
             && (source > self.share + self.tolerance || target < self.share - self.tolerance)
-            && (self.reach == Reach::Any || self.stays_in_band(source, target, load))
+            && (self.reach == Reach::Any || load <= (source - self.share).min(self.share - target))
     }
 
     fn is_harmless(&self, source: Amount, target: Amount, load: Amount) -> bool {
-        load == 0 || load <= source - target || self.stays_in_band(source, target, load)
-    }
-
-    fn stays_in_band(&self, source: Amount, target: Amount, load: Amount) -> bool {
-        source - load >= self.share - self.tolerance && target + load <= self.share + self.tolerance
+        load == 0
+            || load <= source - target
+            || source - load >= self.share - self.tolerance
+                && target + load <= self.share + self.tolerance
     }
 }

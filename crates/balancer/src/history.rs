@@ -21,6 +21,8 @@ type Key = (TopicId, i32);
 pub(crate) struct History {
     started: BTreeMap<Key, Started>,
     resting: BTreeMap<Key, Rest>,
+    /// The rests that began until then keep no replica in place.
+    released_until: Option<Duration>,
     recent: VecDeque<Move>,
 }
 
@@ -51,11 +53,17 @@ impl History {
         self.resting.retain(|_, rest| rest.since > time);
     }
 
+    /// Lets all replicas that have moved so far move again.
+    pub fn release(&mut self, now: Duration) {
+        self.released_until = Some(now);
+    }
+
     /// Notes the end of a partition's move, and protects its recent changes.
     pub fn restrict(&mut self, part: &mut Part<'_>, now: Duration) {
         let has_arrived = |one: &Started| part.input.target().eq(one.plan.to.iter().copied());
         if let Some(running) = &part.input.reassignment {
             part.resting.extend(running.adding.iter().chain(&running.removing));
+            part.arrived.extend(&running.adding);
             part.keeps_leader = true;
         } else if self.started.get(&key(part)).is_some_and(has_arrived)
             && let Some(Started { plan, size, .. }) = self.started.remove(&key(part))
@@ -70,8 +78,11 @@ impl History {
             self.recent.truncate(LISTED_MOVES_MAX);
         }
         if let Some(rest) = self.resting.get(&key(part)) {
-            part.resting.extend(rest.joined.iter().chain(&rest.left));
-            part.keeps_leader |= rest.keeps_leader;
+            part.arrived.extend(&rest.joined);
+            if Some(rest.since) > self.released_until {
+                part.resting.extend(rest.joined.iter().chain(&rest.left));
+                part.keeps_leader |= rest.keeps_leader;
+            }
             if part.input.original().all(|id| rest.joined.contains(&id)) {
                 // All reported sizes may be from the middle of the copy.
                 part.bytes = part.bytes.max(rest.size);
@@ -110,7 +121,7 @@ impl History {
             if started.progress.0 != copied {
                 started.progress = (copied, now);
             } else if now.saturating_sub(started.progress.1) >= STALL_TIME {
-                problems.note(ProblemKind::Stalled, || part.name());
+                problems.note_partition(ProblemKind::Stalled, part);
             }
             moves.push(Move { reason: started.plan.reason, ..plan });
             self.started.insert(key(part), started);

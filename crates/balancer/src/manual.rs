@@ -155,7 +155,9 @@ pub fn check_room<'t>(
     }
     for part in model.changed().into_iter().filter(|part| part.size() > 0) {
         for (&index, node) in part.to.iter().map(|index| (index, &model.nodes[*index])) {
-            if part.replica(node.id).is_none() && node.disks[node.next_disk].overflows() {
+            let is_too_large =
+                node.disk_of(part).is_none() && part.size() > node.storage.largest_room();
+            if part.replica(node.id).is_none() && (is_too_large || node.disk(part).overflows()) {
                 return Err(model.no_room(part, index, 0));
             }
         }
@@ -164,8 +166,12 @@ pub fn check_room<'t>(
 }
 
 /// Tells how the balancer would heal the loss of some brokers, and of those that are down already. The status has the
-/// loads after the healing. Also returns the bytes to copy.
-pub fn preview_loss(cluster: &Cluster, settings: &Settings, lost: &[BrokerId]) -> (Status, u64) {
+/// loads after the healing. Also returns the bytes to copy, unless a size is unknown.
+pub fn preview_loss(
+    cluster: &Cluster,
+    settings: &Settings,
+    lost: &[BrokerId],
+) -> (Status, Option<u64>) {
     let mut model = Model::new(cluster, settings, |_| {});
     for node in 0..model.nodes.len() {
         if lost.contains(&model.nodes[node].id) {
@@ -181,7 +187,7 @@ pub fn preview_loss(cluster: &Cluster, settings: &Settings, lost: &[BrokerId]) -
     problems.note_full_disks(&model);
     let mut planned = model.moves();
     let planned_count = planned.len();
-    let bytes = planned.iter().filter_map(|one| one.bytes).fold(0, u64::saturating_add);
+    let bytes = planned.iter().try_fold(0, |sum, one| Some(one.bytes?.saturating_add(sum)));
     planned.truncate(LISTED_MOVES_MAX);
     let mut brokers = model.loads();
     brokers.retain(|one| model.is_active(one.id));

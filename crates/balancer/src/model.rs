@@ -1,7 +1,7 @@
 //! The cluster as it will be after the running and the planned moves. The goals edit this model, and the plan is
 //! its difference from the input. So a plan never copies a replica that a later goal would move again.
 
-use crate::disk::{Amount, Disk, reported};
+use crate::disk::{Amount, Disk, Storage, reported};
 use crate::{BrokerLoad, Cluster, Move, Partition, Reason, Replica, Settings, Topic};
 use headwater_types::BrokerId;
 use std::cmp::Reverse;
@@ -18,6 +18,8 @@ pub(crate) struct Model<'a> {
     /// Each topic's range of `parts`.
     pub topics: Vec<Range<usize>>,
     pub disk_percent_max: Amount,
+    /// Whether only a few moves start at once. Many spread over the log directories of a broker, but a few may not.
+    pub is_stepwise: bool,
     /// The speed of one move if it shares the throttle with as many as possible.
     copy_bytes_per_second: Amount,
 }
@@ -29,10 +31,7 @@ pub(crate) struct Node {
     pub is_active: bool,
     pub is_open: bool,
     pub has_loads: bool,
-    /// At least one.
-    pub disks: Vec<Disk>,
-    /// The disk on which the broker creates the next replicas.
-    pub next_disk: usize,
+    pub storage: Storage,
     /// The size of the replicas that have left lately.
     pub freed: Amount,
     /// Bytes and number of its replicas.
@@ -74,6 +73,8 @@ pub(crate) struct Part<'a> {
     pub is_movable: bool,
     /// The brokers that it is joining or leaving, or did lately. Only healing reverses that.
     pub resting: Vec<BrokerId>,
+    /// The brokers whose copy is so new that they may have reported only a part of it.
+    pub arrived: Vec<BrokerId>,
     /// Whether its preferred leader stays.
     pub keeps_leader: bool,
     /// The highest goal that has changed it.
@@ -110,23 +111,29 @@ impl<'a> Part<'a> {
     pub fn lack(&self, id: BrokerId) -> Amount {
         let Some(replica) = self.replica(id) else { return self.size() };
         // The loads may be older than the end of a move.
-        let is_new = self.resting.contains(&id) && !self.topic.is_tiered;
+        let is_new = self.arrived.contains(&id) || replica.log.is_none();
         if replica.is_failed || replica.is_in_sync && !is_new {
             return 0;
         }
         self.size() - replica.log.map_or(0, |log| log.bytes.into())
     }
-
-    pub fn name(&self) -> String {
-        format!("{}-{}", self.topic.name, self.input.index)
-    }
 }
 
 impl Node {
-    /// The disk that has this node's replica of a partition, or would get it.
-    pub fn disk_of(&self, part: &Part<'_>) -> usize {
-        let index = part.replica(self.id).and_then(|one| one.log).map(|log| log.directory);
-        index.filter(|&index| index < self.disks.len()).unwrap_or(self.next_disk)
+    /// The disk that has this node's replica of a partition or would get it, if that is known.
+    pub fn disk_of(&self, part: &Part<'_>) -> Option<usize> {
+        match self.storage.disks.len() {
+            1 => Some(0),
+            count => Some(part.replica(self.id)?.log?.directory).filter(|&index| index < count),
+        }
+    }
+
+    pub fn disk(&self, part: &Part<'_>) -> Disk {
+        self.storage.get(self.disk_of(part))
+    }
+
+    pub fn room(&self, part: &Part<'_>) -> Amount {
+        self.storage.room(self.disk_of(part))
     }
 }
 
@@ -144,6 +151,7 @@ impl<'a> Model<'a> {
             nodes,
             parts: Vec::new(),
             topics: Vec::new(),
+            is_stepwise: false,
             disk_percent_max: (settings.disk_load_max.clamp(0.0, 1.0) * 100.0).round() as Amount,
             copy_bytes_per_second: (Amount::from(settings.throttle_bytes_per_second) / moves)
                 .max(1),
@@ -174,6 +182,7 @@ impl<'a> Model<'a> {
             is_selected: true,
             is_movable: true,
             resting: Vec::new(),
+            arrived: Vec::new(),
             keeps_leader: false,
             reason: None,
         }
@@ -183,7 +192,7 @@ impl<'a> Model<'a> {
         for replica in &part.input.replicas {
             if let Some((node, log)) = self.node(replica.broker).zip(replica.log) {
                 let disk = self.nodes[node].disk_of(part);
-                self.nodes[node].disks[disk].used += Amount::from(log.bytes);
+                self.nodes[node].storage.get_mut(disk).used += Amount::from(log.bytes);
             }
         }
     }
@@ -223,7 +232,9 @@ impl<'a> Model<'a> {
             node.replicas.add(part, part.weight(), sign);
             let log = part.replica(node.id).and_then(|one| one.log);
             let disk = node.disk_of(part);
-            let disk = &mut node.disks[disk];
+            let is_growing = lack > 0 || part.replica(node.id).is_none_or(|one| !one.is_in_sync);
+            node.storage.growing += sign * Amount::from(is_growing);
+            let disk = node.storage.get_mut(disk);
             disk.kept += sign * log.map_or(0, |log| Amount::from(log.bytes));
             disk.incoming += sign * lack;
             disk.growth += sign * growth;
@@ -243,7 +254,7 @@ impl<'a> Model<'a> {
     pub fn fits(&self, part: &Part<'_>, node: usize, percent: Amount) -> bool {
         let node = &self.nodes[node];
         let lack = part.lack(node.id);
-        node.disks[node.disk_of(part)].takes(lack + self.growth(part, lack), percent)
+        lack <= node.room(part) && node.disk(part).takes(lack + self.growth(part, lack), percent)
     }
 
     /// How many of `replicas` are in the rack of `node`, apart from the one on `except`.
@@ -258,6 +269,10 @@ impl<'a> Model<'a> {
             && self.in_rack(&part.to, to, from) <= self.in_rack(&part.to, from, from)
             && ![from, to].iter().any(|&node| part.resting.contains(&self.nodes[node].id))
             && self.fits(part, to, percent)
+            && (!self.is_stepwise
+                || self.nodes[to]
+                    .storage
+                    .takes_anywhere(part.size() + self.growth(part, part.size()), percent))
     }
 
     /// The replicas in sync that a new one can copy from.
@@ -313,14 +328,20 @@ impl<'a> Model<'a> {
 
     pub fn loads(&self) -> Vec<BrokerLoad> {
         let load = |node: &Node| {
-            let bytes = node.disks.iter().map(|disk| disk.kept + disk.incoming).sum();
+            let Storage { disks, unplaced, .. } = &node.storage;
+            let bytes = disks.iter().chain([unplaced]).map(|disk| disk.kept + disk.incoming).sum();
             BrokerLoad {
                 id: node.id,
                 replicas: reported(node.replicas.count()),
                 leaders: reported(node.leaders.count()),
                 bytes: node.has_loads.then(|| reported(bytes)),
                 bytes_per_second: reported(node.leaders.load),
-                disk_percent: node.disks.iter().filter_map(Disk::percent).max().map(reported),
+                disk_percent: disks
+                    .iter()
+                    .filter_map(Disk::percent)
+                    .chain(node.storage.get(None).percent().filter(|_| unplaced.incoming > 0))
+                    .max()
+                    .map(reported),
             }
         };
         self.nodes.iter().map(load).collect()
@@ -337,10 +358,9 @@ fn nodes(cluster: &Cluster) -> Vec<Node> {
         let broker = brokers.get(&id);
         let rack = broker.and_then(|one| one.rack.as_ref());
         let directories = broker.map_or(&[][..], |one| &one.directories);
-        let uncordoned = directories.iter().enumerate().filter(|(_, one)| !one.is_cordoned);
-        let next_disk = uncordoned.min_by_key(|(_, one)| Reverse(one.usable_bytes));
         let disk = |index: usize| Disk {
             usable: directories.get(index).and_then(|one| one.usable_bytes).map(Amount::from),
+            is_cordoned: directories.get(index).is_some_and(|one| one.is_cordoned),
             ..Disk::default()
         };
         Node {
@@ -348,10 +368,13 @@ fn nodes(cluster: &Cluster) -> Vec<Node> {
             rack: rack.and_then(|_| brokers.values().position(|one| one.rack.as_ref() == rack)),
             is_active: broker.is_some_and(|one| one.is_active),
             is_open: broker.is_some_and(|one| one.is_active && !one.is_cordoned)
-                && (directories.is_empty() || next_disk.is_some()),
+                && (directories.is_empty() || directories.iter().any(|one| !one.is_cordoned)),
             has_loads: !directories.is_empty(),
-            disks: (0..directories.len().max(1)).map(disk).collect(),
-            next_disk: next_disk.map_or(0, |(index, _)| index),
+            storage: Storage {
+                disks: (0..directories.len().max(1)).map(disk).collect(),
+                unplaced: Disk::default(),
+                growing: 0,
+            },
             freed: 0,
             replicas: Tally::default(),
             leaders: Tally::default(),

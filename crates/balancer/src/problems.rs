@@ -1,6 +1,6 @@
 //! Collects the obstacles of a plan, and puts each kind into words once.
 
-use crate::model::{Model, Node};
+use crate::model::{Model, Node, Part};
 use crate::{Problem, ProblemKind};
 use std::collections::BTreeMap;
 
@@ -9,17 +9,28 @@ const DOWN_PERCENT_MAX: usize = 40;
 /// A message names so many brokers or partitions.
 const NAMES_MAX: usize = 5;
 
-/// The first names and the number of the subjects of each kind.
 #[derive(Default)]
-pub(crate) struct Problems(BTreeMap<ProblemKind, (Vec<String>, usize)>);
+pub(crate) struct Problems(BTreeMap<ProblemKind, Subjects>);
+
+#[derive(Default)]
+struct Subjects {
+    count: usize,
+    /// The first few, and their topics.
+    names: Vec<String>,
+    topics: Vec<String>,
+}
 
 impl Problems {
-    pub fn note(&mut self, kind: ProblemKind, subject: impl FnOnce() -> String) {
-        let (names, count) = self.0.entry(kind).or_default();
-        *count += 1;
-        if names.len() < NAMES_MAX {
-            names.push(subject());
-        }
+    pub fn note(&mut self, kind: ProblemKind, name: impl FnOnce() -> String) {
+        let subjects = self.0.entry(kind).or_default();
+        subjects.count += 1;
+        subjects.names.extend((subjects.count <= NAMES_MAX).then(name));
+    }
+
+    pub fn note_partition(&mut self, kind: ProblemKind, part: &Part<'_>) {
+        self.note(kind, || format!("{}-{}", part.topic.name, part.input.index));
+        let subjects = self.0.entry(kind).or_default();
+        subjects.topics.extend((subjects.count <= NAMES_MAX).then(|| part.topic.name.clone()));
     }
 
     pub fn note_brokers<'n>(&mut self, kind: ProblemKind, nodes: impl Iterator<Item = &'n Node>) {
@@ -39,7 +50,7 @@ impl Problems {
 
     pub fn note_leaderless(&mut self, model: &Model<'_>) {
         for part in model.parts.iter().filter(|part| model.copies(part) == 0) {
-            self.note(ProblemKind::NoLeader, || part.name());
+            self.note_partition(ProblemKind::NoLeader, part);
         }
     }
 
@@ -55,12 +66,12 @@ impl Problems {
     }
 
     pub fn into_list(self) -> Vec<Problem> {
-        let problems = self.0.into_iter().map(|(kind, (names, count))| {
+        let problems = self.0.into_iter().map(|(kind, Subjects { count, names, topics })| {
             let subjects = match count - names.len() {
                 0 => names.join(", "),
                 more => format!("{} and {more} more", names.join(", ")),
             };
-            Problem { kind, message: message(kind, &subjects) }
+            Problem { kind, message: message(kind, &subjects), topics }
         });
         problems.collect()
     }

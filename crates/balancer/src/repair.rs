@@ -22,7 +22,7 @@ impl Model<'_> {
                     true => is_overdue(node),
                     false => {
                         part.replica(node.id).is_some_and(|one| !one.is_in_sync)
-                            && (!node.is_open || node.disks[node.disk_of(part)].overflows())
+                            && (!node.is_open || node.disk(part).overflows())
                     }
                 };
                 let old = running.removing.iter().filter_map(|&id| self.node(id));
@@ -54,7 +54,7 @@ impl Model<'_> {
                 Refusal::TooFewBrokers { .. } => ProblemKind::TooFewBrokers,
                 Refusal::NoRoom { .. } => ProblemKind::NoRoom,
             };
-            problems.note(kind, || self.parts[index].name());
+            problems.note_partition(kind, &self.parts[index]);
         }
     }
 
@@ -111,10 +111,7 @@ impl Model<'_> {
                 !part.to.contains(&node) && replica(node).is_none_or(|one| !one.is_failed)
             })
         };
-        let room = |node: usize| {
-            let disk = &self.nodes[node].disks[self.nodes[node].disk_of(part)];
-            disk.usable.map_or(Amount::MAX, |usable| (usable - disk.incoming).max(0))
-        };
+        let room = |node: usize| self.nodes[node].room(part);
         let fitting = free().filter(|&node| part.lack(self.nodes[node].id) <= room(node));
         let best = fitting.min_by_key(|&node| {
             let is_nearly_full =
@@ -139,11 +136,15 @@ impl Model<'_> {
     /// The refusal for a node whose disk cannot take `more` bytes beside those of the plan.
     pub fn no_room(&self, part: &Part<'_>, node: usize, more: Amount) -> Refusal {
         let node = &self.nodes[node];
-        let disk = &node.disks[node.disk_of(part)];
+        let disk = node.disk(part);
+        let (needed, usable) = match disk.usable {
+            Some(usable) if disk.incoming + more > usable => (disk.incoming + more, usable),
+            _ => (part.size(), node.storage.largest_room()),
+        };
         Refusal::NoRoom {
             broker: node.id,
-            needed_bytes: reported(disk.incoming + more),
-            usable_bytes: reported(disk.usable.unwrap_or(0)),
+            needed_bytes: reported(needed),
+            usable_bytes: reported(usable),
         }
     }
 
@@ -215,8 +216,7 @@ impl Model<'_> {
             for place in 0..self.parts[index].to.len() {
                 let part = &self.parts[index];
                 let from = &self.nodes[part.to[place]];
-                let excess =
-                    from.disks[from.disk_of(part)].excess(self.disk_percent_max, from.freed);
+                let excess = from.disk(part).excess(self.disk_percent_max, from.freed);
                 if (part.size() <= excess || may_overshoot && excess > 0)
                     && let Some(node) = self.optional_home(part, part.to[place], &counts)
                 {
@@ -229,7 +229,7 @@ impl Model<'_> {
     /// The nodes with a log directory that is above the limit after all moves.
     pub fn above_limit(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| {
-            node.disks.iter().any(|disk| disk.excess(self.disk_percent_max, node.freed) > 0)
+            node.storage.disks.iter().any(|disk| disk.excess(self.disk_percent_max, node.freed) > 0)
         })
     }
 }

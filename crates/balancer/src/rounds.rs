@@ -1,6 +1,6 @@
 //! The automatic balancer. Each round plans from the cluster as it is, and starts only the first few moves.
 
-use crate::disk::Amount;
+use crate::disk::{Amount, Storage};
 use crate::even::{Goal, Reach};
 use crate::history::History;
 use crate::model::{Model, Node, Part};
@@ -58,7 +58,7 @@ impl Balancer {
         let mut model = self.model(cluster, settings, now);
         if self.admit_members(&model) {
             // The fair shares have changed, so earlier moves are no reason to wait.
-            self.history.end_rests(now);
+            self.history.release(now);
             self.start_rebalance();
             model = self.model(cluster, settings, now);
         }
@@ -68,9 +68,10 @@ impl Balancer {
         if running.iter().any(|one| one.reason == Reason::Inherited) {
             self.start_rebalance();
         }
+        let storage = model.nodes.iter().map(|node| node.storage.clone()).collect();
         self.plan(&mut model, settings, &mut problems, now);
 
-        let (due, later) = split_due(&model, settings);
+        let (due, later) = split_due(&model, storage, settings);
         let moves: Vec<_> = due.iter().map(|part| model.to_move(part)).collect();
         for (part, one) in due.iter().zip(&moves) {
             self.history.start(part, one.clone(), now);
@@ -104,6 +105,7 @@ impl Balancer {
             self.history.restrict(part, now);
         });
         self.history.count_freed(&mut model);
+        model.is_stepwise = true;
         model
     }
 
@@ -158,7 +160,7 @@ impl Balancer {
                 }
             }
             if part.input.has_manual_move() {
-                problems.note(ProblemKind::ManualMove, || part.name());
+                problems.note_partition(ProblemKind::ManualMove, part);
             }
         }
         let nodes = || model.nodes.iter();
@@ -237,8 +239,10 @@ impl Balancer {
 }
 
 /// Splits the plan into the moves that can start now and the rest. Copying slows producers down on both its ends.
+/// `storage` is that of each node without the plan.
 fn split_due<'m, 'a>(
     model: &'m Model<'a>,
+    mut storage: Vec<Storage>,
     settings: &Settings,
 ) -> (Vec<&'m Part<'a>>, Vec<&'m Part<'a>>) {
     let mut sending: BTreeMap<Option<BrokerId>, usize> = BTreeMap::new();
@@ -267,6 +271,18 @@ fn split_due<'m, 'a>(
             || new().any(|id| is_busy(receiving.get(&id)))
         {
             return false;
+        }
+        // A replica that fits only into a broker's emptiest directory waits until no other is copied there.
+        let targets = || new().filter_map(|id| model.node(id));
+        let may_overflow = |one: &Storage| {
+            one.disks.len() > 1 && one.growing > 0 && !one.takes_anywhere(part.size(), 100)
+        };
+        if targets().any(|node| may_overflow(&storage[node])) {
+            return false;
+        }
+        for node in targets() {
+            storage[node].unplaced.incoming += part.size();
+            storage[node].growing += 1;
         }
         *sending.entry(part.input.leader).or_default() += usize::from(!is_sending);
         new().for_each(|id| *receiving.entry(id).or_default() += 1);

@@ -72,6 +72,8 @@ pub struct Problem {
     pub kind: ProblemKind,
     /// The cause, the affected brokers or partitions, and the fix.
     pub message: String,
+    /// The topics that the message names, all after its first colon.
+    pub topics: Vec<String>,
 }
 
 /// The kinds of [`Problem`].
@@ -182,8 +184,11 @@ impl Status {
                 "bytes_per_second": one.bytes_per_second, "disk_percent": one.disk_percent,
             })
         });
-        let problems = self.problems.iter().map(|Problem { kind, message }| {
-            json!({ "kind": kind.name(), "needs_operator": kind.needs_operator(), "message": message })
+        let problems = self.problems.iter().map(|Problem { kind, message, topics }| {
+            json!({
+                "kind": kind.name(), "needs_operator": kind.needs_operator(), "message": message,
+                "topics": topics,
+            })
         });
         let status = json!({
             "enabled": self.is_enabled, "brokers": brokers.collect::<Value>(),

@@ -189,6 +189,23 @@ pub enum Error {
     /// A step of a restore has failed. The text says why.
     #[error("{0}")]
     NotRestored(String),
+    /// A plan would copy more to a broker than it can hold.
+    #[error("broker {broker} would get at least {} KiB, but has room for {} KiB", .needed_bytes.div_ceil(1024), .usable_bytes / 1024)]
+    #[non_exhaustive]
+    NoRoom {
+        /// The broker.
+        broker: BrokerId,
+        /// The bytes that the plan and the running moves copy there, at least.
+        needed_bytes: u64,
+        /// Its free bytes, without the reserve.
+        usable_bytes: u64,
+    },
+    /// No broker has this `broker.rack`.
+    #[error("the cluster has no rack {0}")]
+    NoSuchRack(String),
+    /// The broker is Apache Kafka, or an older Headwater.
+    #[error("the broker does not have Headwater's balancer")]
+    NoBalancer,
 }
 
 fn counted(count: usize, noun: &str) -> String {

@@ -8,7 +8,13 @@ impl Error {
     pub fn remedy(&self) -> Option<String> {
         let text = match self {
             Error::Admin(error) => error.remedy()?,
-            Error::NoSuchNode(_) => "`headwater cluster describe --fenced` lists the brokers",
+            Error::NoRoom { .. } => {
+                "add a broker or disk space, delete records, or move fewer partitions at once"
+            }
+            Error::NoBalancer => "`headwater partition reassign --balance` balances on request",
+            Error::NoSuchNode(_) | Error::NoSuchRack(_) => {
+                "`headwater cluster describe --fenced` lists the brokers"
+            }
             Error::TooFewBrokers { found: 0, .. } => "add a broker",
             Error::TooFewBrokers { partition, found, .. } => &format!(
                 "add a broker, or see the plan for fewer replicas: `headwater partition reassign {} --replication-factor {found}`",

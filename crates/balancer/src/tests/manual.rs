@@ -46,8 +46,19 @@ fn a_preview_tells_the_cost_of_a_loss() {
     let world = World::even("aaaa", 8, 2);
     let preview = |lost| preview_loss(&world.measured(), &world.settings, &ids(lost));
     let (status, bytes) = preview(&[3]);
-    assert_eq!((status.planned_count, bytes, status.problems), (4, 40 * MIB, vec![]));
+    assert_eq!((status.planned_count, bytes, status.problems), (4, Some(40 * MIB), vec![]));
     assert_eq!(status.brokers.iter().map(|one| one.replicas).sum::<u64>(), 16);
     let kinds: Vec<_> = preview(&[2, 3]).0.problems.iter().map(|one| one.kind).collect();
     assert_eq!(kinds, [ProblemKind::Outage, ProblemKind::NoLeader]);
+}
+
+#[test]
+fn a_plan_may_fill_several_directories_but_a_replica_must_fit_into_one() {
+    for (count, bytes, fits) in [(4, 5 * MIB, true), (5, 5 * MIB, false), (1, 11 * MIB, false)] {
+        let mut world = World::new("a");
+        world.join('a', &[10 * MIB; 2]);
+        world.topic(vec![([0], bytes); count]);
+        assert_eq!(drain(&world.measured(), &world.settings, &ids(&[0])).is_ok(), fits);
+        assert_eq!(check_room(&world.measured(), |_, _| Some(&[BrokerId(1)])).is_ok(), fits);
+    }
 }

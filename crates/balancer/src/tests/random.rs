@@ -13,10 +13,10 @@ impl Dice {
 }
 
 fn for_seeds(test: impl Fn(&mut Dice) + std::panic::RefUnwindSafe) {
-    for seed in 0..std::env::var("BALANCER_SEEDS").map_or(40, |text| text.parse().unwrap()) {
-        let outcome = std::panic::catch_unwind(|| test(&mut Dice(SplitMix64::new(seed))));
-        assert!(outcome.is_ok(), "seed {seed}");
-    }
+    let seeds = 0..std::env::var("BALANCER_SEEDS").map_or(50, |text| text.parse().unwrap());
+    let fails =
+        |&seed: &u64| std::panic::catch_unwind(|| test(&mut Dice(SplitMix64::new(seed)))).is_err();
+    assert_eq!(seeds.filter(fails).collect::<Vec<_>>(), [0_u64; 0], "these seeds fail");
 }
 
 fn rack(number: usize) -> char {
@@ -151,7 +151,7 @@ fn new_brokers_get_their_share_for_little_copying() {
         world.settle_with(|world| {
             takeover = takeover.wrapping_sub(1);
             if takeover == 0 {
-                world.balancer = Balancer::default();
+                world.take_over();
             }
             world.round()
         });

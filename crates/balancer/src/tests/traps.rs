@@ -83,7 +83,7 @@ fn a_new_balancer_counts_the_downtime_from_its_own_start() {
     let mut world = World::even("aaaa", 8, 3);
     world.set_active(3, false);
     for _ in 0..2 {
-        world.balancer = Balancer::default();
+        world.take_over();
         assert!((0..9).all(|_| world.round().moves.is_empty()));
     }
     assert_eq!(world.round().moves[0].reason, Reason::Heal);

@@ -198,6 +198,12 @@ impl World {
         seen
     }
 
+    /// Another broker becomes the balancer. It has neither the memory nor the loads of the old one.
+    pub fn take_over(&mut self) {
+        self.balancer = Balancer::default();
+        self.reports.clear();
+    }
+
     pub fn round(&mut self) -> Round {
         let seen = self.report();
         let round = self.balancer.step(&seen, &self.settings, self.now);
@@ -215,6 +221,10 @@ impl World {
 
     pub fn start(&mut self, moves: &[Move]) {
         let used = self.used();
+        let mut growing = BTreeMap::<_, u64>::new();
+        for one in self.partitions().flat_map(|one| &one.replicas).filter(|one| !one.is_in_sync) {
+            *growing.entry((one.broker, one.log.unwrap().directory)).or_default() += 1;
+        }
         for one in moves {
             let topic =
                 self.cluster.topics.iter_mut().find(|topic| topic.id == one.topic_id).unwrap();
@@ -232,10 +242,13 @@ impl World {
                             self.cluster.brokers[at].is_active
                                 && !self.cluster.brokers[at].is_cordoned
                         );
-                        let roomiest = (0..used[at].len())
-                            .rev()
-                            .max_by_key(|&disk| self.disks[at][disk] - used[at][disk]);
-                        let log = roomiest.map(|directory| Log { directory, bytes: 0 });
+                        let share = |&disk: &usize| {
+                            (self.disks[at][disk] - used[at][disk])
+                                / (growing.get(&(broker, disk)).unwrap_or(&0) + 1)
+                        };
+                        let directory = (0..used[at].len()).max_by_key(share).unwrap();
+                        *growing.entry((broker, directory)).or_default() += 1;
+                        let log = Some(Log { directory, bytes: 0 });
                         Replica { broker, is_in_sync: false, is_failed: false, log }
                     },
                 )

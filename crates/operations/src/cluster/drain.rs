@@ -1,9 +1,9 @@
-//! Moves all replicas away from a broker, and keeps new ones from it.
+//! Moves all replicas away from brokers, and keeps new ones from them.
 
 use crate::Error;
 use crate::layout::{Layout, PROBE_TIMEOUT, config_values};
-use crate::reassign::Plan;
 use crate::reassign::planner::{ALL_FOLDERS, CORDONED, Planner};
+use crate::reassign::{Plan, Purpose};
 use futures_util::future::join_all;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::ConfigResource;
@@ -13,15 +13,25 @@ use std::collections::BTreeSet;
 /// Plans the moves. The broker is cordoned when they start.
 ///
 /// # Errors
-/// The cluster does not answer, does not know the broker, or has too few others.
+/// The cluster does not answer or does not know the broker, or the others are too few or have no room.
 pub async fn plan(admin: &AdminClient, broker: BrokerId) -> Result<Plan, Error> {
+    plan_all(admin, &[broker]).await
+}
+
+/// Plans the moves for several brokers, so that no replica is copied from one of them to another.
+///
+/// # Errors
+/// Those of [`plan`].
+pub async fn plan_all(admin: &AdminClient, brokers: &[BrokerId]) -> Result<Plan, Error> {
     let mut layout = Layout::read(admin).await?;
     layout.probe(admin).await;
-    if !layout.brokers.contains_key(&broker) && layout.held_by(broker).next().is_none() {
-        return Err(Error::NoSuchNode(broker));
+    for &broker in brokers {
+        if !layout.brokers.contains_key(&broker) && layout.held_by(broker).next().is_none() {
+            return Err(Error::NoSuchNode(broker));
+        }
     }
-    let targets = Planner::new(admin, &layout).await?.drain(broker)?;
-    Ok(Plan::new(admin, layout, targets).await.cordoning(broker))
+    let targets = Planner::new(admin, &layout).await?.drain(brokers)?;
+    Ok(Plan::new(admin, layout, targets, Purpose::Drain(brokers.to_vec())).await)
 }
 
 /// Those of some brokers that get no new replicas. A broker that does not tell in time is left out.

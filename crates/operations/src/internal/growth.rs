@@ -7,12 +7,12 @@
 use super::topics::{Factor, ServiceTopics};
 use crate::Error;
 use crate::layout::{Layout, moving, partitions};
+use crate::reassign::pinning;
 use crate::reassign::planner::{Planner, Targets};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
-    AlterPartitionReassignments, ConfigResource, ConfigSource, DescribeConfigs, PartitionKey,
-};
+use headwater_client::core::admin::{ConfigResource, ConfigSource, DescribeConfigs, PartitionKey};
 use headwater_metadata::decide::DEFAULT_REPLICATION_FACTOR_MAX;
+use headwater_protocol::extension::balancer::Pinning;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -116,8 +116,7 @@ async fn default_factor(admin: &AdminClient, layout: &Layout) -> Result<usize, E
 /// It fails only if no partition has begun. The others are still short in the next round.
 async fn reassign(admin: &AdminClient, due: Targets) -> Result<Vec<Grown>, Error> {
     let partitions = due.iter().map(|(key, to)| (key.clone(), Some(to.clone()))).collect();
-    let call = AlterPartitionReassignments { partitions, ..Default::default() };
-    let outcomes = admin.alter_partition_reassignments(call).await;
+    let outcomes = pinning::reassign(admin, partitions, Some(Pinning::Keep)).await;
     let begun = due.into_iter().filter(|(key, _)| matches!(outcomes.get(key), Some(Ok(()))));
     let grown: Vec<_> = begun
         .map(|(PartitionKey { topic, partition }, replicas)| Grown { topic, partition, replicas })

@@ -1,9 +1,12 @@
 //! Moves replicas between brokers. Start at [`plan`].
 
+mod loads;
 mod moves;
+pub(crate) mod pinning;
 pub(crate) mod planner;
 pub mod throttle;
 
+pub(crate) use moves::Purpose;
 pub use moves::{Plan, Report, Row};
 pub use planner::Targets;
 
@@ -12,7 +15,7 @@ use crate::selection::check_exists;
 use crate::{Error, Selection};
 use headwater_client::AdminClient;
 use headwater_types::BrokerId;
-use planner::Planner;
+use planner::{Planner, check_room};
 use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 
@@ -26,7 +29,7 @@ pub enum Change {
     To(Vec<BrokerId>),
     /// Adds or removes replicas until each partition has so many.
     ReplicationFactor(NonZeroU16),
-    /// Spreads replicas and leaders evenly over brokers and racks.
+    /// Spreads bytes, replicas and leaders evenly over brokers and racks. The balancer may move the partitions again.
     Balance,
     /// Puts these partitions on their brokers. The selection does not count.
     Each(Targets),
@@ -35,7 +38,7 @@ pub enum Change {
 /// Plans the moves for a change.
 ///
 /// # Errors
-/// The cluster does not answer, a partition or broker does not exist, or too few brokers can hold replicas.
+/// The cluster does not answer, a partition or broker does not exist, or the brokers are too few or have no room.
 pub async fn plan(
     admin: &AdminClient,
     selection: &Selection,
@@ -44,6 +47,11 @@ pub async fn plan(
     let mut layout = Layout::read(admin).await?;
     layout.probe(admin).await;
     let keys = selection.keys(&layout)?;
+    let purpose = match change {
+        Change::To(_) | Change::Each(_) => Purpose::Place,
+        Change::Balance => Purpose::Balance(keys.clone()),
+        Change::Running | Change::ReplicationFactor(_) => Purpose::Other,
+    };
     let targets = match change {
         Change::Running => keys.iter().map(|key| (key.clone(), layout.target(key))).collect(),
         Change::To(replicas) => {
@@ -55,7 +63,10 @@ pub async fn plan(
         Change::Balance => Planner::new(admin, &layout).await?.balance(&keys),
         Change::Each(targets) => checked(&layout, targets)?,
     };
-    Ok(Plan::new(admin, layout, targets).await)
+    if matches!(purpose, Purpose::Place) {
+        check_room(admin, &layout, &targets).await?;
+    }
+    Ok(Plan::new(admin, layout, targets, purpose).await)
 }
 
 /// Refuses the whole plan of a user if the controller would refuse a part of it.

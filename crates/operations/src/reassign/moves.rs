@@ -1,15 +1,15 @@
 //! Starts a plan of reassignments, and follows it to its end.
 
-use super::planner::{ALL_FOLDERS, CORDONED, Targets};
-use super::throttle;
+use super::planner::{ALL_FOLDERS, CORDONED, Planner, Targets};
+use super::{pinning, throttle};
 use crate::layout::{LOOK_EVERY, Layout, without};
 use crate::report::noted;
 use crate::{Error, ItemError, Status};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{
-    AlterConfigs, AlterPartitionReassignments, ConfigChange, ConfigOperation, ConfigResource,
-    PartitionKey,
+    AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, PartitionKey,
 };
+use headwater_protocol::extension::balancer::Pinning;
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,10 +28,28 @@ pub struct Plan {
     /// As of the last look at the cluster.
     layout: Layout,
     moves: BTreeMap<PartitionKey, Move>,
-    cordon: Option<BrokerId>,
+    purpose: Purpose,
     throttle: Option<i64>,
     patience: Duration,
     errors: Vec<Error>,
+}
+
+/// The changes that a plan makes beside its moves.
+#[derive(Debug)]
+pub(crate) enum Purpose {
+    /// The user has chosen the brokers, so the partitions are pinned there.
+    Place,
+    /// These partitions are unpinned, also if they do not move.
+    Balance(Vec<PartitionKey>),
+    /// These brokers are cordoned.
+    Drain(Vec<BrokerId>),
+    Other,
+}
+
+impl Purpose {
+    fn drained(&self) -> &[BrokerId] {
+        if let Self::Drain(brokers) = self { brokers } else { &[] }
+    }
 }
 
 #[derive(Debug)]
@@ -46,8 +64,22 @@ struct Move {
 }
 
 impl Plan {
+    pub(crate) async fn new(
+        admin: &AdminClient,
+        layout: Layout,
+        targets: Targets,
+        purpose: Purpose,
+    ) -> Self {
+        let (moves, patience, errors) = (BTreeMap::new(), Duration::ZERO, Vec::new());
+        let mut plan = Self { layout, moves, purpose, throttle: None, patience, errors };
+        plan.add(targets);
+        plan.measure(admin).await;
+        plan
+    }
+
     /// Takes the partitions that are not at their targets yet.
-    pub(crate) async fn new(admin: &AdminClient, layout: Layout, targets: Targets) -> Self {
+    fn add(&mut self, targets: Targets) {
+        let layout = &self.layout;
         let moves = targets.into_iter().filter_map(|(key, to)| {
             let status = match to == layout.target(&key) {
                 true => layout.moving.contains_key(&key).then_some(Status::Moving)?,
@@ -56,16 +88,7 @@ impl Plan {
             let from = layout.original(&key);
             Some((key, Move { from, to, status, bytes_left: None, looks_astray: 0, error: None }))
         });
-        let moves = moves.collect();
-        let (patience, errors) = (Duration::ZERO, Vec::new());
-        let mut plan = Self { layout, moves, cordon: None, throttle: None, patience, errors };
-        plan.measure(admin).await;
-        plan
-    }
-
-    pub(crate) fn cordoning(self, broker: BrokerId) -> Self {
-        // Only the broker itself accepts its configs.
-        Self { cordon: self.layout.is_active(broker).then_some(broker), ..self }
+        self.moves.extend(moves);
     }
 
     /// Limits the speed at which each broker copies.
@@ -129,7 +152,7 @@ impl Plan {
         loop {
             self.layout = look(admin, self.patience).await?;
             self.settle();
-            if self.with(Status::Moving).next().is_none() {
+            if self.with(Status::Moving).next().is_none() && !self.drain_latecomers(admin).await {
                 break;
             }
             self.measure(admin).await;
@@ -149,9 +172,38 @@ impl Plan {
         self.report()
     }
 
+    /// The balancer or a new topic may have put replicas on a drained broker before its cordon. Starts their moves, and
+    /// returns whether there are any.
+    async fn drain_latecomers(&mut self, admin: &AdminClient) -> bool {
+        let is_late =
+            |id: &BrokerId| self.layout.held_by(*id).any(|key| !self.moves.contains_key(key));
+        if !self.errors.is_empty() || !self.purpose.drained().iter().any(is_late) {
+            return false;
+        }
+        let start = async {
+            self.layout.probe(admin).await;
+            let mut targets =
+                Planner::new(admin, &self.layout).await?.drain(self.purpose.drained())?;
+            targets.retain(|key, _| !self.moves.contains_key(key));
+            self.add(targets);
+            self.begin(admin).await
+        };
+        let outcome = start.await;
+        self.errors.extend(outcome.err());
+        self.with(Status::Moving).next().is_some()
+    }
+
     async fn begin(&mut self, admin: &AdminClient) -> Result<(), Error> {
-        if let Some(broker) = self.cordon {
-            cordon(admin, broker).await?;
+        for &broker in self.purpose.drained() {
+            // Only the broker itself accepts its configs.
+            if self.layout.is_active(broker) {
+                cordon(admin, broker).await?;
+            }
+        }
+        if let Purpose::Balance(keys) = &self.purpose {
+            let staying =
+                keys.iter().filter(|key| !self.moves.contains_key(key)).cloned().collect();
+            pinning::unpin(admin, staying).await?;
         }
         if let Some(rate) = self.throttle
             && !self.moves.is_empty()
@@ -159,12 +211,18 @@ impl Plan {
             throttle::set(admin, &self.layout, &self.targets(), rate).await?;
         }
         // After an automatic unclean election the controller ends a move only when it is asked again.
-        let arrived = self.with(Status::Moving).filter(|(key, one)| {
-            self.layout.partitions.get(*key).is_some_and(|partition| partition.in_sync == one.to)
+        // A drain takes the running moves over, because the balancer may cancel its own.
+        let again = self.with(Status::Moving).filter(|(key, one)| {
+            matches!(self.purpose, Purpose::Drain(_))
+                || self
+                    .layout
+                    .partitions
+                    .get(*key)
+                    .is_some_and(|partition| partition.in_sync == one.to)
         });
         let planned = self
             .with(Status::Planned)
-            .chain(arrived)
+            .chain(again)
             .map(|(key, one)| (key.clone(), Some(one.to.clone())))
             .collect();
         self.alter(admin, planned, Status::Moving).await;
@@ -185,8 +243,12 @@ impl Plan {
         partitions: BTreeMap<PartitionKey, Option<Vec<BrokerId>>>,
         then: Status,
     ) {
-        let call = AlterPartitionReassignments { partitions, ..Default::default() };
-        for (key, outcome) in admin.alter_partition_reassignments(call).await {
+        let pinning = match self.purpose {
+            Purpose::Place => None,
+            Purpose::Balance(_) => Some(Pinning::Unpin),
+            Purpose::Drain(_) | Purpose::Other => Some(Pinning::Keep),
+        };
+        for (key, outcome) in pinning::reassign(admin, partitions, pinning).await {
             let Some(one) = self.moves.get_mut(&key) else { continue };
             one.error = outcome.err().map(|error| noted(&mut self.errors, error));
             one.status = if one.error.is_none() { then } else { Status::Failed };
@@ -196,7 +258,15 @@ impl Plan {
     fn settle(&mut self) {
         let layout = &self.layout;
         for (key, one) in self.moves.iter_mut().filter(|(_, one)| one.status == Status::Moving) {
-            one.looks_astray = if layout.target(key) == one.to { 0 } else { one.looks_astray + 1 };
+            let (target, drained) = (layout.target(key), self.purpose.drained());
+            // The balancer may have moved the partition again. Any other brokers will do for a drain.
+            if !drained.is_empty()
+                && without(&target, drained).len() == one.to.len()
+                && target.len() == one.to.len()
+            {
+                one.to.clone_from(&target);
+            }
+            one.looks_astray = if target == one.to { 0 } else { one.looks_astray + 1 };
             if one.looks_astray == 0 && !layout.moving.contains_key(key) {
                 (one.status, one.bytes_left) = (Status::Done, Some(0));
             } else if one.looks_astray == LOOKS_ASTRAY_MAX {

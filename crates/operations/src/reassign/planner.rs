@@ -1,12 +1,16 @@
-//! Chooses new brokers for partitions. A plan copies little, and spreads each partition over the racks.
+//! Runs the balancer's planner on a cluster that a client has described.
 
+use super::loads::Loads;
 use crate::Error;
-use crate::layout::{Layout, config_values, without};
+use crate::layout::{Layout, config_values};
+use headwater_balancer::internal::{
+    self as balancer, Cluster, Move, Partition, Refusal, Settings, Status, Topic,
+};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{ConfigResource, PartitionKey};
-use headwater_metadata::decide::Placer;
 use headwater_types::BrokerId;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::path::Path;
 
 /// The broker config that names the log folders which get no new replicas (KIP-1066).
 pub const CORDONED: &str = "cordoned.log.dirs";
@@ -19,227 +23,136 @@ pub type Targets = BTreeMap<PartitionKey, Vec<BrokerId>>;
 /// Makes plans for one cluster.
 pub struct Planner<'a> {
     layout: &'a Layout,
-    /// The brokers that can take replicas.
-    open: Vec<BrokerId>,
+    cluster: Cluster,
+    settings: Settings,
 }
 
 impl<'a> Planner<'a> {
     /// Plans with the brokers that are active and not cordoned.
     pub async fn new(admin: &AdminClient, layout: &'a Layout) -> Result<Self, Error> {
-        let cordoned =
-            config_values(admin, layout.active().map(ConfigResource::broker).collect(), CORDONED)
-                .await?;
-        let is_open = |id: &BrokerId| {
-            cordoned.get(&ConfigResource::broker(*id)).is_none_or(|folders| folders != ALL_FOLDERS)
-        };
-        Ok(Self::among(layout, layout.active().filter(is_open).collect()))
-    }
-
-    /// Plans with these brokers.
-    pub fn among(layout: &'a Layout, open: Vec<BrokerId>) -> Self {
-        Self { layout, open }
-    }
-
-    /// Adds replicas up to each topic's factor, as far as there are brokers. It removes none, and it leaves out the
-    /// partitions that have no leader to copy from.
-    pub fn grow(&self, factors: &BTreeMap<String, usize>) -> Targets {
-        let mut placer = self.placer();
-        let grown = self.layout.partitions.iter().filter_map(|(key, partition)| {
-            partition.leader.filter(|&id| self.layout.is_active(id))?;
-            let mut replicas = self.layout.target(key);
-            let before = replicas.len();
-            placer.extend(&mut replicas, *factors.get(&key.topic)?, &[]);
-            (replicas.len() > before).then(|| {
-                placer.choose_leader(&mut replicas);
-                (key.clone(), replicas)
+        let brokers: Vec<_> = layout.active().map(ConfigResource::broker).collect();
+        let first = brokers.first().cloned().into_iter().collect();
+        let cordoned = config_values(admin, brokers, CORDONED).await?;
+        let limit = config_values(admin, first, "confluent.balancer.disk.max.load").await?;
+        // The user may lack the permission. Tiered topics are then balanced by bytes, like the others.
+        let tiered = config_values(admin, layout.topics(), "remote.storage.enable")
+            .await
+            .unwrap_or_default();
+        let is_cordoned = |id, path: &str| {
+            let list = cordoned.get(&ConfigResource::broker(id));
+            list.is_some_and(|list| {
+                list.split(',').any(|one| Path::new(one.trim()) == Path::new(path))
             })
+        };
+        let mut cluster = Loads::read(admin, layout).await.cluster(layout, is_cordoned);
+        for broker in &mut cluster.brokers {
+            broker.is_cordoned = is_cordoned(broker.id, ALL_FOLDERS);
+        }
+        for topic in &mut cluster.topics {
+            topic.is_tiered = tiered
+                .get(&ConfigResource::topic(&topic.name))
+                .is_some_and(|value| value == "true");
+        }
+        let mut settings = Settings::default();
+        if let Some(limit) = limit.values().find_map(|text| text.parse().ok()) {
+            settings.disk_load_max = limit;
+        }
+        Ok(Self { layout, cluster, settings })
+    }
+
+    /// Plans with these brokers, and without loads.
+    #[cfg(test)]
+    pub fn among(layout: &'a Layout, open: Vec<BrokerId>) -> Self {
+        let mut cluster = Loads::default().cluster(layout, |_, _| false);
+        cluster.brokers.iter_mut().for_each(|one| one.is_cordoned = !open.contains(&one.id));
+        Self { layout, cluster, settings: Settings::default() }
+    }
+
+    /// Adds replicas up to each topic's factor, as far as there are brokers with room. It removes none, and it leaves
+    /// out the partitions that have no leader to copy from.
+    pub fn grow(&self, factors: &BTreeMap<String, usize>) -> Targets {
+        let (moves, _) = balancer::resize(&self.cluster, &self.settings, |topic, partition| {
+            partition.leader.filter(|&id| self.layout.is_active(id))?;
+            factors.get(&topic.name).copied().filter(|&factor| factor > partition.target().count())
         });
-        grown.collect()
+        self.targets([], moves)
     }
 
-    /// Gives partitions so many replicas.
+    /// Gives partitions so many replicas. `keys` are in order.
     pub fn resize(&self, keys: &[PartitionKey], wanted: usize) -> Result<Targets, Error> {
-        let (mut placer, mut load) = (self.placer(), self.load(keys));
-        let mut targets = Targets::new();
-        for key in keys {
-            let mut replicas = self.layout.target(key);
-            if replicas.len() < wanted {
-                extend(&mut placer, key, &mut replicas, wanted, &[])?;
-                placer.choose_leader(&mut replicas);
-            }
-            while replicas.len() > wanted {
-                let Some(spare) = self.most_dispensable(key, &replicas, &load) else { break };
-                replicas.retain(|&id| id != spare);
-                load.entry(spare).and_modify(|count| *count -= 1);
-            }
-            targets.insert(key.clone(), replicas);
-        }
-        Ok(targets)
+        let (moves, refusal) =
+            balancer::resize(&self.cluster, &self.settings, |topic, partition| {
+                keys.binary_search(&key(topic, partition)).is_ok().then_some(wanted)
+            });
+        refusal.map_or_else(|| Ok(self.targets(keys, moves)), |refusal| Err(refused(refusal)))
     }
 
-    /// Replaces a broker in all its partitions.
-    pub fn drain(&self, broker: BrokerId) -> Result<Targets, Error> {
-        let mut placer = self.placer();
-        let mut targets = Targets::new();
-        for key in self.layout.held_by(broker) {
-            let before = self.layout.target(key);
-            let mut replicas = without(&before, &[broker]);
-            extend(&mut placer, key, &mut replicas, before.len(), &[broker])?;
-            if before.first() == Some(&broker) {
-                // The new replica inherits the leadership, so that leaders stay as even as they were.
-                replicas.rotate_right(1);
-            }
-            targets.insert(key.clone(), replicas);
-        }
-        Ok(targets)
+    /// Replaces some brokers in all their partitions.
+    pub fn drain(&self, brokers: &[BrokerId]) -> Result<Targets, Error> {
+        let moves = balancer::drain(&self.cluster, &self.settings, brokers).map_err(refused)?;
+        Ok(self.targets(brokers.iter().flat_map(|&id| self.layout.held_by(id)), moves))
     }
 
-    /// Evens out the numbers of replicas and preferred leaders among the open brokers: within each topic, because
-    /// topics differ in size, and then over all topics.
+    /// Spreads partitions evenly over the racks and the open brokers. `keys` are in order.
     pub fn balance(&self, keys: &[PartitionKey]) -> Targets {
+        let moves = balancer::balance(&self.cluster, &self.settings, |topic, partition| {
+            keys.binary_search(&key(topic, partition)).is_ok()
+        });
+        self.targets(keys, moves)
+    }
+
+    /// The healing after the loss of some brokers, and its bytes.
+    pub fn preview_loss(&self, lost: &[BrokerId]) -> (Status, Option<u64>) {
+        balancer::preview_loss(&self.cluster, &self.settings, lost)
+    }
+
+    /// The targets of the moves. The rest of `keys` keep theirs, so that a plan also follows their running moves.
+    fn targets<'k>(
+        &self,
+        keys: impl IntoIterator<Item = &'k PartitionKey>,
+        moves: Vec<Move>,
+    ) -> Targets {
         let mut targets: Targets =
-            keys.iter().map(|key| (key.clone(), self.layout.target(key))).collect();
-        self.even_out(&mut targets, usize::MAX, |replicas, shares| self.move_one(replicas, shares));
-        self.even_out(&mut targets, 1, pass_lead);
+            keys.into_iter().map(|key| (key.clone(), self.layout.target(key))).collect();
+        targets.extend(
+            moves.into_iter().map(|one| (PartitionKey::new(one.topic, one.partition), one.to)),
+        );
         targets
     }
-
-    /// Counts the first `places` replicas of each partition, and repeats `step` until it changes nothing. That ends,
-    /// because each step adds a rack or makes the counts more even.
-    fn even_out(
-        &self,
-        targets: &mut Targets,
-        places: usize,
-        step: impl Fn(&mut [BrokerId], &Shares<'_>) -> Option<(BrokerId, BrokerId)>,
-    ) {
-        let mut held: BTreeMap<String, Vec<BrokerId>> = BTreeMap::new();
-        for (key, replicas) in &*targets {
-            held.entry(key.topic.clone()).or_default().extend(replicas.iter().take(places));
-        }
-        let mut all = self.count(held.values().flatten().copied());
-        let mut topics: BTreeMap<_, _> =
-            held.into_iter().map(|(topic, ids)| (topic, self.count(ids.into_iter()))).collect();
-        let mut has_changed = true;
-        while std::mem::take(&mut has_changed) {
-            for (key, replicas) in &mut *targets {
-                if let Some(topic) = topics.get_mut(&key.topic)
-                    && let Some((from, to)) = step(replicas, &Shares { topic, all: &all })
-                {
-                    shift(topic, from, to);
-                    shift(&mut all, from, to);
-                    has_changed = true;
-                }
-            }
-        }
-    }
-
-    /// Moves one replica of a partition, if that adds a rack or relieves a fuller broker.
-    fn move_one(
-        &self,
-        replicas: &mut [BrokerId],
-        shares: &Shares<'_>,
-    ) -> Option<(BrokerId, BrokerId)> {
-        let racks_after = |from, to| {
-            let moved = replicas.iter().map(|&id| if id == from { to } else { id });
-            moved.map(|id| self.layout.rack(id)).collect::<BTreeSet<_>>().len()
-        };
-        let others = without(&self.open, replicas);
-        let pairs = replicas.iter().flat_map(|&from| others.iter().map(move |&to| (from, to)));
-        let moves = pairs.filter_map(|(from, to)| {
-            Some(((racks_after(from, to), shares.gap(from, to)?), from, to))
-        });
-        let (_, from, to) =
-            moves.max().filter(|&(gain, from, _)| gain > (racks_after(from, from), EVEN))?;
-        *replicas.iter_mut().find(|id| **id == from)? = to;
-        Some((from, to))
-    }
-
-    fn most_dispensable(
-        &self,
-        key: &PartitionKey,
-        replicas: &[BrokerId],
-        load: &Counts,
-    ) -> Option<BrokerId> {
-        let in_sync = &self.layout.partitions.get(key)?.in_sync;
-        replicas.iter().copied().max_by_key(|id| {
-            let rack = self.layout.rack(*id);
-            let in_rack = replicas.iter().filter(|&&other| self.layout.rack(other) == rack).count();
-            let follows = replicas.first() != Some(id);
-            (!in_sync.contains(id), !self.open.contains(id), in_rack, follows, load.get(id))
-        })
-    }
-
-    fn placer(&self) -> Placer {
-        let mut placer = Placer::among(self.open.iter().map(|&id| (id, self.layout.rack(id))));
-        self.layout.partitions.keys().for_each(|key| placer.count(&self.layout.target(key)));
-        placer
-    }
-
-    fn load(&self, keys: &[PartitionKey]) -> Counts {
-        self.count(keys.iter().flat_map(|key| self.layout.target(key)))
-    }
-
-    fn count(&self, brokers: impl Iterator<Item = BrokerId>) -> Counts {
-        let mut counts: Counts = self.open.iter().map(|&id| (id, 0)).collect();
-        for id in brokers {
-            counts.entry(id).and_modify(|count| *count += 1);
-        }
-        counts
-    }
 }
 
-/// Replicas or leaders of each open broker.
-type Counts = BTreeMap<BrokerId, i64>;
-
-fn shift(counts: &mut Counts, from: BrokerId, to: BrokerId) {
-    counts.entry(from).and_modify(|count| *count -= 1);
-    counts.entry(to).and_modify(|count| *count += 1);
-}
-
-/// The counts of one topic and of all.
-struct Shares<'a> {
-    topic: &'a Counts,
-    all: &'a Counts,
-}
-
-/// The largest gap that a move would not make smaller.
-const EVEN: (i64, i64) = (1, 1);
-
-impl Shares<'_> {
-    /// How many more one broker has than another: of the topic, and of all. `None` unless both are open.
-    fn gap(&self, from: BrokerId, to: BrokerId) -> Option<(i64, i64)> {
-        let gap = |counts: &Counts| Some(counts.get(&from)? - counts.get(&to)?);
-        gap(self.topic).zip(gap(self.all))
-    }
-}
-
-/// Prefers another replica as leader, if its broker leads fewer partitions.
-fn pass_lead(replicas: &mut [BrokerId], shares: &Shares<'_>) -> Option<(BrokerId, BrokerId)> {
-    let from = *replicas.first()?;
-    let gaps =
-        replicas.iter().enumerate().filter_map(|(at, &to)| Some((shares.gap(from, to)?, at, to)));
-    let (_, place, to) = gaps.max().filter(|&(gap, ..)| gap > EVEN)?;
-    replicas.swap(0, place);
-    Some((from, to))
-}
-
-fn extend(
-    placer: &mut Placer,
-    key: &PartitionKey,
-    replicas: &mut Vec<BrokerId>,
-    wanted: usize,
-    excluded: &[BrokerId],
+/// Refuses targets that copy more to a broker than it can hold. It needs no permission to read configs.
+pub async fn check_room(
+    admin: &AdminClient,
+    layout: &Layout,
+    targets: &Targets,
 ) -> Result<(), Error> {
-    placer.extend(replicas, wanted, excluded);
-    if replicas.len() == wanted {
-        return Ok(());
+    let cluster = Loads::read(admin, layout).await.cluster(layout, |_, _| false);
+    balancer::check_room(&cluster, |topic, partition| {
+        targets.get(&key(topic, partition)).map(Vec::as_slice)
+    })
+    .map_err(refused)
+}
+
+fn key(topic: &Topic, partition: &Partition) -> PartitionKey {
+    PartitionKey::new(&topic.name, partition.index)
+}
+
+fn refused(refusal: Refusal) -> Error {
+    match refusal {
+        Refusal::TooFewBrokers { topic, partition, wanted, found } => {
+            Error::TooFewBrokers { partition: PartitionKey::new(topic, partition), wanted, found }
+        }
+        Refusal::NoRoom { broker, needed_bytes, usable_bytes } => {
+            Error::NoRoom { broker, needed_bytes, usable_bytes }
+        }
     }
-    Err(Error::TooFewBrokers { partition: key.clone(), wanted, found: replicas.len() })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::layout::without;
 
     fn planner(layout: &Layout) -> (Planner<'_>, Vec<PartitionKey>) {
         (
@@ -284,7 +197,7 @@ mod tests {
     #[test]
     fn a_drained_broker_is_replaced_within_its_rack() {
         let layout = Layout::example("abab", &[&[1, 2], &[2, 1], &[3, 2]]);
-        assert_eq!(numbers(planner(&layout).0.drain(BrokerId(1)).unwrap()), [[3, 2], [2, 3]]);
+        assert_eq!(numbers(planner(&layout).0.drain(&[BrokerId(1)]).unwrap()), [[3, 2], [2, 3]]);
     }
 
     #[test]
@@ -295,13 +208,14 @@ mod tests {
             let before: Vec<_> = before.iter().map(Vec::as_slice).collect();
             let layout = Layout::example(&"a".repeat(count as usize), &before);
             let (planner, _) = planner(&layout);
-            let targets = planner.drain(BrokerId(1)).unwrap();
+            let targets = planner.drain(&[BrokerId(1)]).unwrap();
             let new = |places| {
-                planner.count(
-                    targets
-                        .iter()
-                        .flat_map(|(key, to)| without(&to[..places], &layout.target(key))),
-                )
+                let mut counts: BTreeMap<_, i64> = layout.active().map(|id| (id, 0)).collect();
+                let new = targets
+                    .iter()
+                    .flat_map(|(key, to)| without(&to[..places], &layout.target(key)));
+                new.for_each(|id| *counts.entry(id).or_default() += 1);
+                counts
             };
             let gains: Vec<_> = new(factor as usize).into_values().skip(1).collect();
             let share = gains.iter().sum::<i64>() / i64::from(count - 1);

@@ -5,7 +5,9 @@ use super::planner::Targets;
 use crate::Error;
 use crate::layout::{Layout, config_values, unless_deleted, without};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
+use headwater_client::core::admin::{
+    AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, PartitionKey,
+};
 use headwater_metadata::limits::CONFIG_VALUE_BYTES_MAX;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -126,13 +128,31 @@ pub(super) async fn release(
     let lists = |topic: &str| REPLICAS.map(|name| (ConfigResource::topic(topic), name));
     let mut values: Values =
         ended.keys().flat_map(|key| lists(&key.topic)).map(|list| (list, None)).collect();
-    for list in layout.moving.keys().flat_map(|key| lists(&key.topic)) {
+    let others = still_throttled(admin, layout).await;
+    for list in others.iter().flat_map(|key| lists(&key.topic)) {
         values.remove(&list);
     }
-    if layout.moving.is_empty() {
+    if others.is_empty() {
         values.extend(rates(layout, None));
     }
     alter(admin, values).await
+}
+
+/// The running moves that their topics list as throttled. The balancer's moves need no config, and remove none.
+async fn still_throttled<'l>(admin: &AdminClient, layout: &'l Layout) -> Vec<&'l PartitionKey> {
+    let ([of_leaders, _], topic) =
+        (REPLICAS, |key: &PartitionKey| ConfigResource::topic(&key.topic));
+    let topics = layout.moving.keys().map(topic).collect();
+    let Ok(lists) = config_values(admin, topics, of_leaders).await else {
+        return layout.moving.keys().collect();
+    };
+    let is_listed = |key: &&PartitionKey| {
+        let prefix = format!("{}:", key.partition);
+        lists.get(&topic(key)).is_some_and(|list| {
+            list == "*" || list.split(',').any(|one| one.trim().starts_with(&prefix))
+        })
+    };
+    layout.moving.keys().filter(is_listed).collect()
 }
 
 /// The topics that list throttled replicas.

@@ -3,17 +3,24 @@
 use crate::commands::partition::moves::Execution;
 use crate::exit::Failures;
 use crate::options::Format;
+use crate::output::joined;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_operations::cluster::drain;
+use headwater_operations::internal::removal::{Step, remove_when_stopped};
 use headwater_types::BrokerId;
+use std::io::{self, Write};
 
-/// Moves all replicas away from a broker.
+/// Moves all replicas away from brokers.
 #[derive(Debug, Args)]
 pub struct Drain {
-    /// The broker's node.id
-    #[arg(value_name = "BROKER")]
-    broker: i32,
+    /// The node.id of each broker
+    #[arg(value_name = "BROKER", required = true, value_delimiter = ',')]
+    brokers: Vec<i32>,
+
+    /// Then wait until each node is stopped, and remove it from the cluster
+    #[arg(long, conflicts_with = "no_wait")]
+    remove: bool,
 
     #[command(flatten)]
     execution: Execution,
@@ -21,6 +28,28 @@ pub struct Drain {
 
 impl Drain {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        self.execution.run(admin, drain::plan(admin, BrokerId(self.broker)).await?, format).await
+        let brokers: Vec<_> = self.brokers.into_iter().map(BrokerId).collect();
+        self.execution.run(admin, drain::plan_all(admin, &brokers).await?, format).await?;
+        if self.remove && self.execution.execute {
+            remove_when_stopped(admin, &brokers, tell).await?;
+        }
+        Ok(())
     }
+}
+
+/// Writes to standard error, because standard output has one document: the moves.
+fn tell(step: &Step) {
+    let text = match step {
+        Step::Stop(ids) => format!(
+            "Stop broker{} {} now. Waiting.",
+            if ids.len() == 1 { "" } else { "s" },
+            joined(ids)
+        ),
+        Step::StopVoter(id) => format!(
+            "Stop broker {id} once `headwater cluster health --before-stop {id}` agrees. It is a voter, so stop no other yet. Waiting."
+        ),
+        Step::Removed(report) => format!("Node {} was removed.", report.node),
+    };
+    // The command goes on also if nobody reads its output.
+    let _ = writeln!(io::stderr(), "{text}");
 }

@@ -1,5 +1,6 @@
 //! `headwater cluster`.
 
+mod balancer;
 mod describe;
 mod drain;
 mod health;
@@ -17,7 +18,9 @@ pub enum Command {
     Describe(describe::Describe),
     /// Check the cluster's health, or whether a node may be stopped; the exit code is 1 if not
     Health(health::Health),
-    /// Move all replicas away from a broker, and cordon it
+    /// Show what the automatic balancer does and why, or preview the loss of a broker or rack
+    Balancer(balancer::Balancer),
+    /// Move all replicas away from brokers, and cordon or remove them
     Drain(drain::Drain),
     /// Remove a drained and stopped node from the brokers and the voters
     Remove(remove::Remove),
@@ -33,6 +36,7 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
         match command {
             Command::Describe(command) => command.run(&admin, format).await,
             Command::Health(command) => command.run(&admin, global).await,
+            Command::Balancer(command) => command.run(&admin, format).await,
             Command::Drain(command) => command.run(&admin, format).await,
             Command::Remove(command) => command.run(&admin, format).await,
         }

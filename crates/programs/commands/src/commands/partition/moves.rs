@@ -18,7 +18,7 @@ use std::io::{self, Write};
 pub struct Execution {
     /// Carry the plan out and wait for its end; without this nothing changes
     #[arg(long)]
-    execute: bool,
+    pub execute: bool,
 
     /// Bytes a second that each broker may copy, e.g. 50M
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
@@ -121,7 +121,10 @@ fn tell(format: Format, now: &Report, told: &mut Option<String>) {
 
 fn progress(now: &Report) -> String {
     let partitions = counted(now.count(Status::Moving), "partition");
-    let mut line = format!("{partitions} and {} to go", shown_bytes(now.bytes_left()));
+    let is_partial =
+        now.partitions.iter().any(|row| row.status == Status::Moving && row.bytes_left.is_none());
+    let bound = if is_partial { "at least " } else { "" };
+    let mut line = format!("{partitions} and {bound}{} to go", shown_bytes(now.bytes_left()));
     if let Some(id) = now.brokers_down.first() {
         line += &format!("; broker {id} is down");
     }

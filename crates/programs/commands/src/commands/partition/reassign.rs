@@ -35,7 +35,7 @@ pub struct Reassign {
     #[arg(long, short, group = "change", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
 
-    /// Spread replicas and leaders evenly over brokers and racks
+    /// Spread bytes, replicas and leaders evenly over brokers and racks, and unpin the partitions
     #[arg(long, group = "change")]
     balance: bool,
 
