@@ -14,6 +14,29 @@ fn is_small(recovered: Recovered) -> bool {
     recovered.cut_bytes == 0 && recovered.walked_bytes < LOGGED_RECOVERY_BYTES_MIN
 }
 
+fn log_cut_off(node: &Node) {
+    let partitions = node.take_cut_off_count();
+    if partitions > 0 {
+        tracing::warn!(
+            partitions,
+            "followers are running but do not fetch from this broker, so it hands over its leadership; check the \
+             network and the inter-broker listener"
+        );
+    }
+}
+
+fn log_producer_id_excess(node: &Node) {
+    if let Some(excess) = node.take_producer_id_excess() {
+        tracing::warn!(
+            count = excess.count,
+            evicted = excess.evicted,
+            topic = &*excess.topic,
+            "there are more producer ids than max.producer.ids, so idle ones expire early; look for a client of this \
+             topic that keeps creating producers"
+        );
+    }
+}
+
 /// Names the kind of state that an internal topic stores.
 fn state_kind(topic: &str) -> &'static str {
     match topic {
@@ -55,6 +78,9 @@ struct RetentionTotals {
 /// Logs all events that the node has recorded since the last call.
 pub(crate) fn log_new_events(node: &Node) {
     node.take_truncations().iter().for_each(log_truncation);
+    crate::balancer::log_new_events(node);
+    log_cut_off(node);
+    log_producer_id_excess(node);
     for abort in node.take_mirror_aborts() {
         tracing::warn!(
             topic = &*abort.replica.topic,
@@ -62,6 +88,15 @@ pub(crate) fn log_new_events(node: &Node) {
             producer = abort.producer.0,
             first = abort.first.0,
             "a transaction of the source was aborted, because it was open when the mirror stopped"
+        );
+    }
+    if let Some(write) = node.take_oversized_write() {
+        tracing::warn!(
+            topic = &*write.replica.topic,
+            partition = write.replica.partition.0,
+            id = write.id,
+            bytes = write.bytes,
+            "the state of a group or transaction is too large to store: raise the topic's max.message.bytes"
         );
     }
     log_events(node.take_events());

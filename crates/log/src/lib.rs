@@ -93,6 +93,7 @@ mod error;
 mod journal;
 mod log;
 mod log_dir;
+mod reserve;
 
 pub use config::{CompressionChoice, LogConfig, RecordValidation, TimestampType};
 pub use disk::{
@@ -135,4 +136,5 @@ pub use self::inspect_log_dir as survey_folder;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::log::{ClosedSegment, SegmentReader};
+    pub use crate::reserve::{Reserve, SpaceUse};
 }

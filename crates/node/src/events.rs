@@ -281,6 +281,8 @@ pub(crate) struct NodeEvents {
     queue: Mutex<EventQueue>,
     truncations: Mutex<Vec<TruncatedRecords>>,
     aborts: Mutex<Vec<MirrorAbort>>,
+    /// Only the latest is kept, because clients repeat such a write at once.
+    pub oversized_write: Mutex<Option<crate::coordinators::OversizedWrite>>,
     /// The full log directories, each with the time of its last rejected append.
     full: Mutex<BTreeMap<PathBuf, u64>>,
     /// Whether `full` has entries, so that each append can check that without taking the lock.

@@ -125,6 +125,7 @@
 mod api;
 pub mod authorizer;
 mod auto_create;
+mod balancer;
 mod call;
 mod clients;
 mod compat;
@@ -204,11 +205,14 @@ pub use self::TruncatedRecords as CutRecords;
 /// Items for Headwater's own crates. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::balancer::BalancerEvent;
     pub use crate::clients::schemas::{
         Lookup, Rejection, RejectionReason, Rejections, SchemaCache, SchemaId, SchemaQuery,
         Subjects,
     };
+    pub use crate::coordinators::OversizedWrite;
     pub use crate::events::MirrorAbort;
+    pub use crate::groups::{GroupTotals, LagMeasurement, LagResponse};
     pub use crate::outbox::Wake;
     pub use crate::partition::{
         LastBatch, MirrorError, MirrorFetchData, MirrorPosition, TierLeadership, TierStatus,
@@ -226,6 +230,7 @@ pub mod internal {
     pub use crate::share::{ShareMetrics, ShareNotice};
     pub use crate::share_state::{ShareLag, ShareStateMetrics};
     pub use crate::shell::Shell;
+    pub use crate::storage::producer_limit::ProducerIdExcess;
     pub use crate::storage::remote_tier::{Ownership, RemoteLookup, RemoteRead, RemoteTier};
     pub use crate::throttle::Throttle;
 }

@@ -7,6 +7,8 @@
 //! Invariants, checked in debug builds after every step: the high watermark never moves back and
 //! never passes the leader's own log end.
 
+mod hand_over;
+
 use crate::follower::{EpochEnd, FollowerFetch, LogPosition};
 use crate::in_sync::{IsrLimits, IsrMetadata, IsrProposal, IsrResponse, IsrState};
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Offset};
@@ -205,6 +207,7 @@ pub struct Leader {
     isr: IsrState,
     /// The time of the first ISR check. A follower's inactivity counts only from then on.
     first_isr_check_ms: Option<u64>,
+    hand_over: Box<hand_over::HandOverState>,
     high_watermark: EndOffset,
 }
 
@@ -228,6 +231,7 @@ impl Leader {
             followers: BTreeMap::new(),
             isr: IsrState::new(start.me, &start.in_sync, isr_metadata),
             first_isr_check_ms: None,
+            hand_over: Box::default(),
             high_watermark: start.high_watermark.min(start.log_end),
         };
         leader.advance_high_watermark();
@@ -453,7 +457,8 @@ impl Leader {
             }
         }
         let stays = |replica: BrokerId| {
-            let follower = self.followers.get(&replica).copied().unwrap_or_default();
+            let mut follower = self.followers.get(&replica).copied().unwrap_or_default();
+            follower.is_full = self.drops_as_full(replica);
             let has_all = follower.ends.effective_end(self.durability) >= self.local.log;
             let broker_epoch = follower.broker_epoch.unwrap_or(-1);
             let keeps_up = || {
@@ -476,20 +481,6 @@ impl Leader {
         }
         self.advance_high_watermark();
         proposal
-    }
-
-    /// The ISR to request if this leader's disk is full: the in-sync followers that have free space. `None` if they are
-    /// too few to commit.
-    pub fn hand_over(&self) -> Option<IsrProposal> {
-        let with_room = |id: &BrokerId| {
-            Some((*id, self.followers.get(id).filter(|one| !one.is_full)?.broker_epoch?))
-        };
-        let members: Vec<_> = self.isr.committed().iter().filter_map(with_room).collect();
-        (members.len() >= self.isr.min_isr().max(1)).then(|| IsrProposal {
-            leader_epoch: self.epoch,
-            partition_epoch: self.isr.partition_epoch(),
-            members,
-        })
     }
 
     /// Handles the controller's response to an ISR change request with these epochs, or the loss of that response.

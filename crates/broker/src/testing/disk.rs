@@ -40,6 +40,8 @@ struct State {
     hangs: bool,
     /// Whether the test has killed the broker. If so, all its further writes fail.
     is_killed: bool,
+    /// The disk size that each log directory reports, instead of the real one.
+    size_bytes: Option<u64>,
 }
 
 impl DiskFaults {
@@ -47,6 +49,10 @@ impl DiskFaults {
         let mut state = self.state.lock();
         (state.injected, state.hangs) = (injected, false);
         self.changed.notify_all();
+    }
+
+    pub fn set_size(&self, bytes: u64) {
+        self.state.lock().size_bytes = Some(bytes);
     }
 
     pub fn hang(&self) {
@@ -100,6 +106,14 @@ pub(super) struct FaultyDisk {
 }
 
 impl FaultyDisk {
+    fn used_bytes(&self, dir: &Path) -> u64 {
+        let size = |entry: DirEntry| match entry.is_folder {
+            true => self.used_bytes(&dir.join(entry.name)),
+            false => entry.length,
+        };
+        self.inner.list(dir).into_iter().flatten().map(size).sum()
+    }
+
     fn wrap(&self, inner: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         Arc::new(FaultyFile { inner, faults: Arc::clone(&self.faults) })
     }
@@ -163,7 +177,10 @@ impl Disk for FaultyDisk {
     }
 
     fn space(&self, path: &Path) -> Result<Space, DiskError> {
-        self.inner.space(path)
+        let Some(total_bytes) = self.faults.state.lock().size_bytes else {
+            return self.inner.space(path);
+        };
+        Ok(Space { total_bytes, usable_bytes: total_bytes.saturating_sub(self.used_bytes(path)) })
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>, LockError> {

@@ -176,6 +176,12 @@ impl TestBroker {
         self.disk.set(state);
     }
 
+    /// Makes each log directory report a disk of this size. Writes beyond it still succeed.
+    #[doc(hidden)]
+    pub fn set_disk_size(&self, bytes: u64) {
+        self.disk.set_size(bytes);
+    }
+
     /// Makes every fsync hang until the next [`TestBroker::set_disk`]. In a cluster the other brokers take over after a
     /// few seconds. A clean shutdown hangs too.
     pub fn hang_disk(&self) {

@@ -8,7 +8,7 @@ use crate::disk::DiskError;
 
 impl Journal {
     /// Syncs and closes all log files that the journal keeps open, if many of them were not written since the last
-    /// call.
+    /// call. It also does so if space is low, because an open file keeps the space of a deleted segment.
     ///
     /// # Errors
     /// A sync failed, which takes the log directory offline.
@@ -17,12 +17,16 @@ impl Journal {
         let latest = state.additions;
         let reviewed = std::mem::replace(&mut state.additions_at_idle_check, latest);
         let files = state.covered.iter().flat_map(|half| half.files.values());
-        if files.filter(|(asked, _)| *asked <= reviewed).count() <= COVERED_FILES_SOFT_MAX {
+        let are_many =
+            files.filter(|(asked, _)| *asked <= reviewed).count() > COVERED_FILES_SOFT_MAX;
+        if !are_many && !self.reserve.is_low() {
             return Ok(());
         }
         drop(state);
         self.check_not_failed()?;
-        if sync_file_system(&*self.disk, &self.log_dir).inspect_err(|error| self.fail(error))? {
+        if are_many
+            && sync_file_system(&*self.disk, &self.log_dir).inspect_err(|error| self.fail(error))?
+        {
             self.mark_all_synced(latest);
             return Ok(());
         }

@@ -34,6 +34,7 @@ pub(crate) use unsynced::{JournalPlan, UnsyncedAppends};
 
 use crate::disk::{BlockAppender, Disk, DiskError, DiskFile, DiskTask, OpenMode};
 use crate::log::LogIdentity;
+use crate::reserve::Reserve;
 use bytes::Bytes;
 use frame::{HEADER_BYTES, MARK_BYTES, frame_bytes, header, put_frame};
 use halves::{Half, Halves};
@@ -93,6 +94,8 @@ pub(crate) struct DurableOffsets {
 pub(crate) struct Journal {
     disk: Arc<dyn Disk>,
     log_dir: PathBuf,
+    /// The log directory's reserve. The logs reach it through their journal.
+    pub reserve: Reserve,
     file_bytes: u64,
     /// Added to a journal file's generation to form its checksum seed. It differs at every startup, so that no two uses
     /// of a file share a seed.
@@ -126,6 +129,10 @@ struct Writer {
     /// The size limit of the current journal file.
     bytes_max: u64,
     reserved: u64,
+    /// The size of the current file's preamble.
+    preamble_bytes: u64,
+    /// Whether the last write failed. It may have left complete frames, which the next write must overwrite.
+    has_failed_write: bool,
     /// The current file has been extended with zeros up to this position.
     zeroed: u64,
     /// Whether the last write was synced. If so, the next write begins with a sync mark, which lets replay tell damage
@@ -199,6 +206,7 @@ struct DeferredSyncs<'a> {
 impl Journal {
     fn new(disk: Arc<dyn Disk>, dir: &Path, file_bytes: u64, salt: u64) -> Self {
         Self {
+            reserve: Reserve::new(Arc::clone(&disk), dir),
             disk,
             log_dir: dir.to_owned(),
             file_bytes: file_bytes.max(FILE_BYTES_MIN),
@@ -481,6 +489,7 @@ impl Journal {
             self.apply_entries(entries);
             Ok(began)
         });
+        writer.has_failed_write = result.is_err();
         if let Err(error) = &result {
             // Any error except a full disk fails the journal permanently. A full disk loses nothing, because the next
             // write overwrites the partial one.
@@ -504,6 +513,7 @@ impl Journal {
         let bytes_max = if state.syncs_left() > 0 { writer.bytes_max } else { self.file_bytes };
         drop(state);
         let fits = writer.position.saturating_add(bytes) <= bytes_max.max(self.file_bytes)
+            && !self.would_use_reserve(writer, bytes)
             && !buggify::fires("journal: a file is full");
         // An empty file accepts even a write that exceeds the file size.
         let empty = writer.position <= HEADER_BYTES as u64;

@@ -1,7 +1,7 @@
 //! Writes frames to the journal's current file.
 
 use super::frame::{mark, put_frame};
-use super::{DeferredSyncs, Entry, Journal, SyncMode, Writer};
+use super::{DeferredSyncs, Entry, FILE_BYTES_MIN, Journal, SyncMode, Writer};
 use crate::disk::DiskError;
 use headwater_types::buggify;
 
@@ -11,8 +11,21 @@ const RESERVED_BYTES: u64 = 4 << 20;
 /// allocation. Each fill is as large as the data written so far, clamped to these bounds.
 const ZEROS_BYTES_MIN: u64 = 64 * 1024;
 const ZEROS_BYTES_MAX: u64 = 1 << 20;
+/// While space is low, a journal file grows only to this fraction of the reserve.
+const RESERVE_DIVISOR: u64 = 16;
 
 impl Journal {
+    /// Whether the journal must switch files early, because a growing file would use up the reserve.
+    pub(super) fn would_use_reserve(&self, writer: &Writer, bytes: u64) -> bool {
+        if !self.reserve.is_low() || writer.has_failed_write {
+            return false;
+        }
+        let allowed = (self.reserve.bytes() / RESERVE_DIVISOR).max(FILE_BYTES_MIN);
+        let end = writer.position.saturating_add(bytes);
+        let length = || writer.files.get(writer.current).as_ref()?.length().ok();
+        end > writer.preamble_bytes.saturating_add(allowed) && Some(end) > length()
+    }
+
     /// Writes a frame for each entry. In a new file, `opening` is written first. Otherwise a sync mark is written first
     /// if the previous write was synced.
     pub(super) fn write_frames(
@@ -24,6 +37,9 @@ impl Journal {
     ) -> Result<(), DiskError> {
         let file = self.opened_file(writer, writer.current)?;
         let began = !opening.is_empty();
+        if began {
+            writer.preamble_bytes = opening.len() as u64;
+        }
         let is_marked = writer.is_synced && !began;
         let mut heads = if is_marked { mark(writer.seed, writer.position) } else { opening };
         let mut ends = Vec::with_capacity(entries.len());
@@ -44,7 +60,8 @@ impl Journal {
         pieces.push(rest);
         let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
         let end = writer.position.saturating_add(bytes as u64);
-        if end > writer.reserved {
+        let has_space = !self.reserve.is_low();
+        if has_space && end > writer.reserved {
             // Preallocate more of the file. Ignore errors, because that is only an optimisation.
             writer.reserved = end.next_multiple_of(RESERVED_BYTES).min(writer.bytes_max).max(end);
             let _ = file.reserve(writer.reserved);
@@ -73,7 +90,7 @@ impl Journal {
         }
         // Do not zero-fill beyond the usual file size. A file only grows that far when the disk is busy, and
         // zero-filling would double the writes.
-        let lacks_zeros = end > writer.zeroed && end < self.file_bytes;
+        let lacks_zeros = has_space && end > writer.zeroed && end < self.file_bytes;
         if lacks_zeros && entries.iter().any(|(entry, _)| !entry.data.is_empty()) {
             let ahead = end.clamp(ZEROS_BYTES_MIN, ZEROS_BYTES_MAX);
             writer.zeroed = end.saturating_add(ahead).min(self.file_bytes);

@@ -57,8 +57,10 @@ impl Log {
 
     fn copy_records_to(&self, dir: &Path, from: Offset) -> Result<KeptRecords, ReadError> {
         let Space { total_bytes, usable_bytes } = self.disk.space(&self.dir)?;
-        let capacity =
-            usable_bytes.saturating_sub(total_bytes / FREE_SPACE_DIVISOR).min(KEPT_BYTES_MAX);
+        let reserved = self.reserve().map_or(0, crate::reserve::Reserve::bytes);
+        let capacity = usable_bytes
+            .saturating_sub(reserved.max(total_bytes / FREE_SPACE_DIVISOR))
+            .min(KEPT_BYTES_MAX);
         self.disk.create_folder(dir)?;
         let path = file_path(dir, from.0, FileKind::Log);
         let file = self.disk.open(&path, OpenMode::Truncate)?;

@@ -89,6 +89,7 @@ use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError, DiskFile};
 use crate::error::EpochEnd;
 use crate::journal::Journal;
+use crate::reserve::Reserve;
 use coverage::Coverage;
 use damage::Quarantine;
 use epoch_cache::EpochCache;
@@ -273,6 +274,11 @@ impl Log {
     /// Sets the journal to which this future replica reports a failed sync, so that its log directory goes offline.
     pub(crate) fn set_future_journal(&mut self, journal: &Arc<Journal>) {
         self.future_journal = Some(Arc::clone(journal));
+    }
+
+    /// The reserve of the log directory, if the log belongs to one.
+    fn reserve(&self) -> Option<&Reserve> {
+        self.journal.as_ref().or(self.future_journal.as_ref()).map(|journal| &journal.reserve)
     }
 
     /// Lets the log's syncs use the log directory's journal where possible.

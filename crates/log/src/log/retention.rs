@@ -12,7 +12,9 @@ use super::types::{LogIdentity, RetentionOutcome};
 use crate::disk::{Disk, DiskError, DiskTask, OpenMode};
 use crate::error::{ChangeError, ReadError};
 use crate::journal::Journal;
+use crate::reserve::Reserve;
 use headwater_types::{EndOffset, Offset};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -131,6 +133,24 @@ impl Log {
         self.unlink_removed(now_ms)?;
         self.release_if_idle(now_ms);
         Ok(())
+    }
+
+    /// The number of producer ids that the log has state for.
+    #[doc(hidden)]
+    pub fn producer_id_count(&self) -> usize {
+        self.producers.count()
+    }
+
+    /// Expires the least recently active producers until `kept` are left, and returns how many it has expired. A
+    /// producer stays if it has an open transaction, an uncommitted batch, or a last timestamp in `recent_ms`.
+    #[doc(hidden)]
+    pub fn evict_producers(
+        &mut self,
+        kept: usize,
+        high_watermark: EndOffset,
+        recent_ms: &Range<i64>,
+    ) -> usize {
+        self.producers.evict(kept, high_watermark, recent_ms)
     }
 
     /// Removes the first segment if retention requires it: one step of [`apply_retention`](Self::apply_retention).
@@ -263,7 +283,9 @@ impl Log {
             return Ok(None);
         }
         let config = &self.config;
-        let before_start = !is_active && end.0 <= self.log_start.0;
+        // On a full disk, no append would ever close an active segment whose records are all deleted.
+        let may_go = !is_active || self.reserve().is_some_and(Reserve::is_low);
+        let before_start = may_go && end.0 <= self.log_start.0;
         let too_much = config.cleanup_delete
             && config.retention_bytes.is_some_and(|limit| self.size_bytes() - size >= limit);
         let go = before_start

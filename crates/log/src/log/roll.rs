@@ -45,10 +45,12 @@ impl Log {
             self.create_dir()?;
         }
         let file = self.disk.open(&self.path(base, FileKind::Log), OpenMode::Truncate)?;
-        if self.config.preallocate {
+        let bytes = u64::from(self.config.segment_bytes);
+        if self.config.preallocate && self.reserve().is_none_or(|reserve| reserve.can_spare(bytes))
+        {
             // Ignore a failed preallocation, because later writes report a full disk. The roll must complete now that
             // the new file exists. Otherwise the old segment would grow past the new one's base offset.
-            let _ = file.reserve(u64::from(self.config.segment_bytes));
+            let _ = file.reserve(bytes);
         }
         let new = ActiveSegment {
             file: Some(file),

@@ -506,6 +506,12 @@ impl LogDir {
         self.disk.space(&self.path)
     }
 
+    /// The free space that this log directory keeps.
+    #[doc(hidden)]
+    pub fn reserve(&self) -> &crate::reserve::Reserve {
+        &self.journal.reserve
+    }
+
     /// The disk that holds this log directory.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk

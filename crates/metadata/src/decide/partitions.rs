@@ -96,7 +96,9 @@ fn check_alteration(
     }
     // A leader that removes itself from the ISR hands leadership to the remaining members.
     let hands_over = !seen.is_empty() && seen.iter().all(|id| partition.isr.contains(id));
-    if !seen.contains(&broker) && !hands_over {
+    // A leader that is cut off from its followers names one eligible replica instead.
+    let names_eligible = seen.len() == 1 && seen.iter().all(|id| partition.elr.contains(id));
+    if !seen.contains(&broker) && !hands_over && !names_eligible {
         return Err(ErrorCode::InvalidRequest);
     }
     if proposal.leader_recovering && (proposal.new_isr.len() > 1 || !partition.leader_recovering) {

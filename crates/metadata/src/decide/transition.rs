@@ -187,7 +187,10 @@ impl<'a> Transition<'a> {
         let new = &self.new;
         let complete = if new.isr.is_empty() { &new.elr } else { &new.isr };
         let preferred = new.replicas.first().filter(|_| self.elect_preferred);
-        let ranked = preferred.into_iter().chain(&self.old.leader).chain(&new.replicas);
+        // A full replica becomes the leader only if no other can.
+        let has_room = |id: &&BrokerId| !self.image.is_replica_full(new, **id);
+        let others = new.replicas.iter().filter(has_room).chain(&new.replicas);
+        let ranked = preferred.filter(has_room).into_iter().chain(&self.old.leader).chain(others);
         ranked.copied().find(|id| complete.contains(id) && self.can_lead(*id))
     }
 

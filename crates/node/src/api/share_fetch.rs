@@ -381,6 +381,7 @@ impl Slot {
 
     fn open(&mut self, call: &mut Call<'_>) -> Result<(), ErrorCode> {
         check_partition(call, self.key.partition)?;
+        call.node.check_may_lead()?;
         self.entries_tried += 1;
         if self.entries_tried > ENTRIES_MAX {
             return Err(ErrorCode::NotLeaderOrFollower);

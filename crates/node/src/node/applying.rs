@@ -23,7 +23,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 struct ApplyContext<'a> {
     image: &'a Image,
     settings: &'a BrokerConfig,
-    counts: PartitionCounts,
+    /// Counted when the first replica is created, because most changes create none.
+    counts: Option<PartitionCounts>,
     /// Whether the previous image had this broker's current registration.
     was_registered: bool,
     /// Whether this is the first image with this broker's current registration.
@@ -42,6 +43,9 @@ impl Node {
             false => Arc::new(BrokerConfig::resolve(is)),
         };
         self.storage.unread_cache.set_limit(settings.log_unread_cache_bytes);
+        if settings.log_dir_reserved_bytes != old.settings.log_dir_reserved_bytes {
+            self.storage.log_dirs.measure(&settings);
+        }
         let mut partitions = old.partitions.clone();
         for topic in &delta.topics_deleted {
             for (index, _) in topic.partitions() {
@@ -56,7 +60,7 @@ impl Node {
         let mut context = ApplyContext {
             image: &image,
             settings: &settings,
-            counts: self.storage.log_dirs.partition_counts(partitions.values()),
+            counts: None,
             was_registered: self.is_registered(&old.image),
             has_just_registered: self.is_registered(&image) && !self.is_registered(&old.image),
         };
@@ -148,11 +152,13 @@ impl Node {
             let assigned = partition_image.directory_of(self.me).unwrap_or(DirectoryId::ZERO);
             let identity = identity_of(topic, index);
             let home = self.storage.log_dirs.locate(&identity, assigned);
-            let chosen = home.or_else(|| {
-                self.storage.log_dirs.choose(assigned, &context.counts, context.settings)
+            let counts = context.counts.get_or_insert_with(|| {
+                self.storage.log_dirs.partition_counts(partitions.values(), image, self.me)
             });
+            let chosen =
+                home.or_else(|| self.storage.log_dirs.choose(assigned, counts, context.settings));
             let Some(log_dir) = chosen else { continue };
-            context.counts.add(&self.storage.log_dirs, log_dir);
+            counts.add(&self.storage.log_dirs, log_dir, home.is_none());
             let init = PartitionInit {
                 id: key,
                 name: Arc::clone(&topic.name),

@@ -212,13 +212,10 @@ impl Partition {
                 let appended = match batches.is_empty() {
                     true => Ok(0),
                     false => {
-                        let appended = log
-                            .append_fetched(batches, epoch_max, now.wall_ms)
-                            .map(|appended| appended.bytes)
-                            .map_err(AppendError::from);
-                        serving
-                            .full_disk
-                            .record(matches!(appended, Err(AppendError::Full(_))), now);
+                        let appended = self.admit_fetched(&batches, image).and_then(|()| {
+                            Ok(log.append_fetched(batches, epoch_max, now.wall_ms)?.bytes)
+                        });
+                        serving.full_disk.record(&appended, appended.is_ok(), now);
                         appended
                     }
                 };
@@ -241,6 +238,7 @@ impl Partition {
                     self.log_dir.load().count_appends(batches_count);
                     self.queue_sync_if_dirty(serving);
                 }
+                self.update_fullness(serving, now);
                 let bytes = self.record_append_outcome(appended, now)?;
                 self.record_cached(&state, bytes, now, out);
             }
@@ -305,6 +303,7 @@ impl Partition {
     ) -> Result<usize, PartitionError> {
         let log_dir = self.log_dir.load();
         match &appended {
+            Ok(_) if log_dir.is_full() => {}
             Ok(_) => self.events.record_has_space(log_dir.path(), now),
             Err(AppendError::Full(error)) => self.events.record_full(error, log_dir.path(), now),
             Err(AppendError::Offline(error)) => log_dir.mark_failed(error),
@@ -370,7 +369,7 @@ fn position_of(
         log_end: log.log_end(),
         durable_end: log.durable_end(),
         syncs: durability == Durability::Fsync,
-        is_full: full_disk.is_persistent(),
+        is_full: full_disk.is_full,
         is_damaged: log.damage().is_some(),
         latest_epoch: log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
     }

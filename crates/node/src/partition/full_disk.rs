@@ -1,32 +1,113 @@
-//! Distinguishes a disk that stays full from one that was full for a moment. Other replicas take over if it stays full.
+//! Keeps a partition's writes out of its log directory's reserve, and tracks whether the replica is full.
+//!
+//! Other replicas take over from a leader that stays full, but not from one that was full for a moment.
 
+use super::Partition;
+use super::phase::OpenLog;
+use crate::topic_name::is_internal;
+use headwater_log::internal::SpaceUse;
+use headwater_log::{AppendError, DiskError};
+use headwater_metadata::image::PartitionImage;
+use headwater_protocol::records::ValidBatch;
+use headwater_replication::Leader;
 use headwater_types::Now;
+use std::io;
+use std::path::Path;
 
 /// How long appends must keep failing before the disk counts as persistently full, in ms.
 const PERSISTENT_AFTER_MS: u64 = 2_000;
 
-/// When a full disk first and last rejected an append, on the monotonic clock. A successful append resets both.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct FullDisk(Option<(u64, u64)>);
+pub(super) struct FullDisk {
+    /// When a full disk first and last rejected an append, on the monotonic clock.
+    rejected_ms: Option<(u64, u64)>,
+    /// Whether the replica counts as full. A follower reports this to its leader.
+    pub is_full: bool,
+}
 
 impl FullDisk {
-    /// Records the outcome of an append.
-    pub fn record(&mut self, was_full: bool, Now { monotonic_ms: now_ms, .. }: Now) {
-        self.0 = was_full.then(|| (self.0.map_or(now_ms, |(first_ms, _)| first_ms), now_ms));
-    }
-
-    pub fn is_persistent(self) -> bool {
-        self.0.is_some_and(|(first_ms, last_ms)| {
-            last_ms.saturating_sub(first_ms) >= PERSISTENT_AFTER_MS
-        })
+    /// Records the outcome of an append. Only new records in the log prove that there is room: another error, a
+    /// duplicate or a marker does not.
+    pub fn record<T>(&mut self, outcome: &Result<T, AppendError>, added_records: bool, now: Now) {
+        if matches!(outcome, Err(AppendError::Full(_))) {
+            let first_ms = self.rejected_ms.map_or(now.monotonic_ms, |(first_ms, _)| first_ms);
+            self.rejected_ms = Some((first_ms, now.monotonic_ms));
+        } else if added_records {
+            self.rejected_ms = None;
+        }
     }
 
     /// Whether the disk has been full for at least `PERSISTENT_AFTER_MS`, and an append was rejected within the last
     /// `PERSISTENT_AFTER_MS`.
     pub fn is_still_full(self, now: Now) -> bool {
-        self.is_persistent()
-            && self.0.is_some_and(|(_, last_ms)| {
-                now.monotonic_ms.saturating_sub(last_ms) < PERSISTENT_AFTER_MS
-            })
+        self.rejected_ms.is_some_and(|(first_ms, last_ms)| {
+            last_ms.saturating_sub(first_ms) >= PERSISTENT_AFTER_MS
+                && now.monotonic_ms.saturating_sub(last_ms) < PERSISTENT_AFTER_MS
+        })
+    }
+}
+
+/// A leader's append, with the space that it needs.
+pub(super) struct Write<F> {
+    pub usage: SpaceUse,
+    pub bytes: usize,
+    pub append: F,
+}
+
+impl<F> Write<F> {
+    pub fn marker(append: F) -> Self {
+        Self { usage: SpaceUse::Marker, bytes: 0, append }
+    }
+}
+
+impl Partition {
+    fn space_use(&self) -> SpaceUse {
+        if is_internal(&self.name) { SpaceUse::Coordinator } else { SpaceUse::Records }
+    }
+
+    /// Describes an append of `bytes` of records.
+    pub(super) fn records<F>(&self, bytes: usize, append: F) -> Write<F> {
+        Write { usage: self.space_use(), bytes, append }
+    }
+
+    /// Rejects new records if their commit would need a follower that is full.
+    pub(super) fn check_followers_have_room(&self, leader: &Leader) -> Result<(), AppendError> {
+        let Some(follower) = leader.required_full_follower() else { return Ok(()) };
+        let text = format!(
+            "the disk of broker {follower} is full, and min.insync.replicas needs its replica"
+        );
+        let cause = io::Error::new(io::ErrorKind::StorageFull, text);
+        Err(AppendError::Full(DiskError::new("replicate", Path::new(&*self.name), cause)))
+    }
+
+    /// Checks that a follower has room for fetched batches.
+    pub(super) fn admit_fetched(
+        &self,
+        batches: &[ValidBatch],
+        image: &PartitionImage,
+    ) -> Result<(), AppendError> {
+        let is_complete = image.isr.contains(&self.me) || image.elr.contains(&self.me);
+        let usage = match self.space_use() {
+            _ if batches.iter().all(|batch| batch.header().attributes.is_control()) => {
+                SpaceUse::Marker
+            }
+            SpaceUse::Records if is_complete => SpaceUse::AcceptedRecords,
+            _ if !is_complete && image.adding_replicas.contains(&self.me) => SpaceUse::Records,
+            usage => usage,
+        };
+        let bytes = batches.iter().map(ValidBatch::size_bytes).sum();
+        self.log_dir.load().admit(usage, bytes)
+    }
+
+    /// Updates whether the replica counts as full, and notifies its leader of a change.
+    pub(super) fn update_fullness(&self, serving: &mut OpenLog, now: Now) {
+        let is_full = serving.full_disk.is_still_full(now)
+            || !self.log_dir.load().storage().reserve().has_room(self.space_use());
+        let was_full = std::mem::replace(&mut serving.full_disk.is_full, is_full);
+        match serving.role.leader_mut() {
+            Some(leader) => leader.set_full(is_full),
+            None if was_full != is_full => self.notify_fetcher(),
+            None => {}
+        }
     }
 }

@@ -31,6 +31,8 @@ pub(crate) struct ResponseCapacity {
     pub is_empty: bool,
     /// The part of `bytes` that throttled replicas may use. `None` if there is no limit.
     pub throttled_bytes: Option<usize>,
+    /// The balancer's limit for the next partition, if it is adding this replica.
+    pub move_bytes: Option<usize>,
 }
 
 /// A partition's part of the response to a follower.
@@ -41,7 +43,7 @@ pub(crate) enum ReplicaUpdate {
     /// The records must be loaded from disk first. A background task does that, and then queues the partition in the
     /// session again.
     Cold,
-    /// The throttle allows no records now.
+    /// The throttle allows no records now, or the follower is full and about to leave the ISR.
     Throttled,
     /// The next batch does not fit into this response.
     ResponseFull,
@@ -70,6 +72,7 @@ impl Partition {
             &mut *state;
         let serving = phase.serving()?;
         serving.check_restored()?;
+        serving.skip_uploaded(run.replica, &read.fetch, image, config, now)?;
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         let (fetch, current) = (read.fetch, leader.epoch());
         let offset = fetch.log.log_end.next();
@@ -143,6 +146,13 @@ impl Partition {
     ) -> Result<ReplicaUpdate, PartitionError> {
         let state = &mut *self.state.lock();
         let wanted = state.waiters.followers.get(session).ok_or(PartitionError::NotLeader)?.read;
+        if let Phase::Serving(serving) = &state.phase
+            && wanted.bytes_max > 0
+            && wanted.fetch.log.log_end < serving.log.log_end()
+            && serving.role.leader().is_some_and(|leader| leader.drops_as_full(session.run.replica))
+        {
+            return Ok(ReplicaUpdate::Throttled);
+        }
         if self.begin_warming(state, wanted.fetch.log.log_end.next(), wanted.bytes_max, out) {
             state.waiters.followers.mark_dequeued(session);
             return Ok(ReplicaUpdate::Cold);
@@ -178,14 +188,11 @@ impl Partition {
         let (offsets, from) = (serving.local_offsets(), wanted.fetch.log.log_end);
         let mut read = offsets.without_records(from.next());
         // Do not throttle a follower that has all committed records, because producers may be waiting for it.
-        let allowance = capacity.throttled_bytes.filter(|_| {
-            from < offsets.high_watermark
-                && is_listed(
-                    &config.leader_replication_throttled_replicas,
-                    self.id.partition,
-                    self.me,
-                )
-        });
+        let list = &config.leader_replication_throttled_replicas;
+        let if_listed =
+            || capacity.throttled_bytes.filter(|_| is_listed(list, self.id.partition, self.me));
+        let is_behind = from < offsets.high_watermark;
+        let allowance = if is_behind { capacity.move_bytes.or_else(if_listed) } else { None };
         // A fetch of zero bytes only reports the follower's position.
         if from < offsets.log_end && wanted.bytes_max > 0 {
             if allowance == Some(0) {
@@ -232,6 +239,9 @@ impl Partition {
         if proposal.is_none() && serving.full_disk.is_still_full(now) {
             proposal = leader.hand_over();
         }
+        let online = image.replicas.iter().copied().filter(|id| may_join(*id, -1));
+        let proposal =
+            proposal.or(leader.hand_over_if_cut_off(now.monotonic_ms, limits, online, &image.elr));
         if leader.high_watermark() > before {
             waiters.high_watermark_moved(leader.high_watermark(), out);
         }

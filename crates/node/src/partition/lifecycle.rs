@@ -176,11 +176,13 @@ impl Partition {
         if self.log_dir.load().has_failed() {
             self.notify_fetcher();
         }
-        if let Phase::Serving(serving) = &mut state.phase
-            && serving.log.sync_due(now.wall_ms)
-        {
-            self.mark_dirty(serving);
+        if let Phase::Serving(serving) = &mut state.phase {
+            self.update_fullness(serving, now);
+            if serving.log.sync_due(now.wall_ms) {
+                self.mark_dirty(serving);
+            }
         }
+        self.count_producer_ids(&state);
         if is_registered {
             self.check_latest_epoch(&mut state, out);
             // Ignore the error. The append inside `finish_stop` reports a full or failed disk, and the next tick

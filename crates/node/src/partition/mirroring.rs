@@ -4,6 +4,7 @@
 //! mistake an offset gap in the source for a removed tombstone or transaction marker.
 
 use super::cutting::resembles_tail;
+use super::full_disk::Write;
 use super::mirrored_batches::{ContiguousBatches, LastBatch, compare_last, parse};
 use super::phase::{OpenLog, Phase};
 use super::{Partition, PartitionError, State};
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use headwater_log::{AppendError, KeptRecords, Log, ReadLimit, ReadSlice, TransactionEnd};
 use headwater_metadata::config::Mirroring;
 use headwater_metadata::extension::MirrorTopic;
-use headwater_protocol::records::{BatchError, EndTransactionMarker};
+use headwater_protocol::records::{BatchError, EndTransactionMarker, ValidBatch};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 
@@ -70,7 +71,7 @@ pub enum MirrorError {
     /// The source's log starts at this offset, beyond the local log end. The caller must record the missed range, and
     /// then call [`Partition::skip_mirrored`].
     Expired(Offset),
-    /// The first copy of a compacted topic has taken longer than `delete.retention.ms`. The caller must record that.
+    /// The copy of a compacted topic may be behind by more than `delete.retention.ms`. The caller must record that.
     MayMissTombstones,
     /// The problem may be transient.
     Retry(String),
@@ -83,6 +84,9 @@ pub enum MirrorError {
 pub(super) struct MirrorLeaderState {
     /// The last wall-clock time at which the log was either empty or fully caught up with the source.
     complete_ms: Option<i64>,
+    /// The timestamp of the last record, while `complete_ms` is only the time of the log's last change. A recovery or a
+    /// late follower changes the files long after their records were written.
+    last_record_ms: Option<i64>,
     /// Whether the log has not caught up with the source since it was empty.
     is_first_copy: bool,
     /// The leader epoch in which [`Partition::finish_stop`] prepared the log for writes after mirroring stopped.
@@ -97,11 +101,13 @@ impl MirrorLeaderState {
         is_risk_recorded: bool,
         now: Now,
     ) -> Result<(), MirrorError> {
-        let behind_ms = self.complete_ms.map_or(0, |at_ms| now.wall_ms.saturating_sub(at_ms));
-        if behind_ms <= retention_ms {
+        let age_ms = |at_ms: Option<i64>| at_ms.map_or(0, |it| now.wall_ms.saturating_sub(it));
+        let behind_ms = age_ms(self.complete_ms);
+        if behind_ms.max(age_ms(self.last_record_ms)) <= retention_ms {
             return Ok(());
         }
-        if self.is_first_copy && behind_ms <= FIRST_COPY_GRACE_MS {
+        // Producers choose the timestamps, so an old record is only a risk.
+        if behind_ms <= retention_ms || self.is_first_copy && behind_ms <= FIRST_COPY_GRACE_MS {
             return if is_risk_recorded { Ok(()) } else { Err(MirrorError::MayMissTombstones) };
         }
         Err(MirrorError::Failed(format!(
@@ -159,8 +165,13 @@ impl Partition {
         if at.log_start.max(source_start).as_end() >= at.log_end {
             // The log has no record that a tombstone at the source could still delete.
             (mirrored.complete_ms, mirrored.is_first_copy) = (Some(now.wall_ms), true);
+            mirrored.last_record_ms = None;
+        } else if mirrored.complete_ms.is_none() {
+            mirrored.complete_ms = log.last_modified_ms();
+            if state.config.cleanup_policy.compact {
+                mirrored.last_record_ms = log.timestamp_before(at.log_end.next());
+            }
         }
-        mirrored.complete_ms = mirrored.complete_ms.or(log.last_modified_ms());
         let mut next = ContiguousBatches::of(log);
         for batch in batches {
             if resembles_tail(state.config.cuts.of(self.id.partition), batch.header()) {
@@ -186,11 +197,12 @@ impl Partition {
             mirrored.check_tombstones(state.config.delete_retention_ms, is_risk_recorded, now)?;
         }
         for set in next.sets {
+            let bytes = set.iter().map(ValidBatch::size_bytes).sum();
             let write = |log: &mut Log, epoch| {
                 log.append_fetched(set, epoch, now.wall_ms).map_err(AppendError::from)
             };
             let appended = self
-                .write_as_leader(state, at.leader_epoch, write, None, now, out)
+                .write_as_leader(state, at.leader_epoch, self.records(bytes, write), None, now, out)
                 .map_err(retry)?;
             state.counters.messages_in += appended.records;
             state.counters.bytes_in += appended.bytes as u64;
@@ -326,7 +338,8 @@ impl Partition {
             let (producer, coordinator_epoch) = (open.producer, open.coordinator_epoch);
             let marker = EndTransactionMarker { commit: false, coordinator_epoch };
             let end = TransactionEnd { producer, epoch: open.epoch, marker, raises_epoch: false };
-            let write = |log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms);
+            let write =
+                Write::marker(|log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms));
             self.write_as_leader(state, leader_epoch, write, None, now, out)?;
             if let Some(first) = open.transaction_start {
                 self.events.record_abort(MirrorAbort { replica: self.replica(), producer, first });
@@ -401,7 +414,7 @@ impl State {
         let serving = self.phase.serving()?;
         if (EndOffset(0)..=serving.log.log_end()).contains(&end) {
             serving.mirrored.complete_ms = Some(now.wall_ms);
-            serving.mirrored.is_first_copy = false;
+            (serving.mirrored.is_first_copy, serving.mirrored.last_record_ms) = (false, None);
         }
         let limit = serving.high_watermark();
         let start = start.min(limit.next());

@@ -22,6 +22,7 @@ mod moving;
 mod opening;
 mod page_cache;
 mod phase;
+mod producer_limit;
 mod read_replica;
 mod reading;
 mod remote_reads;
@@ -50,6 +51,8 @@ use durability::UnsyncedListing;
 pub(crate) use following::{
     Busy, FetchedData, FollowError, NextFetch, PendingTruncation, truncate_all,
 };
+use full_disk::Write;
+use headwater_log::internal::SpaceUse;
 use headwater_log::{
     AppendError, AppendOptions, Appended, ChangeError, DiskError, Log, OpenError, ReadError,
 };
@@ -74,7 +77,7 @@ use phase::{LongTask, Phase};
 pub(crate) use reading::epoch_end;
 pub use reading::{Isolation, LogView, PartitionRead, ReadRequest};
 pub(crate) use remote_reads::SearchError;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
 pub(crate) use transactions::{TransactionalBatch, VerificationGuard};
@@ -216,6 +219,8 @@ pub struct Partition {
     /// Whether the topic uses tiered storage. It is cached here so that a fetch can check it without the lock.
     is_tiered: AtomicBool,
     idleness: Idleness,
+    /// The number of producer ids in the log at the last tick.
+    producer_id_count: AtomicUsize,
     /// Held while a move finishes or a log is discarded. Lock it before `state`. Topic deletion waits for it, because
     /// those operations rename directories that a recreated topic would also use.
     move_end: Mutex<()>,
@@ -283,6 +288,7 @@ impl Partition {
             validates_schemas: AtomicBool::new(crate::clients::schemas::is_validated(&config)),
             is_tiered: AtomicBool::new(config.tier.is_some()),
             idleness: Idleness::busy(),
+            producer_id_count: AtomicUsize::new(0),
             move_end: Mutex::default(),
             deferred: Mutex::default(),
             state: Mutex::new(State {
@@ -382,6 +388,7 @@ impl Partition {
         let write = |log: &mut Log, epoch| {
             log.append_as_leader(batches, epoch, now.wall_ms, AppendOptions::default())
         };
+        let write = self.records(bytes, write);
         let appended = self.guard_sequences(&mut state, is_idempotent, |state| {
             self.write_unless_mirrored(state, epoch, write, min_in_sync, now, out)
         });
@@ -403,7 +410,7 @@ impl Partition {
         self: &Arc<Self>,
         state: &mut State,
         epoch: LeaderEpoch,
-        write: impl FnOnce(&mut Log, LeaderEpoch) -> Result<Appended, AppendError>,
+        write: Write<impl FnOnce(&mut Log, LeaderEpoch) -> Result<Appended, AppendError>>,
         min_in_sync: Option<usize>,
         now: Now,
         out: &mut Outbox,
@@ -424,12 +431,12 @@ impl Partition {
         self: &Arc<Self>,
         state: &mut State,
         epoch: LeaderEpoch,
-        write: impl FnOnce(&mut Log, LeaderEpoch) -> Result<Appended, AppendError>,
+        write: Write<impl FnOnce(&mut Log, LeaderEpoch) -> Result<Appended, AppendError>>,
         min_in_sync: Option<usize>,
         now: Now,
         out: &mut Outbox,
     ) -> Result<Appended, PartitionError> {
-        let State { phase, waiters, image, .. } = state;
+        let State { phase, waiters, image, config, .. } = state;
         let serving = phase.serving()?;
         serving.check_writable()?;
         check_epoch(serving.role.leader(), epoch)?;
@@ -449,9 +456,15 @@ impl Partition {
             return Err(PartitionError::Offline(Arc::from(LOG_DIR_FAILED)));
         }
         serving.log.note_committed(leader.high_watermark());
-        let appended = write(&mut serving.log, leader.epoch());
-        serving.full_disk.record(matches!(appended, Err(AppendError::Full(_))), now);
+        let (has_records, end) = (write.usage != SpaceUse::Marker, serving.log.log_end());
+        let admitted = log_dir.admit(write.usage, write.bytes);
+        if has_records && admitted.is_ok() {
+            self.check_followers_have_room(leader)?;
+        }
+        let appended = admitted.and_then(|()| (write.append)(&mut serving.log, leader.epoch()));
+        serving.full_disk.record(&appended, has_records && serving.log.log_end() > end, now);
         match &appended {
+            Ok(_) if log_dir.is_full() => {}
             Ok(_) => self.events.record_has_space(log_dir.path(), now),
             Err(AppendError::Full(error)) => {
                 self.events.record_full(error, log_dir.path(), now);
@@ -466,6 +479,9 @@ impl Partition {
         waiters.followers.notify(Urgency::Now, out);
         if let Some(high_watermark) = leader.appended(serving.log.log_end()) {
             waiters.high_watermark_moved(high_watermark, out);
+        }
+        if has_records && min_in_sync.is_none() && config.mirroring != Mirroring::ReadOnly {
+            leader.acknowledged_early();
         }
         if leader.durability() == Durability::Fsync {
             log_dir.count_appends(1);

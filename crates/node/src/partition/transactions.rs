@@ -1,6 +1,6 @@
 //! A partition leader's transaction logic: appends verified batches and transaction markers.
 
-use super::{Partition, PartitionError, PendingAppend, Phase, check_epoch};
+use super::{Partition, PartitionError, PendingAppend, Phase, Write, check_epoch};
 use crate::outbox::Outbox;
 use headwater_log::{
     ActiveProducer, AppendError, AppendOptions, Appended, Log, Origin, TransactionEnd, Verification,
@@ -108,7 +108,7 @@ impl Partition {
         }
         let bytes = batch.batch.size_bytes();
         let has_sequence = batch.origin == Origin::Client;
-        let write = |log: &mut Log, epoch| batch.append_to(log, epoch, now);
+        let write = self.records(bytes, |log: &mut Log, epoch| batch.append_to(log, epoch, now));
         let appended = self.guard_sequences(state, has_sequence, |state| {
             self.write_unless_mirrored(state, epoch, write, min_in_sync, now, out)
         });
@@ -129,7 +129,8 @@ impl Partition {
         out: &mut Outbox,
     ) -> Result<PendingAppend, PartitionError> {
         let min_in_sync = Some(self.min_in_sync());
-        let write = |log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms);
+        let write =
+            Write::marker(|log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms));
         let appended = self.write_unless_mirrored(
             &mut self.state.lock(),
             epoch,

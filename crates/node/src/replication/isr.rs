@@ -27,6 +27,10 @@ const JOIN_LAG_MAX_MS: u64 = 2_000;
 /// The timeout for the controller's response, in ms. After it the outcome is unknown, and the leaders retry.
 const RESPONSE_TIMEOUT_MS: u64 = 30_000;
 
+/// How long a broker that was cut off from its followers does not ask for its leaderships back, in ms. As a follower,
+/// it cannot tell whether the others reach it again.
+const CUT_OFF_BACKOFF_MS: u64 = 1_800_000;
+
 /// When the ISRs were last checked, on the monotonic clock.
 #[derive(Default)]
 pub(crate) struct IsrCheckSchedule(Mutex<Times>);
@@ -36,6 +40,10 @@ struct Times {
     checked_ms: Option<u64>,
     /// When the in-flight AlterPartition command was sent.
     sent_ms: Option<u64>,
+    /// When this broker last handed a partition over, because its followers did not reach it.
+    cut_off_ms: Option<u64>,
+    /// The number of such hand-overs that the shell has not logged yet.
+    cut_off_count: usize,
 }
 
 impl IsrCheckSchedule {
@@ -88,9 +96,31 @@ impl Node {
     /// Sends the proposed ISR changes to the controller.
     pub(crate) fn end_isr_check(&self, isr_check: IsrCheck<'_>, now: Now, out: &mut Outbox) {
         if !isr_check.command.partitions.is_empty() {
-            self.replication.isr_checks.0.lock().sent_ms = Some(now.monotonic_ms);
+            let times = &mut *self.replication.isr_checks.0.lock();
+            times.sent_ms = Some(now.monotonic_ms);
+            let cut_off = isr_check
+                .command
+                .partitions
+                .iter()
+                .filter(|one| names_eligible(isr_check.image, one))
+                .count();
+            if cut_off > 0 {
+                (times.cut_off_ms, times.cut_off_count) = (times.sent_ms, cut_off);
+            }
             out.alter_partition(isr_check.command);
         }
+    }
+
+    /// Whether this broker has recently handed over partitions, because its followers did not reach it.
+    pub(crate) fn was_cut_off(&self, now: Now) -> bool {
+        let cut_off_ms = self.replication.isr_checks.0.lock().cut_off_ms;
+        cut_off_ms.is_some_and(|at_ms| now.monotonic_ms.saturating_sub(at_ms) < CUT_OFF_BACKOFF_MS)
+    }
+
+    /// Takes the number of partitions in the last such hand-over, for the broker's log.
+    #[doc(hidden)]
+    pub fn take_cut_off_count(&self) -> usize {
+        std::mem::take(&mut self.replication.isr_checks.0.lock().cut_off_count)
     }
 
     /// Handles the outcome of an AlterPartition request, including a lost response. This broker's metadata normally
@@ -116,6 +146,13 @@ impl Node {
             }
         }
     }
+}
+
+/// Whether a proposal hands the partition to an eligible replica outside the ISR.
+fn names_eligible(image: &Image, proposal: &PartitionAlteration) -> bool {
+    let id = proposal.partition;
+    let partition = image.topic(id.topic).and_then(|topic| topic.partition(id.partition));
+    partition.is_some_and(|one| proposal.new_isr.iter().all(|(id, _)| one.elr.contains(id)))
 }
 
 fn isr_response(

@@ -8,6 +8,7 @@ pub(crate) mod isr;
 pub(crate) mod mirror_state;
 pub(crate) mod mirror_verifications;
 pub(crate) mod mirrors;
+pub(crate) mod move_throttle;
 pub(crate) mod preferred_leaders;
 pub(crate) mod replica_session;
 pub(crate) mod replication_throttle;
@@ -15,13 +16,15 @@ pub(crate) mod replication_throttle;
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use fetchers::Fetchers;
-use headwater_types::Now;
+use headwater_types::{ErrorCode, Now};
 use isr::IsrCheckSchedule;
 use mirror_state::SharedMirrorState;
+use move_throttle::MoveThrottle;
 use preferred_leaders::LeaderRebalanceSchedule;
 use replica_session::ReplicaSessions;
 use replication_throttle::ReplicationThrottle;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The replication state that spans partitions.
 #[derive(Default)]
@@ -29,18 +32,38 @@ pub(crate) struct ReplicationSubsystem {
     pub fetchers: Arc<Fetchers>,
     pub sessions: ReplicaSessions,
     pub leader_throttle: ReplicationThrottle,
+    pub move_throttle: MoveThrottle,
     pub isr_checks: IsrCheckSchedule,
     pub leader_rebalance: LeaderRebalanceSchedule,
     pub mirrors: SharedMirrorState,
+    /// The value of [`Node::is_metadata_stuck`] at the last tick, which requests can read without a lock.
+    was_metadata_stuck: AtomicBool,
+}
+
+impl Node {
+    /// Sends a client to another broker if this one cannot apply metadata changes. Others may lead its partitions by
+    /// now, so a consumer would wait in vain, and records with acks=1 would be lost.
+    pub(crate) fn check_may_lead(&self) -> Result<(), ErrorCode> {
+        match self.replication.was_metadata_stuck.load(Ordering::Relaxed)
+            && self.is_metadata_stuck()
+        {
+            true => Err(ErrorCode::NotLeaderOrFollower),
+            false => Ok(()),
+        }
+    }
 }
 
 impl ReplicationSubsystem {
     /// Polls each fetcher, and requests the preferred leader elections that are due.
     pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
+        self.was_metadata_stuck.store(node.is_metadata_stuck(), Ordering::Relaxed);
         node.report_changes(out);
         for leader in self.fetchers.leaders() {
             node.replicate(leader, now, out);
         }
-        node.rebalance_leaders(view, now, out);
+        if !node.was_cut_off(now) {
+            self.move_throttle.remove_ended(&view.image);
+            node.rebalance_leaders(view, now, out);
+        }
     }
 }

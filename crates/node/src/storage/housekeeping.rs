@@ -9,6 +9,9 @@ use headwater_types::Now;
 /// The shortest time between two housekeeping runs, in ms, whatever the settings say.
 const INTERVAL_MS_MIN: u64 = 100;
 
+/// The longest time between two runs while a log directory is full, in ms. Producers wait for the freed space.
+const INTERVAL_WHEN_FULL_MS: u64 = 5_000;
+
 /// The failures of one housekeeping round. A failure does not stop the round's other work.
 #[derive(Debug, Default)]
 pub struct HousekeepingFailures {
@@ -43,12 +46,14 @@ impl Node {
     pub fn housekeeping_every_ms(&self) -> u64 {
         let view = self.view();
         let settings = &view.settings;
+        let is_full = self.log_dirs().iter().any(|log_dir| log_dir.is_full());
         settings
             .log_retention_check_interval_ms
             .min(settings.producer_id_expiration_check_interval_ms)
             .min(settings.log_flush_offset_checkpoint_interval_ms)
             .min(settings.log_flush_start_offset_checkpoint_interval_ms)
             .min(settings.replica_high_watermark_checkpoint_interval_set_ms.unwrap_or(u64::MAX))
+            .min(if is_full { INTERVAL_WHEN_FULL_MS } else { u64::MAX })
             .max(INTERVAL_MS_MIN)
     }
 

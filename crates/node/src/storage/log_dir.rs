@@ -12,8 +12,10 @@ use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::partition::Partition;
 use crate::storage::commit_delay::CommitDelay;
+use headwater_log::internal::SpaceUse;
 use headwater_log::{
-    Completion, Disk, DiskError, DiskTask, LogDir, LogDirError, LogIdentity, QueueFull, SyncPlan,
+    AppendError, Completion, Disk, DiskError, DiskTask, LogDir, LogDirError, LogIdentity,
+    QueueFull, SyncPlan,
 };
 use headwater_types::{DirectoryId, Uuid, buggify};
 use parking_lot::Mutex;
@@ -95,6 +97,23 @@ impl BrokerLogDir {
     /// The disk that holds this log directory.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
+    }
+
+    /// The free space that producers cannot use (`log.dir.reserved.bytes`).
+    #[doc(hidden)]
+    pub fn reserved_bytes(&self) -> u64 {
+        self.storage.reserve().bytes()
+    }
+
+    /// Whether producers are rejected, because only the reserve is left.
+    #[doc(hidden)]
+    pub fn is_full(&self) -> bool {
+        !self.storage.reserve().has_room(SpaceUse::Records)
+    }
+
+    /// Checks that an append leaves enough of the reserve.
+    pub(crate) fn admit(&self, usage: SpaceUse, bytes: usize) -> Result<(), AppendError> {
+        self.storage.reserve().admit(usage, bytes).map_err(AppendError::Full)
     }
 
     /// Whether a write or a sync has failed. After that, nothing in this log directory is trusted to become durable.

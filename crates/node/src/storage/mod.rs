@@ -11,9 +11,11 @@ pub(crate) mod log_starts;
 pub(crate) mod moves;
 pub(crate) mod only_copy;
 pub(crate) mod placement;
+pub(crate) mod producer_limit;
 pub(crate) mod remote_tier;
 pub(crate) mod replica_maintenance;
 pub(crate) mod scrubbing;
+pub(crate) mod space;
 pub(crate) mod unsynced;
 
 use crate::events::NodeEvents;
@@ -24,10 +26,13 @@ use cleaning::CleanerManager;
 use headwater_metadata::config::BrokerConfig;
 use headwater_types::Now;
 use moves::Moves;
+use parking_lot::Mutex;
 use placement::LogDirs;
+use producer_limit::ProducerLimit;
 use remote_tier::TierSlot;
 use replica_maintenance::ReplicaMaintenance;
 use scrubbing::Scrubber;
+use space::FullLogDirs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use unsynced::UnsyncedTopics;
@@ -35,6 +40,8 @@ use unsynced::UnsyncedTopics;
 /// The storage state that spans partitions.
 pub(crate) struct StorageSubsystem {
     pub log_dirs: LogDirs,
+    pub full_log_dirs: Mutex<FullLogDirs>,
+    pub producer_limit: Arc<Mutex<ProducerLimit>>,
     pub moves: Arc<Moves>,
     pub maintenance: ReplicaMaintenance,
     pub tier: Arc<TierSlot>,
@@ -53,7 +60,10 @@ impl StorageSubsystem {
         seed: u64,
         events: &Arc<NodeEvents>,
     ) -> Self {
+        log_dirs.measure(settings);
         Self {
+            full_log_dirs: Mutex::default(),
+            producer_limit: Arc::default(),
             unsynced: UnsyncedTopics::new(log_dirs.all()),
             log_dirs,
             moves: Arc::new(Moves::new(seed, Arc::clone(events))),
@@ -72,9 +82,10 @@ impl StorageSubsystem {
         self.moves.tick(view.settings.replica_alter_log_dirs_bytes_per_second, now, out);
     }
 
-    /// Starts the scrubbing and the compaction that are due.
+    /// Starts the scrubbing, the compaction and the eviction of producer ids that are due.
     pub fn start_background_tasks(&self, view: &Arc<View>, now: Now, out: &mut Outbox) {
         self.scrubber.tick(view, now, out);
         self.cleaners.tick(view, now, out);
+        producer_limit::tick(&self.producer_limit, view, now, out);
     }
 }

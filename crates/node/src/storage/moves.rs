@@ -15,6 +15,7 @@ use crate::outbox::{Outbox, Pool};
 use crate::partition::{FinishOutcome, Partition, PartitionError, SourceRead};
 use crate::storage::log_dir::BrokerLogDir;
 pub(crate) use copy::{Chunk, FutureReplica};
+use headwater_log::internal::SpaceUse;
 use headwater_log::{AppendError, ChangeError, DiskError, LeadError, LogDirError, OpenError};
 use headwater_protocol::records::BatchError;
 use headwater_types::{EndOffset, Now, Uuid, buggify};
@@ -220,6 +221,7 @@ impl Move {
         now: Now,
     ) -> Result<i64, MoveError> {
         let bytes = chunk.bytes();
+        self.to.admit(SpaceUse::Records, bytes)?;
         let create = |start, config| {
             self.to.storage().create_future(
                 &self.partition.identity(),

@@ -4,14 +4,19 @@ use crate::partition::Partition;
 use crate::storage::log_dir::BrokerLogDir;
 use headwater_log::LogIdentity;
 use headwater_metadata::config::BrokerConfig;
-use headwater_types::{DirectoryId, PartitionIndex, TopicPartition};
+use headwater_metadata::image::Image;
+use headwater_types::{BrokerId, DirectoryId, PartitionIndex, TopicPartition};
 use parking_lot::Mutex;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The wildcard in a list of log directories.
 const ALL_LOG_DIRS: &str = "*";
+
+/// Log directories count as equally free if their room differs by less than this fraction.
+const SIMILAR_ROOM_DIVISOR: u64 = 10;
 
 /// The log directories, and the partitions that they held at startup.
 pub(crate) struct LogDirs {
@@ -29,7 +34,14 @@ pub(crate) struct LogDirs {
 }
 
 /// The partition count of each log directory, used to place new partitions.
-pub(crate) struct PartitionCounts(Vec<usize>);
+pub(crate) struct PartitionCounts(Vec<Count>);
+
+#[derive(Clone, Copy, Default)]
+struct Count {
+    all: usize,
+    /// The replicas that were just placed or are being copied. The free space does not show their size yet.
+    growing: u64,
+}
 
 impl LogDirs {
     pub fn new(all: Vec<Arc<BrokerLogDir>>, configured: Vec<PathBuf>) -> Self {
@@ -104,23 +116,36 @@ impl LogDirs {
         })
     }
 
+    /// Applies `log.dir.reserved.bytes`, and measures the free space.
+    pub fn measure(&self, settings: &BrokerConfig) {
+        let bytes = u64::try_from(settings.log_dir_reserved_bytes).ok();
+        for log_dir in self.all.iter().filter(|log_dir| !log_dir.has_failed()) {
+            log_dir.storage().reserve().configure(bytes);
+        }
+    }
+
     /// Counts the partitions in each log directory.
     pub fn partition_counts<'p>(
         &self,
         partitions: impl Iterator<Item = &'p Arc<Partition>>,
+        image: &Image,
+        me: BrokerId,
     ) -> PartitionCounts {
-        let mut counts = PartitionCounts(vec![0; self.all.len()]);
+        let mut counts = PartitionCounts(vec![Count::default(); self.all.len()]);
         // With one log directory there is no choice to make.
         if self.all.len() > 1 {
             for partition in partitions {
-                counts.add(self, &partition.log_dir());
+                let id = partition.id();
+                let state = image.topic(id.topic).and_then(|topic| topic.partition(id.partition));
+                let is_copied = state.is_some_and(|one| one.adding_replicas.contains(&me));
+                counts.add(self, &partition.log_dir(), is_copied);
             }
         }
         counts
     }
 
-    /// The log directory for a partition without files: the assigned one, or else the one with the fewest partitions
-    /// that is neither failed nor cordoned.
+    /// The log directory for a partition without files: the assigned one, or else one that is neither failed nor
+    /// cordoned. The most room for each growing replica wins. If all have similar room, the fewest partitions win.
     pub fn choose(
         &self,
         assigned: DirectoryId,
@@ -130,9 +155,18 @@ impl LogDirs {
         if let Some(log_dir) = self.all.iter().find(|log_dir| log_dir.id() == assigned) {
             return Some(log_dir);
         }
+        let room = |log_dir: &Arc<BrokerLogDir>| log_dir.storage().reserve().room_bytes();
+        let flaws = |log_dir: &Arc<BrokerLogDir>| {
+            (log_dir.has_failed(), self.is_cordoned(log_dir, settings), log_dir.is_full())
+        };
         // Even if no log directory is suitable, the replica must be placed somewhere.
+        let least = self.all.iter().map(flaws).min()?;
+        let rooms = || self.all.iter().filter(|log_dir| flaws(log_dir) == least).map(room);
+        let most = rooms().max().unwrap_or(0);
+        let is_uneven = rooms().any(|bytes| bytes < most - most / SIMILAR_ROOM_DIVISOR);
         let chosen = self.all.iter().zip(&counts.0).min_by_key(|(log_dir, count)| {
-            (log_dir.has_failed(), self.is_cordoned(log_dir, settings), **count)
+            let share = is_uneven.then(|| room(log_dir) / (count.growing + 1));
+            (flaws(log_dir), Reverse(share), count.all)
         });
         chosen.map(|(log_dir, _)| log_dir)
     }
@@ -168,10 +202,11 @@ impl LogDirs {
 
 impl PartitionCounts {
     /// Counts one more partition in a log directory.
-    pub fn add(&mut self, log_dirs: &LogDirs, log_dir: &Arc<BrokerLogDir>) {
+    pub fn add(&mut self, log_dirs: &LogDirs, log_dir: &Arc<BrokerLogDir>, is_growing: bool) {
         let index = log_dirs.index_of(log_dir);
         if let Some(count) = index.and_then(|index| self.0.get_mut(index)) {
-            *count += 1;
+            count.all += 1;
+            count.growing += u64::from(is_growing);
         }
     }
 }

@@ -70,6 +70,8 @@ impl Node {
             .0
             .lock()
             .count_tick(isr_check.is_none() && view.image.broker_count() > 1);
+        // Idle followers must report a full disk at once, or a full leader would hand over to them.
+        let visits_idle = self.check_space(view, now, out) || visits_idle;
         self.storage.unsynced.update(self.log_dirs(), out, |listed, out| {
             let mut wanted = BTreeSet::new();
             for (id, partition) in &view.partitions {

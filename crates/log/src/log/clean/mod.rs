@@ -36,6 +36,7 @@ use crate::batch::DECOMPRESSED_BYTES_MAX;
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError, IoThrottle, Space};
 use crate::journal::Journal;
+use crate::reserve::SpaceUse;
 use headwater_types::Offset;
 use output::{CleanedGroup, CleanedSegment, SegmentWriter};
 use reader::{CHUNK_BYTES, ReadBatch, Reader};
@@ -48,7 +49,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use transactions::Transactions;
 
-/// A compaction leaves 1/`FREE_SPACE_DIVISOR` of the disk free.
+/// Without a reserve, a compaction leaves 1/`FREE_SPACE_DIVISOR` of the disk free.
 const FREE_SPACE_DIVISOR: u64 = 1000;
 
 /// A compaction failed. The log is unchanged.
@@ -124,6 +125,9 @@ struct LogLocation {
 impl LogLocation {
     /// Fails if the disk is nearly full. The remaining space is left for appends, which would otherwise be rejected.
     fn check_free_space(&self) -> Result<(), DiskError> {
+        if let Some(journal) = self.journal.as_ref().filter(|journal| journal.reserve.bytes() > 0) {
+            return journal.reserve.check(SpaceUse::Compaction, 0);
+        }
         match self.disk.space(&self.dir) {
             Ok(Space { total_bytes, usable_bytes })
                 if usable_bytes < total_bytes / FREE_SPACE_DIVISOR =>

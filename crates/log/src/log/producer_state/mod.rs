@@ -16,6 +16,7 @@ use super::types::{AbortedTransaction, ActiveProducer, Origin};
 use crate::error::AppendError;
 use headwater_types::{EndOffset, Offset, ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// All producers of a log.
@@ -282,6 +283,37 @@ impl ProducerStateManager {
             entry.transaction_first.is_some()
                 || u64::try_from(silent_ms).map_or(true, |silent_ms| silent_ms < expiration_ms)
         });
+    }
+
+    pub fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// See [`Log::evict_producers`](super::Log::evict_producers).
+    pub fn evict(
+        &mut self,
+        kept: usize,
+        high_watermark: EndOffset,
+        recent_ms: &Range<i64>,
+    ) -> usize {
+        let idle = self.by_id.iter().filter_map(|(id, entry)| {
+            // Order by offset, because the clients choose the timestamps.
+            let last = entry.batches.newest().map_or(-1, |batch| batch.last.0);
+            let is_idle = entry.transaction_first.is_none()
+                && last < high_watermark.0
+                && !recent_ms.contains(&entry.last_timestamp);
+            is_idle.then_some((last, *id))
+        });
+        let mut idle: Vec<_> = idle.collect();
+        let excess = self.by_id.len().saturating_sub(kept);
+        if excess < idle.len() {
+            idle.select_nth_unstable(excess);
+            idle.truncate(excess);
+        }
+        for (_, id) in &idle {
+            self.by_id.remove(id);
+        }
+        idle.len()
     }
 
     /// For producer ids below `ids_end`, forgets the batches before `offset`. A producer left with no batch and no open

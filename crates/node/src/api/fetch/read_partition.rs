@@ -29,6 +29,7 @@ pub(super) fn find_partition(call: &Call<'_>, key: &FetchKey) -> Result<Arc<Part
     if by_id && !may_read(&topic.name) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
+    call.node.check_may_lead()?;
     match call.view.partition(topic.id, key.partition) {
         Some(partition) => Ok(Arc::clone(partition)),
         None if topic.partition(PartitionIndex(key.partition)).is_some() => {

@@ -165,6 +165,7 @@ fn append_batch(
     topic: &TopicImage,
     data: PartitionProduceData,
 ) -> Result<(Arc<Partition>, Appended), ProduceRefusal> {
+    call.node.check_may_lead()?;
     let index = PartitionIndex(data.index);
     let Some(partition) = call.view.partition(topic.id, data.index).map(Arc::clone) else {
         return Err(match topic.partition(index) {

@@ -1,0 +1,103 @@
+//! Limits the memory of producer ids (`max.producer.ids`).
+//!
+//! Above the limit, idle producers expire early. Rejecting new ones instead would let one client lock out all others
+//! for a day. The replicas with the most ids lose theirs first, so that other topics are not affected.
+
+use crate::node::{Node, View};
+use crate::outbox::{Outbox, Pool};
+use headwater_types::Now;
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+/// The time between two checks, in ms.
+const CHECK_EVERY_MS: u64 = 10_000;
+/// An eviction goes below the limit by this fraction, so that the next check need not scan the producers again.
+const HEADROOM_DIVISOR: u64 = 10;
+
+/// A check that found more producer ids than `max.producer.ids`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProducerIdExcess {
+    /// The broker's producer ids before the eviction.
+    pub count: u64,
+    /// The number of evicted ids.
+    pub evicted: u64,
+    /// The topic of the replica with the most ids.
+    pub topic: Arc<str>,
+}
+
+#[derive(Default)]
+pub(crate) struct ProducerLimit {
+    checked_ms: u64,
+    evicted_total: u64,
+    /// The last excess, until the shell has logged it.
+    excess: Option<ProducerIdExcess>,
+}
+
+impl Node {
+    /// The number of producer ids at the last tick, summed over this broker's replicas.
+    #[doc(hidden)]
+    pub fn producer_id_count(&self) -> u64 {
+        count_up_to(&self.view(), usize::MAX)
+    }
+
+    /// The number of producer ids that have expired early since the broker started.
+    #[doc(hidden)]
+    pub fn evicted_producer_ids(&self) -> u64 {
+        self.storage.producer_limit.lock().evicted_total
+    }
+
+    /// Takes the last excess of producer ids, for the broker's log.
+    #[doc(hidden)]
+    pub fn take_producer_id_excess(&self) -> Option<ProducerIdExcess> {
+        self.storage.producer_limit.lock().excess.take()
+    }
+}
+
+/// Starts an eviction if a check is due and finds too many producer ids.
+pub(super) fn tick(
+    limit: &Arc<Mutex<ProducerLimit>>,
+    view: &Arc<View>,
+    now: Now,
+    out: &mut Outbox,
+) {
+    let checked_ms = &mut limit.lock().checked_ms;
+    let is_evicting = Arc::strong_count(limit) > 1;
+    if is_evicting || now.monotonic_ms.saturating_sub(*checked_ms) < CHECK_EVERY_MS {
+        return;
+    }
+    *checked_ms = now.monotonic_ms;
+    if count_up_to(view, usize::MAX) <= view.settings.max_producer_ids {
+        return;
+    }
+    let (limit, view) = (Arc::clone(limit), Arc::clone(view));
+    let task = Box::new(move |_: &mut Outbox| {
+        if let Some(excess) = evict(&view, now) {
+            let mut limit = limit.lock();
+            limit.evicted_total += excess.evicted;
+            limit.excess = Some(excess);
+        }
+    });
+    out.run_task(Pool::Background, task);
+}
+
+fn evict(view: &View, now: Now) -> Option<ProducerIdExcess> {
+    let largest = view.partitions.values().max_by_key(|one| one.producer_id_count())?;
+    let (count, max) = (count_up_to(view, usize::MAX), view.settings.max_producer_ids);
+    // Search for the most ids that each replica may keep.
+    let (mut kept, mut too_many) = (0, largest.producer_id_count());
+    while kept + 1 < too_many {
+        let middle = usize::midpoint(kept, too_many);
+        match count_up_to(view, middle) <= max - max / HEADROOM_DIVISOR {
+            true => kept = middle,
+            false => too_many = middle,
+        }
+    }
+    let above = view.partitions.values().filter(|one| one.producer_id_count() > kept);
+    let evicted = above.map(|one| one.evict_producers(kept, now) as u64).sum();
+    Some(ProducerIdExcess { count, evicted, topic: Arc::clone(largest.name()) })
+}
+
+/// Sums the producer ids, with at most `each_max` for a replica.
+fn count_up_to(view: &View, each_max: usize) -> u64 {
+    view.partitions.values().map(|one| one.producer_id_count().min(each_max) as u64).sum()
+}

@@ -1,0 +1,55 @@
+//! Tests `max.producer.ids`.
+
+use super::transactions::{OK, end, stable, write};
+use super::{batch, create, outcomes, produce_request};
+use crate::support::{Broker, Options, produce_as};
+use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
+use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
+use headwater_types::ProducerId;
+
+/// Lets time pass. Returns the number of producer ids, and of evictions so far.
+fn after(broker: &mut Broker, ms: u64) -> (u64, u64) {
+    broker.advance_time(ms);
+    broker.tick();
+    (broker.node.producer_id_count(), broker.node.evicted_producer_ids())
+}
+
+#[test]
+fn the_oldest_idle_producers_of_the_largest_replica_are_evicted() {
+    let settings = vec![("max.producer.ids", "20"), ("transaction.state.log.num.partitions", "1")];
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+    create(&mut broker, "t", 2, &[]);
+    let id = super::transactions::ID;
+    broker
+        .request(3, &FindCoordinatorRequest { key: id.into(), key_type: 1, ..Default::default() });
+    let init = InitProducerIdRequest {
+        transactional_id: Some(id.into()),
+        transaction_timeout_ms: 900_000,
+        ..Default::default()
+    };
+    let given = broker.request(5, &init);
+    let open = (given.producer_id, given.producer_epoch);
+    assert_eq!(write(&mut broker, 12, open, 0, 0), OK);
+    produce_as(&mut broker, "t", 1, 1, ProducerId(99));
+    for id in 100..118 {
+        produce_as(&mut broker, "t", 0, 1, ProducerId(id));
+    }
+    assert_eq!(after(&mut broker, 10_000), (20, 0));
+    assert_eq!(broker.node.take_producer_id_excess(), None);
+    produce_as(&mut broker, "t", 0, 1, ProducerId(50));
+    assert_eq!(after(&mut broker, 10_000), (21, 0), "they may still retry");
+    assert_eq!(after(&mut broker, 300_000), (18, 3));
+    let excess = broker.node.take_producer_id_excess().expect("it is logged");
+    assert_eq!((excess.count, excess.evicted, &*excess.topic), (21, 3, "t"));
+    // Only an evicted producer's retry is stored again.
+    for (partition, id, offset) in [(1, 99, 0), (0, 50, 19), (0, 103, 4), (0, 102, 20)] {
+        let retry = vec![(partition, batch(&broker, &["a"], Some((id, 0, 0))))];
+        assert_eq!(
+            outcomes(&broker.request(9, &produce_request(-1, retry))),
+            [(partition, OK, offset)]
+        );
+    }
+    assert_eq!(write(&mut broker, 12, open, 0, 1), OK);
+    assert_eq!(end(&mut broker, 5, open, false).0, OK);
+    assert_eq!(stable(&mut broker, 0), (23, 23, vec![0]));
+}

@@ -1,0 +1,114 @@
+//! Decides who gives way if replicas are full, or if the leader is cut off from its followers.
+//!
+//! A replica leaves the ISR only if writes can go on without it. Otherwise the ISR stays whole and the leader rejects
+//! new records, so that transaction markers and deletions still commit.
+
+use super::Leader;
+use crate::in_sync::{IsrLimits, IsrProposal};
+use headwater_types::{BrokerId, EndOffset};
+
+/// A leader that could never commit waits this many times longer before it hands over. Its predecessor had the same
+/// problem, so all links may be down.
+const REPEAT_FACTOR: u64 = 64;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct HandOverState {
+    /// Whether the leader's own disk is full.
+    is_full: bool,
+    /// The end of the records that were acknowledged without waiting for their commit.
+    acknowledged_end: EndOffset,
+    /// Whether the ISR has been large enough in this epoch.
+    could_commit: bool,
+    cut_off_since_ms: Option<u64>,
+}
+
+impl Leader {
+    /// Records whether this leader's disk is full.
+    #[doc(hidden)]
+    pub fn set_full(&mut self, is_full: bool) {
+        self.hand_over.is_full = is_full;
+    }
+
+    /// Records that the last append was acknowledged at once (`acks=1`).
+    #[doc(hidden)]
+    pub fn acknowledged_early(&mut self) {
+        self.hand_over.acknowledged_end = self.local.log;
+    }
+
+    /// A full in-sync follower without which nothing could commit. The leader must then reject new records.
+    #[doc(hidden)]
+    pub fn required_full_follower(&self) -> Option<BrokerId> {
+        let in_sync = self.isr.committed();
+        let mut full =
+            self.followers.iter().filter(|(id, one)| one.is_full && in_sync.contains(id));
+        let (first, _) = full.next()?;
+        (in_sync.len() - 1 - full.count() < self.isr.min_isr()).then_some(*first)
+    }
+
+    /// Whether an in-sync follower is full, and writes go on without it. The leader sends it no more records, and
+    /// removes it from the ISR once it lacks some.
+    #[doc(hidden)]
+    pub fn drops_as_full(&self, replica: BrokerId) -> bool {
+        self.followers.get(&replica).is_some_and(|one| one.is_full)
+            && self.isr.committed().contains(&replica)
+            && !self.hand_over.is_full
+            && self.required_full_follower().is_none()
+    }
+
+    /// The ISR to request if this leader's disk is full: the in-sync followers that have free space. `None` if they are
+    /// too few to commit, or lack acknowledged records.
+    pub fn hand_over(&self) -> Option<IsrProposal> {
+        let with_room = |id: &BrokerId| {
+            Some((*id, self.followers.get(id).filter(|one| !one.is_full)?.broker_epoch?))
+        };
+        let members: Vec<_> = self.isr.committed().iter().filter_map(with_room).collect();
+        (members.len() >= self.isr.min_isr().max(1) && self.is_replaceable()).then(|| IsrProposal {
+            leader_epoch: self.epoch,
+            partition_epoch: self.isr.partition_epoch(),
+            members,
+        })
+    }
+
+    /// The ISR to request if this leader cannot commit, because enough followers are alive but do not reach it. Call it
+    /// at each ISR check. `online` are the replicas that have a session with the controller.
+    ///
+    /// The successor is the first silent one of `eligible`. It has all committed records, because nothing has committed
+    /// since it left the ISR (KIP-966).
+    #[doc(hidden)]
+    pub fn hand_over_if_cut_off(
+        &mut self,
+        now_ms: u64,
+        limits: &IsrLimits,
+        online: impl Iterator<Item = BrokerId>,
+        eligible: &[BrokerId],
+    ) -> Option<IsrProposal> {
+        let since_ms = self.hand_over.cut_off_since_ms.take().unwrap_or(now_ms);
+        if !self.isr.is_under_min_isr() {
+            self.hand_over.could_commit = true;
+            return None;
+        }
+        let is_silent = |id: &BrokerId| {
+            let fetched_ms = self.followers.get(id).and_then(|one| one.fetched_ms);
+            *id != self.broker_id
+                && fetched_ms
+                    .is_none_or(|at_ms| now_ms.saturating_sub(at_ms) > limits.silence_max_ms)
+        };
+        let silent: Vec<_> = online.filter(is_silent).collect();
+        let successor = eligible.iter().find(|id| silent.contains(id));
+        let successor = *successor.filter(|_| silent.len() >= self.isr.min_isr())?;
+        self.hand_over.cut_off_since_ms = Some(since_ms);
+        // Give the controller time to fence the followers, in case they are dead.
+        let factor = if self.hand_over.could_commit { 1 } else { REPEAT_FACTOR };
+        let wait_ms = (limits.silence_max_ms / 2).saturating_mul(factor);
+        (now_ms.saturating_sub(since_ms) >= wait_ms && self.is_replaceable()).then(|| IsrProposal {
+            leader_epoch: self.epoch,
+            partition_epoch: self.isr.partition_epoch(),
+            members: vec![(successor, -1)],
+        })
+    }
+
+    /// Whether a successor would have all acknowledged records.
+    fn is_replaceable(&self) -> bool {
+        self.high_watermark >= self.hand_over.acknowledged_end
+    }
+}
