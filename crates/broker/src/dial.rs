@@ -30,23 +30,26 @@ const IDENTITY_TIMEOUT: Duration = Duration::from_secs(10);
 const BROKER_RESOURCE: i8 = 4;
 
 /// The `client.id` prefixes that identify connections from other brokers.
-pub(crate) const CLIENT_ID_PREFIXES: [&str; 5] = [
+pub(crate) const CLIENT_ID_PREFIXES: [&str; 6] = [
     "headwater-replica-",
     "headwater-verifications-",
     "headwater-markers-",
     "headwater-transactional-ids-",
     "headwater-shares-",
+    "headwater-lag-",
 ];
 
 /// The `client.id` of a broker's connection.
 pub(crate) fn client_id(me: BrokerId, connection: PeerConnection) -> String {
-    let [replica, verifications, markers, ids, shares] = CLIENT_ID_PREFIXES;
+    let [replica, verifications, markers, ids, shares, lag] = CLIENT_ID_PREFIXES;
     match connection {
         PeerConnection::Records => format!("{replica}{me}"),
         PeerConnection::Reports => format!("{replica}{me}-reports"),
+        PeerConnection::Loads => format!("{replica}{me}-loads"),
         PeerConnection::Verifications => format!("{verifications}{me}"),
         PeerConnection::Markers => format!("{markers}{me}"),
         PeerConnection::TransactionalIds => format!("{ids}{me}"),
+        PeerConnection::ConsumerLag => format!("{lag}{me}"),
         PeerConnection::ShareState(_)
         | PeerConnection::ShareOffsets
         | PeerConnection::DeadLetters => format!("{shares}{me}"),

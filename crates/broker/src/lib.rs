@@ -55,6 +55,7 @@ mod admin;
 mod admission_queue;
 mod applier;
 mod audit;
+mod balancer;
 mod broker;
 mod changes;
 mod clock;

@@ -40,6 +40,8 @@ type Thread = (mpsc::UnboundedSender<Box<OutboundRequest>>, JoinHandle<()>);
 enum Traffic {
     Records(BrokerId),
     Shares,
+    /// Decoding the loads of a large cluster must not delay the followers' reports.
+    Loads,
     Other,
 }
 
@@ -52,6 +54,7 @@ impl Peers {
         let traffic = match request.id.connection {
             PeerConnection::Records => Traffic::Records(request.id.broker),
             connection if connection.is_for_share_groups() => Traffic::Shares,
+            PeerConnection::Loads => Traffic::Loads,
             _ => Traffic::Other,
         };
         let (requests, _) = match threads.running.entry(traffic) {
@@ -85,6 +88,7 @@ fn start(shared: &Arc<Shared>, traffic: Traffic) -> std::io::Result<Thread> {
     let name = match traffic {
         Traffic::Records(leader) => format!("fetcher-{leader}"),
         Traffic::Shares => "share-peers".to_owned(),
+        Traffic::Loads => "balancer-loads".to_owned(),
         Traffic::Other => "headwater-peers".to_owned(),
     };
     let weak = Arc::downgrade(shared);
@@ -297,7 +301,11 @@ async fn send(to: &Connection, request: &OutboundRequest) -> Result<PeerResponse
         PeerRequest::DescribeShareGroupOffsets(it) => {
             call(to, it, timeout).await.map(PeerResponse::DescribeShareGroupOffsets)
         }
+        PeerRequest::ListOffsets(it) => call(to, it, timeout).await.map(PeerResponse::ListOffsets),
         PeerRequest::Produce(it) => call(to, it, timeout).await.map(PeerResponse::Produce),
+        PeerRequest::DescribeLogDirs(it) => {
+            call(to, it, timeout).await.map(PeerResponse::DescribeLogDirs)
+        }
     }
 }
 

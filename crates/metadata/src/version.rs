@@ -27,8 +27,13 @@ pub const TIERS: i16 = 4;
 #[doc(hidden)]
 pub const RECOVERY: i16 = 5;
 
+/// The feature level that allows the balancer's moves and pinned partitions. Only a cluster whose balancer is on
+/// upgrades to it.
+#[doc(hidden)]
+pub const BALANCER: i16 = 6;
+
 /// The feature levels that this release supports.
-pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: RECOVERY };
+pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: BALANCER };
 
 /// Kafka's feature flag for share groups (KIP-932). Level 1 enables both share groups and their dead-letter topics.
 #[doc(hidden)]

@@ -1,6 +1,6 @@
 //! The broker without sockets, threads or clock.
 //!
-//! The state that all workers share: the metadata image, the local partitions and the seven subsystems.
+//! The state that all workers share: the metadata image, the local partitions and the eight subsystems.
 //! Requests enter through a [`Worker`](crate::Worker). Other inputs (a committed image, a completed sync, a tick) enter
 //! through the methods here.
 
@@ -9,10 +9,11 @@ mod closing;
 mod maintenance;
 
 use crate::authorizer::Authorizer;
+use crate::balancer::BalancerSubsystem;
 use crate::clients::ClientSubsystem;
 use crate::clients::request_counts::RequestCounts;
 use crate::events::{NodeEvent, NodeEvents};
-use crate::groups::{self, GroupStatuses, GroupSubsystem};
+use crate::groups::{self, GroupSubsystem};
 use crate::outbox::Outbox;
 use crate::partition::Partition;
 use crate::quorum::{QuorumSource, QuorumStatus};
@@ -92,6 +93,7 @@ pub struct Node {
     pub(crate) groups: GroupSubsystem,
     pub(crate) transactions: TransactionSubsystem,
     pub(crate) shares: ShareSubsystem,
+    pub(crate) balancer: BalancerSubsystem,
 }
 
 /// Dropping a node does not fsync its logs. Only a clean shutdown does.
@@ -119,6 +121,7 @@ impl Node {
             groups: GroupSubsystem::new(start.seed, &events),
             transactions: TransactionSubsystem::new(&events),
             shares: ShareSubsystem::new(&events),
+            balancer: BalancerSubsystem::default(),
             me: start.me,
             server: start.server,
             incarnation: OnceLock::new(),
@@ -235,21 +238,6 @@ impl Node {
     /// Another broker's inter-broker host and port. `None` if the metadata has none.
     pub fn address_of(&self, broker: BrokerId) -> Option<(String, u16)> {
         fetchers::address_of(&self.view.load().image, broker, &self.server.inter_broker_listener)
-    }
-
-    /// Returns the status of each group that this broker coordinates.
-    pub fn group_statuses(&self, now: Now, out: &mut Outbox) -> GroupStatuses {
-        self.group_statuses_with_ranges(now, out).0
-    }
-
-    /// Like `group_statuses`, with each group's number of out-of-range offsets.
-    #[doc(hidden)]
-    pub fn group_statuses_with_ranges(
-        &self,
-        now: Now,
-        out: &mut Outbox,
-    ) -> (GroupStatuses, std::collections::BTreeMap<headwater_protocol::wire::Str, usize>) {
-        self.groups.coordinator.statuses(&self.view(), now, out)
     }
 
     /// The events since the last call that the operator should know about.

@@ -4,7 +4,11 @@
 //! that Kafka assigns, and only flexible versions carry them.
 
 #[doc(hidden)]
+pub mod balancer;
+#[doc(hidden)]
 pub mod mirror;
+#[doc(hidden)]
+pub mod monitoring;
 #[doc(hidden)]
 pub mod recovery;
 #[doc(hidden)]

@@ -21,6 +21,7 @@ simulate [OPTIONS]
   --calm       without faults
   --long       ten times as long, under a light load
   --shares     with a share group, in place of most other clients
+  --balancer   with the balancer on
   --without K  without faults of these kinds, for example Kill,Rot
   --with K     only the seeds that draw a fault of this kind
   --part D     only the first D-th part of each run's time
@@ -49,6 +50,7 @@ struct Options {
     calm: bool,
     long: bool,
     shares: bool,
+    balancer: bool,
     part: u64,
     seeds: u64,
     from: u64,
@@ -84,6 +86,7 @@ fn options() -> Result<Options, String> {
         calm: false,
         long: false,
         shares: false,
+        balancer: false,
         part: 1,
         seeds: 100,
         from: 0,
@@ -103,6 +106,7 @@ fn options() -> Result<Options, String> {
         match word.as_str() {
             "--calm" => options.calm = true,
             "--long" => options.long = true,
+            "--balancer" => options.balancer = true,
             "--shares" => options.shares = true,
             "--part" => options.part = number()?.max(1),
             "--machines" => match number()? {
@@ -189,8 +193,9 @@ fn run(options: &Options) -> io::Result<ExitCode> {
 
 fn plan_of(seed: u64, machines: usize, options: &Options) -> io::Result<Plan> {
     let draw = if options.shares { Plan::draw_for_share_group } else { Plan::draw_with_machines };
-    let plan =
-        draw(seed, machines).map_err(|error| io::Error::other(format!("seed {seed}: {error}")))?;
+    let plan = draw(seed, machines)
+        .and_then(|plan| if options.balancer { plan.with_balancer() } else { Ok(plan) })
+        .map_err(|error| io::Error::other(format!("seed {seed}: {error}")))?;
     let plan = if options.long { plan.long() } else { plan }.shortened(options.part);
     let mut plan = if options.calm { plan.calm() } else { plan };
     plan.faults.retain(|fault| options.without.split(',').all(|kind| kind != kind_of(fault)));
@@ -211,6 +216,7 @@ fn print_outcome(outcome: &Outcome, machines: usize, options: &Options) -> io::R
         Some(format!("--machines {machines}")),
         options.calm.then(|| "--calm".to_owned()),
         options.long.then(|| "--long".to_owned()),
+        options.balancer.then(|| "--balancer".to_owned()),
         options.shares.then(|| "--shares".to_owned()),
         (options.part > 1).then(|| format!("--part {}", options.part)),
         (!options.without.is_empty()).then(|| format!("--without {}", options.without)),

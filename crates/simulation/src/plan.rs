@@ -1,5 +1,6 @@
 //! The plan of a simulation run: its machines, clients and faults, all generated from the seed.
 
+mod balancer;
 mod cluster;
 mod long;
 mod programs;

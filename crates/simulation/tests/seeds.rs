@@ -98,3 +98,14 @@ fn a_machine_whose_disk_hangs_hands_over() {
     });
     assert!(has_hung);
 }
+
+#[test]
+fn the_balancer_moves_replicas_under_faults() {
+    let has_moved = (0..20).any(|seed| {
+        let plan = short_cluster(seed).with_balancer().expect("a plan");
+        let (outcome, _, counts) = Simulation::new(plan, Trace::default()).run_and_count();
+        assert_eq!(outcome.violations, []);
+        counts.contains_key("automatic moves completed")
+    });
+    assert!(has_moved);
+}

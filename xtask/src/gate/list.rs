@@ -20,7 +20,7 @@ const PROPERTY_SEED: &str = "20241223";
 
 /// Simulated runs: the step's name, the machines, the first seed, the number of seeds, and further options. With
 /// `--twice` each seed is run again and compared.
-const SIMULATIONS: [(&str, &str, &str, &str, &[&str]); 8] = [
+const SIMULATIONS: [(&str, &str, &str, &str, &[&str]); 10] = [
     ("simulate 1", "1", "10", "50", &[]),
     ("simulate 3", "3", "10", "40", &[]),
     ("simulate 5", "5", "50", "10", &[]),
@@ -29,6 +29,8 @@ const SIMULATIONS: [(&str, &str, &str, &str, &[&str]); 8] = [
     ("simulate 3 twice", "3", "0", "10", &["--twice"]),
     ("simulate 1 shares", "1", "0", "3", &["--shares"]),
     ("simulate 3 shares", "3", "0", "8", &["--shares"]),
+    ("simulate 3 balancer", "3", "0", "8", &["--balancer", "--twice"]),
+    ("simulate 5 balancer", "5", "0", "6", &["--balancer"]),
 ];
 
 /// The number of seeds with two clusters, mirrors and tiered storage.

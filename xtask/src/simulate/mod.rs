@@ -27,6 +27,7 @@ cargo xtask simulate [OPTIONS]
   --calm          without faults
   --long          ten times as long, under a light load
   --shares        with a share group, in place of most other clients
+  --balancer      with the balancer on
   --mirrors       two clusters with mirrors and tiered storage, and an operator; the seed draws the machines
   --without K     without faults of these kinds, for example Kill,Rot
   --with K        only the seeds that draw a fault of this kind
@@ -97,7 +98,8 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     }
     let seeds = number(arguments, "--seeds")?.unwrap_or(100);
     let (from, minutes) = (number(arguments, "--from")?, number(arguments, "--minutes")?);
-    let handed_on = ["--twice", "--shrink", "--trace", "--calm", "--long", "--shares", MIRRORS];
+    let handed_on =
+        ["--twice", "--shrink", "--trace", "--calm", "--long", "--shares", "--balancer", MIRRORS];
     let words = handed_on.into_iter().filter(|word| arguments.flag(word));
     let mut words: Vec<String> = words.map(str::to_owned).collect();
     for name in ["--machines", "--machine", "--part", "--with", "--without", "--expect"] {

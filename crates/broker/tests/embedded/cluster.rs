@@ -94,7 +94,7 @@ async fn partition(admin: &AdminClient, topic: &str) -> PartitionDescription {
 }
 
 /// Polls `look` until `is_reached` accepts the result, and returns that result.
-async fn wait_until<T: std::fmt::Debug>(
+pub(crate) async fn wait_until<T: std::fmt::Debug>(
     goal: &str,
     look: impl AsyncFn() -> T,
     is_reached: impl Fn(&T) -> bool,

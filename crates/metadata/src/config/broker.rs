@@ -107,6 +107,9 @@ typed_config! {
         /// The throttle for moves between log directories, or `None` for no limit.
         replica_alter_log_dirs_bytes_per_second: Option<u64> = "replica.alter.log.dirs.io.max.bytes.per.second",
             if_set;
+        /// -1 derives it from the size of the disk.
+        log_dir_reserved_bytes: i64 = "log.dir.reserved.bytes";
+        max_producer_ids: u64 = "max.producer.ids";
         num_recovery_threads_per_data_dir: usize = "num.recovery.threads.per.data.dir";
         producer_id_expiration_ms: i64 = "producer.id.expiration.ms";
         producer_id_expiration_check_interval_ms: u64 = "producer.id.expiration.check.interval.ms";
@@ -120,6 +123,22 @@ typed_config! {
         auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable";
         leader_imbalance_check_interval_ms: u64 = "leader.imbalance.check.interval.seconds",
             |from, name| from.get::<u64>(name).saturating_mul(1_000);
+        /// `None` if it is not set.
+        balancer_enable: Option<bool> = "confluent.balancer.enable", if_set;
+        balancer_interval_ms: u64 = "balancer.interval.ms";
+        balancer_moves_per_broker_max: usize = "balancer.max.moves.per.broker";
+        balancer_disk_load_max: f64 = "confluent.balancer.disk.max.load";
+        balancer_excluded_topics: Vec<String> = "confluent.balancer.exclude.topic.names", list;
+        balancer_excluded_prefixes: Vec<String> = "confluent.balancer.exclude.topic.prefixes", list;
+        /// `None` means never.
+        balancer_heal_after_ms: Option<u64> = "confluent.balancer.heal.broker.failure.threshold.ms",
+            |from, name| from.get::<i64>(name).try_into().ok();
+        /// Whether it is `ANY_UNEVEN_LOAD`.
+        balancer_balances_any_load: bool = "confluent.balancer.heal.uneven.load.trigger",
+            |from, name| from.get::<String>(name).trim().eq_ignore_ascii_case("ANY_UNEVEN_LOAD");
+        /// `None` means no limit.
+        balancer_bytes_per_second: Option<u64> = "confluent.balancer.throttle.bytes.per.second",
+            |from, name| Some(from.get::<u64>(name)).filter(|rate| *rate > 0);
         broker_heartbeat_interval_ms: u64 = "broker.heartbeat.interval.ms";
         broker_session_timeout_ms: u64 = "broker.session.timeout.ms";
         log_dir_failure_timeout_ms: u64 = "log.dir.failure.timeout.ms";

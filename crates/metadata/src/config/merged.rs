@@ -199,6 +199,7 @@ impl MergedSettings {
             added_users: Vec::new(),
             first_credentials: Vec::new(),
             share_groups_start_earliest: false,
+            balances_by_default: false,
             node_id: node_id.unwrap_or(DEFAULT_NODE_ID),
             roles,
             listeners: net.listeners,

@@ -80,6 +80,10 @@ impl ConfigRules for TableRules {
         &self.server.first_credentials
     }
 
+    fn balances_by_default(&self) -> bool {
+        self.server.balances_by_default
+    }
+
     fn set_at_start(&self, name: &str) -> Option<String> {
         Layers::at_start(&self.server).set_text(name).map(str::to_owned)
     }

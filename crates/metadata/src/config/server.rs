@@ -74,6 +74,9 @@ pub struct ServerConfig {
     /// Whether `share.auto.offset.reset` defaults to `earliest`. Kafka has no such setting, and only test brokers use it.
     #[doc(hidden)]
     pub share_groups_start_earliest: bool,
+    /// Whether the balancer runs if `confluent.balancer.enable` is not set. Only Headwater's own programs set this.
+    #[doc(hidden)]
+    pub balances_by_default: bool,
     /// `node.id`, or its older name `broker.id`.
     pub node_id: BrokerId,
     /// `process.roles`. Defaults to both broker and controller.
@@ -400,6 +403,7 @@ impl Default for ServerConfig {
             added_users: Vec::new(),
             first_credentials: Vec::new(),
             share_groups_start_earliest: false,
+            balances_by_default: false,
             node_id: BrokerId(1),
             roles: BTreeSet::from([Role::Broker, Role::Controller]),
             listeners: vec![listener.clone()],

@@ -4,6 +4,8 @@
 //! request sees the first. A decision is atomic, and its only outputs are its records and its reply.
 
 mod adopt;
+#[cfg(test)]
+mod balancer_tests;
 mod brokers;
 mod configs;
 pub(crate) mod dispatch;
@@ -31,6 +33,8 @@ pub use crate::compat::decide::{Decision, decide};
 #[doc(hidden)]
 pub use features::check_nodes_support;
 pub use placement::Placer;
+#[doc(hidden)]
+pub use placement::is_cordoned;
 pub use topic_changes::{INTERNAL_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 pub use topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment, check_topic_name};
 
@@ -131,6 +135,12 @@ pub trait ConfigRules: Send + Sync {
     fn first_users(&self) -> &[ScramChange] {
         &[]
     }
+
+    /// Whether a new cluster begins with the balancer on.
+    #[doc(hidden)]
+    fn balances_by_default(&self) -> bool {
+        false
+    }
 }
 
 impl<R: ConfigRules + ?Sized> ConfigRules for &R {
@@ -157,6 +167,10 @@ impl<R: ConfigRules + ?Sized> ConfigRules for &R {
 
     fn first_users(&self) -> &[ScramChange] {
         (**self).first_users()
+    }
+
+    fn balances_by_default(&self) -> bool {
+        (**self).balances_by_default()
     }
 }
 
@@ -261,6 +275,9 @@ fn initialize_cluster(
     for (name, level) in &command.features {
         let record = FeatureLevelRecord { name: name.clone(), level: (*level).into() };
         out.emit(Kind::FeatureLevel(record))?;
+    }
+    if policy.configs.balances_by_default() {
+        out.emit(Image::balancer_default_record())?;
     }
     out.lift_limit();
     for user in policy.configs.first_users() {

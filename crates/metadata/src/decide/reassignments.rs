@@ -4,6 +4,7 @@
 //! ones are in the ISR.
 
 use super::configs::ElectionRules;
+use super::extensions::balancer;
 use super::placement::Placer;
 use super::topic_changes::INTERNAL_TOPICS;
 use super::topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment};
@@ -12,7 +13,8 @@ use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{CommandError, CommandReply, ItemResult, ReassignPartitions, Reassignment};
 use crate::image::{Image, PartitionImage, PartitionState};
 use crate::record::Kind;
-use headwater_types::{BrokerId, ErrorCode, TopicId};
+use headwater_types::{BrokerId, ErrorCode, TopicId, TopicPartition};
+use std::collections::BTreeMap;
 
 /// The settings that say how many replicas the [`INTERNAL_TOPICS`] have.
 const INTERNAL_REPLICATION_FACTORS: [&str; INTERNAL_TOPICS.len()] = [
@@ -26,16 +28,37 @@ pub(super) fn reassign(
     command: &ReassignPartitions,
     context: &DecideContext<'_>,
 ) -> Result<CommandReply, CommandError> {
+    reassign_and_pin(out, command, Some(true), context).map(CommandReply::PartitionsReassigned)
+}
+
+/// Reassigns partitions, and takes over the balancer's moves of them. `is_pinned` is their new state, if it changes.
+pub(super) fn reassign_and_pin(
+    out: &mut Emitter,
+    command: &ReassignPartitions,
+    is_pinned: Option<bool>,
+    context: &DecideContext<'_>,
+) -> Result<Vec<ItemResult<()>>, CommandError> {
     check_item_count(command.partitions.len())?;
+    let mut accepted: BTreeMap<TopicId, Vec<_>> = BTreeMap::new();
     let mut results = Vec::with_capacity(command.partitions.len());
     for request in &command.partitions {
         let planned = plan(out.image(), command, request, context);
         if let Ok((topic, Some(new))) = &planned {
             out.emit(Kind::Partition(new.to_record(*topic, request.partition)))?;
         }
+        if let Ok((topic, _)) = planned {
+            let partition = request.partition;
+            balancer::mark_move(out, TopicPartition { topic, partition }, false)?;
+            accepted.entry(topic).or_default().push(partition);
+        }
         results.push(planned.map(drop));
     }
-    Ok(CommandReply::PartitionsReassigned(results))
+    if let Some(is_pinned) = is_pinned {
+        for (topic, partitions) in accepted {
+            balancer::set_pins(out, topic, partitions, is_pinned, context)?;
+        }
+    }
+    Ok(results)
 }
 
 /// Validates a reassignment with Kafka's checks, in Kafka's order. Returns the partition's new state if it changes.
@@ -68,7 +91,7 @@ fn plan(
 }
 
 /// Begins a reassignment, or gives the running one another target.
-fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
+pub(super) fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
     let old = transition.old;
     let original = old.original_replicas();
     let mut adding: Vec<_> = target.iter().copied().filter(|id| !original.contains(id)).collect();

@@ -1,7 +1,7 @@
 //! Adding partitions to topics, and deleting topics.
 
 use super::configs::ElectionRules;
-use super::extensions::{check_not_mirrored, tiers};
+use super::extensions::{balancer, check_not_mirrored, tiers};
 use super::placement::Placer;
 use super::topics::{
     all_fenced, check_assignment, check_cluster_size, duplicates, fenced, make_absent_eligible,
@@ -57,12 +57,15 @@ pub(super) fn create_partitions(
                 );
                 let indexes = (topic.partition_count()..)
                     .map(|index| PartitionIndex(i32::try_from(index).unwrap_or(i32::MAX)));
+                let assigned = more.assignments.as_ref().map_or(0, Vec::len);
+                let assigned = indexes.clone().take(assigned).collect();
                 // The source of a stopped mirror may have these partitions too. Epochs must tell their records apart.
                 let stop_epoch = out.image().mirror_topic(&more.name).map(|entry| entry.stop_epoch);
                 for (index, mut partition) in indexes.zip(partitions) {
                     partition.leader_epoch = stop_epoch.unwrap_or(partition.leader_epoch);
                     out.emit(Kind::Partition(partition.to_record(topic.id, index)))?;
                 }
+                balancer::set_pins(out, topic.id, assigned, true, context)?;
                 Ok(())
             }
         };

@@ -1,7 +1,7 @@
 //! Creating topics.
 
 use super::configs::ElectionRules;
-use super::extensions::tiers;
+use super::extensions::{balancer, tiers};
 use super::placement::Placer;
 use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{
@@ -390,6 +390,8 @@ fn emit_topic(
         ElectionRules::of_configs(out.image(), &plan.configs, context),
     );
     emit_records(out, id, &topic.name, &plan.configs, &plan.partitions)?;
+    let assigned = topic.assignments.iter().map(|(index, _)| *index).collect();
+    balancer::set_pins(out, id, assigned, true, context)?;
     tiers::handle_config_change(out, &topic.name, context)?;
     Ok(CreatedTopic {
         id,

@@ -1,10 +1,11 @@
-//! Commands, replies and records from `headwater.version` 3 on: ACLs, SCRAM users, quotas, delegation tokens, mirrors
-//! and tiered storage.
+//! Commands, replies and records from `headwater.version` 3 on: ACLs, SCRAM users, quotas, delegation tokens, mirrors,
+//! tiered storage and the balancer.
 //!
 //! `Command`, `CommandReply` and `record::Kind` are released and cannot get variants. The enums here can. Commands and
 //! replies travel as `OpenCommand` and `OpenReply`, and `envelope` wraps records for the log.
 //! `docs/contributing/recipes.md` lists the steps for a new variant.
 
+mod balancer;
 mod cut;
 mod envelope;
 mod mirror;
@@ -13,19 +14,20 @@ mod quota;
 mod tests;
 mod tier;
 
+pub use balancer::AutomaticMove;
 pub use cut::{Cut, TopicCuts};
 pub use envelope::describe_if_secret;
 pub use mirror::{Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, SourceTopic};
 pub use quota::{QuotaChange, QuotaEntity, QuotaKey, Quotas};
 pub use tier::{TierChange, TierDeletion, TierPartition, TierStore, TierTopic};
 
-use crate::command::ItemResult;
 use crate::command::open::OpenReply;
+use crate::command::{ItemResult, ReassignPartitions};
 use crate::record::Kind;
 use crate::version;
 use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::{ScramCredential, ScramHash};
-use headwater_types::{TopicId, TopicPartition, Uuid};
+use headwater_types::{PartitionIndex, TopicId, TopicPartition, Uuid};
 
 /// A stored metadata record, with any extension unwrapped from its config record. New records are added to [`Record`].
 pub(crate) enum OpenKind<'a> {
@@ -65,6 +67,10 @@ pub enum Extension {
     Mirror { name: String, change: MirrorChange },
     /// Applies a tiered storage change. Returns [`Reply::Items`] with one item.
     Tier(TierChange),
+    /// Starts the balancer's moves, and raises `headwater.version` even if there are none. Returns [`Reply::Items`].
+    Balance { moves: Vec<AutomaticMove>, moves_per_broker_max: u32 },
+    /// Reassigns partitions without pinning them, and unpins them if `unpins` is set. Returns [`Reply::Items`].
+    ReassignPlanned { command: ReassignPartitions, unpins: bool },
 }
 
 impl Extension {
@@ -84,6 +90,7 @@ impl Extension {
             } => version::RECOVERY,
             Self::Mirror { .. } => version::MIRRORS,
             Self::Tier(change) => change.level(),
+            Self::Balance { .. } | Self::ReassignPlanned { .. } => version::BALANCER,
         }
     }
 }
@@ -145,6 +152,17 @@ pub(crate) enum Record {
     TierDeletion(TierDeletion),
     /// Removes the pending deletion of remote data with this tier id.
     RemoveTierDeletion(Uuid),
+    /// Marks a running reassignment as the balancer's, or removes that mark. The end of the reassignment removes it too.
+    MoveMark {
+        partition: TopicPartition,
+        is_set: bool,
+    },
+    /// Pins or unpins partitions of a topic.
+    Pins {
+        topic: TopicId,
+        partitions: Vec<PartitionIndex>,
+        is_set: bool,
+    },
 }
 
 impl Record {
@@ -171,6 +189,7 @@ impl Record {
             | Self::RemoveTierTopic(_)
             | Self::TierDeletion(_)
             | Self::RemoveTierDeletion(_) => version::TIERS,
+            Self::MoveMark { .. } | Self::Pins { .. } => version::BALANCER,
         }
     }
 }

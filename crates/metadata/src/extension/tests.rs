@@ -227,6 +227,25 @@ fn commands_keep_their_bytes() {
 }
 
 #[test]
+fn the_balancers_commands_keep_their_bytes() {
+    let replicas = vec![headwater_types::BrokerId(4)];
+    let moves = vec![AutomaticMove { partition: PARTITION, partition_epoch: 7, replicas }];
+    let command =
+        ReassignPartitions { partitions: Vec::new(), allow_replication_factor_change: false };
+    for (extension, expected) in [
+        (
+            Extension::Balance { moves, moves_per_broker_max: 5 },
+            "c202215a1f0a1b0a140a1001010101010101010101010101010101100110071a01041005",
+        ),
+        (Extension::ReassignPlanned { command, unpins: true }, "c2020662040a001001"),
+    ] {
+        let command = OpenCommand::from(extension);
+        assert_eq!(hex(&command.encode()), expected);
+        assert_eq!(decode_command(&command.encode()), command);
+    }
+}
+
+#[test]
 fn replies_keep_their_bytes() {
     for (reply, expected) in [
         (Reply::Items(vec![Ok(())]), "c202040a020a00"),
@@ -312,6 +331,14 @@ fn records_keep_their_bytes() {
             "ehUKAXQSEAEBAQEBAQEBAQEBAQEBAQE",
         ),
         (Record::RemoveTierDeletion(ID), "ggEQAQEBAQEBAQEBAQEBAQEBAQ"),
+        (
+            Record::MoveMark { partition: PARTITION, is_set: true },
+            "sgEYChQKEAEBAQEBAQEBAQEBAQEBAQEQARAB",
+        ),
+        (
+            Record::Pins { topic: ID, partitions: vec![PartitionIndex(3)], is_set: true },
+            "ugEXChABAQEBAQEBAQEBAQEBAQEBEgEDGAE",
+        ),
     ] {
         assert_eq!(record.stored_value(), expected, "{record:?}");
         let kind = record.wrap();

@@ -575,7 +575,7 @@ pub struct PartitionItem {
 /// A command from `headwater.version` 3 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Extension {
-    #[prost(oneof = "extension::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "extension::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub kind: ::core::option::Option<extension::Kind>,
 }
 /// Nested message and enum types in `Extension`.
@@ -602,6 +602,10 @@ pub mod extension {
         Mirror(super::ChangeMirror),
         #[prost(message, tag = "10")]
         Tier(super::ChangeTier),
+        #[prost(message, tag = "11")]
+        Balance(super::Balance),
+        #[prost(message, tag = "12")]
+        ReassignPlanned(super::ReassignPlanned),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -626,7 +630,7 @@ pub mod extension_reply {
 pub struct ExtensionRecord {
     #[prost(
         oneof = "extension_record::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 14, 15, 16, 17"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 14, 15, 16, 17, 22, 23"
     )]
     pub kind: ::core::option::Option<extension_record::Kind>,
 }
@@ -672,6 +676,10 @@ pub mod extension_record {
         RemoveTierDeletion(::prost::alloc::vec::Vec<u8>),
         #[prost(message, tag = "17")]
         Cut(super::Cut),
+        #[prost(message, tag = "22")]
+        MoveMark(super::MoveMark),
+        #[prost(message, tag = "23")]
+        Pins(super::Pins),
     }
 }
 /// An ACL or a filter, with Kafka's numbers. Only a filter may lack a text.
@@ -1114,4 +1122,44 @@ pub struct TierDeletion {
     pub name: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "2")]
     pub tier_id: ::prost::alloc::vec::Vec<u8>,
+}
+/// The balancer's moves. This message and those below exist from `headwater.version` 6 on.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Balance {
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<AutomaticMove>,
+    #[prost(uint32, tag = "2")]
+    pub moves_per_broker_max: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AutomaticMove {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<Partition>,
+    #[prost(int32, tag = "2")]
+    pub partition_epoch: i32,
+    #[prost(int32, repeated, tag = "3")]
+    pub replicas: ::prost::alloc::vec::Vec<i32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReassignPlanned {
+    #[prost(message, optional, tag = "1")]
+    pub command: ::core::option::Option<ReassignPartitions>,
+    #[prost(bool, tag = "2")]
+    pub unpins: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveMark {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<Partition>,
+    #[prost(bool, tag = "2")]
+    pub is_set: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Pins {
+    #[prost(bytes = "vec", tag = "1")]
+    pub topic: ::prost::alloc::vec::Vec<u8>,
+    #[prost(int32, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<i32>,
+    #[prost(bool, tag = "3")]
+    pub is_set: bool,
 }

@@ -13,7 +13,7 @@ use crate::record::{
     BrokerRecord, ConfigRecord, Kind, MetadataRecord, PartitionRecord, TopicRecord, uuid,
 };
 use crate::version;
-use headwater_types::{BrokerId, TopicId};
+use headwater_types::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use rpds::VectorSync;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -227,6 +227,7 @@ impl ImageBuilder {
         self.changes.topics.insert(id);
         self.image.topics.remove_mut(&id);
         self.image.extensions.mirrors.cuts.remove_mut(&id);
+        self.image.extensions.balancer.remove_topic(id);
         self.image.topic_ids.remove_mut(&*topic.name);
         if has_collision_chars(&topic.name) {
             self.update_colliding_names(&topic.name, |names| names.remove(&topic.name));
@@ -264,6 +265,10 @@ impl ImageBuilder {
     fn partition(&mut self, record: &PartitionRecord) -> Result<(), ApplyError> {
         let id = uuid(record.topic_id);
         let partition = PartitionState::from_record(record);
+        if !partition.image.is_reassigning() {
+            let key = TopicPartition { topic: id, partition: PartitionIndex(record.partition) };
+            self.image.extensions.balancer.mark_move(key, false);
+        }
         let topic = self.topic_mut(id)?;
         let count = topic.partitions.len();
         let gap = ApplyError::PartitionGap { topic: id, partition: record.partition, count };

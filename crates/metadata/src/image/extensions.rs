@@ -2,6 +2,7 @@
 //! only changes to tiered topics.
 
 use super::Image;
+use super::balancer::Marks;
 use super::mirrors::Mirrors;
 use super::tiers::Tiers;
 use crate::extension::{DelegationToken, QuotaChange, Quotas, Record, ScramChange};
@@ -20,6 +21,7 @@ pub(super) struct Extensions {
     tokens: RedBlackTreeMapSync<String, DelegationToken>,
     pub mirrors: Mirrors,
     pub tiers: Tiers,
+    pub balancer: Marks,
 }
 
 impl Extensions {
@@ -57,11 +59,15 @@ impl Extensions {
             Record::TierPartition(key, one) => self.tiers.partitions.insert_mut(key, one),
             Record::TierDeletion(one) => self.tiers.deletions.insert_mut(one.tier_id, one),
             Record::RemoveTierDeletion(id) => _ = self.tiers.deletions.remove_mut(&id),
+            Record::MoveMark { partition, is_set } => self.balancer.mark_move(partition, is_set),
+            Record::Pins { topic, partitions, is_set } => {
+                self.balancer.pin(topic, partitions, is_set)
+            }
         }
     }
 
     pub fn to_records(&self) -> impl Iterator<Item = Record> {
-        let Self { acls, users, quotas, tokens, mirrors, tiers } = self;
+        let Self { acls, users, quotas, tokens, mirrors, tiers, balancer } = self;
         let users = users.iter().flat_map(|(user, credentials)| {
             credentials.iter().map(|(&hash, one)| {
                 Record::Scram(ScramChange {
@@ -84,6 +90,7 @@ impl Extensions {
             .chain(tokens)
             .chain(mirrors.to_records())
             .chain(tiers.to_records())
+            .chain(balancer.to_records())
     }
 }
 

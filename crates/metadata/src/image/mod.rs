@@ -4,12 +4,14 @@
 //! one indefinitely. An [`ImageBuilder`] builds a new one from records alone. This module makes no decisions.
 
 mod apply;
+mod balancer;
 mod broker;
 mod configs;
 mod deleted;
 mod delta;
 mod export;
 mod extensions;
+mod full;
 mod member;
 mod mirrors;
 mod partition_state;
@@ -17,6 +19,7 @@ mod tiers;
 mod topic;
 
 pub use apply::{ApplyError, ImageBuilder, apply};
+pub(crate) use balancer::BALANCER_ENABLE;
 pub use broker::{BrokerImage, Endpoint, FeatureRange, SecurityProtocol};
 pub use configs::{ConfigResource, ConfigResourceKind, Configs};
 pub use delta::{Changes, Delta, TopicChange, delta};

@@ -4,9 +4,12 @@
 
 use crate::authorizer::Operation;
 use crate::call::{Call, HandlerResult};
+use crate::node::{Node, View};
 use crate::partition::{FutureStatus, Partition};
 use crate::storage::log_dir::BrokerLogDir;
 use crate::waiting::after_job;
+use headwater_protocol::extension::balancer::{BalancerState, Reserve, Traffic};
+use headwater_protocol::extension::monitoring::NodeHealth;
 use headwater_protocol::extension::{Compaction, WaitingProducer};
 use headwater_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
@@ -21,21 +24,61 @@ pub(super) fn handle(
     call: &mut Call<'_>,
     request: DescribeLogDirsRequest,
 ) -> HandlerResult<DescribeLogDirsResponse> {
-    if !call.allows_on_cluster(Operation::Describe) {
+    let is_balancer = Traffic::is_requested(&request.unknown_tagged_fields);
+    let operation = if is_balancer { Operation::ClusterAction } else { Operation::Describe };
+    if !call.allows_on_cluster(operation) {
         return HandlerResult::Now(error_response(ErrorCode::ClusterAuthorizationFailed));
     }
-    let log_dirs = call.node.log_dirs().to_vec();
-    let is_cordoned = |log_dir| call.node.is_cordoned(log_dir, &call.view.settings);
-    let cordoned: Vec<bool> = log_dirs.iter().map(is_cordoned).collect();
     let partitions = requested_partitions(call, &request);
     let now = call.now;
-    let tells_compaction = call.api_version >= Compaction::FROM_VERSION;
+    let details = match call.api_version {
+        _ if is_balancer => Details::Traffic,
+        Compaction::FROM_VERSION.. => Details::Compaction(now),
+        _ => Details::None,
+    };
     let mut response = DescribeLogDirsResponse::default();
     if call.api_version >= WaitingProducer::FROM_VERSION {
         let waiting = call.node.waiting_producers(now);
         WaitingProducer::add_all(&waiting, &mut response.unknown_tagged_fields);
     }
-    let measure = move || {
+    if NodeHealth::is_requested(&request.unknown_tagged_fields) {
+        call.node.health().add_to(&mut response.unknown_tagged_fields);
+    }
+    if BalancerState::is_requested(&request.unknown_tagged_fields) {
+        call.node.balancer_state(&call.view).add_to(&mut response.unknown_tagged_fields);
+    }
+    let measure = measure_job(call.node, &call.view, partitions, details);
+    let job = move || DescribeLogDirsResponse { results: measure(), ..response };
+    after_job(call, job, |_, response| HandlerResult::Now(response.unwrap_or_else(error_response)))
+}
+
+/// The tagged field of each partition in a response.
+#[derive(Clone, Copy)]
+enum Details {
+    /// The request's version has no tagged fields.
+    None,
+    Compaction(Now),
+    Traffic,
+}
+
+/// Returns a job that measures this broker's loads for its own balancer.
+pub(crate) fn measure_log_dirs(
+    node: &Node,
+    view: &View,
+) -> impl FnOnce() -> Vec<DescribeLogDirsResult> + use<> {
+    measure_job(node, view, view.partitions.values().map(Arc::clone).collect(), Details::Traffic)
+}
+
+fn measure_job(
+    node: &Node,
+    view: &View,
+    partitions: Vec<Arc<Partition>>,
+    details: Details,
+) -> impl FnOnce() -> Vec<DescribeLogDirsResult> + use<> {
+    let log_dirs = node.log_dirs().to_vec();
+    let cordoned: Vec<bool> =
+        log_dirs.iter().map(|log_dir| node.is_cordoned(log_dir, &view.settings)).collect();
+    move || {
         let mut found: Vec<_> =
             log_dirs.iter().map(|log_dir| LogDirReplicas::new(log_dir)).collect();
         for partition in partitions {
@@ -43,7 +86,7 @@ pub(super) fn handle(
                 |one: &Arc<BrokerLogDir>| log_dirs.iter().position(|it| Arc::ptr_eq(it, one));
             let index = place_of(&partition.log_dir());
             if let Some(found) = index.and_then(|index| found.get_mut(index)) {
-                found.add(&partition, tells_compaction.then_some(now));
+                found.add(&partition, details);
             }
             let Some(future) = partition.future() else { continue };
             let index = place_of(&future.folder);
@@ -51,15 +94,17 @@ pub(super) fn handle(
                 found.add_future(&partition, &future);
             }
         }
-        let results = found
-            .into_iter()
-            .zip(cordoned)
-            .map(|(found, is_cordoned)| DescribeLogDirsResult { is_cordoned, ..found.result() });
-        DescribeLogDirsResponse { results: results.collect(), ..response }
-    };
-    after_job(call, measure, |_, response| {
-        HandlerResult::Now(response.unwrap_or_else(error_response))
-    })
+        let results = found.into_iter().zip(cordoned).map(|(found, is_cordoned)| {
+            let reserve =
+                Reserve { bytes: found.log_dir.reserved_bytes(), is_full: found.log_dir.is_full() };
+            let mut result = DescribeLogDirsResult { is_cordoned, ..found.result() };
+            if result.error_code == 0 && !matches!(details, Details::None) {
+                reserve.add_to(&mut result.unknown_tagged_fields);
+            }
+            result
+        });
+        results.collect()
+    }
 }
 
 /// Returns the requested partitions that this broker hosts, without duplicates.
@@ -87,13 +132,23 @@ impl<'a> LogDirReplicas<'a> {
         Self { log_dir, topics: BTreeMap::new() }
     }
 
-    /// Adds a partition. Offline partitions are skipped, as in Kafka. `now` is `Some` if the response can include the
-    /// compaction progress.
-    fn add(&mut self, partition: &Partition, now: Option<Now>) {
+    /// Adds a partition. Offline partitions are skipped, as in Kafka.
+    fn add(&mut self, partition: &Partition, details: Details) {
         let Ok(size) = partition.size_bytes() else { return };
         let mut entry = entry(partition, size);
-        if let Some(compaction) = now.and_then(|now| partition.compaction(now)) {
-            compaction.add_to(&mut entry.unknown_tagged_fields);
+        let fields = &mut entry.unknown_tagged_fields;
+        match details {
+            Details::None => {}
+            Details::Compaction(now) => {
+                if let Some(compaction) = partition.compaction(now) {
+                    compaction.add_to(fields);
+                }
+            }
+            Details::Traffic => {
+                let counters = partition.status().counters;
+                Traffic { bytes_in: counters.bytes_in, bytes_out: counters.bytes_out }
+                    .add_to(fields);
+            }
         }
         self.push(partition, entry);
     }

@@ -26,6 +26,7 @@ impl Node {
         self.security.tick(self, &view, now, out);
         self.storage.start_background_tasks(&view, now, out);
         self.replication.tick(self, &view, now, out);
+        self.balancer.tick(self, &view, now, out);
         self.end_round(out);
     }
 

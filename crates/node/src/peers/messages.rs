@@ -67,5 +67,7 @@ peer_apis! {
         read_share_group_state_summary::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse},
     DescribeShareGroupOffsets:
         describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse},
+    ListOffsets: list_offsets::{ListOffsetsRequest, ListOffsetsResponse},
     Produce: produce::{ProduceRequest, ProduceResponse},
+    DescribeLogDirs: describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse},
 }

@@ -1,4 +1,4 @@
-//! Requests that this broker sends to other brokers, for replication, transactions and share groups.
+//! Requests that this broker sends to other brokers, for replication, transactions, share groups and consumer lag.
 //!
 //! A request leaves through [`Outbox::send`]. Its outcome returns through [`Node::handle_peer_response`], which passes
 //! it to the subsystem that owns the connection.
@@ -35,6 +35,10 @@ pub enum PeerConnection {
     ShareOffsets,
     /// For producing the dead letters of share groups.
     DeadLetters,
+    /// For asking partition leaders for the offsets behind the consumer lag metrics.
+    ConsumerLag,
+    /// For the balancer's requests for sizes and traffic.
+    Loads,
 }
 
 impl PeerConnection {
@@ -106,11 +110,16 @@ impl Node {
                     self.transactions.blocked.handle_response(&response, self.events());
                 }
             }
+            PeerConnection::Loads => {
+                self.balancer.handle_response(self, id, typed(response).ok(), now, out);
+            }
             PeerConnection::ShareState(_) => {
                 self.shares.persister.handle_response(self, id, response.ok(), now, out);
                 self.end_round(out);
             }
-            PeerConnection::ShareOffsets | PeerConnection::DeadLetters => {
+            PeerConnection::ShareOffsets
+            | PeerConnection::DeadLetters
+            | PeerConnection::ConsumerLag => {
                 self.shares.peers.handle_response(self, id, response, now, out);
                 self.end_round(out);
             }

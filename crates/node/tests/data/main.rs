@@ -5,6 +5,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod balancer;
 mod busy;
 mod cleaning;
 mod closing;
@@ -17,6 +18,7 @@ mod discarding;
 mod durability;
 mod fetch;
 mod follower;
+mod hand_over;
 mod leader;
 mod lifecycle;
 mod mirroring;
@@ -27,7 +29,9 @@ mod ordering;
 mod own_sync;
 mod page_cache;
 mod produce;
+mod producer_limit;
 mod quotas;
+mod reserve;
 mod rights;
 mod roles;
 mod schemas;

@@ -49,6 +49,8 @@ pub struct Options {
     pub settings: Vec<(&'static str, &'static str)>,
     /// The controller's rules for configs.
     pub rules: TableRules,
+    /// Whether the broker runs the balancer by default, as Headwater's programs do.
+    pub balances_by_default: bool,
     /// The number of log directories.
     pub folders: u8,
     /// Authorizes requests.
@@ -64,6 +66,7 @@ impl Default for Options {
         Self {
             settings: Vec::new(),
             rules: TableRules::default(),
+            balances_by_default: false,
             folders: 1,
             authorizer: Arc::new(AllowAll),
             quorum: Arc::new(NoQuorum),
@@ -118,7 +121,9 @@ impl Broker {
         for (name, value) in options.settings {
             config = config.set(name, value);
         }
-        let server = Arc::new(config.build().expect("a sound configuration"));
+        let mut server = config.build().expect("a sound configuration");
+        server.balances_by_default = options.balances_by_default;
+        let server = Arc::new(server);
         let folders = open_log_dirs(&(options.wrap_disk)(disk.clone()), options.folders);
         let log_dirs = folders.iter().map(|log_dir| log_dir.id()).collect();
         let layers = headwater_metadata::config::Layers::at_start(&server);

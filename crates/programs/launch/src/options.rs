@@ -2,8 +2,9 @@
 
 use headwater_broker::{BrokerOptions, ServerConfig};
 
-/// The options for these settings, with the stores for tiered storage that the program was built with.
-pub fn broker_options(server: ServerConfig) -> BrokerOptions {
+/// The options for these settings, with the balancer, and the stores for tiered storage that the program was built with.
+pub fn broker_options(mut server: ServerConfig) -> BrokerOptions {
+    server.balances_by_default = true;
     #[cfg_attr(not(feature = "cloud-storage"), allow(unused_mut))]
     let mut options = BrokerOptions::from(server);
     #[cfg(feature = "cloud-storage")]

@@ -260,7 +260,9 @@ fn send_request(
         PeerRequest::DeleteShareGroupState(it) => send(to, it, timeout_ms, now_ms),
         PeerRequest::ReadShareGroupStateSummary(it) => send(to, it, timeout_ms, now_ms),
         PeerRequest::DescribeShareGroupOffsets(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::ListOffsets(it) => send(to, it, timeout_ms, now_ms),
         PeerRequest::Produce(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::DescribeLogDirs(it) => send(to, it, timeout_ms, now_ms),
     }
 }
 

@@ -55,7 +55,28 @@ impl Oracle {
         if before.broker_count() == self.machines() && !voters(&before).eq(voters(image)) {
             self.count("changes of the wanted voters");
         }
+        self.count_automatic_moves(&before, image);
         Some(before)
+    }
+
+    fn count_automatic_moves(&mut self, before: &Image, image: &Image) {
+        for (_, state) in image.automatic_moves().filter(|(id, _)| !before.is_automatic_move(*id)) {
+            let heals = state.removing_replicas.iter().any(|id| !image.is_active(*id));
+            self.count(if heals {
+                "automatic moves off a dead broker"
+            } else {
+                "automatic moves between live brokers"
+            });
+        }
+        for (id, old) in before.automatic_moves().filter(|(id, _)| !image.is_automatic_move(*id)) {
+            let is_complete = PartitionView::of(image, id)
+                .is_some_and(|new| new.state.replicas == old.target_replicas());
+            self.count(if is_complete {
+                "automatic moves completed"
+            } else {
+                "automatic moves abandoned"
+            });
+        }
     }
 
     /// Records the topics whose cleanup policy is set explicitly, by `cleanup.policy` or by any broker's

@@ -2,10 +2,12 @@
 
 use super::{Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::extension::{
-    DelegationToken, Extension, QuotaChange, QuotaEntity, QuotaKey, Record, Reply, ScramChange,
+    AutomaticMove, DelegationToken, Extension, QuotaChange, QuotaEntity, QuotaKey, Record, Reply,
+    ScramChange,
 };
 use headwater_security::acl::{Acl, AclFilter, Fields};
 use headwater_security::sasl::{ScramCredential, ScramHash};
+use headwater_types::PartitionIndex;
 use message::extension::Kind;
 use message::extension_record::Kind as RecordKind;
 use message::extension_reply::Kind as ReplyKind;
@@ -46,6 +48,15 @@ impl Wire for Extension {
                 Kind::Mirror(message::ChangeMirror { name, kind: Some(change.write()) })
             }
             Self::Tier(change) => Kind::Tier(message::ChangeTier { kind: Some(change.write()) }),
+            Self::Balance { moves, moves_per_broker_max } => {
+                Kind::Balance(message::Balance { moves: write_all(&moves), moves_per_broker_max })
+            }
+            Self::ReassignPlanned { command, unpins } => {
+                Kind::ReassignPlanned(message::ReassignPlanned {
+                    command: Some(command.write()),
+                    unpins,
+                })
+            }
         };
         message::Extension { kind: Some(kind) }
     }
@@ -76,6 +87,12 @@ impl Wire for Extension {
                 Self::Mirror { name, change: required(kind, "change")? }
             }
             Kind::Tier(change) => Self::Tier(required(change.kind, "change")?),
+            Kind::Balance(message::Balance { moves, moves_per_broker_max }) => {
+                Self::Balance { moves: read_all(moves)?, moves_per_broker_max }
+            }
+            Kind::ReassignPlanned(message::ReassignPlanned { command, unpins }) => {
+                Self::ReassignPlanned { command: required(command, "command")?, unpins }
+            }
         })
     }
 }
@@ -131,6 +148,15 @@ impl Wire for Record {
             Self::RemoveTierTopic(id) => RecordKind::RemoveTierTopic(id.write()),
             Self::TierDeletion(deletion) => RecordKind::TierDeletion(deletion.write()),
             Self::RemoveTierDeletion(id) => RecordKind::RemoveTierDeletion(id.write()),
+            Self::MoveMark { partition, is_set } => RecordKind::MoveMark(message::MoveMark {
+                partition: Some(partition.write()),
+                is_set: *is_set,
+            }),
+            Self::Pins { topic, partitions, is_set } => RecordKind::Pins(message::Pins {
+                topic: topic.write(),
+                partitions: partitions.iter().map(|index| index.0).collect(),
+                is_set: *is_set,
+            }),
         };
         message::ExtensionRecord { kind: Some(kind) }
     }
@@ -161,6 +187,14 @@ impl Wire for Record {
             RecordKind::RemoveTierTopic(id) => Self::RemoveTierTopic(Wire::read(id)?),
             RecordKind::TierDeletion(deletion) => Self::TierDeletion(Wire::read(deletion)?),
             RecordKind::RemoveTierDeletion(id) => Self::RemoveTierDeletion(Wire::read(id)?),
+            RecordKind::MoveMark(message::MoveMark { partition, is_set }) => {
+                Self::MoveMark { partition: required(partition, "partition")?, is_set }
+            }
+            RecordKind::Pins(message::Pins { topic, partitions, is_set }) => Self::Pins {
+                topic: Wire::read(topic)?,
+                partitions: partitions.into_iter().map(PartitionIndex).collect(),
+                is_set,
+            },
         })
     }
 }
@@ -303,5 +337,25 @@ impl Wire for DelegationToken {
         let message::Token { id, owner, requester, renewers, issued_ms, expiry_ms, max_ms } =
             message;
         Ok(Self { id, owner, requester, renewers, issued_ms, expiry_ms, max_ms })
+    }
+}
+
+impl Wire for AutomaticMove {
+    type Message = message::AutomaticMove;
+
+    fn write(&self) -> Self::Message {
+        message::AutomaticMove {
+            partition: Some(self.partition.write()),
+            partition_epoch: self.partition_epoch,
+            replicas: write_all(&self.replicas),
+        }
+    }
+
+    fn read(message: Self::Message) -> Result<Self, WireError> {
+        Ok(Self {
+            partition: required(message.partition, "partition")?,
+            partition_epoch: message.partition_epoch,
+            replicas: read_all(message.replicas)?,
+        })
     }
 }

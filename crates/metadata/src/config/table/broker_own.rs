@@ -20,6 +20,12 @@ configs! {
         "How closely the broker checks produced batches. `full` checks every record, as Kafka does. \
          `header` checks lengths, checksum and header: it costs less CPU, but stores batches that \
          no consumer can read if a producer sends them. Topics may differ.";
+    List "full.log.dirs" = "", Any, Low, PerBroker, Works, own:
+        "The ids of the broker's full log directories. The broker sets this itself, so that it gets \
+         no new replicas or leaders.";
+    Long "log.dir.reserved.bytes" = "-1", AtLeast(-1), Medium, ClusterWide, Works, own:
+        "Free space in each log directory that producers cannot use, so that commits and deletions \
+         still work. -1 means 5 % of the disk, but at most 256 MiB. 0 keeps no reserve.";
     Boolean "log.dirs.create.enable" = "true", Any, Medium, ReadOnly, Works, own:
         "Whether a start may begin a new log directory where one is missing or empty. Set it to false \
          once a broker has data: then a start fails if a disk is not mounted, instead of beginning \
@@ -37,6 +43,9 @@ configs! {
          a day, such as followers. The broker evicts their older records, so a first consumer reads \
          those from disk. It is not a hard limit: only filled chunks of 4 MiB count, so smaller \
          replicas are ignored. -1 leaves it to the kernel, as Kafka does.";
+    Long "max.producer.ids" = "2000000", AtLeast(1), Low, ClusterWide, Works, own:
+        "The most producer ids that a broker remembers, summed over its replicas. Above it, idle \
+         ones expire early.";
     String "metrics.changes.principals" = null, Any, Low, ReadOnly, Works, own:
         "Owners of client certificates who may change something at `metrics.listener`, separated by \
          semicolons: `User:CN=operator`. Other clients then need `metrics.changes.token`.";

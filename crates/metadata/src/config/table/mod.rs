@@ -55,6 +55,7 @@ macro_rules! flag {
 
 pub(in crate::config) use {default_value, flag};
 
+mod broker_balancer;
 mod broker_cluster;
 mod broker_group;
 mod broker_log;
@@ -97,6 +98,7 @@ pub(super) const BROKER_AREAS: &[(&str, &[ConfigSpec])] = &[
     ("Directories, segments, retention", broker_log::ROWS),
     ("Identity, controllers, metadata", broker_cluster::ROWS),
     ("Replication", broker_replication::ROWS),
+    ("Balancing and self-healing", broker_balancer::ROWS),
     ("Groups", broker_group::ROWS),
     ("Producer ids and transactions", broker_transaction::ROWS),
     ("Security", broker_security::ROWS),
@@ -111,6 +113,7 @@ const BROKER: &[&[ConfigSpec]] = &[
     broker_log::ROWS,
     broker_cluster::ROWS,
     broker_replication::ROWS,
+    broker_balancer::ROWS,
     broker_group::ROWS,
     broker_transaction::ROWS,
     broker_security::ROWS,

@@ -1,6 +1,7 @@
-//! Handles the controller commands for ACLs, SCRAM users, quotas, delegation tokens, mirrors and tiered storage, with
-//! Kafka's error codes.
+//! Handles the controller commands for ACLs, SCRAM users, quotas, delegation tokens, mirrors, tiered storage and the
+//! balancer, with Kafka's error codes.
 
+pub(super) mod balancer;
 mod mirrors;
 mod quotas;
 #[cfg(test)]
@@ -11,7 +12,7 @@ mod tokens;
 pub(super) use mirrors::check_not_mirrored;
 
 use super::topics::duplicates;
-use super::{DecideContext, Emitter, check_item_count, features};
+use super::{DecideContext, Emitter, check_item_count, features, reassignments};
 use crate::command::{CommandError, ItemResult};
 use crate::extension::{DelegationToken, Extension, Record, Reply, ScramChange};
 use crate::image::Image;
@@ -75,6 +76,13 @@ pub(super) fn decide(
         }
         Extension::Mirror { name, change } => mirrors::decide(out, &name, change, context),
         Extension::Tier(change) => tiers::decide(out, change, context),
+        Extension::Balance { moves, moves_per_broker_max } => {
+            balancer::start_moves(out, &moves, moves_per_broker_max as usize, context)
+        }
+        Extension::ReassignPlanned { command, unpins } => {
+            reassignments::reassign_and_pin(out, &command, unpins.then_some(false), context)
+                .map(Reply::Items)
+        }
         Extension::RemoveExpiredTokens => {
             tokens::remove_expired(out, now_ms).map(|()| Reply::Items(Vec::new()))
         }

@@ -213,16 +213,24 @@ impl Fetch {
             call.view.settings.leader_replication_throttled_rate,
         );
         let throttled_bytes = throttle.allowance(rate, call.now);
-        let mut capacity =
-            ResponseCapacity { bytes: self.bytes_max, is_empty: true, throttled_bytes };
+        let mut capacity = ResponseCapacity {
+            bytes: self.bytes_max,
+            is_empty: true,
+            throttled_bytes,
+            move_bytes: None,
+        };
+        let (moves, follower) = (&call.node.replication.move_throttle, self.session.run.replica);
         while let Some(id) = queue.pop_front() {
+            capacity.move_bytes = moves.allowance(&call.view, (id, follower), call.now);
             let held = call.view.partitions.get(&id);
             match held
                 .ok_or(PartitionError::NotLeader)
                 .and_then(|partition| partition.read_for_replica(&self.session, capacity, call.out))
             {
                 Ok(ReplicaUpdate::Read { read, removed, wants_sync, is_throttled }) => {
-                    if is_throttled {
+                    if capacity.move_bytes.is_some() {
+                        moves.take((id, follower), read.records.bytes);
+                    } else if is_throttled {
                         throttle.take(read.records.bytes);
                         capacity.throttled_bytes = throttle.allowance(rate, call.now);
                     }

@@ -1,0 +1,34 @@
+//! The balancer. The names that begin with `confluent.` are those of Confluent Server.
+
+use crate::config::spec::Check::*;
+
+configs! {
+    ROWS =
+    Long "balancer.interval.ms" = "30000", AtLeast(100), Low, ClusterWide, Works, own:
+        "How often the balancer reads the loads while nothing moves. Above 10,000 partitions, the \
+         interval grows with their number. Traffic is averaged over ten intervals, and a moved \
+         partition stays in place for as long.";
+    Int "balancer.max.moves.per.broker" = "5", Between(1, 100), Low, ClusterWide, Works, own:
+        "How many of the balancer's moves may copy to one broker at a time, and how many from one.";
+    Double "confluent.balancer.disk.max.load" = "0.85", Ratio(0.0, 1.0), Medium, ClusterWide, Works, own:
+        "The balancer keeps the logs of each log directory below this share of the space that they \
+         could use.";
+    Boolean "confluent.balancer.enable" = null, Any, High, ClusterWide, Works, own:
+        "Whether the cluster moves replicas and leaders by itself. If it is not set, the balancer is \
+         on in a new cluster, only reports in an upgraded one, and is off in an embedded broker.";
+    List "confluent.balancer.exclude.topic.names" = "", Any, Medium, ClusterWide, Works, own:
+        "The topics that the balancer moves only to heal.";
+    List "confluent.balancer.exclude.topic.prefixes" = "", Any, Medium, ClusterWide, Works, own:
+        "The prefixes of topics that the balancer moves only to heal.";
+    Long "confluent.balancer.heal.broker.failure.threshold.ms" = "900000", AtLeast(-1),
+        High, ClusterWide, Works, own:
+        "How long a broker or log directory may be down before its replicas are rebuilt elsewhere. \
+         -1 never rebuilds them.";
+    String "confluent.balancer.heal.uneven.load.trigger" = "ANY_UNEVEN_LOAD",
+        OneOfAnyCase(&["ANY_UNEVEN_LOAD", "EMPTY_BROKER"]), Medium, ClusterWide, Works, own:
+        "Whether any uneven load starts a rebalance, or only an empty broker.";
+    Long "confluent.balancer.throttle.bytes.per.second" = "52428800", AtLeast(-2),
+        Medium, ClusterWide, Works, own:
+        "How fast the balancer's moves copy to one broker, and from one. Each move may also copy what \
+         producers add meanwhile. 0 or less means no limit.";
+}

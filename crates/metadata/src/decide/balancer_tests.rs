@@ -1,0 +1,244 @@
+//! Tests the controller's checks of the balancer's moves, and the marks and pins that it records.
+
+use super::tests::{TestCluster, broker, create};
+use super::*;
+use crate::command::*;
+use crate::config::{ServerConfig, TableRules};
+use crate::extension::{AutomaticMove, Extension, Reply};
+use crate::image::{PartitionImage, apply};
+use crate::internal::OpenCommand;
+use crate::version;
+use headwater_types::{PartitionIndex, TopicPartition};
+
+const OK: ErrorCode = ErrorCode::None;
+
+fn ids(ids: &[i32]) -> Vec<BrokerId> {
+    ids.iter().copied().map(BrokerId).collect()
+}
+
+/// Six brokers, and a topic `t` with explicit assignments.
+struct Cluster(TestCluster);
+
+impl Cluster {
+    fn new(replicas: &[&[i32]]) -> Self {
+        Self::start(true, version::BALANCER, replicas)
+    }
+
+    fn start(is_new: bool, max_level: i16, replicas: &[&[i32]]) -> Self {
+        let (mut cluster, mut server) = (Self(TestCluster::default()), ServerConfig::default());
+        server.balances_by_default = is_new;
+        let policy = Policy { configs: Arc::new(TableRules::of(server)), ..Policy::free() };
+        let features = vec![(version::FEATURE.into(), version::FIRST)];
+        let start = InitializeCluster { cluster_id: "c".into(), features };
+        cluster.0.run_under(Command::InitializeCluster(start), &policy).unwrap();
+        for id in 1..=6 {
+            let features =
+                vec![(version::FEATURE.into(), FeatureRange { min_level: 1, max_level })];
+            cluster.run(Command::RegisterBroker(RegisterBroker { features, ..broker(id) }));
+        }
+        assert_eq!(cluster.level(), version::FIRST);
+        let assignments =
+            (0..).map(PartitionIndex).zip(replicas.iter().map(|one| ids(one))).collect();
+        let topics = vec![NewTopic { assignments, ..create("t") }];
+        cluster.run(Command::CreateTopics(CreateTopics { topics, validate_only: false }));
+        cluster
+    }
+
+    /// Runs a command, and checks that a snapshot keeps its result.
+    fn try_run(&mut self, command: impl Into<OpenCommand>) -> ItemResult<CommandReply> {
+        let reply = self.0.run(Command::from(command.into()))?;
+        let loaded =
+            self.0.image.to_records().try_fold(Image::default(), |image, one| apply(&image, &one));
+        assert_eq!(loaded.unwrap(), self.0.image);
+        Ok(reply)
+    }
+
+    fn run(&mut self, command: impl Into<OpenCommand>) {
+        self.try_run(command).unwrap();
+    }
+
+    fn level(&self) -> i16 {
+        self.0.image.feature_level(version::FEATURE)
+    }
+
+    fn id(&self, index: i32) -> TopicPartition {
+        TopicPartition {
+            topic: self.0.image.topic_id("t").unwrap(),
+            partition: PartitionIndex(index),
+        }
+    }
+
+    fn state(&self, index: i32) -> PartitionImage {
+        partitions::find(&self.0.image, self.id(index)).unwrap().image.clone()
+    }
+
+    fn is_marked(&self, index: i32) -> bool {
+        self.0.image.is_automatic_move(self.id(index))
+    }
+
+    fn is_pinned(&self, index: i32) -> bool {
+        self.0.image.is_pinned(self.id(index))
+    }
+
+    fn plan(&self, index: i32, replicas: &[i32]) -> AutomaticMove {
+        AutomaticMove {
+            partition: self.id(index),
+            partition_epoch: self.state(index).partition_epoch,
+            replicas: ids(replicas),
+        }
+    }
+
+    fn submit(&mut self, planned: AutomaticMove) -> ErrorCode {
+        let reply =
+            self.try_run(Extension::Balance { moves: vec![planned], moves_per_broker_max: 1 });
+        let result = reply.and_then(|reply| Reply::items(reply).unwrap().remove(0));
+        result.map_or_else(|error| error.code, |()| OK)
+    }
+
+    fn balance(&mut self, index: i32, replicas: &[i32]) -> ErrorCode {
+        self.submit(self.plan(index, replicas))
+    }
+
+    fn catch_up(&mut self, index: i32) {
+        let state = self.state(index);
+        let partitions = vec![PartitionAlteration {
+            partition: self.id(index),
+            leader_epoch: state.leader_epoch,
+            partition_epoch: state.partition_epoch,
+            new_isr: state.replicas.iter().map(|&id| (id, -1)).collect(),
+            leader_recovering: false,
+        }];
+        let broker = state.leader.unwrap();
+        let broker_epoch = self.0.image.broker(broker).unwrap().epoch;
+        self.run(Command::AlterPartition(AlterPartition { broker, broker_epoch, partitions }));
+    }
+
+    fn set(&mut self, resource: ConfigResource, name: &str, value: &str) {
+        let change =
+            ConfigChange { name: name.into(), op: ConfigOp::Set, value: Some(value.into()) };
+        let resources = vec![ResourceChanges { resource, changes: vec![change] }];
+        self.run(Command::IncrementalAlterConfigs(IncrementalAlterConfigs {
+            resources,
+            validate_only: false,
+        }));
+    }
+}
+
+fn reassignment(replicas: Option<&[i32]>) -> ReassignPartitions {
+    let one = Reassignment {
+        topic: "t".into(),
+        partition: PartitionIndex(0),
+        replicas: replicas.map(ids),
+    };
+    ReassignPartitions { partitions: vec![one], allow_replication_factor_change: true }
+}
+
+#[test]
+fn a_mark_ends_with_its_move_or_its_topic() {
+    let mut cluster = Cluster::new(&[&[1, 2]]);
+    assert_eq!((cluster.balance(0, &[1, 3]), cluster.is_marked(0)), (OK, true));
+    assert_eq!((cluster.balance(0, &[1, 4]), cluster.is_marked(0)), (OK, true), "a new target");
+    assert_eq!((cluster.balance(0, &[1, 2]), cluster.is_marked(0)), (OK, false), "cancelled");
+    cluster.balance(0, &[1, 3]);
+    cluster.catch_up(0);
+    assert_eq!(cluster.state(0).replicas, ids(&[1, 3]));
+    assert!(!cluster.is_marked(0) && cluster.is_pinned(0));
+    assert_eq!(cluster.balance(0, &[1, 4]), OK);
+    let (id, late) = (cluster.id(0), cluster.plan(0, &[1, 5]));
+    cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Id(id.topic)] }));
+    assert!(!cluster.0.image.is_automatic_move(id) && !cluster.0.image.is_pinned(id));
+    assert_eq!(cluster.submit(late), ErrorCode::UnknownTopicId);
+}
+
+#[test]
+fn a_new_order_changes_the_leader_and_makes_older_plans_stale() {
+    let mut cluster = Cluster::new(&[&[1, 2]]);
+    let stale = cluster.plan(0, &[1, 3]);
+    assert_eq!(cluster.balance(0, &[2, 1]), OK);
+    assert_eq!((cluster.state(0).leader, cluster.is_marked(0)), (Some(BrokerId(2)), false));
+    assert_eq!(cluster.submit(stale), ErrorCode::InvalidUpdateVersion);
+}
+
+#[test]
+fn moves_are_limited_on_the_source_and_on_the_target() {
+    let mut cluster = Cluster::new(&[&[1, 2], &[1, 2], &[3, 2]]);
+    assert_eq!(cluster.balance(0, &[1, 4]), OK);
+    assert_eq!(cluster.balance(1, &[1, 5]), ErrorCode::ThrottlingQuotaExceeded);
+    assert_eq!(cluster.balance(2, &[3, 4]), ErrorCode::ThrottlingQuotaExceeded);
+    assert_eq!(cluster.balance(2, &[3, 5]), OK);
+    cluster.catch_up(0);
+    assert_eq!(cluster.balance(1, &[1, 4]), OK);
+}
+
+#[test]
+fn unsafe_moves_are_rejected() {
+    let mut cluster = Cluster::new(&[&[1, 2]]);
+    cluster.set(ConfigResource::broker(BrokerId(5)), "cordoned.log.dirs", "*");
+    cluster.run(Command::FenceBroker(BrokerId(6)));
+    let before = cluster.state(0);
+    for replicas in [&[1][..], &[1, 2, 3], &[], &[1, 1], &[3, 3], &[1, 5], &[1, 6], &[1, 9]] {
+        assert_ne!(cluster.balance(0, replicas), OK, "{replicas:?}");
+    }
+    cluster.set(ConfigResource::all_brokers(), "confluent.balancer.enable", "false");
+    assert_eq!(cluster.balance(0, &[1, 3]), ErrorCode::PolicyViolation);
+    assert_eq!(cluster.state(0), before);
+}
+
+#[test]
+fn a_dead_only_replica_is_never_replaced_by_an_empty_one() {
+    let mut cluster = Cluster::new(&[&[1]]);
+    cluster.set(ConfigResource::topic("t"), "unclean.leader.election.enable", "true");
+    cluster.run(Command::FenceBroker(BrokerId(1)));
+    assert_eq!(cluster.balance(0, &[2]), ErrorCode::LeaderNotAvailable);
+}
+
+#[test]
+fn an_operator_takes_over_a_move_and_pins_the_partition() {
+    for target in [Some(&[1, 3][..]), Some(&[1, 4]), None] {
+        let mut cluster = Cluster::new(&[&[1, 2]]);
+        let planned =
+            |unpins| Extension::ReassignPlanned { command: reassignment(Some(&[1, 2])), unpins };
+        for (unpins, is_pinned) in [(false, true), (true, false), (false, false)] {
+            cluster.run(planned(unpins));
+            assert_eq!(cluster.is_pinned(0), is_pinned);
+        }
+        assert_eq!(cluster.balance(0, &[1, 3]), OK);
+        cluster.run(Command::ReassignPartitions(reassignment(target)));
+        assert!(!cluster.is_marked(0) && cluster.is_pinned(0));
+        if target.is_some() {
+            assert_eq!(cluster.balance(0, &[1, 5]), ErrorCode::ReassignmentInProgress);
+        }
+    }
+}
+
+#[test]
+fn only_explicit_assignments_are_pinned() {
+    let mut cluster = Cluster::new(&[]);
+    for (count, assignments) in [(2, Some(vec![ids(&[1, 2, 3])])), (3, None)] {
+        let topics = vec![MorePartitions { name: "t".into(), count, assignments }];
+        cluster.run(Command::CreatePartitions(CreatePartitions { topics, validate_only: false }));
+    }
+    assert_eq!([0, 1, 2].map(|index| cluster.is_pinned(index)), [false, true, false]);
+}
+
+#[test]
+fn pins_do_not_count_against_the_size_of_a_request() {
+    let cluster = Cluster::new(&vec![&[1][..]; limits::RECORDS_PER_COMMAND_MAX - 1]);
+    assert!(cluster.is_pinned(0));
+}
+
+#[test]
+fn the_level_rises_only_if_the_balancer_is_on_and_all_nodes_know_it() {
+    let mut mixed = Cluster::start(true, version::RECOVERY, &[&[1, 2]]);
+    assert_eq!(mixed.balance(0, &[1, 3]), ErrorCode::UnsupportedVersion);
+    assert_eq!(mixed.level(), version::FIRST);
+
+    let mut upgraded = Cluster::start(false, version::BALANCER, &[&[1, 2]]);
+    let reassign = || Command::ReassignPartitions(reassignment(Some(&[2, 1])));
+    upgraded.run(reassign());
+    upgraded.run(Extension::ReassignPlanned { command: reassignment(Some(&[1, 2])), unpins: true });
+    assert_eq!(upgraded.level(), version::FIRST);
+    upgraded.set(ConfigResource::all_brokers(), "confluent.balancer.enable", "true");
+    upgraded.run(reassign());
+    assert_eq!((upgraded.level(), upgraded.is_pinned(0)), (version::BALANCER, true));
+}

@@ -1,0 +1,163 @@
+//! Starts the balancer's moves, and records which partitions an operator has placed.
+//!
+//! The balancer may plan from old metadata, and two brokers may both believe that they run it. So the controller checks
+//! each move again.
+
+use super::emit;
+use crate::command::{CommandError, ItemResult};
+use crate::decide::configs::ElectionRules;
+use crate::decide::transition::Transition;
+use crate::decide::{
+    DecideContext, Emitter, check_assignment, check_item_count, features, is_cordoned,
+    reassignments,
+};
+use crate::extension::{AutomaticMove, Record, Reply};
+use crate::image::{BALANCER_ENABLE, ConfigResource, Image, PartitionImage, PartitionState};
+use crate::record::Kind;
+use crate::version;
+use headwater_types::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition};
+
+pub(super) fn start_moves(
+    out: &mut Emitter,
+    moves: &[AutomaticMove],
+    moves_per_broker_max: usize,
+    context: &DecideContext<'_>,
+) -> Result<Reply, CommandError> {
+    check_item_count(moves.len())?;
+    if cluster_setting(out.image()) == Some(false) {
+        return Err(CommandError::new(ErrorCode::PolicyViolation, "The balancer is turned off."));
+    }
+    features::require(out, version::BALANCER)?;
+    let mut results = Vec::with_capacity(moves.len());
+    for one in moves {
+        let planned = plan(out.image(), one, moves_per_broker_max, context);
+        if let Ok(Some(new)) = &planned {
+            let partition = one.partition;
+            out.emit(Kind::Partition(new.to_record(partition.topic, partition.partition)))?;
+            mark_move(out, partition, new.image.is_reassigning())?;
+        }
+        results.push(planned.map(drop));
+    }
+    Ok(Reply::Items(results))
+}
+
+/// Validates a move. Returns the partition's new state if it changes.
+fn plan(
+    image: &Image,
+    wanted: &AutomaticMove,
+    moves_per_broker_max: usize,
+    context: &DecideContext<'_>,
+) -> ItemResult<Option<PartitionState>> {
+    let id = wanted.partition;
+    let topic = image.topic(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
+    let state = topic.partition_state(id.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let old = &state.image;
+    if old.partition_epoch != wanted.partition_epoch {
+        return Err(ErrorCode::InvalidUpdateVersion.into());
+    }
+    if old.is_reassigning() && !image.is_automatic_move(id) {
+        return Err(ErrorCode::ReassignmentInProgress.into());
+    }
+    // Without a leader there is nothing to copy from, and an unclean election could choose the empty new replica.
+    if old.leader.is_none() {
+        return Err(ErrorCode::LeaderNotAvailable.into());
+    }
+    if wanted.replicas.len() != old.target_replicas().len() {
+        return Err(ErrorCode::InvalidReplicationFactor.into());
+    }
+    // A replica may stay on an unregistered broker, because there may be room to replace only some of the lost ones.
+    let mut added = wanted.replicas.clone();
+    for kept in &old.replicas {
+        if let Some(place) = added.iter().position(|id| id == kept) {
+            added.remove(place);
+        }
+    }
+    if !added.is_empty() {
+        check_targets(image, old, &added)?;
+        check_limit(image, (id, old), &added, moves_per_broker_max)?;
+    }
+    let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
+    transition.elect_preferred = added.is_empty() && !old.is_reassigning();
+    reassignments::begin(&mut transition, &wanted.replicas);
+    Ok(transition.finish())
+}
+
+fn check_targets(image: &Image, old: &PartitionImage, added: &[BrokerId]) -> ItemResult<()> {
+    check_assignment(image, added, None)?;
+    let is_open = |id: &BrokerId| {
+        !old.replicas.contains(id)
+            && image.broker(*id).is_some_and(|one| one.is_active() && !is_cordoned(image, one))
+    };
+    if added.iter().all(is_open) { Ok(()) } else { Err(ErrorCode::IneligibleReplica.into()) }
+}
+
+/// Limits the moves that copy from the partition's leader, and those that copy to each added replica.
+fn check_limit(
+    image: &Image,
+    (id, old): (TopicPartition, &PartitionImage),
+    added: &[BrokerId],
+    limit: usize,
+) -> ItemResult<()> {
+    let others = || image.automatic_moves().filter(|(other, _)| *other != id).map(|(_, one)| one);
+    let copies_to = |broker| others().filter(|one| one.adding_replicas.contains(broker)).count();
+    // A running move can always get another target, even if elections have put its leader above the limit.
+    let is_source_busy =
+        !old.is_reassigning() && others().filter(|one| one.leader == old.leader).count() >= limit;
+    if is_source_busy || added.iter().any(|broker| copies_to(broker) >= limit) {
+        return Err(ErrorCode::ThrottlingQuotaExceeded.into());
+    }
+    Ok(())
+}
+
+/// Sets or removes the mark of an automatic move.
+pub(in crate::decide) fn mark_move(
+    out: &mut Emitter,
+    partition: TopicPartition,
+    is_set: bool,
+) -> Result<(), CommandError> {
+    if out.image().is_automatic_move(partition) == is_set {
+        return Ok(());
+    }
+    emit_uncounted(out, &Record::MoveMark { partition, is_set })
+}
+
+/// Pins or unpins partitions of a topic. Does nothing in a cluster whose balancer has never been on, because the record
+/// would rule out a downgrade.
+pub(in crate::decide) fn set_pins(
+    out: &mut Emitter,
+    topic: TopicId,
+    mut partitions: Vec<PartitionIndex>,
+    is_set: bool,
+    context: &DecideContext<'_>,
+) -> Result<(), CommandError> {
+    partitions
+        .retain(|&partition| out.image().is_pinned(TopicPartition { topic, partition }) != is_set);
+    if partitions.is_empty() || !records_pins(out.image(), context) {
+        return Ok(());
+    }
+    emit_uncounted(out, &Record::Pins { topic, partitions, is_set })
+}
+
+/// Emits a record outside the limit per command, so that a request that fits in Apache Kafka also fits here.
+fn emit_uncounted(out: &mut Emitter, record: &Record) -> Result<(), CommandError> {
+    let capacity = out.remaining_capacity();
+    out.lift_limit();
+    emit(out, record)?;
+    out.records_max = out.records.len().saturating_add(capacity);
+    Ok(())
+}
+
+fn records_pins(image: &Image, context: &DecideContext<'_>) -> bool {
+    let at_start = || context.policy.configs.set_at_start(BALANCER_ENABLE).as_deref().map(is_true);
+    let is_on = || cluster_setting(image).or_else(at_start).unwrap_or(image.balances_by_default());
+    image.feature_level(version::FEATURE) >= version::BALANCER
+        || is_on() && features::check_nodes_support(image, version::BALANCER).is_ok()
+}
+
+fn cluster_setting(image: &Image) -> Option<bool> {
+    Some(is_true(image.configs(&ConfigResource::all_brokers())?.get(BALANCER_ENABLE)?))
+}
+
+fn is_true(text: &str) -> bool {
+    text.trim().eq_ignore_ascii_case("true")
+}

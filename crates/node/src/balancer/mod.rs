@@ -1,0 +1,241 @@
+//! Runs the balancer on the active broker with the lowest id.
+//!
+//! A round asks each broker for its loads, plans on a background thread, and sends the moves to the controller. It
+//! stores no plan and awaits no reply, because the next round starts from the metadata again. So another broker can
+//! take over at any time.
+
+mod loads;
+mod planner;
+mod rates;
+mod schedule;
+
+use crate::api::describe_log_dirs::measure_log_dirs;
+use crate::node::{Node, View};
+use crate::outbox::{Outbox, Pool};
+use crate::peers::{OutboundRequest, PeerConnection, PeerRequest, RequestId};
+use headwater_balancer::internal::{Move, Problem, Status};
+use headwater_metadata::decide::check_nodes_support;
+use headwater_metadata::image::{BrokerImage, Image};
+use headwater_metadata::version;
+use headwater_protocol::extension::balancer::{BalancerState, Traffic};
+use headwater_protocol::messages::describe_log_dirs::{
+    DescribeLogDirsRequest, DescribeLogDirsResponse,
+};
+use headwater_types::{BrokerId, Now};
+use loads::Reports;
+use parking_lot::Mutex;
+use planner::{Outcome, Planner};
+use schedule::Schedule;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// How long a round waits for the brokers' loads, in ms. It then plans without the missing ones.
+const LOADS_TIMEOUT_MS: u64 = 10_000;
+
+/// The size limit of one broker's loads. A replica takes about 40 bytes, and its topic's name up to 250 more.
+const LOADS_BYTES_MAX: usize = 300 << 20;
+
+/// The most events that wait for the shell.
+const EVENTS_MAX: usize = 10_000;
+
+/// Something that the balancer has done or found, for the broker's log.
+#[derive(Debug)]
+pub enum BalancerEvent {
+    /// It has sent a move to the controller.
+    Move(Move),
+    /// It has found a new obstacle.
+    Problem(Problem),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Off,
+    ReportOnly,
+    On,
+}
+
+#[derive(Default)]
+pub(crate) struct BalancerSubsystem(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// `None` unless this broker runs the balancer.
+    runner: Option<Runner>,
+    /// Numbers the requests for loads. It outlives the runner, because the numbers of a connection must rise.
+    round: u64,
+    events: Vec<BalancerEvent>,
+}
+
+#[derive(Default)]
+struct Runner {
+    schedule: Schedule,
+    collection: Option<Collection>,
+    /// The background task has a second reference until it ends, and only it takes the lock meanwhile.
+    planner: Arc<Mutex<Planner>>,
+    status: Option<Arc<Status>>,
+}
+
+/// The loads of a round, while they arrive.
+struct Collection {
+    awaited: BTreeSet<BrokerId>,
+    reports: Reports,
+    deadline_ms: u64,
+}
+
+impl BalancerSubsystem {
+    /// Publishes the outcome of the last round, and starts the next one if it is due.
+    pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
+        let State { runner, round, events } = &mut *self.0.lock();
+        if !runs_here(node, view) {
+            *runner = None;
+            return;
+        }
+        let runner = runner.get_or_insert_default();
+        if Arc::strong_count(&runner.planner) > 1 {
+            return;
+        }
+        if let Some(Outcome { status, events: new, activity }) =
+            runner.planner.lock().outcome.take()
+        {
+            runner.schedule.activity = activity;
+            runner.status = Some(Arc::new(status));
+            events.extend(new.into_iter().take(EVENTS_MAX.saturating_sub(events.len())));
+        }
+        if runner.collection.is_none() && runner.schedule.is_due(view, now.monotonic_ms) {
+            *round += 1;
+            runner.collection = Some(request_loads(node.me(), &view.image, *round, now, out));
+        }
+        runner.plan_if_ready(node, now, out);
+    }
+
+    /// Handles a broker's loads. `None` means that the request has failed.
+    pub fn handle_response(
+        &self,
+        node: &Node,
+        id: RequestId,
+        response: Option<DescribeLogDirsResponse>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let State { runner, round, .. } = &mut *self.0.lock();
+        if let Some(runner) = runner.as_mut().filter(|_| id.number == *round)
+            && let Some(collection) = &mut runner.collection
+            && collection.awaited.remove(&id.broker)
+        {
+            let response = response.filter(|one| one.error_code == 0);
+            collection.reports.extend(response.map(|one| (id.broker, one.results)));
+            runner.plan_if_ready(node, now, out);
+        }
+    }
+}
+
+impl Runner {
+    fn plan_if_ready(&mut self, node: &Node, now: Now, out: &mut Outbox) {
+        let is_ready =
+            |one: &mut Collection| one.awaited.is_empty() || one.deadline_ms <= now.monotonic_ms;
+        let Some(Collection { mut reports, .. }) = self.collection.take_if(is_ready) else {
+            return;
+        };
+        let (view, me, planner) = (node.view(), node.me(), Arc::clone(&self.planner));
+        let is_enabled = mode(node, &view) == Mode::On;
+        let measure = measure_log_dirs(node, &view);
+        self.schedule.record_round(&view, now.monotonic_ms);
+        let task = move |out: &mut Outbox| {
+            reports.insert(me, measure());
+            planner.lock().plan(&view, &reports, is_enabled, now.monotonic_ms, out);
+        };
+        out.run_task(Pool::Background, Box::new(task));
+    }
+}
+
+fn request_loads(
+    me: BrokerId,
+    image: &Image,
+    round: u64,
+    now: Now,
+    out: &mut Outbox,
+) -> Collection {
+    let others = image.brokers().filter(|one| one.is_active() && one.id != me);
+    let awaited: BTreeSet<_> = others.map(|one| one.id).collect();
+    for &broker in &awaited {
+        let mut request = DescribeLogDirsRequest { topics: None, ..Default::default() };
+        Traffic::request(&mut request.unknown_tagged_fields);
+        out.send(OutboundRequest {
+            id: RequestId { broker, connection: PeerConnection::Loads, number: round },
+            timeout_ms: LOADS_TIMEOUT_MS,
+            response_bytes_max: LOADS_BYTES_MAX,
+            body: PeerRequest::DescribeLogDirs(request),
+        });
+    }
+    let deadline_ms = now.monotonic_ms.saturating_add(LOADS_TIMEOUT_MS);
+    Collection { awaited, reports: Reports::new(), deadline_ms }
+}
+
+fn is_off(node: &Node, view: &View) -> bool {
+    !view.settings.balancer_enable.unwrap_or(node.server().balances_by_default)
+}
+
+fn mode(node: &Node, view: &View) -> Mode {
+    let is_wanted = view.settings.balancer_enable.unwrap_or(view.image.balances_by_default());
+    if is_off(node, view) {
+        Mode::Off
+    } else if is_wanted && check_nodes_support(&view.image, version::BALANCER).is_ok() {
+        Mode::On
+    } else {
+        Mode::ReportOnly
+    }
+}
+
+/// The active broker with the lowest id whose release has a balancer.
+fn runner_of(image: &Image) -> Option<BrokerId> {
+    let has_balancer = |broker: &BrokerImage| {
+        broker
+            .features
+            .get(version::FEATURE)
+            .is_none_or(|levels| levels.contains(version::BALANCER))
+    };
+    image.brokers().find(|one| one.is_active() && has_balancer(one)).map(|one| one.id)
+}
+
+/// Whether this broker runs the rounds. A single broker has nothing to plan.
+fn runs_here(node: &Node, view: &View) -> bool {
+    !is_off(node, view)
+        && view.image.broker_count() > 1
+        && runner_of(&view.image) == Some(node.me())
+        && node.is_registered(&view.image)
+}
+
+#[doc(hidden)]
+impl Node {
+    /// The status after the balancer's last round, if this broker runs it.
+    pub fn balancer_status(&self) -> Option<Arc<Status>> {
+        self.balancer.0.lock().runner.as_ref()?.status.clone()
+    }
+
+    /// The bytes that this broker has sent for the balancer's moves since it started.
+    pub fn balancer_copied_bytes(&self) -> u64 {
+        self.replication.move_throttle.copied_bytes()
+    }
+
+    /// The balancer's events since the last call.
+    pub fn take_balancer_events(&self) -> Vec<BalancerEvent> {
+        std::mem::take(&mut self.balancer.0.lock().events)
+    }
+
+    /// The balancer's state, for a client.
+    pub(crate) fn balancer_state(&self, view: &View) -> BalancerState {
+        let mode = mode(self, view);
+        let is_enabled = mode == Mode::On;
+        match runner_of(&view.image) {
+            _ if mode == Mode::Off => BalancerState::Off,
+            Some(other) if other != self.me() => BalancerState::Elsewhere(other.0),
+            _ if view.image.broker_count() == 1 => {
+                BalancerState::Running(Status { is_enabled, ..Status::default() }.to_json())
+            }
+            _ => match self.balancer_status().filter(|status| status.is_enabled == is_enabled) {
+                Some(status) => BalancerState::Running(status.to_json()),
+                None => BalancerState::Starting,
+            },
+        }
+    }
+}
