@@ -9,14 +9,33 @@ pub(crate) fn help(name: &str) -> Option<&'static str> {
 const HELP: &[(&str, &str)] = &[
     ("headwater_acl_denials_total", "Permission checks that the authorizer has denied."),
     ("headwater_acls", "ACLs of the cluster."),
+    ("headwater_balancer_blocked", "1 while the balancer needs an operator."),
+    (
+        "headwater_balancer_copied_bytes_total",
+        "Bytes that this broker has sent for automatic moves.",
+    ),
+    ("headwater_balancer_enabled", "1 if the balancer moves replicas, and 0 if it only reports."),
+    ("headwater_balancer_planned_moves", "Moves that the balancer has yet to start."),
+    ("headwater_balancer_problem", "Always 1; the label has an obstacle of the balancer."),
+    ("headwater_balancer_running_moves", "Moves that the balancer has started."),
     ("headwater_build_info", "Always 1; the label has the version."),
     ("headwater_consumergroup_info", "Always 1; the labels have the group's type and state."),
+    (
+        "headwater_consumergroup_lag_unknown_partitions",
+        "Partitions in which a group's lag is unknown.",
+    ),
     (
         "headwater_consumergroup_offsets_out_of_range",
         "Committed offsets of a group that lie before the start of their log or beyond its end.",
     ),
+    (
+        "headwater_consumergroups_unlisted",
+        "Groups without metrics, because the broker has too many.",
+    ),
     ("headwater_controller_refused_inputs_total", "Input of peers that the controller refused."),
     ("headwater_log_damaged_partitions", "Partitions whose log is damaged and needs a repair."),
+    ("headwater_log_dir_full", "1 while a log directory is too full to take records."),
+    ("headwater_log_dir_reserved_bytes", "Free bytes of a log directory that records cannot use."),
     ("headwater_log_dir_total_bytes", "Size of the disk that a log directory lies on."),
     ("headwater_log_dir_usable_bytes", "Free bytes on the disk that a log directory lies on."),
     ("headwater_log_evicted_bytes_total", "Unread bytes that were evicted from the page cache."),
@@ -32,6 +51,10 @@ const HELP: &[(&str, &str)] = &[
         "headwater_mirror_lag_offsets",
         "Offsets that the source is ahead, in the partitions that this broker leads.",
     ),
+    (
+        "headwater_mirror_lag_unknown_partitions",
+        "Partitions that the mirror's lag leaves out, because it is unknown there.",
+    ),
     ("headwater_mirror_missed_offsets", "Offsets that the source deleted before they were copied."),
     ("headwater_mirror_paused_topics", "Paused topics of a mirror, in the whole cluster."),
     (
@@ -42,6 +65,11 @@ const HELP: &[(&str, &str)] = &[
         "headwater_network_refused_connections_total",
         "Connections that were refused, or closed because of what came over them.",
     ),
+    (
+        "headwater_producer_ids_evicted_total",
+        "Producer ids that were forgotten because of max.producer.ids.",
+    ),
+    ("headwater_producer_ids_max", "The value of max.producer.ids."),
     (
         "headwater_producers_waiting_for_syncs",
         "Producers that wait for one sync after the other; raise their max.in.flight.requests.per.connection or batch.size.",
@@ -67,6 +95,14 @@ const HELP: &[(&str, &str)] = &[
         "Records that share groups have given up without a dead letter.",
     ),
     ("headwater_sharegroup_lag", "Records of a partition that a share group has not finished."),
+    (
+        "headwater_sharegroup_lag_sum",
+        "Records that a share group has not finished, in all. Absent while a part is unknown.",
+    ),
+    (
+        "headwater_sharegroup_lag_unknown_partitions",
+        "Partitions in which a share group's lag is unknown.",
+    ),
     ("headwater_sharegroup_oldest_lock_seconds", "Age of the oldest record lock."),
     (
         "headwater_sharegroup_records_total",
@@ -76,6 +112,7 @@ const HELP: &[(&str, &str)] = &[
         "headwater_sharegroup_start_offset",
         "The offset before which a share group has finished all records.",
     ),
+    ("headwater_sharegroup_start_offset_sum", "Sum of a share group's start offsets."),
     ("headwater_sharegroup_window_full", "1 while new records wait for the limit of record locks."),
     (
         "headwater_tier_cache_bytes",
@@ -134,8 +171,12 @@ const HELP: &[(&str, &str)] = &[
         "Committed records that wait behind an open transaction.",
     ),
     ("kafka_consumergroup_current_offset", "The next offset that a group will read."),
+    ("kafka_consumergroup_current_offset_sum", "Sum of a group's committed offsets."),
     ("kafka_consumergroup_lag", "Committed records that a group has not read."),
-    ("kafka_consumergroup_lag_sum", "Committed records that a group has not read, in all."),
+    (
+        "kafka_consumergroup_lag_sum",
+        "Committed records that a group has not read, in all. Absent while a part is unknown.",
+    ),
     ("kafka_consumergroup_members", "Members of a group."),
     (
         "kafka_controller_controllerstats_uncleanleaderelections_total",
@@ -386,6 +427,10 @@ const HELP: &[(&str, &str)] = &[
     (
         "kafka_server_replicamanager_partitionswithlatetransactionscount",
         "Partitions led here with a transaction that should have ended.",
+    ),
+    (
+        "kafka_server_replicamanager_produceridcount",
+        "Producer ids that this broker's partitions remember.",
     ),
     (
         "kafka_server_replicamanager_reassigningpartitions",

@@ -2,7 +2,9 @@
 //! names, as the usual Prometheus exporter spells them.
 
 mod acls;
+mod balancer;
 mod certificates;
+mod groups;
 mod logins;
 mod quotas;
 mod raft;
@@ -17,7 +19,7 @@ use crate::metric_help::help;
 use crate::process;
 use crate::shared::Shared;
 use headwater_client::internal::Page;
-use headwater_node::{GroupStatuses, OffsetStatus, Outbox, PartitionStatus};
+use headwater_node::PartitionStatus;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
@@ -84,6 +86,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     raft::render(&mut page, shared);
     transactions::render(&mut page, shared);
     share_states::render(&mut page, shared);
+    balancer::render(&mut page, shared);
     acls::render(&mut page, shared);
     quotas::render(&mut page, shared);
     schemas::render(&mut page, shared);
@@ -91,14 +94,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     crate::mirror::render_metrics(&mut page, shared);
     shared.tier.render_metrics(&mut page, &shared.node);
     cleaning(&mut page, shared);
-    let mut out = Outbox::new();
-    let (of_groups, outside) = shared.node.group_statuses_with_ranges(shared.clock.now(), &mut out);
-    groups(&mut page, &of_groups);
-    let family = page.family("headwater_consumergroup_offsets_out_of_range");
-    for (group, count) in &outside {
-        family.add(&[("consumergroup", &**group)], *count);
-    }
-    shared.deliver(&mut out);
+    groups::render(&mut page, shared);
     requests(&mut page, shared);
     latencies(&mut page, shared);
     process(&mut page, shared);
@@ -183,6 +179,9 @@ fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
         page.add(name, &[], value);
     }
     page.add("headwater_log_evicted_bytes_total", &[], shared.node.evicted_bytes());
+    page.add("kafka_server_replicamanager_produceridcount", &[], shared.node.producer_id_count());
+    page.add("headwater_producer_ids_max", &[], shared.node.view().settings.max_producer_ids);
+    page.add("headwater_producer_ids_evicted_total", &[], shared.node.evicted_producer_ids());
     page.add("headwater_log_scrubbed_bytes_total", &[], shared.node.scrubbed_bytes());
     let name = "kafka_log_logmanager_offlinelogdirectorycount";
     let failed = shared.node.log_dirs().iter().filter(|log_dir| log_dir.has_failed()).count();
@@ -193,6 +192,11 @@ fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
 /// Adds the disk space metrics of each log directory. Skips directories that have failed or whose space cannot be read.
 fn space(page: &mut Page, shared: &Shared) {
     let log_dirs = shared.node.log_dirs();
+    for log_dir in log_dirs.iter().filter(|log_dir| !log_dir.has_failed()) {
+        let labels = [("logdirectory", &*log_dir.path().to_string_lossy())];
+        page.add("headwater_log_dir_reserved_bytes", &labels, log_dir.reserved_bytes());
+        page.add("headwater_log_dir_full", &labels, u8::from(log_dir.is_full()));
+    }
     let known = log_dirs.iter().filter(|log_dir| !log_dir.has_failed()).filter_map(|log_dir| {
         let space = log_dir.storage().space().ok()?;
         Some((log_dir.path().display().to_string(), space))
@@ -248,80 +252,6 @@ fn cleaning(page: &mut Page, shared: &Shared) {
             let path = log_dir.path().display().to_string();
             family.add(&[("logdirectory", &path)], sum);
         }
-    }
-}
-
-/// Reads one metric of a committed offset, if it is known.
-type OffsetMetric = fn(&OffsetStatus) -> Option<i64>;
-
-/// Adds the group metrics. Per-group metrics use the names of the common lag exporters, and group counts use those of
-/// Kafka's MBeans.
-fn groups(page: &mut Page, statuses: &GroupStatuses) {
-    let family = page.family("kafka_consumergroup_members");
-    for group in &statuses.groups {
-        family.add(&[("consumergroup", &group.group)], group.members);
-    }
-    let family = page.family("headwater_consumergroup_info");
-    for group in &statuses.groups {
-        let labels =
-            [("consumergroup", &*group.group), ("type", group.kind), ("state", group.state)];
-        family.add(&labels, 1);
-    }
-    let with_offsets =
-        || statuses.groups.iter().filter_map(|group| Some((&group.group, group.offsets.as_ref()?)));
-    let gauges: [(&str, OffsetMetric); 2] = [
-        ("kafka_consumergroup_current_offset", |offset| Some(offset.committed)),
-        ("kafka_consumergroup_lag", |offset| offset.lag),
-    ];
-    for (name, figure) in gauges {
-        let family = page.family(name);
-        for (group, offset) in
-            with_offsets().flat_map(|(group, offsets)| offsets.iter().map(move |one| (group, one)))
-        {
-            if let Some(value) = figure(offset) {
-                let partition = offset.partition.to_string();
-                let labels = [
-                    ("consumergroup", &**group),
-                    ("topic", &offset.topic),
-                    ("partition", &partition),
-                ];
-                family.add(&labels, value);
-            }
-        }
-    }
-    let family = page.family("kafka_consumergroup_lag_sum");
-    for (group, offsets) in with_offsets() {
-        let sum: i64 = offsets.iter().filter_map(|offset| offset.lag).sum();
-        family.add(&[("consumergroup", group)], sum);
-    }
-    // Count only classic groups here, because these metric names come from Kafka's old group coordinator, which
-    // supports only the classic protocol.
-    let classic = || statuses.counts.iter().filter(|((kind, _), _)| *kind == "classic");
-    let count = |state: &str| -> usize {
-        classic().filter(|((_, one), _)| *one == state).map(|(_, count)| count).sum()
-    };
-    let all = classic().map(|(_, count)| count).sum();
-    for (name, value) in [
-        ("kafka_coordinator_group_groupmetadatamanager_numgroups", all),
-        ("kafka_coordinator_group_groupmetadatamanager_numoffsets", statuses.offsets_count),
-        ("kafka_coordinator_group_groupmetadatamanager_numgroupsempty", count("Empty")),
-        ("kafka_coordinator_group_groupmetadatamanager_numgroupsstable", count("Stable")),
-        (
-            "kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance",
-            count("PreparingRebalance"),
-        ),
-        (
-            "kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance",
-            count("CompletingRebalance"),
-        ),
-    ] {
-        page.add(name, &[], value);
-    }
-    let family = page.family("kafka_server_group_coordinator_metrics_group_count");
-    for protocol in ["classic", "consumer", "share", "streams"] {
-        let of_type = statuses.counts.iter().filter(|((kind, _), _)| *kind == protocol);
-        let count: usize = of_type.map(|(_, count)| count).sum();
-        family.add(&[("protocol", protocol)], count);
     }
 }
 

@@ -30,16 +30,20 @@ pub(crate) fn render(page: &mut Page, shared: &Shared) {
         }
         for entry in view.image.topics_of_mirror(name).filter(|entry| entry.is_read_only()) {
             let Some(topic) = view.image.topic(entry.id) else { continue };
-            let (mut sum, mut failed) = (0_i64, 0_usize);
+            let (mut sum, mut unknown, mut failed) = (0_i64, 0_usize, 0_usize);
             for (partition, _) in topic.partitions().filter(|(_, one)| one.leader == Some(me)) {
                 let progress = board.progress(TopicPartition { topic: entry.id, partition });
-                sum = sum.saturating_add(progress.as_ref().and_then(lag).unwrap_or(0));
+                match progress.as_ref().and_then(lag) {
+                    Some(lag) => sum = sum.saturating_add(lag),
+                    None => unknown += 1,
+                }
                 failed += usize::from(
                     entry.failure(partition).is_some() && !entry.is_deleted_at_source(),
                 );
             }
             let labels = [("mirror", name), ("topic", entry.name.as_str())];
             page.add("headwater_mirror_lag_offsets", &labels, sum);
+            page.add("headwater_mirror_lag_unknown_partitions", &labels, unknown);
             page.add("headwater_mirror_failed_partitions", &labels, failed);
             let missed = missed.get(&entry.id).copied().unwrap_or(0);
             page.add("headwater_mirror_missed_offsets", &labels, missed);

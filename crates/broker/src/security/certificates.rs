@@ -3,6 +3,7 @@
 use crate::admin::access;
 use crate::start::endpoints;
 use headwater_metadata::config::{Layers, ServerConfig};
+use headwater_protocol::extension::monitoring::ListenerCertificate;
 use headwater_security::Secret;
 use headwater_security::tls::{CurrentTls, ListenerTls, Sources, TlsError};
 use parking_lot::Mutex;
@@ -124,6 +125,18 @@ impl Stores {
     /// The days until the listener's certificate expires. Negative once it has expired.
     pub fn days_left(&self) -> Option<f64> {
         Some((self.current.get().expires_s()? as f64 - UnixTime::now().as_secs() as f64) / 86_400.0)
+    }
+
+    /// The certificate's state for `cluster health`. `None` if the listener has no key.
+    pub(super) fn status(&self) -> Option<ListenerCertificate> {
+        let validity = self.current.get().validity_s()?;
+        Some(ListenerCertificate {
+            listener: self.name.clone(),
+            remaining_s: validity.end.saturating_sub_unsigned(UnixTime::now().as_secs()),
+            lifetime_s: validity.end.saturating_sub(validity.start),
+            is_inter_node: self.is_inter_node,
+            has_reload_failed: self.is_outdated(),
+        })
     }
 
     /// Whether the last reload was rejected, so that the listener still uses its older key and trust stores.

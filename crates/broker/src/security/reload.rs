@@ -1,6 +1,7 @@
 //! Reloads TLS stores when a file changes or an operator alters the broker's configs. Both cases read files, so neither
 //! runs on a worker.
 
+use super::certificates::Stores;
 use crate::shared::Shared;
 use headwater_metadata::command::{Command, CommandError, ConfigChange, ConfigOp};
 use headwater_metadata::config::{Layers, Overrides};
@@ -27,6 +28,8 @@ pub(crate) fn refresh(shared: &Shared) {
     let _turn = shared.certificates.refreshing.lock();
     let own = own_overrides(shared);
     shared.certificates.listeners.iter().for_each(|stores| stores.refresh(layers(shared, &own)));
+    let certificates = shared.certificates.listeners.iter().filter_map(Stores::status);
+    shared.node.set_certificates(certificates.collect());
 }
 
 /// Whether a command alters this broker's own configs while it has TLS listeners. Such a command must go through

@@ -4,6 +4,7 @@ use crate::tls::{METRICS, PATIENCE, Stream, connect, metric, round_trip};
 use headwater_broker::testing::TestBroker;
 use headwater_client::core::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
 use headwater_client::{AdminClient, BrokerId};
+use headwater_operations::cluster::health;
 use headwater_security::issue::Authority;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use std::time::{Duration, SystemTime};
@@ -124,4 +125,30 @@ async fn altered_tls_stores_are_validated_first_and_survive_a_restart() {
     }
     broker.restart();
     assert!(fixture.serves(&broker, &second).await);
+}
+
+#[tokio::test]
+async fn health_warns_of_an_expiring_certificate_until_it_is_replaced() {
+    // A certificate is valid for 820 days.
+    let issued = SystemTime::now() - Duration::from_secs(817 * 86_400);
+    let old = Fixture { authority: Authority::new("old CA", issued).unwrap(), ..Fixture::new() };
+    let (store, new) = (old.issue("store", "broker"), Fixture::new());
+    let both = [&old, &new].map(|it| it.authority.certificate()).concat();
+    let trust = ("ssl.truststore.certificates", both.as_str());
+    let broker = TestBroker::start_with([
+        ("listener.security.protocol.map", "PLAINTEXT:SSL"),
+        ("inter.broker.listener.name", "PLAINTEXT"),
+        ("ssl.keystore.location", &store),
+        trust,
+    ]);
+    let properties =
+        [("bootstrap.servers", broker.bootstrap()), ("security.protocol", "SSL"), trust];
+    let admin = AdminClient::from_properties(properties).unwrap();
+    let check = async || health::check(&admin, &health::Options::default()).await.unwrap();
+    let is_named = |report: health::Report| {
+        !report.ok && report.findings.iter().any(|it| it.kind == "certificate_expiring")
+    };
+    until(async || is_named(check().await)).await;
+    std::fs::copy(new.issue("store", "broker"), &store).unwrap();
+    until(async || check().await.ok).await;
 }

@@ -113,3 +113,20 @@ async fn the_share_coordinator_exports_the_lag_of_a_group_without_members() {
     assert!(metric(leader, "headwater_share_state_writes_total").await > Some(0));
     assert_eq!(metric(leader, "headwater_share_state_write_failures_total").await, Some(0));
 }
+
+#[tokio::test]
+async fn the_group_coordinator_exports_the_total_lag_only_if_it_is_complete() {
+    let mut fixture = Fixture::start(3).await;
+    let coordinator = fixture.admin_port(3);
+    let a = work(&fixture).await;
+    fixture.leave(&a).await;
+    fixture.produce(3..7).await;
+    let read = async |name: &str| {
+        metric(coordinator, &format!(r#"headwater_sharegroup_{name}{{group="workers"}}"#)).await
+    };
+    until(async || read("lag_sum").await, |lag| *lag == Some(5)).await;
+    // Without a quorum, no other broker takes over.
+    fixture.cluster.broker(1).kill();
+    fixture.cluster.broker(2).kill();
+    assert_eq!((read("lag_sum").await, read("lag_unknown_partitions").await), (None, Some(1)));
+}

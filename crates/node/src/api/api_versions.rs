@@ -3,6 +3,7 @@
 use super::TABLE;
 use crate::call::{Call, HandlerResult, Step, run};
 use crate::features;
+use headwater_protocol::extension::monitoring::HEALTH_SOFTWARE;
 use headwater_protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
@@ -51,7 +52,7 @@ pub(super) fn handle_any_version(
 fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> HandlerResult<ApiVersionsResponse> {
     // If this broker's metadata is stale, close the connection. Otherwise a reconnecting client would keep asking this
     // broker for metadata, and never another one.
-    if call.node.is_metadata_stuck() {
+    if call.node.is_metadata_stuck() && *request.client_software_name != *HEALTH_SOFTWARE {
         return HandlerResult::Close;
     }
     let is_own_client = request.client_software_name.starts_with(OWN_SOFTWARE);

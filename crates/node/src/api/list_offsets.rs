@@ -10,9 +10,11 @@ use super::own_sync::{OWN_SYNC_WAIT_MAX_MS, after_own_sync};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
 use crate::error::code_of;
+use crate::groups::respond_to_lag_query;
 use crate::partition::{LogView, Partition, SearchError};
 use crate::waiting::{Condition, wait_for};
 use headwater_log::TimestampedOffset;
+use headwater_protocol::extension::monitoring::is_lag_query;
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
@@ -101,6 +103,9 @@ pub(super) fn handle(
     call: &mut Call<'_>,
     request: ListOffsetsRequest,
 ) -> HandlerResult<ListOffsetsResponse> {
+    if is_lag_query(&request.unknown_tagged_fields) {
+        return respond_to_lag_query(call, request);
+    }
     let requested = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(move |one| (&*topic.name, one.partition_index))
     });
@@ -193,7 +198,8 @@ fn respond(call: &mut Call<'_>, request: ListOffsetsRequest) -> HandlerResult<Li
                 Err(ErrorCode::InvalidRequest)
             } else {
                 offset_spec_of(call, requested)
-                    .and_then(|_| call.hosted_partition(&topic.name, requested.partition_index))
+                    .and_then(|_| call.node.check_may_lead())
+                    .and_then(|()| call.hosted_partition(&topic.name, requested.partition_index))
             };
             let found = held.and_then(|partition| {
                 find_in(call, &partition, requested, isolation, None)?.ok_or_else(|| {

@@ -4,11 +4,15 @@
 //! routes a request there, and parks it until the response is ready.
 
 mod cluster_view;
+mod lag;
+mod log_bounds;
 mod routing;
 mod states;
 mod status;
 
 pub(crate) use cluster_view::settings;
+pub use lag::{GroupTotals, LagMeasurement, LagResponse};
+pub(crate) use log_bounds::respond_to_lag_query;
 pub(crate) use routing::{
     response_of, send_in_transaction, send_to_group, send_to_group_then, send_to_groups,
     send_to_groups_then, send_to_shards, send_to_shards_until, send_to_share_group,

@@ -1,5 +1,5 @@
-//! Sends two kinds of share group requests to other brokers: dead letter writes and offset queries. Each connection has
-//! one request in flight at a time.
+//! Sends dead letter writes and offset queries of share groups to other brokers, and the lag queries of all groups.
+//! Each connection has one request in flight at a time.
 
 use super::{PeerCallback, PollTimer, RESPONSE_BYTES_MAX, schedule_poll_now};
 use crate::node::Node;

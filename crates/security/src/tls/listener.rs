@@ -137,11 +137,17 @@ impl ListenerTls {
 
     /// The earliest expiry in this listener's certificate chain, in seconds since 1970.
     pub fn expires_s(&self) -> Option<i64> {
+        self.validity_s().map(|validity| validity.end)
+    }
+
+    /// The validity period of the chain's certificate that expires first, in seconds since the epoch.
+    #[doc(hidden)]
+    pub fn validity_s(&self) -> Option<std::ops::Range<i64>> {
         self.chain()
             .iter()
             .flat_map(|der| parse(der))
-            .map(|one| one.validity().not_after.timestamp())
-            .min()
+            .map(|one| one.validity().not_before.timestamp()..one.validity().not_after.timestamp())
+            .min_by_key(|validity| validity.end)
     }
 
     /// Warnings for the operator.

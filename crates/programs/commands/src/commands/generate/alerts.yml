@@ -90,6 +90,32 @@ groups:
           summary: "{{ $labels.logdirectory }} of {{ $labels.instance }} is nearly full"
           description: "{{ $value | humanizePercentage }} is left. Shorten retention, move replicas, or add space."
 
+      - alert: HeadwaterLogFolderFull
+        expr: |
+          headwater_log_dir_full{job="${JOB}"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.logdirectory }} of {{ $labels.instance }} is full"
+          description: "It takes no records. Delete topics or records, shorten retention, or add space. No restart is needed."
+
+      - alert: HeadwaterTooManyProducerIds
+        expr: |
+          kafka_server_replicamanager_produceridcount{job="${JOB}"} / headwater_producer_ids_max{job="${JOB}"} > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of max.producer.ids"
+          description: "At the limit it forgets the oldest ones. Look for a client that creates a producer for each record."
+
+      - alert: HeadwaterBalancerBlocked
+        expr: |
+          max(headwater_balancer_blocked{job="${JOB}"}) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The balancer cannot heal or balance the cluster"
+          description: "`headwater cluster balancer` shows the cause and the fix."
+
       - alert: HeadwaterDamagedPartitions
         expr: |
           headwater_log_damaged_partitions{job="${JOB}"} > 0
@@ -136,18 +162,37 @@ groups:
 
       - alert: HeadwaterGroupStuck
         expr: |
-          sum by (consumergroup) (kafka_consumergroup_lag{job="${JOB}"}) > 0
-          and sum by (consumergroup) (delta(kafka_consumergroup_current_offset{job="${JOB}"}[15m])) == 0
+          max by (consumergroup) (kafka_consumergroup_lag_sum{job="${JOB}"}) > 0
+          and sum by (consumergroup) (delta(kafka_consumergroup_current_offset_sum{job="${JOB}"}[15m])) == 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "Group {{ $labels.consumergroup }} does not move"
           description: "{{ $value }} records wait, and nothing was committed for half an hour. `headwater group members {{ $labels.consumergroup }}` shows who should read them."
 
+      - alert: HeadwaterGroupLagUnknown
+        expr: |
+          max by (consumergroup) (headwater_consumergroup_lag_unknown_partitions{job="${JOB}"}) > 0
+          or max by (group) (headwater_sharegroup_lag_unknown_partitions{job="${JOB}"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The lag of group {{ $labels.consumergroup }}{{ $labels.group }} is unknown in {{ $value }} partitions"
+          description: "No alert fires if it is stuck. `headwater cluster health` names offline partitions. Otherwise check the network between the brokers."
+
+      - alert: HeadwaterGroupsUnlisted
+        expr: |
+          headwater_consumergroups_unlisted{job="${JOB}"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports no lag for {{ $value }} groups"
+          description: "A broker reports at most 10,000 groups. Delete unused groups, or add brokers."
+
       - alert: HeadwaterShareGroupStuck
         expr: |
-          sum by (group) (headwater_sharegroup_lag{job="${JOB}"}) > 0
-          and sum by (group) (delta(headwater_sharegroup_start_offset{job="${JOB}"}[15m])) == 0
+          max by (group) (headwater_sharegroup_lag_sum{job="${JOB}"}) > 0
+          and sum by (group) (delta(headwater_sharegroup_start_offset_sum{job="${JOB}"}[15m])) == 0
         for: 15m
         labels: { severity: warning }
         annotations:

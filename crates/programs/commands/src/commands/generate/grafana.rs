@@ -189,17 +189,42 @@ const ROWS: &[Row] = &[
                 unit: "none",
                 lines: &[
                     (
-                        "sum by (consumergroup) (kafka_consumergroup_lag{$SCRAPED})",
+                        "max by (consumergroup) (kafka_consumergroup_lag_sum{$SCRAPED})",
                         "{{consumergroup}}",
                     ),
-                    ("sum by (group) (headwater_sharegroup_lag{$SCRAPED})", "{{group}}"),
+                    ("max by (group) (headwater_sharegroup_lag_sum{$SCRAPED})", "{{group}}"),
+                ],
+            },
+            Panel {
+                title: "Partitions with the highest lag",
+                unit: "none",
+                lines: &[
+                    (
+                        "topk(10, kafka_consumergroup_lag{$SCRAPED})",
+                        "{{consumergroup}} {{topic}}-{{partition}}",
+                    ),
+                    (
+                        "topk(10, headwater_sharegroup_lag{$SCRAPED})",
+                        "{{group}} {{topic}}-{{partition}}",
+                    ),
+                ],
+            },
+            Panel {
+                title: "Partitions with unknown lag",
+                unit: "none",
+                lines: &[
+                    (
+                        "headwater_consumergroup_lag_unknown_partitions{$SCRAPED} > 0",
+                        "{{consumergroup}}",
+                    ),
+                    ("headwater_sharegroup_lag_unknown_partitions{$SCRAPED} > 0", "{{group}}"),
                 ],
             },
             Panel {
                 title: "Records read and committed",
                 unit: "wps",
                 lines: &[(
-                    "sum by (consumergroup) (deriv(kafka_consumergroup_current_offset{$SCRAPED}[$__rate_interval]))",
+                    "sum by (consumergroup) (deriv(kafka_consumergroup_current_offset_sum{$SCRAPED}[$__rate_interval]))",
                     "{{consumergroup}}",
                 )],
             },
