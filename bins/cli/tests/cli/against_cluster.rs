@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
+mod balancing;
 mod growth;
 mod library;
+mod monitoring;
 mod remedies;
 mod start_remedies;
 

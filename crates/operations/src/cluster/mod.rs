@@ -1,13 +1,18 @@
 //! Judges a cluster, and takes nodes out of it.
 
 pub mod brokers;
+mod causes;
+mod certificates;
+mod disks;
 pub mod drain;
 mod findings;
 pub mod health;
 pub(crate) mod identity;
 pub mod members;
 mod quorum;
+mod racks;
 pub mod remove;
+mod reports;
 mod rules;
 mod services;
 mod shares;

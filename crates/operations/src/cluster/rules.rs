@@ -2,9 +2,8 @@
 
 use super::findings::{Finding, Severity};
 use super::quorum::{LAG_MAX_MS, now_ms};
-use super::sites;
 use super::survey::Survey;
-use super::tiers;
+use super::{certificates, disks, racks, sites, tiers};
 use crate::elect::unclean_commands;
 use crate::internal::TopicKind;
 use crate::reassign::planner::CORDONED;
@@ -48,12 +47,18 @@ impl Survey {
 
     /// The same with further findings.
     pub fn findings_with(&self, more: impl IntoIterator<Item = Finding>) -> Vec<Finding> {
-        let all = self.of_whole_cluster().into_iter().chain(self.outages()).chain(self.warnings());
+        // Causes come before their symptoms.
+        let causes =
+            disks::findings(&self.reports).into_iter().chain(certificates::findings(&self.reports));
+        let all =
+            causes.chain(self.of_whole_cluster()).chain(self.outages()).chain(self.warnings());
         let all = all
             .chain(sites::findings(self))
             .chain(tiers::findings(&self.tier))
             .chain([tiers::backup_finding(&self.tier)])
-            .chain(self.advice());
+            .chain(self.advice())
+            .chain(racks::findings(self))
+            .chain([self.balancer_finding()]);
         let all = all.chain(self.services.findings()).chain(more);
         let mut all: Vec<_> = all.filter(|finding| !finding.subjects.is_empty()).collect();
         all.sort_by_key(|finding| finding.severity as u8);
@@ -65,9 +70,16 @@ impl Survey {
         let voters = self.voters();
         let left = voters.iter().filter(|&(&id, &is_up)| is_up && id != node).count();
         let breaks_quorum = voters.contains_key(&node) && left <= voters.len() / 2;
-        let needs_node =
-            |one: &Partition| one.in_sync.contains(&node) && one.in_sync.len() <= one.minimum;
-        let without_spare = self.keys(|one| needs_node(one) && one.is_complete());
+        // A replica on a full disk stays in sync only until the next write.
+        let is_able =
+            |one: &Partition, id: &BrokerId| one.in_sync.contains(id) && !self.reports.is_full(*id);
+        let needs_node = |one: &Partition| {
+            is_able(one, &node)
+                && one.in_sync.iter().filter(|id| is_able(one, id)).count() <= one.minimum
+        };
+        let are_all_able = |one: &Partition| one.replicas.iter().all(|id| is_able(one, id));
+        let without_spare = self.keys(|one| needs_node(one) && are_all_able(one));
+        let must_wait = |one: &Partition| needs_node(one) && !are_all_able(one);
         // If nothing is down, waiting does not help. A refusal would block every upgrade.
         let are_all_up = voters.values().all(|&is_up| is_up);
         let all = [
@@ -78,16 +90,21 @@ impl Survey {
                 subjects: texts(breaks_quorum.then_some(node)),
                 remedy: match are_all_up {
                     true => "a quorum needs three voters to survive the loss of one".into(),
-                    false => "start the other voters first; `headwater quorum describe` shows them"
-                        .into(),
+                    false => self.remedy(
+                        self.voters_down(),
+                        "start the other voters first; `headwater quorum describe` shows them",
+                    ),
                 },
             },
             Finding {
                 severity: Severity::Critical,
                 kind: "needed_by_partitions",
                 message: "partitions that would have too few replicas in sync",
-                subjects: self.partitions(|one| needs_node(one) && !one.is_complete()),
-                remedy: "wait until their other replicas are in sync; --wait does that".into(),
+                subjects: self.partitions(must_wait),
+                remedy: self.remedy(
+                    self.lagging(must_wait),
+                    "wait until their other replicas are in sync; --wait does that",
+                ),
             },
             Finding {
                 severity: Severity::Advice,
@@ -101,6 +118,7 @@ impl Survey {
             .of_whole_cluster()
             .into_iter()
             .chain(breaks_quorum.then(|| self.few_voters()))
+            .chain(certificates::before_stop(self, node))
             .chain(all);
         all.filter(|finding| !finding.subjects.is_empty()).collect()
     }
@@ -156,22 +174,31 @@ impl Survey {
                 kind: "no_quorum",
                 message: "the cluster cannot change its metadata",
                 subjects: texts(self.quorum.is_none().then_some("no active controller answers")),
-                remedy: "start the voters that are down. If most voters run, their logs and /readyz name the cause, such \
-                    as a disk that hangs. docs/operating/recovery.md has all cases".into(),
+                remedy: self.remedy(
+                    self.layout.brokers.keys().copied(),
+                    "start the voters that are down. If most voters run, their logs and /readyz name the cause, such \
+                    as a disk that hangs. docs/operating/recovery.md has all cases",
+                ),
             },
         ]
     }
 
     fn outages(&self) -> [Finding; 4] {
-        // A failed folder looks the same, but its records may return.
+        // A failed or full log directory looks the same, but its records may return.
         let is_sound = |id: BrokerId| {
-            self.layout.is_active(id)
-                && !self.failed_folders.iter().any(|folder| folder.starts_with(&format!("{id}:")))
+            self.layout.is_active(id) && !self.has_failed_log_dir(id) && !self.reports.is_full(id)
         };
         let is_lost = |one: &Partition| {
             one.leader.is_none() && matches!(*one.replicas, [only] if is_sound(only))
         };
+        let is_leaderless = |one: &Partition| one.is_offline() && !is_lost(one);
+        let is_short = |one: &Partition| !one.is_offline() && one.in_sync.len() < one.minimum;
         let lost = self.keys(is_lost);
+        let lagging = self.lagging(is_short);
+        let fix = match lagging.iter().all(|&id| self.runs(id)) {
+            true => "their brokers run, so check the network between them",
+            false => "start their brokers",
+        };
         let lost_remedy = format!(
             "the broker's log names the cause. If a disk is only not mounted, mount it and restart the broker. \
              To give the records up and begin empty, run {}",
@@ -189,15 +216,18 @@ impl Survey {
                 severity: Severity::Critical,
                 kind: "no_leader",
                 message: "partitions without a leader",
-                subjects: self.partitions(|one| one.is_offline() && !is_lost(one)),
-                remedy: "start their brokers; if those are lost, see `headwater partition elect --unclean`".into(),
+                subjects: self.partitions(is_leaderless),
+                remedy: self.remedy(
+                    self.lagging(is_leaderless),
+                    "start their brokers; if those are lost, see `headwater partition elect --unclean`",
+                ),
             },
             Finding {
                 severity: Severity::Critical,
                 kind: "under_min_isr",
                 message: "partitions below min.insync.replicas",
-                subjects: self.partitions(|one| !one.is_offline() && one.in_sync.len() < one.minimum),
-                remedy: "start their brokers; until then these partitions commit no records".into(),
+                subjects: self.partitions(is_short),
+                remedy: self.remedy(lagging, &format!("{fix}; until then these partitions commit no records")),
             },
             Finding {
                 severity: Severity::Critical,
@@ -209,10 +239,9 @@ impl Survey {
         ]
     }
 
-    fn warnings(&self) -> [Finding; 6] {
-        let (layout, voters) = (&self.layout, self.voters());
-        let down: Vec<_> =
-            layout.brokers.keys().copied().filter(|&id| !layout.is_active(id)).collect();
+    fn warnings(&self) -> [Finding; 7] {
+        let inactive = self.layout.brokers.keys().copied().filter(|&id| !self.layout.is_active(id));
+        let (fenced, down): (Vec<_>, Vec<_>) = inactive.partition(|&id| self.runs(id));
         let weak = self.weak_service_topics();
         [
             Finding {
@@ -222,13 +251,23 @@ impl Survey {
                 subjects: texts(&down),
                 remedy: self.down_remedy(&down),
             },
+            Finding {
+                severity: Severity::Warning,
+                kind: "broker_fenced",
+                message: "brokers that run, but are out of service",
+                subjects: texts(&fenced),
+                remedy: self.remedy(fenced, "check their logs"),
+            },
             self.few_voters(),
             Finding {
                 severity: Severity::Warning,
                 kind: "voter_down",
                 message: "voters that are down or behind",
-                subjects: texts(voters.iter().filter(|(_, is_up)| !**is_up).map(|(id, _)| id)),
-                remedy: "`headwater quorum describe` shows how far each is".into(),
+                subjects: texts(self.voters_down()),
+                remedy: self.remedy(
+                    self.voters_down(),
+                    "`headwater quorum describe` shows how far each is",
+                ),
             },
             Finding {
                 severity: Severity::Warning,
@@ -242,7 +281,10 @@ impl Survey {
                 kind: "under_replicated",
                 message: "partitions with a replica that is not in sync",
                 subjects: self.partitions(|one| !one.is_complete()),
-                remedy: "a replica catches up by itself while its broker runs".into(),
+                remedy: self.remedy(
+                    self.lagging(|one| !one.is_complete()),
+                    "a replica catches up by itself while its broker runs",
+                ),
             },
             Finding {
                 severity: Severity::Warning,
@@ -385,6 +427,22 @@ impl Survey {
         voters.collect()
     }
 
+    fn voters_down(&self) -> impl Iterator<Item = BrokerId> {
+        self.voters().into_iter().filter(|(_, is_up)| !is_up).map(|(id, _)| id)
+    }
+
+    /// The brokers whose replicas of the selected partitions are out of sync, or on a full disk.
+    fn lagging(&self, select: impl Fn(&Partition) -> bool) -> BTreeSet<BrokerId> {
+        let mut brokers = BTreeSet::new();
+        for one in
+            self.layout.partitions.keys().filter_map(|key| self.partition(key)).filter(select)
+        {
+            let lags = |id: &&BrokerId| !one.in_sync.contains(id) || self.reports.is_full(**id);
+            brokers.extend(one.replicas.iter().filter(lags));
+        }
+        brokers
+    }
+
     fn few_voters(&self) -> Finding {
         let idle = self.missing_voters();
         let add = commands(&idle, |id| format!("quorum add {id}"));
@@ -524,6 +582,39 @@ mod tests {
         assert_eq!(survey.findings()[0].kind, "replica_lost");
         survey.failed_folders.push("1:/data".into());
         assert_eq!(survey.findings()[0].kind, "no_leader");
+    }
+
+    #[test]
+    fn a_full_disk_is_named_as_the_cause_of_its_symptoms() {
+        let mut survey = survey("aaa", &[&[1, 2, 3]]);
+        let fill = |survey: &mut Survey, id| {
+            let disk =
+                disks::Disk { path: "/d".into(), total_bytes: 1 << 30, ..Default::default() };
+            survey.reports.answered.entry(BrokerId(id)).or_default().disks.push(disk);
+        };
+        fill(&mut survey, 3);
+        assert_eq!(told(survey.findings()), ["Critical disk_full 3:/d (0 MiB of 1024 MiB free)"]);
+        assert_eq!(told(survey.before_stop(BrokerId(2))), ["Critical needed_by_partitions t-0"]);
+        assert!(survey.before_stop(BrokerId(3)).is_empty());
+
+        survey.layout.brokers.get_mut(&BrokerId(3)).unwrap().fenced = true;
+        let symptoms = survey.findings().split_off(1);
+        assert!(symptoms.iter().all(|one| one.remedy == "free disk space on broker 3"));
+        assert_eq!(told(symptoms), ["Warning broker_fenced 3", "Warning under_replicated t-0"]);
+
+        fill(&mut survey, 1);
+        fill(&mut survey, 2);
+        survey.quorum = None;
+        assert_eq!(survey.findings()[1].remedy, "free disk space on brokers 1, 2, 3");
+    }
+
+    #[test]
+    fn each_layout_that_fails_with_a_rack_gets_advice() {
+        let judge = |racks, replicas: &[i32]| told(survey(racks, &[replicas]).findings());
+        assert!(judge("abca", &[1, 2, 3]).is_empty());
+        assert_eq!(judge("abca", &[1, 2, 4]), ["Advice rack_loss t-0"]);
+        assert_eq!(judge("aab", &[1, 2, 3]), ["Advice few_racks t"]);
+        assert_eq!(judge("aabc", &[2, 3, 4]), ["Advice rack_quorum a"]);
     }
 
     #[test]

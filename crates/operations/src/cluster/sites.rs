@@ -64,6 +64,6 @@ pub fn findings(survey: &Survey) -> Vec<Finding> {
 }
 
 /// Whether each commit is at both sites. `None` if a number is unknown.
-fn spans(replicas: Option<&usize>, minimum: Option<&usize>) -> Option<bool> {
+pub fn spans(replicas: Option<&usize>, minimum: Option<&usize>) -> Option<bool> {
     Some(*replicas? >= REPLICAS && *minimum? >= MINIMUM)
 }

@@ -1,5 +1,6 @@
 //! Gathers all that the rules of health judge. A node that is down or hangs must not end the survey.
 
+use super::reports::Reports;
 use super::services::Services;
 use super::{drain, identity, quorum};
 use crate::Error;
@@ -13,7 +14,6 @@ use headwater_client::core::admin::{
 };
 use headwater_client::core::{Destination, Disposition};
 use headwater_protocol::extension::WaitingProducer;
-use headwater_protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
 use headwater_protocol::messages::list_transactions::ListTransactionsRequest;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +31,8 @@ pub struct Survey {
     pub minimums: BTreeMap<String, usize>,
     /// Each as `broker:path`.
     pub failed_folders: Vec<String>,
+    /// The disks and certificates of the brokers that run.
+    pub reports: Reports,
     /// Topics with throttled replicas.
     pub throttled: Vec<String>,
     /// Brokers that cannot coordinate some of their transactional ids.
@@ -90,7 +92,7 @@ pub async fn survey(admin: &mut AdminClient) -> Result<Survey, Error> {
         }
     };
     let mut layout = Layout { moving, ..Layout::read_without_controller(admin).await? };
-    let failed_folders = layout.probe(admin).await;
+    let (failed_folders, reports) = probe(admin, &mut layout).await;
     let voters = quorum.iter().flat_map(|quorum| &quorum.voters).map(|voter| voter.id);
     let mut silent_voters: BTreeSet<_> = voters.filter(|&id| !layout.is_active(id)).collect();
     match timeout(WATCH_TIMEOUT, quorum::running(admin, silent_voters.clone())).await {
@@ -109,7 +111,7 @@ pub async fn survey(admin: &mut AdminClient) -> Result<Survey, Error> {
     Ok(Survey {
         throttled: throttled_topics(admin, &layout).await?,
         failed_coordinators: coordinators_out_of_service(admin, &active).await,
-        waiting_producers: waiting_producers(admin, &active).await,
+        waiting_producers: waiting_producers(&reports),
         cordoned: drain::cordoned(admin, &active).await,
         settings: settings(admin, &active).await.unwrap_or_default(),
         tier: tier::Status::gather(admin, &active, &[]).await,
@@ -117,6 +119,7 @@ pub async fn survey(admin: &mut AdminClient) -> Result<Survey, Error> {
         quorum,
         minimums,
         failed_folders,
+        reports,
         separate_clusters,
         shared_addresses,
         controllers,
@@ -150,22 +153,23 @@ async fn settings(admin: &AdminClient, active: &[BrokerId]) -> Option<BTreeMap<S
     Some(entries.filter_map(|one| Some((one.name, one.value?.parse().ok()?))).collect())
 }
 
-/// Apache Kafka names none.
-async fn waiting_producers(
-    admin: &AdminClient,
-    active: &[BrokerId],
-) -> Vec<(BrokerId, WaitingProducer)> {
-    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
-    let mut all = Vec::new();
-    for &broker in active {
-        let destination = Destination::Broker(broker);
-        let call = admin.client().call(&destination, &request);
-        if let Ok(Ok(answer)) = timeout(PROBE_TIMEOUT, call).await {
-            let named = WaitingProducer::find_all(&answer.unknown_tagged_fields);
-            all.extend(named.into_iter().map(|producer| (broker, producer)));
-        }
+/// Returns the failed log directories and the brokers' reports. A broker without a report then counts as fenced.
+async fn probe(admin: &AdminClient, layout: &mut Layout) -> (Vec<String>, Reports) {
+    let (mut reports, all) = (Reports::default(), layout.brokers.values().cloned().collect());
+    let (failed_folders, ()) = tokio::join!(layout.probe(admin), reports.ask(admin, all));
+    // Only the layout's probe retries, so it may have reached a broker that was restarting.
+    let active = layout.brokers.values().filter(|broker| !broker.fenced).cloned().collect();
+    reports.ask(admin, active).await;
+    for (id, broker) in &mut layout.brokers {
+        broker.fenced |= !reports.answered.contains_key(id);
     }
-    all
+    (failed_folders, reports)
+}
+
+fn waiting_producers(reports: &Reports) -> Vec<(BrokerId, WaitingProducer)> {
+    let all = reports.answered.iter();
+    all.flat_map(|(&id, report)| report.waiting_producers.iter().map(move |one| (id, one.clone())))
+        .collect()
 }
 
 /// The brokers that lead a partition of `__transaction_state` and cannot read it.

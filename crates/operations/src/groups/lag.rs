@@ -46,6 +46,8 @@ pub struct Group {
     /// Records that the group has not read yet, in the partitions where it has committed something. Null
     /// where it never has: its members then decide where they begin.
     pub lag: Option<i64>,
+    /// The number of partitions that `lag` leaves out, because their leader or share coordinator has not answered.
+    pub lag_unknown_partitions: usize,
     /// The partitions, in order.
     pub partitions: Vec<Partition>,
     /// The reason, if the cluster has refused this item.
@@ -73,6 +75,9 @@ pub struct Partition {
     /// Whether `lag` counts offsets, so that it may include transaction markers, and aborted or compacted records.
     /// It is exact if it is small and the client may read the topic.
     pub lag_is_estimate: bool,
+    /// Whether `lag` is null because the leader or the share coordinator has not answered.
+    #[serde(skip)]
+    pub lag_is_unknown: bool,
     /// Whether the committed offset lies before the start or beyond the end. `auto.offset.reset` then decides where
     /// the group continues.
     pub out_of_range: bool,
@@ -92,6 +97,8 @@ pub struct Partition {
 struct Positions {
     committed: GroupOffsets,
     starts: BTreeMap<PartitionKey, ShareOffset>,
+    /// The partitions whose start offset could not be read.
+    failed: BTreeSet<PartitionKey>,
 }
 
 impl Positions {
@@ -132,10 +139,15 @@ pub async fn describe(admin: &AdminClient, groups: &[String]) -> Result<Report, 
     for (name, description) in descriptions {
         let positions = match shares.remove(&name) {
             Some(outcome) => outcome.map(|partitions| {
+                let failed = partitions
+                    .iter()
+                    .filter(|(_, it)| it.is_err())
+                    .map(|(key, _)| key.clone())
+                    .collect();
                 let starts = partitions.into_iter().map(|(key, outcome)| {
                     (key, outcome.map_err(|error| errors.push(error.into())).unwrap_or_default())
                 });
-                Positions { starts: starts.collect(), ..Default::default() }
+                Positions { starts: starts.collect(), failed, ..Default::default() }
             }),
             None => {
                 let outcome = offsets.remove(&name).unwrap_or_else(|| Ok(GroupOffsets::new()));
@@ -211,6 +223,8 @@ fn described(
             start: log.map(|log| log.start),
             lag: lag.map(|_| count.map_or(0, |count| count.records)),
             lag_is_estimate: count.is_some_and(|count| count.is_estimate),
+            lag_is_unknown: lag.is_none()
+                && (committed.is_some() || positions.failed.contains(key)),
             out_of_range: lag.is_some_and(|lag| lag.is_out_of_range),
             member: owner.map(|member| member.id.clone()),
             client_id: owner.map(|member| member.client_id.clone()),
@@ -226,6 +240,7 @@ fn described(
         coordinator: None,
         members: group.members.len(),
         lag: partitions.iter().filter_map(|partition| partition.lag).reduce(i64::saturating_add),
+        lag_unknown_partitions: partitions.iter().filter(|it| it.lag_is_unknown).count(),
         partitions,
         error: None,
         group: group.group,
@@ -265,6 +280,7 @@ mod tests {
         let outside: Vec<_> = group.partitions.iter().map(|row| row.out_of_range).collect();
         assert_eq!(outside, [false, true, false, false]);
         assert_eq!(group.lag, Some(6));
+        assert_eq!(group.lag_unknown_partitions, 1);
         let owners: Vec<_> = group.partitions.iter().map(|row| row.member.as_deref()).collect();
         assert_eq!(owners, [Some("m"), None, None, Some("m")]);
     }

@@ -1,0 +1,81 @@
+//! Finds the cause behind a symptom, so that no remedy tells the operator to start a broker that runs.
+
+use super::findings::{Finding, Severity};
+use super::survey::Survey;
+use headwater_protocol::extension::balancer::BalancerState;
+use headwater_types::BrokerId;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Survey {
+    /// Whether a broker's process has shown that it runs, even if it is fenced.
+    pub(super) fn runs(&self, id: BrokerId) -> bool {
+        self.reports.answered.contains_key(&id) || self.reports.untrusted.contains_key(&id)
+    }
+
+    /// The remedy for a symptom that these brokers cause. `usual` applies to those without a known cause.
+    pub(super) fn remedy(
+        &self,
+        brokers: impl IntoIterator<Item = BrokerId>,
+        usual: &str,
+    ) -> String {
+        let mut by_fix: BTreeMap<Option<&str>, Vec<String>> = BTreeMap::new();
+        for id in brokers.into_iter().collect::<BTreeSet<_>>() {
+            by_fix.entry(self.fix(id)).or_default().push(id.to_string());
+        }
+        let known = by_fix.iter().filter_map(|(fix, ids)| {
+            let noun = if ids.len() == 1 { "broker" } else { "brokers" };
+            Some(format!("{} {noun} {}", (*fix)?, ids.join(", ")))
+        });
+        match known.collect::<Vec<_>>().join("; ") {
+            known if known.is_empty() => usual.to_owned(),
+            known if by_fix.contains_key(&None) => format!("{known}. For the rest: {usual}"),
+            known => known,
+        }
+    }
+
+    fn fix(&self, id: BrokerId) -> Option<&'static str> {
+        let reports = &self.reports;
+        if reports.is_full(id) {
+            Some("free disk space on")
+        } else if reports.answered.get(&id).is_some_and(|it| it.health.is_metadata_stuck) {
+            Some("free or repair the metadata disk of")
+        } else if reports.is_locked_out(id) || reports.untrusted.contains_key(&id) {
+            Some("replace the certificate of")
+        } else if self.has_failed_log_dir(id) {
+            Some("repair the failed log directory of")
+        } else {
+            (self.runs(id) && !self.layout.is_active(id))
+                .then_some("check the log, /readyz and the link to the controllers of")
+        }
+    }
+
+    pub(super) fn has_failed_log_dir(&self, id: BrokerId) -> bool {
+        self.failed_folders.iter().any(|folder| folder.starts_with(&format!("{id}:")))
+    }
+
+    /// Why the balancer cannot heal or balance. This is advice, because other findings name any harm.
+    pub(super) fn balancer_finding(&self) -> Finding {
+        let statuses =
+            self.reports.answered.iter().filter_map(|(id, report)| match &report.balancer {
+                Some(BalancerState::Running(json)) if self.layout.is_active(*id) => {
+                    serde_json::from_str::<Value>(json).ok()
+                }
+                _ => None,
+            });
+        let is_set = |object: &Value, name: &str| object.get(name) == Some(&Value::Bool(true));
+        let mut subjects = Vec::new();
+        for status in statuses.filter(|status| is_set(status, "enabled")) {
+            let problems = status.get("problems").and_then(Value::as_array).into_iter().flatten();
+            let lasting = problems.filter(|problem| is_set(problem, "needs_operator"));
+            subjects.extend(lasting.filter_map(|it| Some(it.get("kind")?.as_str()?.to_owned())));
+        }
+        Finding {
+            severity: Severity::Advice,
+            kind: "balancer_blocked",
+            message: "problems that the balancer cannot solve",
+            subjects,
+            remedy: "`headwater cluster balancer` explains them".into(),
+        }
+    }
+}
