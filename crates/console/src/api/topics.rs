@@ -107,7 +107,7 @@ fn row(name: &str, topic: &TopicSample) -> TopicRow {
         partitions: topic.partitions,
         replicas: topic.replicas,
         records: topic.records(),
-        bytes: topic.bytes,
+        bytes: topic.bytes(),
         rate: topic.rate,
         under_replicated: topic.under_replicated,
         offline: topic.offline,

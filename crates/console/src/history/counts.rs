@@ -20,6 +20,10 @@ pub(crate) struct Lag {
     pub records: Option<Counted>,
     /// The number of committed offsets that lie before the start of their log or beyond its end.
     pub out_of_range: usize,
+    /// Whether `records` leaves out partitions whose lag is unknown.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    pub is_partial: bool,
 }
 
 impl Counted {
@@ -38,13 +42,22 @@ impl From<internal::Count> for Counted {
 }
 
 impl Lag {
+    pub const UNKNOWN: Lag = Lag { records: None, out_of_range: 0, is_partial: true };
+
     pub fn sum(all: impl IntoIterator<Item = Lag>) -> Lag {
         all.into_iter().fold(Lag::default(), |sum, one| Lag {
             records: Counted::sum(sum.records.into_iter().chain(one.records)),
             out_of_range: sum.out_of_range + one.out_of_range,
+            is_partial: sum.is_partial || one.is_partial,
         })
     }
 
+    /// The lag, unless a part of it is unknown.
+    pub fn whole(&self) -> Option<i64> {
+        self.value().filter(|_| !self.is_partial)
+    }
+
+    /// The known part of the lag.
     pub fn value(&self) -> Option<i64> {
         self.records.map(|it| it.value.0)
     }
@@ -52,7 +65,11 @@ impl Lag {
 
 impl From<internal::Lag> for Lag {
     fn from(lag: internal::Lag) -> Lag {
-        Lag { records: lag.count.map(Counted::from), out_of_range: lag.is_out_of_range.into() }
+        Lag {
+            records: lag.count.map(Counted::from),
+            out_of_range: lag.is_out_of_range.into(),
+            is_partial: false,
+        }
     }
 }
 
@@ -61,6 +78,10 @@ impl From<&Partition> for Lag {
         let counted = |lag| Counted { value: Long(lag), is_estimate: row.lag_is_estimate };
         // Beyond the log's end the lag is unknown.
         let lag = row.lag.filter(|_| row.committed <= row.end);
-        Lag { records: lag.map(counted), out_of_range: row.out_of_range.into() }
+        Lag {
+            records: lag.map(counted),
+            out_of_range: row.out_of_range.into(),
+            is_partial: row.lag_is_unknown,
+        }
     }
 }

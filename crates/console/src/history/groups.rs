@@ -92,7 +92,7 @@ impl Reading {
     }
 }
 
-/// A group whose lag is not known yet.
+/// A group whose lag is not measured yet. Its lags only say whether offsets are missing.
 pub(super) struct Found(String, GroupSample);
 
 impl Found {
@@ -115,13 +115,13 @@ impl Found {
         for (topic, reading) in &mut group.topics {
             let old = old.and_then(|old| old.topics.get(topic));
             let Some(topic) = topics.get(topic) else { continue };
-            let lags = reading.committed.iter().filter_map(|(&partition, &offset)| {
+            let lags = reading.committed.iter().map(|(&partition, &offset)| {
                 let log = topic.log(partition)?;
                 let offsets = log.offsets()?;
                 if is_share {
                     let unfinished = *reading.unfinished.get(&partition)?;
                     let count = log.tail.coverage.share_lag(offset, unfinished, offsets);
-                    return Some(Lag { records: Some(count.into()), out_of_range: 0 });
+                    return Some(Lag { records: Some(count.into()), ..Lag::default() });
                 }
                 // A commit since the last sample may be newer than the end that this one has seen.
                 let is_older =
@@ -129,9 +129,10 @@ impl Found {
                 let offset = if is_older { offset } else { offset.min(offsets.end) };
                 Some(Lag::from(log.tail.coverage.lag(offset, offsets)))
             });
-            reading.lag = Lag::sum(lags);
+            reading.lag =
+                Lag::sum(lags.map(|lag| lag.unwrap_or(Lag::UNKNOWN)).chain([reading.lag]));
         }
-        group.lag = Lag::sum(group.topics.values().map(|it| it.lag));
+        group.lag = Lag::sum(group.topics.values().map(|it| it.lag).chain([group.lag]));
         (name, group)
     }
 }
@@ -166,19 +167,22 @@ pub(super) async fn ask(admin: &AdminClient, broker: BrokerId) -> Outcome<Vec<Fo
         for key in members.iter().flat_map(|member| &member.assignment) {
             topics.entry(key.topic.clone()).or_default();
         }
-        let offsets = offsets.remove(&listing.group).and_then(Result::ok).unwrap_or_default();
-        for (PartitionKey { topic, partition }, place) in offsets {
+        let offsets = offsets.remove(&listing.group).and_then(Result::ok);
+        let starts = shares.remove(&listing.group).and_then(Result::ok);
+        let lag = Lag { is_partial: offsets.is_none() && starts.is_none(), ..Lag::default() };
+        for (PartitionKey { topic, partition }, place) in offsets.unwrap_or_default() {
             topics.entry(topic).or_default().committed.insert(partition, place.offset);
         }
-        let starts = shares.remove(&listing.group).and_then(Result::ok).unwrap_or_default();
-        for (PartitionKey { topic, partition }, outcome) in starts {
-            let (reading, offset) = (topics.entry(topic).or_default(), outcome.unwrap_or_default());
+        for (PartitionKey { topic, partition }, outcome) in starts.unwrap_or_default() {
+            let reading = topics.entry(topic).or_default();
+            reading.lag.is_partial |= outcome.is_err();
+            let offset = outcome.unwrap_or_default();
             reading.committed.extend(offset.start.map(|start| (partition, start)));
             reading.unfinished.extend(offset.lag.map(|lag| (partition, lag)));
         }
         let kind = kind_of(&listing.kind, &listing.protocol_type);
         let (state, members) = (state.to_string(), members.len());
-        Found(listing.group, GroupSample { kind, state, members, lag: Lag::default(), topics })
+        Found(listing.group, GroupSample { kind, state, members, lag, topics })
     });
     Ok(found.collect())
 }

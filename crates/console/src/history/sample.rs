@@ -1,9 +1,9 @@
 //! One look at all topics and groups. Each broker gets a few requests, however many there are of both.
 
-use super::SPAN_MIN;
 use super::groups::{self, GroupSample};
 use super::tails;
 use super::topics::{self, TopicSample};
+use super::{Lag, SPAN_MIN};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use futures_util::future::join_all;
@@ -15,6 +15,9 @@ use headwater_operations::PROBE_TIMEOUT;
 use std::collections::BTreeMap;
 use tokio::time::{Instant, timeout};
 
+const NO_COORDINATOR: &str =
+    "Some groups may be missing, because a partition of __consumer_offsets has no leader.";
+
 /// The topics and groups that a user may describe.
 pub(crate) struct Sample {
     taken: Instant,
@@ -22,6 +25,8 @@ pub(crate) struct Sample {
     pub groups: BTreeMap<String, GroupSample>,
     /// A sentence for each broker whose numbers are missing.
     pub gaps: Vec<String>,
+    /// Whether groups may be missing, because a coordinator has not answered or has just moved.
+    pub(super) may_lack_groups: bool,
 }
 
 /// The topics without the numbers of their logs. They take one request.
@@ -35,6 +40,11 @@ pub(super) async fn outline(session: &Session) -> Outcome<BTreeMap<String, Topic
 fn keep_permitted(metadata: &mut MetadataResponse, permissions: &Permissions) {
     let allows = |name: &str| permissions.allows(Operation::Describe, Resource::Topic(name));
     metadata.topics.retain(|topic| topic.name.as_deref().is_some_and(allows));
+}
+
+fn lacks_coordinator(metadata: &MetadataResponse) -> bool {
+    let topic = metadata.topics.iter().find(|it| it.name.as_deref() == Some("__consumer_offsets"));
+    topic.is_some_and(|topic| topic.partitions.iter().any(|it| it.leader_id < 0))
 }
 
 async fn all_topics(admin: &AdminClient) -> Outcome<MetadataResponse> {
@@ -57,6 +67,7 @@ impl Sample {
         );
         let (mut metadata, has_sizes) = (metadata?, has_sizes.unwrap_or(false));
         admin.client().update_cluster(|cluster| Some(cluster.after_all_topics(&metadata)));
+        let gaps = Vec::from_iter(lacks_coordinator(&metadata).then(|| NO_COORDINATOR.to_owned()));
         let permissions = session.permissions().await?;
         keep_permitted(&mut metadata, &permissions);
 
@@ -68,7 +79,8 @@ impl Sample {
         let answers = join_all(metadata.brokers.iter().map(|it| ask(BrokerId(it.node_id)))).await;
 
         let topics = topics::listed(metadata, &session.config.service_topics);
-        let mut sample = Sample { taken, topics, groups: BTreeMap::new(), gaps: Vec::new() };
+        let mut sample =
+            Sample { taken, topics, groups: BTreeMap::new(), gaps, may_lack_groups: false };
         let mut found = Vec::new();
         for (broker, (logs, groups)) in answers {
             let logs = logs.map(|logs| logs.add_to(&mut sample.topics));
@@ -80,7 +92,11 @@ impl Sample {
         tails::read(admin, &mut sample.topics, base).await;
         let found = found.into_iter().filter_map(|group| group.permitted(&permissions));
         sample.groups = found.map(|group| group.measured(&sample.topics, base)).collect();
+        sample.may_lack_groups = !sample.gaps.is_empty();
         if let Some(base) = base {
+            // While a group moves, both its coordinators may omit it.
+            sample.may_lack_groups |=
+                base.groups.keys().any(|name| !sample.groups.contains_key(name));
             sample.add_rates(base);
         }
         Ok(sample)
@@ -89,12 +105,16 @@ impl Sample {
     /// The records a second that all topics get, except the internal ones.
     pub fn rate(&self) -> Option<f64> {
         let topics = self.topics.values().filter(|topic| !topic.internal);
+        if topics.clone().any(|topic| topic.lacks_rate) {
+            return None;
+        }
         topics.filter_map(|topic| topic.rate).reduce(|sum, rate| sum + rate)
     }
 
-    /// The lag of all groups.
-    pub fn lag(&self) -> i64 {
-        self.groups.values().filter_map(|group| group.lag.value()).fold(0, i64::saturating_add)
+    /// The lag of all groups, unless a part of it is unknown.
+    pub fn lag(&self) -> Option<i64> {
+        let sum = Lag::sum(self.groups.values().map(|group| group.lag));
+        (!sum.is_partial && !self.may_lack_groups).then(|| sum.value().unwrap_or(0))
     }
 
     /// `None` if the time is too short for a rate.

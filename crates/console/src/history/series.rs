@@ -45,7 +45,7 @@ impl Past {
     pub fn push(&mut self, sample: Option<&Sample>) {
         push(&mut self.times, Some(jiff::Timestamp::now().as_millisecond() as f64), POINTS_MAX);
         push(&mut self.rate, sample.and_then(Sample::rate), POINTS_MAX);
-        push(&mut self.lag, sample.map(|sample| sample.lag() as f64), POINTS_MAX);
+        push(&mut self.lag, sample.and_then(Sample::lag).map(|lag| lag as f64), POINTS_MAX);
         let Some(sample) = sample else {
             for track in self.topics.values_mut().chain(self.groups.values_mut()) {
                 push(track, None, track.len());
@@ -55,7 +55,17 @@ impl Past {
         let most =
             (VALUES_MAX / (sample.topics.len() + sample.groups.len()).max(1)).min(POINTS_MAX);
         push_each(&mut self.topics, &sample.topics, most, |topic| topic.rate);
-        push_each(&mut self.groups, &sample.groups, most, |group| Some(group.lag.value()? as f64));
+        let missing = push_each(&mut self.groups, &sample.groups, most, |group| {
+            Some(group.lag.whole()? as f64)
+        });
+        // A group keeps its past during a failover, as long as any of it is left.
+        for (name, mut track) in missing.into_iter().filter(|_| sample.may_lack_groups) {
+            let length = track.len().min(most);
+            push(&mut track, None, length);
+            if track.iter().any(|value| !value.is_nan()) {
+                self.groups.insert(name, track);
+            }
+        }
     }
 
     pub fn points(&self, series: Series<'_>) -> Vec<Point> {
@@ -81,12 +91,13 @@ fn push(track: &mut Track, value: Option<f64>, most: usize) {
     track.shrink_to(most);
 }
 
+/// Returns the tracks that have no item any more.
 fn push_each<T>(
     tracks: &mut BTreeMap<String, Track>,
     items: &BTreeMap<String, T>,
     most: usize,
     value: impl Fn(&T) -> Option<f64>,
-) {
+) -> BTreeMap<String, Track> {
     let mut old = std::mem::take(tracks);
     let pushed = items.iter().map(|(name, item)| {
         let (name, mut track) =
@@ -95,4 +106,5 @@ fn push_each<T>(
         (name, track)
     });
     *tracks = pushed.collect();
+    old
 }

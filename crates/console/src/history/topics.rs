@@ -24,10 +24,10 @@ pub(crate) struct TopicSample {
     pub replicas: usize,
     /// Whether the brokers own it, or its name is like those of services.
     pub internal: bool,
-    /// The size of the leaders' logs. It needs the permission `Describe` on the cluster.
-    pub bytes: Option<i64>,
     /// Records a second.
     pub rate: Option<f64>,
+    /// Whether `rate` is `None` because a leader has not answered, and not because the topic is new.
+    pub(super) lacks_rate: bool,
     /// The number of partitions with a replica that is not in sync.
     pub under_replicated: usize,
     /// The number of partitions without a leader.
@@ -67,8 +67,8 @@ impl TopicSample {
             internal: topic.is_internal
                 || name.starts_with('_')
                 || of_services.kind(name).is_some(),
-            bytes: None,
             rate: None,
+            lacks_rate: false,
             under_replicated: all()
                 .filter(|it| it.isr_nodes.len() < it.replica_nodes.len())
                 .count(),
@@ -87,11 +87,14 @@ impl TopicSample {
         self.logs.get(usize::try_from(partition).ok()?)
     }
 
-    /// `None` if no leader has answered. Without some of them the sum is an estimate.
+    /// The size of the leaders' logs, if all are known. It needs the permission `Describe` on the cluster.
+    pub fn bytes(&self) -> Option<i64> {
+        self.logs.iter().try_fold(0, |sum, log| Some(log.bytes?.saturating_add(sum)))
+    }
+
+    /// `None` unless all leaders have answered.
     pub fn records(&self) -> Option<Counted> {
-        let sum = Counted::sum(self.logs.iter().filter_map(Log::records))?;
-        let lacks_some = self.logs.iter().any(|log| log.offsets().is_none());
-        Some(Counted { is_estimate: sum.is_estimate || lacks_some, ..sum })
+        Counted::sum(self.logs.iter().map(Log::records).collect::<Option<Vec<_>>>()?)
     }
 
     pub(super) fn log_mut(&mut self, partition: i32) -> Option<&mut Log> {
@@ -108,7 +111,10 @@ impl TopicSample {
                 log.end.zip(old.end).map(|(new, old)| log.tail.coverage.count(old..new).records);
             log.rate = seconds.map_or(old.rate, |seconds| Some(grown? as f64 / seconds));
         }
-        self.rate = self.logs.iter().filter_map(|log| log.rate).reduce(|sum, rate| sum + rate);
+        // A partition without a leader gets no records.
+        let mut led = self.logs.iter().filter(|log| log.leader.is_some_and(|id| id.0 >= 0));
+        self.rate = led.try_fold(0.0, |sum, log| Some(sum + log.rate?));
+        self.lacks_rate = self.rate.is_none();
     }
 }
 
@@ -191,7 +197,6 @@ impl Logs {
             let Some(log) = topic.log_mut(key.partition) else { continue };
             if log.leader == Some(self.broker) && !replica.future {
                 log.bytes = Some(replica.size_bytes);
-                topic.bytes = Some(topic.bytes.unwrap_or(0).saturating_add(replica.size_bytes));
             }
         }
     }

@@ -1,8 +1,12 @@
 //! The reasons of disabled actions, the numbers of records, and the guards of the operations.
 
 use crate::support::*;
-use headwater_client::admin::{AlterGroupOffsets, CommittedOffset, PartitionKey};
-use headwater_producer::{Record, TransactionalProducer};
+use headwater_broker::testing::TestCluster;
+use headwater_client::AdminClient;
+use headwater_client::admin::{
+    AlterGroupOffsets, CommittedOffset, CreateTopics, NewTopic, PartitionKey,
+};
+use headwater_producer::{Producer, Record, TransactionalProducer};
 use serde_json::{Value, json};
 
 pub async fn read(page: &Page, name: &str, input: Value) -> Value {
@@ -121,4 +125,49 @@ async fn operations_reject_bad_input_and_the_topics_of_services() {
         let partitions = read(&page, "topics.partitions", json!({"name": topic})).await;
         assert_eq!(partitions["partitions"][0]["start"], "0");
     }
+}
+
+#[tokio::test]
+async fn an_offline_partition_marks_the_lag_and_leaves_a_gap_in_the_charts() {
+    let mut cluster = TestCluster::start(1);
+    let properties = [("bootstrap.servers", cluster.bootstrap())];
+    let page = console(&format!("bootstrap.servers={}", cluster.bootstrap())).await;
+    let admin = AdminClient::from_properties(properties.clone()).unwrap();
+    // The group's coordinator is on the first broker, and the topic has a partition on each.
+    admin.describe_groups(["g".to_owned()]).await;
+    let second = cluster.add_broker();
+    let topic = NewTopic { partitions: Some(2), replication_factor: Some(1), ..Default::default() };
+    admin
+        .create_topics(CreateTopics {
+            topics: [("t".to_owned(), topic)].into(),
+            ..Default::default()
+        })
+        .await;
+    cluster.wait_until_active();
+    let producer = Producer::from_properties(properties).unwrap();
+    for partition in 0..2 {
+        producer
+            .send(Record::to("t").partition(partition).value("v"))
+            .await
+            .unwrap()
+            .await
+            .unwrap();
+    }
+    let offsets = [0, 1].map(|it| (PartitionKey::new("t", it), CommittedOffset::new(0))).into();
+    admin.alter_group_offsets(AlterGroupOffsets { group: "g".into(), offsets }).await;
+    let listed = async || read(&page, "groups.list", json!({})).await["groups"][0]["lag"].take();
+    let records = |value: &str| json!({"value": value, "is_estimate": false});
+    eventually(async || listed().await == json!({"records": records("2"), "out_of_range": 0}))
+        .await;
+    let past = async || {
+        let history = read(&page, "history.cluster", json!({})).await;
+        Vec::from_iter(history["lag"].as_array().unwrap().iter().map(|it| it["value"].as_f64()))
+    };
+    eventually(async || past().await.contains(&Some(2.0))).await;
+
+    cluster.broker(second).stop();
+    let partial = json!({"records": records("1"), "out_of_range": 0, "is_partial": true});
+    eventually(async || listed().await == partial && past().await.last() == Some(&None)).await;
+    assert!(!past().await.contains(&Some(1.0)));
+    assert_eq!(read(&page, "cluster.overview", json!({})).await["bytes"], Value::Null);
 }

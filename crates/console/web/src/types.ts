@@ -232,7 +232,11 @@ records: Counted | null,
 /**
  * The number of committed offsets that lie before the start of their log or beyond its end.
  */
-out_of_range: number, };
+out_of_range: number,
+/**
+ * Whether `records` leaves out partitions whose lag is unknown.
+ */
+is_partial?: boolean, };
 
 export type Lagging = { name: string, lag: Lag, };
 

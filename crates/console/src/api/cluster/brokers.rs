@@ -91,6 +91,8 @@ fn broker(row: Row, is_counted: bool) -> BrokerRow {
 }
 
 fn folder(folder: &LogDirDescription, is_counted: bool) -> LogFolder {
+    // A failed log directory lists no replicas.
+    let is_counted = is_counted && folder.error.is_none();
     let sizes = folder.replicas.values().map(|replica| replica.size_bytes);
     LogFolder {
         path: folder.path.clone(),

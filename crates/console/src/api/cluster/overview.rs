@@ -47,16 +47,21 @@ async fn overview(session: Arc<Session>, _: Nothing) -> Outcome<Overview> {
     let sample = history::latest(&session).await?;
     let own = || sample.topics.iter().filter(|(_, topic)| !topic.internal);
     let lags = sample.groups.iter().map(|(name, group)| (name, group.lag));
-    let mut lags: Vec<_> =
-        lags.filter(|it| it.1.records.is_some() || it.1.out_of_range > 0).collect();
+    let mut lags: Vec<_> = lags
+        .filter(|it| it.1.records.is_some() || it.1.out_of_range > 0 || it.1.is_partial)
+        .collect();
     lags.sort_by_key(|(_, lag)| Reverse((lag.value().unwrap_or(0), lag.out_of_range)));
     let behind = lags.into_iter().take(RANKED_MAX);
+    let records: Option<Vec<_>> = own().map(|(_, topic)| topic.records()).collect();
     Ok(Overview {
         topics: own().count(),
         partitions: own().map(|(_, topic)| topic.partitions).sum(),
         groups: sample.groups.len(),
-        records: Counted::sum(own().filter_map(|(_, topic)| topic.records())),
-        bytes: own().filter_map(|(_, topic)| topic.bytes).reduce(i64::saturating_add),
+        records: records.and_then(Counted::sum),
+        bytes: own()
+            .map(|(_, topic)| topic.bytes())
+            .reduce(|sum, one| Some(sum?.saturating_add(one?)))
+            .flatten(),
         busiest: highest(own().map(|(name, topic)| (name, topic.rate)).collect()),
         behind: behind.map(|(name, lag)| Lagging { name: name.clone(), lag }).collect(),
         gaps: sample.gaps.clone(),

@@ -98,7 +98,7 @@ function Numbers({ node }: { node: FlowNode }): JSX.Element {
     <span>
       {state && <span class={toneOf(node)}>{state} </span>}
       {node.rate != null && <span>{rate(node.rate)} </span>}
-      {node.lag.out_of_range > 0 ? <span class="warn">out of range</span> : node.lag.records && <span>lag <LagOf of={node.lag} format={(it) => compact(Number(it))} /></span>}
+      {node.lag.out_of_range > 0 ? <span class="warn">out of range</span> : node.lag.is_partial ? <span class="warn">lag unknown</span> : node.lag.records && <span>lag <LagOf of={node.lag} format={(it) => compact(Number(it))} /></span>}
     </span>
   );
 }

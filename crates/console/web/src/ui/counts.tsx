@@ -7,6 +7,7 @@ import type { Column } from "./table";
 
 const ESTIMATE = "Estimated from offsets. It may include transaction markers, and aborted or compacted records.";
 const OUT_OF_RANGE = "A committed offset is before the start of its log or beyond its end. The consumer's auto.offset.reset decides where it continues.";
+const PARTIAL = "A leader or coordinator has not answered, so the real lag may be higher.";
 
 type Format = (value: string) => string;
 
@@ -15,12 +16,14 @@ export function Count({ of, format = count }: { of?: Counted | null; format?: Fo
   return of.is_estimate ? <span title={ESTIMATE}>≈&nbsp;{format(of.value)}</span> : <>{format(of.value)}</>;
 }
 
-export function LagOf({ of: { records, out_of_range }, format }: { of: Lag; format?: Format }): JSX.Element {
-  if (out_of_range === 0) return <Count of={records} format={format} />;
+export function LagOf({ of: { records, out_of_range, is_partial }, format }: { of: Lag; format?: Format }): JSX.Element {
+  if (out_of_range === 0 && !is_partial) return <Count of={records} format={format} />;
+  const hasLag = Number(records?.value) > 0;
   return (
     <>
-      {Number(records?.value) > 0 && <><Count of={records} format={format} /> </>}
-      <span title={OUT_OF_RANGE}><Badge tone="warn">out of range</Badge></span>
+      {hasLag && <><Count of={records} format={format} /> </>}
+      {is_partial && <span title={PARTIAL}><Badge tone="warn">{hasLag ? "partly unknown" : "unknown"}</Badge></span>}
+      {out_of_range > 0 && <span title={OUT_OF_RANGE}><Badge tone="warn">out of range</Badge></span>}
     </>
   );
 }

@@ -8,13 +8,14 @@ import { Badge, Card, Figures, Page } from "../../ui/layout";
 import { Settings } from "../../ui/settings";
 import { Empty, Loaded, Words } from "../../ui/states";
 import { Table } from "../../ui/table";
+import { Balancer } from "./balancer";
 import { ElectAction } from "./elections";
 import { DrainAction, Drains, RunningMoves } from "./moves";
 import { Disk, Refused, State, brokerLink, used } from "./parts";
 import { ReassignAction } from "./reassign";
 
 const size = ({ folders, replicas }: BrokerRow): number | null =>
-  folders.length && replicas !== null ? folders.reduce((sum, it) => sum + (it.replica_bytes ?? 0), 0) : null;
+  folders.length && replicas !== null && folders.every((it) => !it.error) ? folders.reduce((sum, it) => sum + (it.replica_bytes ?? 0), 0) : null;
 
 /** The brokers come first without their counts, because those need a look at all partitions. */
 function useBrokers(): Reading<BrokerRow[]> {
@@ -24,6 +25,7 @@ function useBrokers(): Reading<BrokerRow[]> {
 }
 
 export function Brokers({ path: [id] }: { path: string[] }): JSX.Element {
+  if (id === "balancer") return <Balancer />;
   return id === undefined ? <List /> : <Broker id={id} />;
 }
 
@@ -31,7 +33,7 @@ function List(): JSX.Element {
   const brokers = useBrokers();
   const refusal = brokers.data?.find((it) => it.refusal)?.refusal;
   return (
-    <Page title="Brokers" actions={<><ReassignAction /><ElectAction /></>}>
+    <Page title="Brokers" actions={<><a class="button" href={link("brokers", "balancer")}>Balancer</a><ReassignAction /><ElectAction /></>}>
       <Loaded of={brokers}>
         {(rows) => (
           <Table

@@ -14,6 +14,8 @@ import { Health, Verdict } from "./health";
 import { Disk, Meter, State, used } from "./parts";
 
 const BROKERS_SHOWN = 12;
+/** A voter that is silent for longer counts as down, as in the health check. */
+const SILENT_MAX_MS = 3000;
 
 export function Overview(): JSX.Element {
   const { data: id, error } = useRead("cluster.id", {}, 5000);
@@ -121,6 +123,8 @@ function Nodes({ brokers }: { brokers: Reading<BrokerRow[]> }): JSX.Element {
   const quorum = error ? undefined : data;
   const voters = quorum?.members.filter((it) => it.role !== "observer") ?? [];
   const lag = Math.max(...voters.map((it) => it.lag ?? 0));
+  const silent = voters.filter((it) => it.role !== "leader" && (it.lag === null || (it.silent_ms ?? Infinity) > SILENT_MAX_MS));
+  const progress = lag ? ` The slowest has a metadata lag of ${count(lag)}.` : " All have the latest metadata.";
   const node = (broker: BrokerRow): JSX.Element => {
     const fullest = broker.folders.toSorted((a, b) => (b.error ? 2 : used(b) ?? 0) - (a.error ? 2 : used(a) ?? 0))[0];
     return (
@@ -143,7 +147,7 @@ function Nodes({ brokers }: { brokers: Reading<BrokerRow[]> }): JSX.Element {
       {quorum && (
         <p class="muted">
           Node {quorum.leader} leads a quorum of {counted(voters.length, "voter")}.
-          {voters.length > 1 && (lag ? ` The slowest has a lag of ${count(lag)}.` : " All are caught up.")}
+          {voters.length > 1 && (silent.length > 0 ? ` It has not heard from ${counted(silent.length, "voter")}.` : progress)}
         </p>
       )}
     </Card>

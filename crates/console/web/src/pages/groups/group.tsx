@@ -95,7 +95,7 @@ function Details({ name, tab, group }: { name: string; tab: string; group: Group
           {isShare ? " The group waits there until you reset its offsets." : " Reset the offsets, or the consumers' auto.offset.reset decides where they continue."}
         </div>
       )}
-      {group.lag.records !== null && <Plot title="Lag over time" points={group.past_lag} format={compact} />}
+      {(group.lag.records !== null || group.lag.is_partial) && <Plot title="Lag over time" points={group.past_lag} format={compact} />}
       <Tabs base={["groups", name]} tabs={TABS} />
       {tab === "offsets" && <Table name="offsets" rows={offsets} columns={isShare ? SHARE_OFFSETS : OFFSETS} search={topics.length > 1} empty={NO_OFFSETS} />}
       {tab === "topics" && <Table name="topics" rows={topics} columns={topicColumns} id={(it) => it.topic} empty={NO_OFFSETS} />}

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useRead } from "../../api";
 import { count, rate } from "../../format";
 import type { GroupList, GroupRow } from "../../types";
-import { Count, Estimates, LAG, sum } from "../../ui/counts";
+import { Estimates, LAG, LagOf, sum } from "../../ui/counts";
 import { Gaps } from "../../ui/gaps";
 import { Figures, Page } from "../../ui/layout";
 import { Loaded } from "../../ui/states";
@@ -43,11 +43,12 @@ function All(): JSX.Element {
 }
 
 function List({ groups, gaps }: GroupList): JSX.Element {
+  const is_partial = gaps.length > 0 || groups.some((it) => it.lag.is_partial);
   const figures = {
     Groups: count(groups.length),
     "With members": count(groups.filter((it) => it.members > 0).length),
     "With lag": count(groups.filter((it) => Number(it.lag.records?.value) > 0).length),
-    "Total lag": <Count of={sum(groups.map((it) => it.lag.records))} />,
+    "Total lag": <LagOf of={{ records: sum(groups.map((it) => it.lag.records)), out_of_range: 0, is_partial }} />,
   };
   const empty = <>There is no consumer group that you may describe. To start one, run <code>headwater consume TOPIC --group my-group</code></>;
   return (
