@@ -38,13 +38,13 @@ const CLUSTER_SETTINGS: [brokers::Setting<'static>; 9] = [
 /// The one error that a broker with a full disk may log.
 const NO_ROOM: &str = "no room for metadata";
 
-/// How long a broker's metrics may take. One that is frozen has none.
-const METRICS_PATIENCE: Duration = Duration::from_millis(500);
+/// How long a broker's metrics may take. One that is frozen has none, and the others wait 2 s for it.
+const METRICS_PATIENCE: Duration = Duration::from_secs(3);
 
 pub struct Cluster {
     /// Their node ids count from 1.
     members: Vec<Victim>,
-    /// Where each serves its metrics; none where the broker is alone.
+    /// Where each serves its metrics.
     metrics: Vec<SocketAddr>,
     links: Links,
     /// The last member's disk; only in a sandbox.
@@ -125,11 +125,13 @@ impl Cluster {
     /// One broker, on a free port from `port` on.
     pub fn alone(binary: &Path, port: u16, folder: &Path) -> Result<Self> {
         let port = brokers::free_port(port)?;
-        let command = brokers::headwater_command(binary, port, folder, &SETTINGS);
+        let metrics = loopback(brokers::free_port(port.saturating_add(1))?);
+        let mut command = brokers::headwater_command(binary, port, folder, &SETTINGS);
+        command.args(["--set", &format!("metrics.listener={metrics}")]);
         let victim = Victim::new(command, loopback(port), folder, folder.join("data"));
         Ok(Self {
             members: vec![victim],
-            metrics: Vec::new(),
+            metrics: vec![metrics],
             links: Links::None,
             disk: None,
             certificates: None,
@@ -303,6 +305,11 @@ impl Cluster {
         };
         let found = self.metrics.iter().zip(1..).find(|(address, _)| is_active(address));
         found.map(|(_, id)| id)
+    }
+
+    /// The metrics of all members that answer.
+    pub fn metrics_pages(&self) -> String {
+        self.metrics.iter().filter_map(|address| metrics(*address).ok()).collect()
     }
 
     /// The first line in which a broker tells of a panic or an error.

@@ -35,6 +35,12 @@ impl Disk {
         }
     }
 
+    /// Whether less is free than any broker's reserve.
+    pub fn is_full(&self) -> Result<bool> {
+        let space = rustix::fs::statvfs(&self.path)?;
+        Ok(space.f_bavail * space.f_frsize < MARGIN_BYTES / 32)
+    }
+
     pub fn make_room(&self) -> Result<()> {
         self.resize(ROOMY)?;
         Ok(std::fs::remove_file(self.ballast())?)

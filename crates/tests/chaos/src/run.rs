@@ -3,6 +3,7 @@
 
 mod inject;
 mod members;
+mod monitoring;
 mod moves;
 mod shares;
 mod transactions;
@@ -83,6 +84,8 @@ pub struct Run {
     outage: Outage,
     /// The group that reads the loaded topic of a cluster.
     group: Group,
+    /// The number of records in each partition of the topic that [`monitoring`] writes.
+    witness_end: i64,
 }
 
 impl Run {
@@ -108,6 +111,7 @@ impl Run {
             is_loaded: false,
             group: Group::default(),
             outage: Outage::default(),
+            witness_end: 0,
         }
     }
 
@@ -118,6 +122,7 @@ impl Run {
     /// Something was lost, or the broker or a client did not do its part.
     pub fn play(&mut self) -> Result<()> {
         self.start()?;
+        self.start_witness()?;
         // Every kind of chapter once in the shortest run that has one round for each.
         let each = match self.length {
             Length::Rounds(rounds) => (rounds / self.plan.chapters.len() as u64).clamp(1, 10),
@@ -215,7 +220,11 @@ impl Run {
             }
             self.load(chapter, &topic, rounds.div_ceil(parts))?;
             let book = self.books.len() - 1;
+            if !self.cluster.is_alone() {
+                self.check_monitoring()?;
+            }
             self.await_in_sync()?;
+            self.await_monitoring()?;
             for client in Client::FOREIGN {
                 self.read_back(client, book, client == Client::Rskafka)?;
             }
@@ -293,6 +302,7 @@ impl Run {
             shares.iter_mut().try_for_each(|all| self.disturb_shares(all))?;
             if self.cluster.is_alone() {
                 self.round(chapter)?;
+                self.check_monitoring()?;
             } else {
                 self.cluster_round(chapter)?;
             }

@@ -33,6 +33,9 @@ pub struct Tally {
     /// Share groups, and the events of their clients by kind.
     pub share_groups: u64,
     pub share_events: BTreeMap<&'static str, u64>,
+    /// The verdicts of `cluster health` that were checked.
+    pub healthy: u64,
+    pub unhealthy: u64,
     pub wrong: Wrong,
     pub copies: u64,
     pub unacknowledged: u64,
@@ -104,6 +107,11 @@ impl fmt::Display for Tally {
             self.acknowledged_in_all(),
             self.acknowledged,
             self.compared
+        )?;
+        writeln!(
+            f,
+            "health was checked: {} times healthy, {} times not",
+            self.healthy, self.unhealthy
         )?;
         let Wrong { lost, duplicated, elsewhere, reordered, other } = &self.wrong;
         writeln!(

@@ -20,6 +20,7 @@ impl Run {
         // Now and then a replica is still catching up. But the cluster promises to survive the loss of one replica, not
         // of two.
         if !self.random.one_in(3) || fault == Fault::Empty || self.plan.awaits_sync {
+            self.check_monitoring().context("after the previous fault")?;
             self.await_in_sync()?;
         }
         let delay = self.delay();
@@ -181,7 +182,10 @@ impl Run {
     /// Lets a fault last. If a broker is wholly away, the others must take over meanwhile.
     fn endure(&mut self, fault: Fault) -> Result<()> {
         let most = match fault {
-            Fault::KillForLong => return self.await_writes().context("while it is away"),
+            Fault::KillForLong => {
+                self.await_writes().context("while it is away")?;
+                return self.check_monitoring_during(fault);
+            }
             Fault::FreezeForLong | Fault::CutOff | Fault::CutFromPeers => {
                 self.pump_for(SESSION)?;
                 self.await_writes().context("while it is away")?;
@@ -191,7 +195,8 @@ impl Run {
             _ => SESSION * 3,
         };
         let time = self.random.below(u64::try_from(most.as_millis())?);
-        self.pump_for(Duration::from_millis(time))
+        self.pump_for(Duration::from_millis(time))?;
+        self.check_monitoring_during(fault)
     }
 
     /// Waits until every partition has taken a new write.

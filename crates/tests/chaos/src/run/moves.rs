@@ -3,10 +3,8 @@
 use super::Run;
 use crate::cluster::REPLICAS;
 use anyhow::Result;
-use headwater_harness::brokers;
 use headwater_harness::commands::output;
 use serde_json::json;
-use std::process::Command;
 
 /// Partitions that one round moves.
 const MOVED_MAX: usize = 20;
@@ -49,10 +47,7 @@ impl Run {
         let partitions: Vec<_> = moves.iter().enumerate().map(entry).collect();
         let plan = tempfile::NamedTempFile::new()?;
         std::fs::write(&plan, json!({ "version": 1, "partitions": partitions }).to_string())?;
-        let mut command = Command::new(&self.plan.cli);
-        brokers::remove_variables(&mut command);
-        command.args(["-b", &self.cluster.bootstrap(), "partition", "reassign"]);
-        output(command.args(["--execute", "--no-wait", "--file"]).arg(plan.path()))?;
+        output(self.cli("partition reassign --execute --no-wait --file").arg(plan.path()))?;
         Ok(Moves(moves))
     }
 }
