@@ -50,7 +50,7 @@ class Release:
                     if name == self.set["serviceName"] and service["publishNotReadyAddresses"]:
                         engine.add_name(pod, self.host(pod))
 
-    def config(self) -> dict[str, Any]:
+    def config(self) -> Any:
         """The volume with the nodes' files."""
         return next(volume for volume in self.template["spec"]["volumes"] if volume["name"] == "config")
 
