@@ -38,6 +38,8 @@ pub(super) struct Key {
     base: Offset,
     chunk: Option<usize>,
     term: u64,
+    /// The cached object has nothing after this end. A manifest shortens a segment until a backup is resumed.
+    end: EndOffset,
     location: RemoteLocation,
 }
 
@@ -176,6 +178,7 @@ impl ReadContext<'_> {
             base: segment.base,
             chunk,
             term: segment.term,
+            end: segment.end,
             location: self.manifest.location.clone(),
         }
     }
