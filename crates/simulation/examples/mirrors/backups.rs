@@ -26,7 +26,11 @@ async fn is_healthy(site: Site) -> Checked<bool> {
     let report =
         retry("check health", async || health::check(&site.admin(), &options).await).await?;
     tracing::info!("OPERATOR finds {:?}", report.findings);
-    Ok(report.ok)
+    // Simulated brokers do not describe their quorum, so that finding is always there.
+    let mut findings = report.findings.iter().filter(|it| it.kind != "no_quorum");
+    let is_healthy = findings.all(|it| it.severity == health::Severity::Advice);
+    context::count(if is_healthy { "healthy backups" } else { "unhealthy backups" });
+    Ok(is_healthy)
 }
 
 /// Follows the manual for a cluster that was lost while its bucket was full.
