@@ -24,7 +24,7 @@ pub(crate) const PARTITIONS_PER_COMMAND_MAX: usize = 1_000;
 pub(crate) enum Missed {
     /// The source has deleted the offsets from `first` up to its new `start`.
     Range { first: Offset, start: Offset },
-    /// The source may have removed tombstones during the first copy.
+    /// The source may have removed tombstones before they were copied.
     Tombstones,
 }
 
@@ -80,7 +80,7 @@ pub fn missed_ranges(image: &Image, mirror: &str) -> BTreeMap<TopicPartition, Mi
     all
 }
 
-/// The partitions whose first copy may have missed tombstones.
+/// The partitions whose copy may have missed tombstones.
 pub(crate) fn missed_tombstones(image: &Image, mirror: &str) -> BTreeSet<TopicPartition> {
     image.mirror_marks(mirror).filter_map(parse_tombstones).collect()
 }

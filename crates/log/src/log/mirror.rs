@@ -75,6 +75,28 @@ impl Log {
         Ok(found)
     }
 
+    /// Whether records are missing in the part that this log has not compacted itself. It was then copied from a
+    /// compacted log, and any later record may have superseded them.
+    ///
+    /// # Errors
+    /// The files cannot be read.
+    pub fn has_compacted_copy(&self) -> Result<bool, ReadError> {
+        let (from, mut has_gap) = (self.cleaned_to.max(self.log_start), false);
+        let mut next = from.0;
+        for (segment, _) in self.segments().filter(|(base, _)| self.segment_end(*base).covers(from))
+        {
+            if !has_gap && let Some(first) = self.find_batch(segment, from)? {
+                self.walk(segment, first.position, |batch, _| {
+                    let head = &batch.head;
+                    has_gap = head.base > next || i64::from(head.count) <= head.last - head.base;
+                    next = head.last.saturating_add(1);
+                    Ok(if has_gap { Walk::Stop } else { Walk::Continue })
+                })?;
+            }
+        }
+        Ok(has_gap)
+    }
+
     /// The largest timestamp of the batch before an offset. `None` if the log has no such batch, or cannot read it.
     pub fn timestamp_before(&self, offset: Offset) -> Option<i64> {
         let last = Some(Offset(offset.0 - 1)).filter(|last| *last >= self.log_start)?;

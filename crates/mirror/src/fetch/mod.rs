@@ -416,7 +416,7 @@ impl Shell {
             ),
             Missed::Tombstones => tracing::warn!(
                 %mirror, topic, partition,
-                "the first copy takes longer than delete.retention.ms, and may miss tombstones"
+                "the copy may be behind by more than delete.retention.ms, and may miss tombstones"
             ),
         }
     }

@@ -27,8 +27,8 @@ pub(super) fn report(
     for entry in topics.into_iter().filter_map(|id| image.mirror_topic_by_id(id)) {
         if entry.is_read_only() && is_chosen(entry.id) {
             let text = format!(
-                "The first copy of topic '{}' took longer than its delete.retention.ms, so a key that was deleted \
-                 meanwhile may still exist here.",
+                "The copy of topic '{}' may have been behind by more than its delete.retention.ms, so a key that \
+                 was deleted meanwhile may still exist here.",
                 entry.name
             );
             findings.differ(&entry.name, text);

@@ -8,6 +8,7 @@ use crate::support::Broker;
 use headwater_log::Fate;
 use headwater_metadata::extension::{Cut, MirrorChange, MirrorState};
 use headwater_node::Outbox;
+use headwater_node::internal::MirrorError;
 use headwater_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -133,6 +134,25 @@ fn a_log_that_starts_after_the_cut_is_discarded() {
         lose_power(&mut broker);
         assert_eq!(copy(&mut broker, answer(&[plain(0, 3, "ab"), plain(2, 9, "c")])), Ok(3));
     }
+}
+
+#[test]
+fn a_log_that_has_copied_compacted_records_is_discarded() {
+    let mut broker = mirroring(&[("cleanup.policy", "compact")]);
+    copy(&mut broker, answer(&[plain(1, 3, "b"), plain(2, 3, "ayz")])).unwrap();
+    cut(&mut broker, 3);
+    settle(&mut broker);
+    assert_eq!(position(&mut broker).log_end, EndOffset(0), "only the tail has the key `a`");
+}
+
+#[test]
+fn a_recent_file_does_not_prove_that_no_tombstone_was_missed() {
+    let mut broker = mirroring(&[("cleanup.policy", "compact"), ("delete.retention.ms", "10000")]);
+    broker.advance_time(15_000);
+    copy(&mut broker, answer(&[plain(0, 3, "a")])).unwrap();
+    settle(&mut broker);
+    lose_power(&mut broker);
+    assert_eq!(copy(&mut broker, answer(&[plain(2, 3, "b")])), Err(MirrorError::MayMissTombstones));
 }
 
 #[test]
