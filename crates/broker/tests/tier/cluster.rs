@@ -4,7 +4,7 @@ use crate::bucket::{Bucket, State};
 use crate::clients::{Settings, Side, UNCOMMITTED, same, write};
 use crate::support::{TOPIC, numbered, until, until_positive};
 use headwater_broker::testing::TestCluster;
-use headwater_client::admin::{AlterPartitionReassignments, PartitionKey};
+use headwater_client::admin::{AlterPartitionReassignments, OffsetSpec, PartitionKey};
 use headwater_consumer::StartAt;
 use headwater_operations::tier;
 use headwater_tier::internal::ErrorKind;
@@ -20,6 +20,31 @@ async fn start(replicas: &[i32], more: Settings<'_>) -> (Bucket, TestCluster, Si
 
 async fn until_leader(cluster: &TestCluster, node: usize) {
     until("the leader", async || same(cluster.leader(TOPIC, 0), Some(node))).await;
+}
+
+async fn move_to_second_broker(cluster: &TestCluster, side: &Side) {
+    let key = PartitionKey::new(TOPIC, 0);
+    let partitions = [(key.clone(), Some(vec![BrokerId(2)]))].into();
+    let call = AlterPartitionReassignments { partitions, timeout_ms: 0 };
+    side.admin.alter_partition_reassignments(call).await.remove(&key).unwrap().unwrap();
+    until_leader(cluster, 2).await;
+}
+
+#[tokio::test]
+async fn a_move_skips_the_uploaded_records_unless_the_store_is_down() {
+    for (state, skips) in [(State::Up, true), (State::Down, false)] {
+        let (bucket, cluster, side) = start(&[1], &[("local.retention.bytes", "-2")]).await;
+        side.write(TOPIC, 0..60).await;
+        let uploaded =
+            async || same(side.offset(OffsetSpec::LatestTiered).await? >= Some(30), true);
+        until("the uploads", uploaded).await;
+        bucket.set(state);
+        move_to_second_broker(&cluster, &side).await;
+        bucket.set(State::Up);
+        side.expect(&numbered(0..60)).await;
+        let start = until("the start", async || side.offset(OffsetSpec::EarliestLocal).await).await;
+        assert_eq!(start > Some(30), skips, "{start:?}");
+    }
 }
 
 #[tokio::test]
@@ -64,10 +89,7 @@ async fn a_new_replica_copies_only_the_local_part_and_knows_an_idle_producer() {
     side.set("local.retention.bytes", "-2").await;
 
     let key = PartitionKey::new(TOPIC, 0);
-    let partitions = [(key.clone(), Some(vec![BrokerId(2)]))].into();
-    let call = AlterPartitionReassignments { partitions, timeout_ms: 0 };
-    side.admin.alter_partition_reassignments(call).await.remove(&key).unwrap().unwrap();
-    until_leader(&cluster, 2).await;
+    move_to_second_broker(&cluster, &side).await;
     side.expect(&numbered(0..60)).await;
     side.until_local_start(30).await;
     let producers = side.admin.describe_producers([key.clone()]).await.remove(&key).unwrap();

@@ -7,12 +7,17 @@ use super::phase::OpenLog;
 use super::{FollowError, Partition, PartitionError};
 use crate::storage::remote_tier::{Ownership, RemoteLookup, TierSlot};
 use bytes::Bytes;
-use headwater_log::Log;
+use headwater_log::{Log, ReadError};
 use headwater_metadata::config::TopicConfig;
-use headwater_replication::Leader;
+use headwater_metadata::image::PartitionImage;
+use headwater_replication::{FollowerFetch, Leader};
 use headwater_tier::internal::{Manifest, RemoteLocation, Standing};
-use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
+use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
+
+/// How long the new replicas of a reassignment may try to skip the uploaded records. They need the store for that, so
+/// after this time they copy the whole local log.
+const SKIP_UPLOADED_TIMEOUT_MS: u64 = 15_000;
 
 /// A replica's in-memory tier state. It is valid for one tier id and one leader epoch.
 pub(super) struct TierState {
@@ -30,6 +35,8 @@ pub(super) struct TierState {
     pub resume_epoch: Option<LeaderEpoch>,
     /// The requested log start offset. Earlier records are to be deleted from both tiers.
     pub requested_start: Offset,
+    /// A partition epoch, and the time when an empty new replica first fetched in it.
+    new_replica_since: Option<(i32, u64)>,
 }
 
 impl TierState {
@@ -131,6 +138,7 @@ impl Partition {
             standing: Standing::Unknown,
             resume_epoch: topic.resume_epoch,
             requested_start: Offset(0),
+            new_replica_since: None,
         }));
         true
     }
@@ -163,6 +171,44 @@ impl OpenLog {
     pub fn is_uploaded(&self, offset: Offset) -> bool {
         let manifest = self.tier.as_ref().and_then(|tier| tier.manifest.as_ref());
         self.is_remote(offset) || manifest.is_some_and(|manifest| manifest.end().covers(offset))
+    }
+
+    /// Makes the new replica of a reassignment start after the uploaded records (KIP-1023).
+    ///
+    /// # Errors
+    /// The fetch is out of range, and the error has the offset to start at.
+    pub fn skip_uploaded(
+        &mut self,
+        replica: BrokerId,
+        fetch: &FollowerFetch,
+        image: &PartitionImage,
+        config: &TopicConfig,
+        now: Now,
+    ) -> Result<(), ReadError> {
+        let is_new = fetch.log.log_end == EndOffset(0) && image.adding_replicas.contains(&replica);
+        // Without uploads, the operator may be about to leave tiered storage, and then needs all local records.
+        if !is_new || config.remote_log_copy_disable || self.check_writable().is_err() {
+            return Ok(());
+        }
+        let committed = self.high_watermark();
+        let Some(tier) = self.tier.as_mut().filter(|tier| {
+            tier.leader_epoch == Some(fetch.epoch)
+                && tier.has_uploads
+                && tier.standing == Standing::Settled
+        }) else {
+            return Ok(());
+        };
+        tier.new_replica_since.take_if(|(epoch, _)| *epoch != image.partition_epoch);
+        let (_, since_ms) =
+            *tier.new_replica_since.get_or_insert((image.partition_epoch, now.monotonic_ms));
+        let mut segments = tier.manifest.iter().flat_map(|manifest| &manifest.segments);
+        let last = segments.rfind(|one| one.snapshot.is_some() && one.end <= committed);
+        match last.map(|one| one.end.next()).filter(|start| *start > self.log.log_start()) {
+            Some(start) if now.monotonic_ms < since_ms + SKIP_UPLOADED_TIMEOUT_MS => {
+                Err(ReadError::OutOfRange { offset: Offset(0), start, end: self.log.log_end() })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Fails while the log may have to restart at the end of the uploaded records, which only the manifest knows. That
