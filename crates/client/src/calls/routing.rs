@@ -10,7 +10,7 @@ use headwater_protocol::Request;
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::metadata::MetadataRequest;
 use headwater_types::{BrokerId, ErrorCode};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
@@ -46,7 +46,7 @@ pub async fn refresh<B: Brokers>(
     Ok(())
 }
 
-/// If a sweep is due, returns a request that also names all cached topics. Its response turns each deleted topic into
+/// If a sweep is due, returns a request that also names cached topics. Its response turns each deleted topic into
 /// an error, which expires. Existing topics never expire, because a consumer that shares the cache may rely on them.
 fn sweep_topics<B: Brokers>(
     brokers: &B,
@@ -56,9 +56,9 @@ fn sweep_topics<B: Brokers>(
     let MetadataRequestFor::Topics(wanted) = topics else { return None };
     let (now_ms, mut request) = (brokers.now_ms(), None);
     brokers.update_cluster(|cluster| {
-        let next = cluster.without_old_topic_errors(now_ms)?;
-        let names: BTreeSet<_> = cluster.topics().map(|topic| &topic.name).chain(wanted).collect();
-        request = Some(MetadataRequestFor::Topics(names.into_iter().cloned().collect()));
+        let (next, mut names) = cluster.sweep_topics(now_ms)?;
+        names.extend(wanted.iter().cloned());
+        request = Some(MetadataRequestFor::Topics(names.into_iter().collect()));
         Some(next)
     });
     request

@@ -6,6 +6,7 @@
 
 use super::coordinator::FoundCoordinator;
 use super::expiring::Expiring;
+use super::limits::KEYS_PER_REQUEST_MAX;
 use super::route::{Destination, Route, Unroutable};
 use headwater_protocol::messages::metadata::{
     MetadataResponse, MetadataResponsePartition, MetadataResponseTopic,
@@ -82,6 +83,8 @@ pub struct Cluster {
     names: BTreeMap<TopicId, String>,
     /// Topics whose last response was an error, e.g. UNKNOWN_TOPIC_OR_PARTITION.
     topic_errors: Expiring<i16>,
+    /// The name at which the next sweep of the topics starts.
+    sweep_from: String,
     /// The coordinator of each group that was looked up, or the lookup's error code.
     coordinators: Expiring<Result<BrokerId, i16>>,
 }
@@ -285,11 +288,14 @@ impl Cluster {
         Some(next)
     }
 
-    /// A copy of the metadata without old topic errors, or `None` if no sweep is due.
-    pub(crate) fn without_old_topic_errors(&self, now_ms: u64) -> Option<Cluster> {
+    /// A copy of the metadata without old topic errors, and the next cached topics to check. `None` if no sweep is due.
+    pub(crate) fn sweep_topics(&self, now_ms: u64) -> Option<(Cluster, BTreeSet<String>)> {
         let mut next = self.topic_errors.is_due(now_ms, self.topics.len()).then(|| self.clone())?;
         next.topic_errors.sweep(now_ms);
-        Some(next)
+        let mut names = self.topics.keys().skip_while(|name| **name < self.sweep_from).cloned();
+        let checked = names.by_ref().take(KEYS_PER_REQUEST_MAX).collect();
+        next.sweep_from = names.next().unwrap_or_default();
+        Some((next, checked))
     }
 
     fn with_brokers(&self, response: &MetadataResponse) -> Cluster {
@@ -313,6 +319,7 @@ impl Cluster {
             topics: self.topics.clone(),
             names: self.names.clone(),
             topic_errors: self.topic_errors.clone(),
+            sweep_from: self.sweep_from.clone(),
             coordinators: self.coordinators.clone(),
         }
     }
@@ -428,6 +435,21 @@ mod tests {
         assert!(third.topic("a").is_none());
         assert_eq!(third.topic_name(Uuid([1; 16])), None);
         assert_eq!(third.topic_name(Uuid([2; 16])), Some("b"));
+    }
+
+    #[test]
+    fn sweeps_check_many_topics_in_rotation() {
+        let named = |number: usize| MetadataResponseTopic {
+            name: Some(format!("{number:04}").into()),
+            ..Default::default()
+        };
+        let mut cluster =
+            Cluster::default().after_all_topics(&response((0..1_500).map(named).collect()));
+        for (minute, first, count) in [(1, "0000", 1_000), (2, "1000", 500), (3, "0000", 1_000)] {
+            let (next, names) = cluster.sweep_topics(minute * 60_000).unwrap();
+            assert_eq!((names.first().unwrap().as_str(), names.len()), (first, count));
+            cluster = next.after_some_topics(&response(Vec::new()));
+        }
     }
 
     #[test]
