@@ -61,7 +61,7 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 {{- end -}}
 {{- end -}}
 
-{{/* Other settings give the ConfigMap another name, so only updated pods read them. More replicas keep the name. */}}
+{{/* The ConfigMap's name changes with the settings, so only updated pods read them. More replicas keep the name. */}}
 {{- define "headwater.configMap" -}}
 {{ include "headwater.name" . }}-config-{{ list (include "headwater.properties" (list . 0)) .Values.external.nodes | toJson | sha256sum | trunc 8 }}
 {{- end -}}

@@ -58,7 +58,7 @@ pub(crate) struct TransientState {
     pub(crate) expressions_stale: bool,
     /// When the regular expressions were last matched against all topics, on the monotonic clock.
     pub(crate) resolved_ms: Option<u64>,
-    /// The hash of the subscribed topics, unless they may have changed. Computing it visits every partition.
+    /// The cached hash of the subscribed topics. A change of topics or subscriptions clears it; one of racks does not.
     pub(crate) topics_hash: Option<i64>,
     /// Recently issued member ids that classic members have not used to join yet. Only ids of members that reported
     /// owned partitions are kept, so that their join is not mistaken for that of a removed member.

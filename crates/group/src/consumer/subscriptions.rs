@@ -4,7 +4,7 @@ use headwater_protocol::messages::consumer_group_records::ConsumerGroupMemberMet
 use headwater_protocol::wire::Str;
 use std::collections::BTreeMap;
 
-/// The number of members in all, for each topic name and for each regular expression. No entry is zero.
+/// Member counts: in total, per topic and per regex. No entry is zero.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscriptions {
     pub members: usize,
