@@ -95,6 +95,16 @@ impl Partition {
         self.reassignment.as_ref().filter(|one| one.is_automatic)
     }
 
+    pub(crate) fn adds(&self, id: BrokerId) -> bool {
+        self.reassignment.as_ref().is_some_and(|one| one.adding.contains(&id))
+    }
+
+    /// Whether a new replica is being copied. Only such a move counts against the limit of moves.
+    pub(crate) fn is_copying(&self) -> bool {
+        self.leader.is_some()
+            && self.replicas.iter().any(|one| !one.is_in_sync && self.adds(one.broker))
+    }
+
     pub(crate) fn has_manual_move(&self) -> bool {
         self.reassignment.as_ref().is_some_and(|one| !one.is_automatic)
     }

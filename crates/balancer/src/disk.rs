@@ -33,10 +33,11 @@ impl Disk {
         self.usable.map_or(Amount::MAX, |usable| (usable - self.incoming).max(0))
     }
 
-    /// Whether the load stays within `percent` with so many more bytes.
+    /// Whether the load stays within `percent` with this many more bytes. A full disk takes no empty replica either.
     pub fn takes(&self, bytes: Amount, percent: Amount) -> bool {
         let peak = self.used + self.incoming + self.growth + bytes;
-        self.capacity().is_none_or(|capacity| peak * 100 <= capacity * percent)
+        self.usable != Some(0)
+            && self.capacity().is_none_or(|capacity| peak * 100 <= capacity * percent)
     }
 
     /// Whether the moves copy more than it can hold.
@@ -66,6 +67,8 @@ pub(crate) struct Storage {
     pub unplaced: Disk,
     /// The replicas that are being copied, or will be.
     pub growing: Amount,
+    /// The size of the replicas that have left lately. The reported free space may not include it yet.
+    pub freed: Amount,
 }
 
 impl Storage {
@@ -107,7 +110,9 @@ impl Storage {
     pub fn takes_anywhere(&self, bytes: Amount, percent: Amount) -> bool {
         let unplaced = self.unplaced.incoming + self.unplaced.growth;
         let chosen_min = (self.largest_room() - unplaced) / 10 * 9 / (self.growing + 1);
-        self.open()
-            .all(|disk| disk.usable < Some(chosen_min) || disk.takes(unplaced + bytes, percent))
+        self.open().all(|disk| {
+            let freed = self.freed + disk.used - disk.kept;
+            disk.usable < Some(chosen_min - freed) || disk.takes(unplaced + bytes, percent)
+        })
     }
 }

@@ -67,7 +67,7 @@ struct Sweep {
     tolerance: Amount,
     /// A partition below this load cannot help: it is 1 % of the mean.
     negligible: Amount,
-    /// The source must have at least so many more of the partition's topic than the target.
+    /// The source must have at least this many more of the partition's topic than the target.
     topic_gap_min: Amount,
     /// Total counts that differ by at most this are even.
     count_tolerance: Amount,
@@ -104,7 +104,8 @@ impl Model<'_> {
         // Topics grow at different rates, so the moves that also spread a topic come first.
         for &gap in if goal.is_load() { &[2, 1, Amount::MIN][..] } else { &[2, 1] } {
             sweep.topic_gap_min = gap;
-            for _ in 0..SWEEPS_MAX {
+            // A direct move only narrows the choice, so a second sweep would find next to nothing.
+            for _ in 0..if reach == Reach::Direct { 1 } else { SWEEPS_MAX } {
                 if self.is_done(&sweep) || !self.sweep(&sweep) {
                     break;
                 }
@@ -125,6 +126,9 @@ impl Model<'_> {
                     self.apply(sweep.goal, index, place, node);
                     has_changed = true;
                 }
+            }
+            if self.is_done(sweep) {
+                break;
             }
         }
         has_changed

@@ -53,9 +53,10 @@ impl History {
         self.resting.retain(|_, rest| rest.since > time);
     }
 
-    /// Lets all replicas that have moved so far move again.
-    pub fn release(&mut self, now: Duration) {
+    /// Lets all replicas that have moved so far move again. Returns whether there are any.
+    pub fn release(&mut self, now: Duration) -> bool {
         self.released_until = Some(now);
+        !self.resting.is_empty()
     }
 
     /// Notes the end of a partition's move, and protects its recent changes.
@@ -95,7 +96,7 @@ impl History {
         for rest in self.resting.values() {
             for &id in &rest.left {
                 if let Some(node) = model.node(id) {
-                    model.nodes[node].freed += rest.size.unwrap_or(0);
+                    model.nodes[node].storage.freed += rest.size.unwrap_or(0);
                 }
             }
         }

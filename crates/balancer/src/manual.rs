@@ -9,7 +9,7 @@ use crate::status::LISTED_MOVES_MAX;
 use crate::{Cluster, Move, Partition, Reason, Settings, Status, Topic};
 use headwater_types::BrokerId;
 
-/// One goal's moves can open new ones to another, so a plan repeats the goals up to so often.
+/// One goal's moves can open new ones to another, so a plan repeats the goals at most this many times.
 const PASSES_MAX: usize = 4;
 
 /// The reason why a plan is impossible.
@@ -80,7 +80,12 @@ pub fn drain(
             model.close(node);
         }
     }
-    let refusals = model.replace(Reason::Manual, |_, _, node| brokers.contains(&node.id));
+    let refusals = model.replace(Reason::Manual, |_, part, node| {
+        // A running move to a dead broker would keep the old replica for ever.
+        let is_stuck = !node.is_active && part.input.adds(node.id);
+        brokers.contains(&node.id)
+            || is_stuck && brokers.iter().any(|&id| part.replica(id).is_some())
+    });
     refusals.into_iter().next().map_or_else(|| Ok(model.moves()), |(_, refusal)| Err(refusal))
 }
 
@@ -108,7 +113,7 @@ pub fn resize(
             }
             let grown = (before..wanted).try_for_each(|_| {
                 let part = &model.parts[index];
-                let node = model.new_home(part, &part.to, wanted, &counts)?;
+                let node = model.choose_target(part, &part.to, wanted, &counts)?;
                 model.assign(index, Reason::Manual, |to| to.push(node));
                 counts[node] += 1;
                 Ok(())

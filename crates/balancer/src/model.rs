@@ -32,8 +32,7 @@ pub(crate) struct Node {
     pub is_open: bool,
     pub has_loads: bool,
     pub storage: Storage,
-    /// The size of the replicas that have left lately.
-    pub freed: Amount,
+
     /// Bytes and number of its replicas.
     pub replicas: Tally,
     /// Traffic and number of the partitions that prefer it as leader.
@@ -374,8 +373,8 @@ fn nodes(cluster: &Cluster) -> Vec<Node> {
                 disks: (0..directories.len().max(1)).map(disk).collect(),
                 unplaced: Disk::default(),
                 growing: 0,
+                freed: 0,
             },
-            freed: 0,
             replicas: Tally::default(),
             leaders: Tally::default(),
         }

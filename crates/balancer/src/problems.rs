@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// If a larger share of the brokers is down, the cause is probably the network, and copying would overload the rest.
 const DOWN_PERCENT_MAX: usize = 40;
-/// A message names so many brokers or partitions.
+/// A message names this many brokers or partitions.
 const NAMES_MAX: usize = 5;
 
 #[derive(Default)]
@@ -83,11 +83,11 @@ fn message(kind: ProblemKind, subjects: &str) -> String {
             &*format!(
                 "Nothing moves, because more than {DOWN_PERCENT_MAX} % of the brokers are down"
             ),
-            "Start them, or give them up with `headwater cluster drain`",
+            "Start them, or move their replicas with `headwater cluster drain`",
         ),
         ProblemKind::NoLeader => (
             "Partitions have no leader to copy from",
-            "Start their brokers. If those are lost for good, `headwater cluster health` shows how to give up the records",
+            "Start their brokers. If those are lost for good, `headwater cluster health` shows how to recover with data loss",
         ),
         ProblemKind::TooFewBrokers => {
             ("Too few brokers are left to rebuild replicas", "Start or add a broker")
@@ -100,9 +100,10 @@ fn message(kind: ProblemKind, subjects: &str) -> String {
             "Log directories stay above the disk limit",
             "Add a broker or disk space, or delete records",
         ),
-        ProblemKind::Stalled => {
-            ("Moves make no progress", "Check the throttle and the logs of their brokers")
-        }
+        ProblemKind::Stalled => (
+            "Moves make no progress",
+            "Check their brokers and the throttle, or cancel them with `headwater partition reassign --cancel`",
+        ),
         ProblemKind::Down => (
             "Brokers are down or have a failed log directory",
             "Balancing waits until they return or their replicas are rebuilt",
@@ -114,9 +115,9 @@ fn message(kind: ProblemKind, subjects: &str) -> String {
             ("Disk usage is unknown", "Balancing waits for it, but healing does not")
         }
         ProblemKind::ManualMove => {
-            ("Other reassignments are running", "Balancing waits for their end")
+            ("Other reassignments are running", "Balancing waits until they finish")
         }
-        ProblemKind::Uneven => ("The load is uneven", "A rebalance starts if it stays so"),
+        ProblemKind::Uneven => ("The load is uneven", "A rebalance starts if it stays uneven"),
     };
     format!("{cause}: {subjects}. {remedy}.")
 }

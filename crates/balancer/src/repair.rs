@@ -6,6 +6,7 @@ use crate::model::{Model, Node, Part};
 use crate::problems::Problems;
 use crate::{ProblemKind, Reason, Refusal};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// A replica that must move goes to another rack before it fills a disk beyond this, because a full disk stops writes.
 const NEARLY_FULL_PERCENT: Amount = 95;
@@ -18,7 +19,7 @@ impl Model<'_> {
             for place in 0..self.parts[index].to.len() {
                 let part = &self.parts[index];
                 let node = &self.nodes[part.to[place]];
-                let is_hopeless = match part.is_lost_on(node) {
+                let cannot_finish = match part.is_lost_on(node) {
                     true => is_overdue(node),
                     false => {
                         part.replica(node.id).is_some_and(|one| !one.is_in_sync)
@@ -29,7 +30,7 @@ impl Model<'_> {
                 let old = old.filter(|old| !part.to.contains(old)).min_by_key(|&old| {
                     (part.is_lost_on(&self.nodes[old]), self.in_rack(&part.to, old, part.to[place]))
                 });
-                if is_hopeless
+                if cannot_finish
                     && running.adding.contains(&node.id)
                     && self.copies(part) > 0
                     && let Some(old) = old
@@ -56,6 +57,37 @@ impl Model<'_> {
             };
             problems.note_partition(kind, &self.parts[index]);
         }
+        for part in self.parts.iter().filter(|part| part.input.has_manual_move()) {
+            let mut nodes = part.to.iter().map(|&node| &self.nodes[node]);
+            if nodes
+                .any(|node| part.input.adds(node.id) && part.is_lost_on(node) && is_overdue(node))
+            {
+                problems.note_partition(ProblemKind::Stalled, part);
+            }
+        }
+    }
+
+    /// Cancels the optional moves that compete with a planned heal for its source or target. Returns whether a heal is
+    /// planned.
+    pub fn make_way_for_healing(&mut self) -> bool {
+        let (mut sources, mut targets) = (BTreeSet::new(), BTreeSet::new());
+        for part in self.parts.iter().filter(|part| part.reason == Some(Reason::Heal)) {
+            sources.insert(part.input.leader);
+            targets.extend(self.ids(part).filter(|&id| part.replica(id).is_none()));
+        }
+        for index in 0..self.parts.len() {
+            let input = self.parts[index].input;
+            if let Some(running) = input.automatic_move()
+                && input.is_copying()
+                && (sources.contains(&input.leader)
+                    || running.adding.iter().any(|id| targets.contains(id)))
+                && input.replicas.iter().all(|one| !one.is_failed && self.is_active(one.broker))
+            {
+                let original = input.original().filter_map(|id| self.node(id)).collect();
+                self.assign(index, Reason::Redirect, |to| *to = original);
+            }
+        }
+        !sources.is_empty()
     }
 
     /// Replaces the replicas that `must_go`. Returns the partitions where that is impossible, which block no other.
@@ -84,7 +116,7 @@ impl Model<'_> {
                 let mut kept: Vec<_> = part.to.iter().copied().filter(|node| !goes(node)).collect();
                 let places: Vec<_> = (0..wanted).filter(|&place| goes(&part.to[place])).collect();
                 let outcome = places.into_iter().try_for_each(|place| {
-                    let node = self.new_home(&self.parts[index], &kept, wanted, &counts)?;
+                    let node = self.choose_target(&self.parts[index], &kept, wanted, &counts)?;
                     // The new replica inherits the place, so that leaders stay as even as they were.
                     self.assign(index, reason, |to| to[place] = node);
                     kept.push(node);
@@ -98,7 +130,7 @@ impl Model<'_> {
     }
 
     /// The best node for a replica beside `kept`. The replica must exist, so it may pass the disk limit.
-    pub fn new_home(
+    pub fn choose_target(
         &self,
         part: &Part<'_>,
         kept: &[usize],
@@ -186,7 +218,7 @@ impl Model<'_> {
             if neighbours == 0 || !part.is_movable {
                 return None;
             }
-            let to = self.optional_home(part, from, counts)?;
+            let to = self.optional_target(part, from, counts)?;
             let gain = neighbours - self.in_rack(&part.to, to, from);
             (gain > 0).then(|| (gain, self.rank(part, from, counts), place, to))
         });
@@ -194,7 +226,7 @@ impl Model<'_> {
     }
 
     /// The best node for a replica that could also stay on `from`.
-    fn optional_home(&self, part: &Part<'_>, from: usize, counts: &[Amount]) -> Option<usize> {
+    fn optional_target(&self, part: &Part<'_>, from: usize, counts: &[Amount]) -> Option<usize> {
         self.candidates(Some(&from))
             .filter(|&to| self.may_move(part, from, to, self.disk_percent_max))
             .min_by_key(|&to| (self.in_rack(&part.to, to, from), self.rank(part, to, counts)))
@@ -216,9 +248,9 @@ impl Model<'_> {
             for place in 0..self.parts[index].to.len() {
                 let part = &self.parts[index];
                 let from = &self.nodes[part.to[place]];
-                let excess = from.disk(part).excess(self.disk_percent_max, from.freed);
+                let excess = from.disk(part).excess(self.disk_percent_max, from.storage.freed);
                 if (part.size() <= excess || may_overshoot && excess > 0)
-                    && let Some(node) = self.optional_home(part, part.to[place], &counts)
+                    && let Some(node) = self.optional_target(part, part.to[place], &counts)
                 {
                     self.assign(index, Reason::Disk, |to| to[place] = node);
                 }
@@ -229,7 +261,10 @@ impl Model<'_> {
     /// The nodes with a log directory that is above the limit after all moves.
     pub fn above_limit(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| {
-            node.storage.disks.iter().any(|disk| disk.excess(self.disk_percent_max, node.freed) > 0)
+            node.storage
+                .disks
+                .iter()
+                .any(|disk| disk.excess(self.disk_percent_max, node.storage.freed) > 0)
         })
     }
 }

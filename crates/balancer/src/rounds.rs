@@ -11,9 +11,9 @@ use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A round changes at most so many partitions without copying, because clients must find each new leader.
+/// A round changes at most this many partitions without copying, because clients must find each new leader.
 const REORDERS_PER_ROUND_MAX: usize = 50;
-/// A move waits at most so long for a target that is down.
+/// A move waits at most this long for a target that is down.
 const TARGET_DOWN_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The memory between rounds. It holds no plan, so another broker can take over with a new one at any time.
@@ -57,15 +57,17 @@ impl Balancer {
         }
         let mut model = self.model(cluster, settings, now);
         if self.admit_members(&model) {
-            // The fair shares have changed, so earlier moves are no reason to wait.
-            self.history.release(now);
             self.start_rebalance();
-            model = self.model(cluster, settings, now);
+            // The fair shares have changed, so earlier moves are no reason to wait.
+            if self.history.release(now) {
+                model = self.model(cluster, settings, now);
+            }
         }
         let mut problems = Problems::default();
         let brokers = model.loads();
         let mut running = self.history.running(&model, &mut problems, now);
-        if running.iter().any(|one| one.reason == Reason::Inherited) {
+        let heals = |one: &Move| one.from.iter().any(|&id| !model.is_active(id));
+        if running.iter().any(|one| one.reason == Reason::Inherited && !heals(one)) {
             self.start_rebalance();
         }
         let storage = model.nodes.iter().map(|node| node.storage.clone()).collect();
@@ -128,14 +130,17 @@ impl Balancer {
             let since = self.down_since.get(&(node.id, node.is_active));
             since.is_some_and(|&since| now.saturating_sub(since) >= time)
         };
-        let patience = settings.heal_after.unwrap_or(Duration::MAX);
-        model.redirect(|node| is_down_for(node, patience.min(TARGET_DOWN_TIME_MAX)));
-        model.heal(problems, |node| is_down_for(node, patience));
-        if problems.has(ProblemKind::Down) || problems.has(ProblemKind::NoLoads) {
+        let threshold = settings.heal_after.unwrap_or(Duration::MAX);
+        model.redirect(|node| is_down_for(node, threshold.min(TARGET_DOWN_TIME_MAX)));
+        model.heal(problems, |node| is_down_for(node, threshold));
+        let is_healing = model.make_way_for_healing();
+        let may_return =
+            |node: &Node| is_down_for(node, Duration::ZERO) && !is_down_for(node, threshold);
+        if is_healing || model.nodes.iter().any(may_return) || problems.has(ProblemKind::NoLoads) {
             return;
         }
-        let is_calm =
-            !problems.has(ProblemKind::CatchingUp) && !problems.has(ProblemKind::ManualMove);
+        let unrest = [ProblemKind::Down, ProblemKind::CatchingUp, ProblemKind::ManualMove];
+        let is_calm = !unrest.into_iter().any(|kind| problems.has(kind));
         // While a rolling restart adds racks, the rack of the remaining brokers is unknown.
         if is_calm && model.open.iter().all(|&node| model.nodes[node].rack.is_some()) {
             model.spread_over_racks();
@@ -183,9 +188,17 @@ impl Balancer {
         let open = || model.open.iter().map(|&node| &model.nodes[node]);
         let count: Amount = open().map(|node| node.replicas.count()).sum();
         let bytes: Amount = open().map(|node| node.replicas.load).sum();
-        let is_below_half = |own: Amount, total| own * 2 * (model.open.len() as Amount) < total;
+        let is_below =
+            |own: Amount, total, divisor| own * divisor * (model.open.len() as Amount) < total;
         let has_joined = open().filter(|node| !self.members.contains(&node.id)).any(|node| {
-            is_below_half(node.replicas.count(), count) || is_below_half(node.replicas.load, bytes)
+            match self.members.is_empty() {
+                // All brokers are new to a balancer that has just taken over.
+                true => is_below(node.replicas.count(), count, 10),
+                false => {
+                    is_below(node.replicas.count(), count, 2)
+                        || is_below(node.replicas.load, bytes, 2)
+                }
+            }
         });
         let stays = |node: &Node| self.members.contains(&node.id) && node.replicas.count() > 0;
         let members = model.nodes.iter().filter(|node| node.is_open || stays(node));
@@ -248,7 +261,7 @@ fn split_due<'m, 'a>(
     let mut sending: BTreeMap<Option<BrokerId>, usize> = BTreeMap::new();
     let mut receiving: BTreeMap<BrokerId, usize> = BTreeMap::new();
     for input in model.parts.iter().map(|part| part.input) {
-        if let Some(running) = input.automatic_move().filter(|one| !one.adding.is_empty()) {
+        if let Some(running) = input.automatic_move().filter(|_| input.is_copying()) {
             *sending.entry(input.leader).or_default() += 1;
             running.adding.iter().for_each(|&id| *receiving.entry(id).or_default() += 1);
         }
@@ -266,7 +279,7 @@ fn split_due<'m, 'a>(
             reorders += 1;
             return reorders <= REORDERS_PER_ROUND_MAX;
         }
-        let is_sending = running.is_some_and(|one| !one.adding.is_empty());
+        let is_sending = part.input.is_copying();
         if !is_sending && is_busy(sending.get(&part.input.leader))
             || new().any(|id| is_busy(receiving.get(&id)))
         {

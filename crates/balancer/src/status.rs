@@ -30,7 +30,7 @@ pub struct Move {
 pub enum Reason {
     /// It replaces a replica on a dead broker or in a failed log directory.
     Heal,
-    /// It replaces or cancels a running move whose target is down, cordoned or full.
+    /// It cancels a running move whose target is down, cordoned or full, or that delays healing.
     Redirect,
     /// It spreads the partition over more racks.
     Rack,

@@ -4,6 +4,9 @@ use super::world::{MIB, World, ids};
 use crate::internal::*;
 use headwater_types::SplitMix64;
 
+/// Seeds that have found a fault.
+const REGRESSIONS: [u64; 3] = [62, 706, 927];
+
 struct Dice(SplitMix64);
 
 impl Dice {
@@ -16,7 +19,11 @@ fn for_seeds(test: impl Fn(&mut Dice) + std::panic::RefUnwindSafe) {
     let seeds = 0..std::env::var("BALANCER_SEEDS").map_or(50, |text| text.parse().unwrap());
     let fails =
         |&seed: &u64| std::panic::catch_unwind(|| test(&mut Dice(SplitMix64::new(seed)))).is_err();
-    assert_eq!(seeds.filter(fails).collect::<Vec<_>>(), [0_u64; 0], "these seeds fail");
+    assert_eq!(
+        seeds.chain(REGRESSIONS).filter(fails).collect::<Vec<_>>(),
+        [0_u64; 0],
+        "these seeds fail"
+    );
 }
 
 fn rack(number: usize) -> char {

@@ -243,8 +243,40 @@ fn an_operators_reassignment_is_never_replaced() {
     let running = Reassignment { adding: ids(&[1]), removing: ids(&[0]), is_automatic: false };
     world.topic([([1, 0], MIB)]).partitions[0].reassignment = Some(running);
     world.set_active(1, false);
-    assert!(kinds(&world.settle()).contains(&ProblemKind::ManualMove));
+    assert_eq!(kinds(&world.settle())[0], ProblemKind::Stalled);
     assert_eq!(world.moves, []);
+    assert_eq!(drain(&world.measured(), &world.settings, &ids(&[0])).unwrap()[0].to, ids(&[2]));
+}
+
+#[test]
+fn healing_waits_neither_for_optional_moves_nor_for_those_without_a_leader() {
+    for source in [0, 1] {
+        let mut world = World::new("aaa");
+        world.topic([([source], 10 * MIB); 20]);
+        world.topic([([0, 1], MIB)]).partitions[0].is_pinned = true;
+        (world.speed, world.settings.heal_after) = (0, Some(Duration::ZERO));
+        world.cluster.brokers[1 - source].is_cordoned = true;
+        assert_eq!(world.round().moves.len(), 5);
+        world.set_active(1, false);
+        world.settle();
+        assert_eq!(world.moves.last().unwrap().reason, Reason::Heal);
+    }
+}
+
+#[test]
+fn a_partition_that_cannot_heal_does_not_suspend_the_disk_limit() {
+    let mut world = World::even("aaa", 6, 1);
+    world.disks[0] = vec![21 * MIB];
+    world.set_active(2, false);
+    world.settle();
+    assert_eq!(world.counts(0, ALL), [1, 3, 2]);
+}
+
+#[test]
+fn a_new_balancer_does_not_take_a_light_broker_for_a_new_one() {
+    let mut world = World::even("aaa", 3, 1);
+    world.topic([([0], 10 * MIB); 6]);
+    assert_eq!(world.round().moves, []);
 }
 
 #[test]

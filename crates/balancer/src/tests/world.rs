@@ -210,7 +210,9 @@ impl World {
         self.logged.extend(round.new_problems.iter().map(|one| one.kind));
         self.start(&round.moves);
         let mut receiving = BTreeMap::<_, usize>::new();
-        for running in self.partitions().flat_map(|one| &one.reassignment) {
+        for running in
+            self.partitions().filter(|one| one.leader.is_some()).flat_map(|one| &one.reassignment)
+        {
             running.adding.iter().for_each(|&id| *receiving.entry(id).or_default() += 1);
         }
         assert!(receiving.values().all(|&count| count <= self.settings.moves_per_broker_max));

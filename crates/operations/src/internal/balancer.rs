@@ -76,7 +76,7 @@ impl Move {
     pub fn purpose(&self) -> &str {
         match self.reason.as_str() {
             "heal" => "rebuild a lost replica",
-            "redirect" => "the target is down, cordoned or full",
+            "redirect" => "cancel a move that is stuck or delays healing",
             "rack" => "spread over the racks",
             "disk" => "a disk is above the limit",
             "leader" => "even out leaders and traffic",

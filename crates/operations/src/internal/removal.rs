@@ -1,16 +1,16 @@
 //! Removes drained nodes as the operator stops them.
 
 use crate::Error;
-use crate::cluster::remove;
+use crate::cluster::{drain, remove};
 use crate::layout::{LOOK_EVERY, Layout};
 use headwater_client::AdminClient;
 use headwater_types::BrokerId;
 use std::collections::BTreeSet;
 
-/// Looks in a row that must fail before the wait ends. A node that stops may be the controller or the asked broker.
-const LOOKS_FAILED_MAX: u32 = 10;
+/// This many consecutive failed polls end the wait. A node that stops may be the controller or the asked broker.
+const POLLS_FAILED_MAX: u32 = 10;
 
-/// The news for the operator.
+/// A progress message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::exhaustive_enums, reason = "only Headwater's own crates use it")]
 pub enum Step {
@@ -28,17 +28,17 @@ pub enum Step {
 pub async fn remove_when_stopped(
     admin: &AdminClient,
     nodes: &[BrokerId],
-    mut tell: impl FnMut(&Step),
+    mut progress: impl FnMut(&Step),
 ) -> Result<(), Error> {
     let mut left: BTreeSet<_> = nodes.iter().copied().collect();
     let (mut told, mut failures) = (None, 0);
     while !left.is_empty() {
-        match look(admin, &mut left).await {
+        match poll(admin, &mut left, told.as_ref()).await {
             Ok(step) => {
-                step.iter().filter(|_| step != told).for_each(&mut tell);
+                step.iter().filter(|_| step != told).for_each(&mut progress);
                 (told, failures) = (step, 0);
             }
-            Err(error) if failures == LOOKS_FAILED_MAX => return Err(error),
+            Err(error) if failures == POLLS_FAILED_MAX => return Err(error),
             Err(_) => failures += 1,
         }
         tokio::time::sleep(LOOK_EVERY).await;
@@ -47,7 +47,11 @@ pub async fn remove_when_stopped(
 }
 
 /// Removes one stopped node, or names those to stop.
-async fn look(admin: &AdminClient, left: &mut BTreeSet<BrokerId>) -> Result<Option<Step>, Error> {
+async fn poll(
+    admin: &AdminClient,
+    left: &mut BTreeSet<BrokerId>,
+    told: Option<&Step>,
+) -> Result<Option<Step>, Error> {
     let layout = Layout::read_brokers(admin).await?;
     if let Some(id) = left.iter().copied().find(|&id| !layout.is_active(id)) {
         let report = match remove::plan(admin, id).await {
@@ -63,9 +67,16 @@ async fn look(admin: &AdminClient, left: &mut BTreeSet<BrokerId>) -> Result<Opti
     let voters = admin.describe_quorum().await?.voters;
     let (voting, plain): (Vec<_>, Vec<_>) =
         left.iter().map(|id| id.0).partition(|&id| voters.iter().any(|voter| voter.id.0 == id));
-    Ok(if plain.is_empty() {
+    let step = if plain.is_empty() {
         voting.first().copied().map(Step::StopVoter)
     } else {
         Some(Step::Stop(plain))
-    })
+    };
+    if step.as_ref() != told {
+        // A broker that was down during the drain has no cordon, and may have got replicas since its return.
+        let running: Vec<_> = left.iter().copied().collect();
+        let report = drain::plan_all(admin, &running).await?.execute(admin, |_| {}).await?;
+        report.errors.into_iter().next().map_or(Ok(()), Err)?;
+    }
+    Ok(step)
 }

@@ -47,8 +47,9 @@ pub async fn plan(
     let mut layout = Layout::read(admin).await?;
     layout.probe(admin).await;
     let keys = selection.keys(&layout)?;
-    let purpose = match change {
-        Change::To(_) | Change::Each(_) => Purpose::Place,
+    let purpose = match &change {
+        Change::To(_) => Purpose::Place(keys.clone()),
+        Change::Each(targets) => Purpose::Place(targets.keys().cloned().collect()),
         Change::Balance => Purpose::Balance(keys.clone()),
         Change::Running | Change::ReplicationFactor(_) => Purpose::Other,
     };
@@ -63,7 +64,7 @@ pub async fn plan(
         Change::Balance => Planner::new(admin, &layout).await?.balance(&keys),
         Change::Each(targets) => checked(&layout, targets)?,
     };
-    if matches!(purpose, Purpose::Place) {
+    if matches!(purpose, Purpose::Place(_)) {
         check_room(admin, &layout, &targets).await?;
     }
     Ok(Plan::new(admin, layout, targets, purpose).await)

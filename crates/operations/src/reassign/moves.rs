@@ -37,8 +37,8 @@ pub struct Plan {
 /// The changes that a plan makes beside its moves.
 #[derive(Debug)]
 pub(crate) enum Purpose {
-    /// The user has chosen the brokers, so the partitions are pinned there.
-    Place,
+    /// The user has chosen the brokers, so these partitions are pinned, also if they do not move.
+    Place(Vec<PartitionKey>),
     /// These partitions are unpinned, also if they do not move.
     Balance(Vec<PartitionKey>),
     /// These brokers are cordoned.
@@ -47,6 +47,25 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
+    fn pinning(&self) -> Option<Pinning> {
+        match self {
+            Self::Place(_) => None,
+            Self::Balance(_) => Some(Pinning::Unpin),
+            Self::Drain(_) | Self::Other => Some(Pinning::Keep),
+        }
+    }
+
+    /// Whether other replicas than planned will do. The balancer may move a partition again before the next look.
+    fn is_served_by(&self, one: &Move, replicas: &[BrokerId]) -> bool {
+        let are = |other: &[BrokerId]| {
+            other.len() == replicas.len() && without(other, replicas).is_empty()
+        };
+        !matches!(self, Self::Place(_))
+            && replicas.len() == one.to.len()
+            && (are(&one.to) || !are(&one.from))
+            && !replicas.iter().any(|id| self.drained().contains(id))
+    }
+
     fn drained(&self) -> &[BrokerId] {
         if let Self::Drain(brokers) = self { brokers } else { &[] }
     }
@@ -200,10 +219,10 @@ impl Plan {
                 cordon(admin, broker).await?;
             }
         }
-        if let Purpose::Balance(keys) = &self.purpose {
+        if let Purpose::Place(keys) | Purpose::Balance(keys) = &self.purpose {
             let staying =
                 keys.iter().filter(|key| !self.moves.contains_key(key)).cloned().collect();
-            pinning::unpin(admin, staying).await?;
+            pinning::set(admin, staying, self.purpose.pinning()).await?;
         }
         if let Some(rate) = self.throttle
             && !self.moves.is_empty()
@@ -211,9 +230,9 @@ impl Plan {
             throttle::set(admin, &self.layout, &self.targets(), rate).await?;
         }
         // After an automatic unclean election the controller ends a move only when it is asked again.
-        // A drain takes the running moves over, because the balancer may cancel its own.
+        // A plan takes its running moves over, because the balancer may cancel its own.
         let again = self.with(Status::Moving).filter(|(key, one)| {
-            matches!(self.purpose, Purpose::Drain(_))
+            !matches!(self.purpose, Purpose::Other)
                 || self
                     .layout
                     .partitions
@@ -243,11 +262,7 @@ impl Plan {
         partitions: BTreeMap<PartitionKey, Option<Vec<BrokerId>>>,
         then: Status,
     ) {
-        let pinning = match self.purpose {
-            Purpose::Place => None,
-            Purpose::Balance(_) => Some(Pinning::Unpin),
-            Purpose::Drain(_) | Purpose::Other => Some(Pinning::Keep),
-        };
+        let pinning = self.purpose.pinning();
         for (key, outcome) in pinning::reassign(admin, partitions, pinning).await {
             let Some(one) = self.moves.get_mut(&key) else { continue };
             one.error = outcome.err().map(|error| noted(&mut self.errors, error));
@@ -258,12 +273,8 @@ impl Plan {
     fn settle(&mut self) {
         let layout = &self.layout;
         for (key, one) in self.moves.iter_mut().filter(|(_, one)| one.status == Status::Moving) {
-            let (target, drained) = (layout.target(key), self.purpose.drained());
-            // The balancer may have moved the partition again. Any other brokers will do for a drain.
-            if !drained.is_empty()
-                && without(&target, drained).len() == one.to.len()
-                && target.len() == one.to.len()
-            {
+            let target = layout.target(key);
+            if one.looks_astray + 1 == LOOKS_ASTRAY_MAX && self.purpose.is_served_by(one, &target) {
                 one.to.clone_from(&target);
             }
             one.looks_astray = if target == one.to { 0 } else { one.looks_astray + 1 };

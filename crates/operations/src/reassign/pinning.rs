@@ -29,9 +29,13 @@ pub async fn reassign(
         .await
 }
 
-/// Unpins partitions without moving them.
-pub async fn unpin(admin: &AdminClient, keys: Vec<PartitionKey>) -> Result<(), Error> {
-    if keys.is_empty() || balancer::find(admin).await?.is_none() {
+/// Pins or unpins partitions without moving them.
+pub async fn set(
+    admin: &AdminClient,
+    keys: Vec<PartitionKey>,
+    pinning: Option<Pinning>,
+) -> Result<(), Error> {
+    if keys.is_empty() || matches!(balancer::find(admin).await, Ok(None)) {
         return Ok(());
     }
     // The request names the replicas, so old ones would undo a move.
@@ -45,7 +49,7 @@ pub async fn unpin(admin: &AdminClient, keys: Vec<PartitionKey>) -> Result<(), E
                 .then_some((key, Some(replicas)))
         });
     let resting = resting.collect();
-    for outcome in reassign(admin, resting, Some(Pinning::Unpin)).await.into_values() {
+    for outcome in reassign(admin, resting, pinning).await.into_values() {
         unless_deleted(outcome)?;
     }
     Ok(())

@@ -77,7 +77,9 @@ pub async fn plan(admin: &AdminClient, change: Change) -> Result<Plan, Error> {
     layout.probe(admin).await;
     let values = match change {
         Change::Rate(_) if layout.moving.is_empty() => return Err(Error::NothingMoves),
-        Change::Rate(rate) => throttled(&layout, &Targets::new(), rate),
+        Change::Rate(rate) => {
+            throttled(&layout, layout.moving.keys().collect(), &Targets::new(), rate)
+        }
         Change::Off => {
             let set = current(admin, &layout).await?.into_keys();
             // Apache Kafka does not tell the rates.
@@ -109,14 +111,15 @@ impl Plan {
     }
 }
 
-/// Throttles the running moves and those that are about to begin.
+/// Throttles the moves of a plan, in addition to those that are throttled already.
 pub(super) async fn set(
     admin: &AdminClient,
     layout: &Layout,
     planned: &Targets,
     rate: i64,
 ) -> Result<(), Error> {
-    alter(admin, throttled(layout, planned, rate)).await
+    let running = still_throttled(admin, layout).await;
+    alter(admin, throttled(layout, running, planned, rate)).await
 }
 
 /// Removes the throttle of moves that have ended. Configs that other moves need stay.
@@ -168,8 +171,8 @@ pub(crate) async fn throttled_topics(
         .collect())
 }
 
-fn throttled(layout: &Layout, planned: &Targets, rate: i64) -> Values {
-    let running = layout.moving.keys().map(|key| (key.clone(), layout.target(key)));
+fn throttled(layout: &Layout, running: Vec<&PartitionKey>, planned: &Targets, rate: i64) -> Values {
+    let running = running.into_iter().map(|key| (key.clone(), layout.target(key)));
     let mut lists: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for (key, to) in running.chain(planned.clone()).collect::<Targets>() {
         let from = layout.original(&key);

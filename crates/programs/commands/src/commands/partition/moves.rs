@@ -44,8 +44,12 @@ impl Execution {
         if !self.execute {
             return show(format, &planned, Status::Planned);
         }
-        if self.no_wait || planned.partitions.is_empty() {
+        if self.no_wait {
             return show(format, &plan.start(admin).await?, Status::Planned);
+        }
+        if planned.partitions.is_empty() {
+            // A drain may still find replicas that arrived before its cordon.
+            return show(format, &plan.execute(admin, |_| {}).await?, Status::Planned);
         }
         let (mut told, mut leaderless) = (None, Vec::new());
         let follow = |now: &Report| {

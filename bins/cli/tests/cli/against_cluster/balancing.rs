@@ -1,0 +1,95 @@
+//! The balancer's command, and manual plans beside the balancer.
+
+use super::Cluster;
+use crate::child::{RUN_TIME_MAX, TimeLimited};
+use serde_json::{Value, json};
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+impl Cluster {
+    fn switch_balancer_on(&self) {
+        self.json("config alter --cluster --set confluent.balancer.enable=true --set balancer.interval.ms=100");
+    }
+
+    /// Repeats a command until its document fits.
+    #[track_caller]
+    fn until(&self, arguments: &str, fits: impl Fn(&Value) -> bool) -> Value {
+        let began = Instant::now();
+        loop {
+            let document = self.ends_with(0, arguments);
+            if fits(&document) {
+                return document;
+            }
+            assert!(began.elapsed() < RUN_TIME_MAX, "{arguments}: {document}");
+        }
+    }
+}
+
+#[test]
+fn a_balance_hands_pinned_partitions_to_the_balancer() {
+    let mut cluster = Cluster::start(1);
+    assert_eq!(cluster.json("cluster balancer")["state"], "off");
+    cluster.switch_balancer_on();
+    cluster.json("topic create pinned -p 2");
+    cluster.json("partition reassign pinned --to 1 --execute");
+    cluster.json("topic create free --assignment 1,1");
+    assert_eq!(
+        cluster.json("partition reassign free --balance --execute")["partitions"],
+        json!([])
+    );
+    cluster.0.add_broker();
+    let status = cluster
+        .until("cluster balancer", |it| it["state"] == "balanced" && it["recent"] != json!([]));
+    assert_eq!([&status["recent"][0]["topic"], &status["recent"][0]["reason"]], ["free", "count"]);
+    assert_eq!(status["brokers"][1]["replicas"], 1);
+}
+
+#[test]
+fn a_preview_tells_what_a_loss_would_stop() {
+    let cluster = Cluster::start(3);
+    cluster.json("topic create t --assignment 1:2,2:3 --config min.insync.replicas=2");
+    cluster.json("topic create solo --assignment 3");
+    let one = cluster.json("cluster balancer --lose-broker 3");
+    assert_eq!([&one["offline"], &one["under_min_isr"], &one["planned_count"]], [1, 1, 1]);
+    assert_eq!((&one["keeps_quorum"], &one["planned"][0]["to"]), (&json!(true), &json!([2, 1])));
+    assert_eq!(cluster.json("cluster balancer --lose-broker 2,3")["keeps_quorum"], false);
+    cluster.refuses("cluster balancer --lose-broker 9", "no node 9");
+    cluster.refuses("cluster balancer --lose-rack z", "no rack z");
+}
+
+#[test]
+fn no_plan_copies_into_the_reserve() {
+    let mut cluster = Cluster::start(1);
+    cluster.0.add_broker();
+    cluster.json("topic create t --assignment 1,1");
+    cluster.json("perf produce t --records 100");
+    cluster.json(&format!("config alter --broker 2 --set log.dir.reserved.bytes={}", 1_u64 << 60));
+    cluster.until("partition reassign --balance", |it| it["partitions"] == json!([]));
+    for plan in ["cluster drain 1", "partition reassign t --to 2", "partition reassign t -r 2"] {
+        cluster.refuses(&format!("{plan} --execute"), "but has room for 0 KiB");
+    }
+}
+
+#[test]
+fn one_command_drains_and_removes_a_running_and_a_dead_broker() {
+    let mut cluster = Cluster::start(1);
+    let [_, running, dead] = [(); 3].map(|()| cluster.0.add_broker());
+    cluster.switch_balancer_on();
+    cluster.json("topic create t --assignment 3:4");
+    cluster.json("topic create u -p 8 -r 2");
+    cluster.json("perf produce t --records 100");
+    cluster.0.broker(dead).kill();
+    let mut drain = Command::new(env!("CARGO_BIN_EXE_headwater"));
+    drain.args(["cluster", "drain", "3", "4", "--remove", "--execute", "--timeout", "2m"]);
+    let drain = drain
+        .args(["-b", cluster.0.broker(1).bootstrap()])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .start();
+    cluster.until("cluster describe --fenced", |it| it["brokers"][3].is_null());
+    cluster.0.broker(running).stop();
+    let output = drain.output();
+    assert!(output.status.success(), "{output:?}");
+    cluster.until("cluster describe --fenced", |it| it["brokers"][2].is_null());
+    assert_eq!(cluster.partition("t")["offsets"]["latest"], 100);
+}
