@@ -90,6 +90,8 @@ table! {
 
     "POST" "brokers.list", "list brokers", Cluster(Describe), NONE;
     "POST" "brokers.quorum", "describe the quorum", Cluster(Describe), NONE;
+    "POST" "balancer.status", "describe the balancer", Cluster(Describe), NONE, "shows only the topics with DESCRIBE";
+    "POST" "balancer.preview", "preview the loss of brokers", Cluster(Describe), NONE, "shows only the topics with DESCRIBE";
     "POST" "moves.list", "list reassignments", Cluster(Describe), NONE;
     "POST" "moves.cancel", "cancel reassignments", Cluster(Alter), NONE;
     "POST" "moves.unthrottle", "remove the throttle", Cluster(Alter), NONE;

@@ -96,6 +96,8 @@ fn cases() -> Vec<Case> {
         ("transactions.hanging", none(), "", "", Served),
         ("brokers.list", json!({"with_replicas": true}), SEE, LOOK, Denied),
         ("brokers.quorum", none(), SEE, LOOK, Denied),
+        ("balancer.status", none(), SEE, LOOK, Denied),
+        ("balancer.preview", json!({"brokers": [1], "racks": []}), SEE, LOOK, Denied),
         ("moves.list", none(), SEE, LOOK, Denied),
         ("moves.cancel", none(), LOOK, ALTER, Denied),
         ("moves.unthrottle", none(), LOOK, ALTER, Denied),
@@ -232,6 +234,7 @@ async fn health_and_a_drain_name_only_the_topics_that_the_user_may_describe() {
     for (call, input, mark) in [
         ("cluster.health", json!({}), "throttled"),
         ("drain.plan", json!({"broker": 1}), "replica"),
+        ("balancer.preview", json!({"brokers": [1], "racks": []}), "no leader"),
     ] {
         eventually(async || owner.call(call, input.clone()).await.1.contains("orders")).await;
         let text = ops.call(call, input).await.1;

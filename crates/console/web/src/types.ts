@@ -14,6 +14,20 @@ entries: Array<AclEntry> | null,
  */
 operations: { [key in string]: Array<string> }, };
 
+export type BalancerLoad = { id: number, replicas: number, leaders: number, bytes: number | null, bytes_per_second: number | null, disk_percent: number | null, };
+
+export type BalancerLoss = { brokers: Array<number>, racks: Array<string>, };
+
+export type BalancerMove = { partition: string, from: Array<number>, to: Array<number>, bytes: number | null, status: string, reason: string, };
+
+export type BalancerPlan = { problems: Array<BalancerProblem>, brokers: Array<BalancerLoad>, moves: Array<BalancerMove>, };
+
+export type BalancerPreview = { keeps_quorum: boolean | null, offline: number, under_min_isr: number | null, planned_count: number, bytes: number | null, plan: BalancerPlan, };
+
+export type BalancerProblem = { message: string, needs_operator: boolean, };
+
+export type BalancerStatus = { state: string, broker: number | null, running_count: number, planned_count: number, plan: BalancerPlan, };
+
 export type BrokerRow = { id: number, address: string, rack: string | null, state: "active" | "cordoned" | "down", leaders: number | null, replicas: number | null, out_of_sync: number | null, folders: Array<LogFolder>,
 /**
  * The reason why the broker has not told its folders.
@@ -758,6 +772,8 @@ export type Reads = {
   "records/schema-id": { input: SubjectForTopic; output: number };
   "records/sample": { input: SubjectForTopic; output: RecordSample };
   "groups.preview_reset": { input: OffsetReset; output: Array<ResetRow> };
+  "balancer.status": { input: Nothing; output: BalancerStatus };
+  "balancer.preview": { input: BalancerLoss; output: BalancerPreview };
   "brokers.list": { input: BrokersWanted; output: Array<BrokerRow> };
   "brokers.quorum": { input: Nothing; output: Quorum };
   "leaders.plan": { input: ElectionWanted; output: Elections };

@@ -115,6 +115,16 @@ test("a read-only console drains nothing", async ({ page, readOnly }) => {
   }
 });
 
+test("the balancer shows its state, and previews the loss of a rack", async ({ page, nodes }) => {
+  await createTopic(nodes, "pair", "--assignment 1:3");
+  await page.goto(`${nodes.url}/brokers`);
+  await page.getByRole("link", { name: "Balancer" }).click();
+  await expect(rows(page, "loads")).toHaveCount(3);
+  await page.getByLabel("Broker or rack").selectOption("Rack zone-3");
+  await expect(rows(page, "healing moves").filter({ hasText: "pair-0" })).toHaveText(/1, 3\s*1, 2.*rebuild a lost replica/);
+  await inspect(page, "balancer");
+});
+
 test("a drain can be cancelled, and ends cleanly without its page", async ({ page, nodes }) => {
   test.slow();
   await nodes.shell("headwater topic create stock --assignment 3:1,2:3,1:2");

@@ -2,6 +2,7 @@
 //!
 //! People open these pages while nodes are down, so each call has a time limit and connections of its own.
 
+mod balancer;
 mod brokers;
 mod elections;
 mod health;
@@ -38,6 +39,7 @@ pub(crate) struct Work {
 }
 
 pub(super) fn add(calls: &mut Calls) {
+    balancer::add(calls);
     brokers::add(calls);
     elections::add(calls);
     health::add(calls);

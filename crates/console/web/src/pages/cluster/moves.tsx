@@ -52,7 +52,7 @@ export function MoveTable({ name, moves }: { name: string; moves: Moves }): JSX.
   return (
     <>
       <p>
-        <strong>{counted(moves.count, "partition")}</strong> and <strong>{bytes(moves.bytes_left)}</strong> to copy.
+        <strong>{counted(moves.count, "partition")}</strong> and {moves.rows.some((it) => it.bytes_left === null) && "at least "}<strong>{bytes(moves.bytes_left)}</strong> to copy.
         {moves.count > moves.rows.length && ` The table shows the first ${count(moves.rows.length)}.`}
       </p>
       {moves.brokers_down.length > 0 && <div class="notice warn">These brokers are down, so the reassignments wait for them: {moves.brokers_down.join(", ")}.</div>}
