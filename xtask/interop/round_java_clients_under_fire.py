@@ -234,11 +234,13 @@ def the_active_controller_judges_an_upgrade():
             return cluster.forward(through, "kafka-features", *words, **named)
 
         before = levels(features("describe"))
-        equal((before[OWN_FEATURE], before["kraft.version"]), ("2", "1"))
-        contains(features("upgrade", "--feature", f"{OWN_FEATURE}=2", "--feature", "group.version=1"),
-                 f"{OWN_FEATURE} was upgraded to 2", "group.version was upgraded to 1")
-        contains(features("upgrade", "--feature", f"{OWN_FEATURE}=5", fails=True),
-                 f"Local controller {cluster.controller()} only supports versions 1-4")
+        # The first manual placement or automatic move raises the level to 6.
+        own = before[OWN_FEATURE]
+        equal((own in ("2", "6"), before["kraft.version"]), (True, "1"))
+        contains(features("upgrade", "--feature", f"{OWN_FEATURE}={own}", "--feature", "group.version=1"),
+                 f"{OWN_FEATURE} was upgraded to {own}", "group.version was upgraded to 1")
+        contains(features("upgrade", "--feature", f"{OWN_FEATURE}=99", fails=True),
+                 f"Local controller {cluster.controller()} only supports versions 1-6")
         equal(levels(features("describe")), before)
 
 

@@ -134,8 +134,10 @@ async fn a_fourth_broker_gets_its_share_and_a_rolling_restart_moves_nothing() {
         fixture.cluster.broker(node).stop();
         let status = async || fixture.status(if node == 1 { 2 } else { 1 }).await;
         wait_until("a round without the broker", status, |one| one.contains(r#""down""#)).await;
+        fixture.partitions().await;
         fixture.cluster.broker(node).restart();
         fixture.cluster.wait_until_in_sync();
+        fixture.partitions().await;
         let status = async || fixture.status(1).await;
         wait_until("a round with it", status, |one| one.contains(r#""problems":[]"#)).await;
     }
@@ -176,7 +178,8 @@ async fn moves_end_if_the_balancers_node_is_killed() {
     wait_until("the new throttle", lift, |one| {
         one.as_ref().is_ok_and(|one| one.responses[0].error_code == 0)
     })
-    .await;
+    .await
+    .unwrap();
     fixture.wait_until_even(2, &[2, 3, 4]).await;
 }
 

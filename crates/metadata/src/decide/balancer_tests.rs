@@ -21,6 +21,16 @@ struct Cluster(TestCluster);
 
 impl Cluster {
     fn new(replicas: &[&[i32]]) -> Self {
+        let mut cluster = Self::pinned(replicas);
+        for (index, replicas) in (0..).zip(replicas) {
+            let mut command = reassignment(Some(replicas));
+            command.partitions[0].partition = PartitionIndex(index);
+            cluster.run(Extension::ReassignPlanned { command, unpins: true });
+        }
+        cluster
+    }
+
+    fn pinned(replicas: &[&[i32]]) -> Self {
         Self::start(true, version::BALANCER, replicas)
     }
 
@@ -142,8 +152,11 @@ fn a_mark_ends_with_its_move_or_its_topic() {
     cluster.balance(0, &[1, 3]);
     cluster.catch_up(0);
     assert_eq!(cluster.state(0).replicas, ids(&[1, 3]));
-    assert!(!cluster.is_marked(0) && cluster.is_pinned(0));
-    assert_eq!(cluster.balance(0, &[1, 4]), OK);
+    assert!(!cluster.is_marked(0));
+    cluster.run(Command::ReassignPartitions(reassignment(Some(&[1, 3]))));
+    assert_eq!(cluster.balance(0, &[1, 4]), ErrorCode::PolicyViolation, "it is pinned");
+    cluster.run(Command::FenceBroker(BrokerId(3)));
+    assert_eq!((cluster.balance(0, &[1, 4]), cluster.is_pinned(0)), (OK, true), "but it heals");
     let (id, late) = (cluster.id(0), cluster.plan(0, &[1, 5]));
     cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Id(id.topic)] }));
     assert!(!cluster.0.image.is_automatic_move(id) && !cluster.0.image.is_pinned(id));
@@ -193,9 +206,20 @@ fn a_dead_only_replica_is_never_replaced_by_an_empty_one() {
 }
 
 #[test]
+fn a_move_whose_source_is_down_loses_no_records_and_blocks_no_other() {
+    let mut cluster = Cluster::new(&[&[1], &[3]]);
+    cluster.set(ConfigResource::topic("t"), "unclean.leader.election.enable", "true");
+    assert_eq!(cluster.balance(0, &[2]), OK);
+    cluster.run(Command::FenceBroker(BrokerId(1)));
+    assert_eq!((cluster.state(0).leader, cluster.balance(1, &[2])), (None, OK));
+    cluster.run(Command::UnfenceBroker(BrokerId(1)));
+    assert_eq!(cluster.state(0).leader, Some(BrokerId(1)));
+}
+
+#[test]
 fn an_operator_takes_over_a_move_and_pins_the_partition() {
     for target in [Some(&[1, 3][..]), Some(&[1, 4]), None] {
-        let mut cluster = Cluster::new(&[&[1, 2]]);
+        let mut cluster = Cluster::pinned(&[&[1, 2]]);
         let planned =
             |unpins| Extension::ReassignPlanned { command: reassignment(Some(&[1, 2])), unpins };
         for (unpins, is_pinned) in [(false, true), (true, false), (false, false)] {
@@ -223,7 +247,7 @@ fn only_explicit_assignments_are_pinned() {
 
 #[test]
 fn pins_do_not_count_against_the_size_of_a_request() {
-    let cluster = Cluster::new(&vec![&[1][..]; limits::RECORDS_PER_COMMAND_MAX - 1]);
+    let cluster = Cluster::pinned(&vec![&[1][..]; limits::RECORDS_PER_COMMAND_MAX - 1]);
     assert!(cluster.is_pinned(0));
 }
 

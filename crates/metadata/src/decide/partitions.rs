@@ -41,6 +41,7 @@ fn alter_one(
         return Ok(Err(ErrorCode::UnknownTopicOrPartition.into()));
     };
     let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
+    transition.is_automatic_move = image.is_automatic_move(proposal.partition);
     transition.new.isr = proposal.new_isr.iter().map(|(id, _)| *id).collect();
     transition.new.leader_recovering = proposal.leader_recovering;
     let old_leader = state.image.leader;
@@ -152,6 +153,7 @@ fn plan_directory(
     let is_online =
         |log_dir| image.broker(broker).is_some_and(|one| one.log_dirs.contains(&log_dir));
     let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
+    transition.is_automatic_move = image.is_automatic_move(replica.partition);
     transition.set_directory(broker, replica.directory);
     if replica.directory == DirectoryId::LOST && before != DirectoryId::LOST {
         // The broker wants to discard a damaged log. Allow that only if another online replica is in the ISR or ELR,

@@ -13,7 +13,7 @@ use super::{DecideContext, Emitter};
 use crate::command::CommandError;
 use crate::image::{Image, PartitionImage, PartitionState, TopicImage};
 use crate::record::Kind;
-use headwater_types::{BrokerId, DirectoryId, LeaderEpoch};
+use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, TopicPartition};
 
 /// Builds a change to one partition's state.
 pub(super) struct Transition<'a> {
@@ -32,6 +32,9 @@ pub(super) struct Transition<'a> {
     pub(super) elect_preferred: bool,
     /// An operator has asked for this election.
     pub(super) is_requested: bool,
+    /// The balancer is moving the partition. An unclean election then skips the incomplete copies, because they would
+    /// turn a restart of the old replicas into a loss of records.
+    pub(super) is_automatic_move: bool,
     /// Whether to bump the leader epoch even if the leader does not change.
     pub(super) restart_leader: bool,
     /// A replica that must not be in the ELR after this change, because it may lack committed records.
@@ -51,6 +54,7 @@ impl<'a> Transition<'a> {
             rules,
             elect_preferred: false,
             is_requested: false,
+            is_automatic_move: false,
             restart_leader: false,
             ineligible: None,
             lost: None,
@@ -207,7 +211,9 @@ impl<'a> Transition<'a> {
             ranked.extend(self.former_isr());
             // Replicas that a reassignment is adding come last, because they may have copied few records so far.
             ranked.extend(new.original_replicas());
-            ranked.extend(&new.adding_replicas);
+            if !self.is_automatic_move {
+                ranked.extend(&new.adding_replicas);
+            }
         }
         ranked.into_iter().find(|&id| self.can_lead(id))
     }
@@ -255,6 +261,8 @@ pub(super) fn change_topic(
     let rules = ElectionRules::of(&image, topic, context);
     for (index, state) in topic.partition_states().filter(|(_, state)| select(&state.image)) {
         let mut transition = Transition::new(&image, state, rules);
+        transition.is_automatic_move =
+            image.is_automatic_move(TopicPartition { topic: topic.id, partition: index });
         change(&mut transition);
         if let Some(new) = transition.finish() {
             out.emit(Kind::Partition(new.to_record(topic.id, index)))?;

@@ -3,7 +3,7 @@
 use super::{ConfigResource, ConfigResourceKind, Image, PartitionImage};
 use crate::extension::Record;
 use crate::record::{ConfigRecord, Kind};
-use headwater_types::{PartitionIndex, TopicId, TopicPartition};
+use headwater_types::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::collections::BTreeSet;
 
@@ -62,6 +62,17 @@ impl Marks {
             partitions: pins.iter().copied().collect(),
             is_set: true,
         }))
+    }
+}
+
+impl PartitionImage {
+    /// The new replicas that are still copying from the leader. Without a leader there are none.
+    #[doc(hidden)]
+    pub fn copying_replicas(&self) -> impl Iterator<Item = BrokerId> {
+        self.adding_replicas
+            .iter()
+            .copied()
+            .filter(|id| self.leader.is_some() && !self.isr.contains(id))
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) fn handle(
     let partitions = requested_partitions(call, &request);
     let now = call.now;
     let details = match call.api_version {
-        _ if is_balancer => Details::Traffic,
+        _ if is_balancer => Details::Traffic(now),
         Compaction::FROM_VERSION.. => Details::Compaction(now),
         _ => Details::None,
     };
@@ -58,15 +58,21 @@ enum Details {
     /// The request's version has no tagged fields.
     None,
     Compaction(Now),
-    Traffic,
+    Traffic(Now),
 }
 
 /// Returns a job that measures this broker's loads for its own balancer.
 pub(crate) fn measure_log_dirs(
     node: &Node,
     view: &View,
+    now: Now,
 ) -> impl FnOnce() -> Vec<DescribeLogDirsResult> + use<> {
-    measure_job(node, view, view.partitions.values().map(Arc::clone).collect(), Details::Traffic)
+    measure_job(
+        node,
+        view,
+        view.partitions.values().map(Arc::clone).collect(),
+        Details::Traffic(now),
+    )
 }
 
 fn measure_job(
@@ -76,8 +82,12 @@ fn measure_job(
     details: Details,
 ) -> impl FnOnce() -> Vec<DescribeLogDirsResult> + use<> {
     let log_dirs = node.log_dirs().to_vec();
-    let cordoned: Vec<bool> =
-        log_dirs.iter().map(|log_dir| node.is_cordoned(log_dir, &view.settings)).collect();
+    // The balancer must give no leaders to a broker that its followers did not reach.
+    let is_cut_off = matches!(details, Details::Traffic(now) if node.was_cut_off(now));
+    let cordoned: Vec<bool> = log_dirs
+        .iter()
+        .map(|log_dir| is_cut_off || node.is_cordoned(log_dir, &view.settings))
+        .collect();
     move || {
         let mut found: Vec<_> =
             log_dirs.iter().map(|log_dir| LogDirReplicas::new(log_dir)).collect();
@@ -144,7 +154,7 @@ impl<'a> LogDirReplicas<'a> {
                     compaction.add_to(fields);
                 }
             }
-            Details::Traffic => {
+            Details::Traffic(_) => {
                 let counters = partition.status().counters;
                 Traffic { bytes_in: counters.bytes_in, bytes_out: counters.bytes_out }
                     .add_to(fields);

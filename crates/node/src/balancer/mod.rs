@@ -138,7 +138,7 @@ impl Runner {
         };
         let (view, me, planner) = (node.view(), node.me(), Arc::clone(&self.planner));
         let is_enabled = mode(node, &view) == Mode::On;
-        let measure = measure_log_dirs(node, &view);
+        let measure = measure_log_dirs(node, &view, now);
         self.schedule.record_round(&view, now.monotonic_ms);
         let task = move |out: &mut Outbox| {
             reports.insert(me, measure());

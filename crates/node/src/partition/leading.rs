@@ -1,5 +1,6 @@
 //! A partition's leader logic: serves the followers' fetches, and proposes ISR changes.
 
+use super::full_disk::keeps_reserve;
 use super::phase::{OpenLog, Phase};
 use super::waiters::Waiters;
 use super::{Partition, PartitionError, PartitionRead, ReplicaRead, State, check_epoch, epoch_end};
@@ -189,10 +190,11 @@ impl Partition {
         let mut read = offsets.without_records(from.next());
         // Do not throttle a follower that has all committed records, because producers may be waiting for it.
         let list = &config.leader_replication_throttled_replicas;
-        let if_listed =
-            || capacity.throttled_bytes.filter(|_| is_listed(list, self.id.partition, self.me));
         let is_behind = from < offsets.high_watermark;
-        let allowance = if is_behind { capacity.move_bytes.or_else(if_listed) } else { None };
+        let listed = capacity
+            .throttled_bytes
+            .filter(|_| is_behind && is_listed(list, self.id.partition, self.me));
+        let allowance = capacity.move_bytes.filter(|_| is_behind).into_iter().chain(listed).min();
         // A fetch of zero bytes only reports the follower's position.
         if from < offsets.log_end && wanted.bytes_max > 0 {
             if allowance == Some(0) {
@@ -213,7 +215,7 @@ impl Partition {
             read,
             removed: serving.removed_markers,
             wants_sync: leader.wants_sync_of(&wanted.fetch.log),
-            is_throttled: allowance.is_some(),
+            is_throttled: listed.is_some(),
         })
     }
 
@@ -235,6 +237,11 @@ impl Partition {
             let broker = cluster.broker(id).filter(|_| image.replicas.contains(&id));
             broker.is_some_and(|one| image.is_online_on(one) && (epoch == -1 || epoch == one.epoch))
         };
+        if let Some(full) =
+            leader.required_full_follower().filter(|id| !keeps_reserve(cluster, *id))
+        {
+            leader.forget_full(full);
+        }
         let mut proposal = leader.propose_isr_change(now.monotonic_ms, limits, may_join);
         if proposal.is_none() && serving.full_disk.is_still_full(now) {
             proposal = leader.hand_over();

@@ -61,8 +61,8 @@ impl ReplicationSubsystem {
         for leader in self.fetchers.leaders() {
             node.replicate(leader, now, out);
         }
+        self.move_throttle.remove_ended(&view.image);
         if !node.was_cut_off(now) {
-            self.move_throttle.remove_ended(&view.image);
             node.rebalance_leaders(view, now, out);
         }
     }

@@ -81,18 +81,14 @@ fn copied_partition(image: &Image, (id, broker): NewReplica) -> Option<&Partitio
         return None;
     }
     let state = image.topic(id.topic)?.partition(id.partition)?;
-    targets(state).any(|target| target == broker).then_some(state)
-}
-
-fn targets(state: &PartitionImage) -> impl Iterator<Item = BrokerId> {
-    state.adding_replicas.iter().copied().filter(|id| !state.isr.contains(id))
+    state.copying_replicas().any(|target| target == broker).then_some(state)
 }
 
 /// The number of copies from `source` or to `target`, whichever is greater.
 fn competing_copies(image: &Image, source: Option<BrokerId>, target: BrokerId) -> usize {
     let (mut from, mut to) = (0, 0);
     for (_, state) in image.automatic_moves() {
-        for broker in targets(state) {
+        for broker in state.copying_replicas() {
             from += usize::from(state.leader == source);
             to += usize::from(broker == target);
         }

@@ -234,8 +234,9 @@ fn healing_needs_no_loads_and_a_new_runner_waits_the_whole_threshold() {
 #[test]
 fn a_large_outage_is_reported_and_moves_nothing() {
     let mut cluster = Cluster::start();
-    cluster.add(5).add(6).fence(4).fence(5).fence(6).run(HEAL_SECONDS + 100);
-    assert_eq!((cluster.replicas_on(4), cluster.logged(ProblemKind::Outage)), (8, 1));
+    let before = cluster.add(5).add(6).run(20).replicas_on(4);
+    cluster.fence(4).fence(5).fence(6).run(HEAL_SECONDS + 100);
+    assert_eq!((cluster.replicas_on(4), cluster.logged(ProblemKind::Outage)), (before, 1));
 }
 
 #[test]

@@ -55,11 +55,14 @@ impl Oracle {
         if before.broker_count() == self.machines() && !voters(&before).eq(voters(image)) {
             self.count("changes of the wanted voters");
         }
-        self.count_automatic_moves(&before, image);
+        self.observe_automatic_moves(&before, image);
         Some(before)
     }
 
-    fn count_automatic_moves(&mut self, before: &Image, image: &Image) {
+    fn observe_automatic_moves(&mut self, before: &Image, image: &Image) {
+        if let Some((id, _)) = image.automatic_moves().find(|(_, state)| !state.is_reassigning()) {
+            self.violated("the mark of a move ends with the move", format!("{id:?}"));
+        }
         for (_, state) in image.automatic_moves().filter(|(id, _)| !before.is_automatic_move(*id)) {
             let heals = state.removing_replicas.iter().any(|id| !image.is_active(*id));
             self.count(if heals {

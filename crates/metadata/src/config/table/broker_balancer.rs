@@ -15,7 +15,8 @@ configs! {
          could use.";
     Boolean "confluent.balancer.enable" = null, Any, High, ClusterWide, Works, own:
         "Whether the cluster moves replicas and leaders by itself. If it is not set, the balancer is \
-         on in a new cluster, only reports in an upgraded one, and is off in an embedded broker.";
+         on in a new cluster, only reports in an upgraded one, and is off in an embedded broker. \
+         It must be equal on all brokers. `auto.leader.rebalance.enable` does not affect it.";
     List "confluent.balancer.exclude.topic.names" = "", Any, Medium, ClusterWide, Works, own:
         "The topics that the balancer moves only to heal.";
     List "confluent.balancer.exclude.topic.prefixes" = "", Any, Medium, ClusterWide, Works, own:

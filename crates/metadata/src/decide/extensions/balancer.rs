@@ -65,6 +65,12 @@ fn plan(
     if wanted.replicas.len() != old.target_replicas().len() {
         return Err(ErrorCode::InvalidReplicationFactor.into());
     }
+    // A new pin does not change the epoch, so the plan may not know it.
+    let is_online = |id: &BrokerId| image.broker(*id).is_some_and(|one| old.is_online_on(one));
+    let heals = old.replicas.iter().any(|id| !is_online(id) && !wanted.replicas.contains(id));
+    if image.is_pinned(id) && !old.is_reassigning() && !heals {
+        return Err(ErrorCode::PolicyViolation.into());
+    }
     // A replica may stay on an unregistered broker, because there may be room to replace only some of the lost ones.
     let mut added = wanted.replicas.clone();
     for kept in &old.replicas {
@@ -77,6 +83,7 @@ fn plan(
         check_limit(image, (id, old), &added, moves_per_broker_max)?;
     }
     let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
+    transition.is_automatic_move = true;
     transition.elect_preferred = added.is_empty() && !old.is_reassigning();
     reassignments::begin(&mut transition, &wanted.replicas);
     Ok(transition.finish())
@@ -86,6 +93,7 @@ fn check_targets(image: &Image, old: &PartitionImage, added: &[BrokerId]) -> Ite
     check_assignment(image, added, None)?;
     let is_open = |id: &BrokerId| {
         !old.replicas.contains(id)
+            && !image.is_full(*id)
             && image.broker(*id).is_some_and(|one| one.is_active() && !is_cordoned(image, one))
     };
     if added.iter().all(is_open) { Ok(()) } else { Err(ErrorCode::IneligibleReplica.into()) }
@@ -98,8 +106,13 @@ fn check_limit(
     added: &[BrokerId],
     limit: usize,
 ) -> ItemResult<()> {
-    let others = || image.automatic_moves().filter(|(other, _)| *other != id).map(|(_, one)| one);
-    let copies_to = |broker| others().filter(|one| one.adding_replicas.contains(broker)).count();
+    let others = || {
+        let others = image.automatic_moves().filter(|(other, _)| *other != id).map(|(_, one)| one);
+        others.filter(|one| one.copying_replicas().next().is_some())
+    };
+    let copies_to = |broker: &BrokerId| {
+        others().flat_map(PartitionImage::copying_replicas).filter(|id| id == broker).count()
+    };
     // A running move can always get another target, even if elections have put its leader above the limit.
     let is_source_busy =
         !old.is_reassigning() && others().filter(|one| one.leader == old.leader).count() >= limit;

@@ -230,7 +230,8 @@ impl Fetch {
                 Ok(ReplicaUpdate::Read { read, removed, wants_sync, is_throttled }) => {
                     if capacity.move_bytes.is_some() {
                         moves.take((id, follower), read.records.bytes);
-                    } else if is_throttled {
+                    }
+                    if is_throttled {
                         throttle.take(read.records.bytes);
                         capacity.throttled_bytes = throttle.allowance(rate, call.now);
                     }
