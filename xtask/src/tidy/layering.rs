@@ -71,7 +71,6 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "headwater-broker",
         &[
-            "balancer",
             "client",
             "controller",
             "log",
