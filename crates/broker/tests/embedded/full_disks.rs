@@ -172,7 +172,7 @@ async fn a_new_replica_goes_to_the_log_directory_with_the_most_room() {
     let broker =
         broker("one", &[("log.dirs", &format!("{},{}", first.display(), second.display()))]);
     broker.set_disk_size(DISK_BYTES);
-    std::fs::File::create(first.join("filler")).unwrap().set_len(DISK_BYTES / 2).unwrap();
+    std::fs::File::create(first.join("filler")).unwrap().set_len(DISK_BYTES * 2 / 3).unwrap();
     broker.advance(Duration::ZERO);
     let side = Side::new(broker.bootstrap(), Vec::new());
     for topic in ["a", "b", "c"] {

@@ -54,6 +54,20 @@ impl Log {
         self.append_assigned(&placed, now_ms, Some(options.origin), log_append_time)
     }
 
+    /// Runs `append` as on a full disk, if `error` is set. A retry of a stored batch then still gets its offset, and no
+    /// batch can overtake a rejected one.
+    #[doc(hidden)]
+    pub fn rejecting<T>(
+        &mut self,
+        error: Option<DiskError>,
+        append: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        self.rejection = error.map(Box::new);
+        let outcome = append(self);
+        self.rejection = None;
+        outcome
+    }
+
     pub(super) fn check_online(&self) -> Result<(), AppendError> {
         match &self.failure {
             Some(failure) => Err(AppendError::Offline(failure.clone())),
@@ -92,7 +106,10 @@ impl Log {
         };
         let was_closed = self.active.as_ref().is_none_or(|active| active.file.is_none());
         let written = self
-            .prepare_segment(&incoming, first.head.base, now_ms)
+            .rejection
+            .as_deref()
+            .map_or(Ok(()), |error| Err(AppendError::Full(error.clone())))
+            .and_then(|()| self.prepare_segment(&incoming, first.head.base, now_ms))
             .and_then(|rolled| self.write(batches, bytes).map(|()| rolled));
         if let Err(AppendError::Full(_)) = &written {
             self.refused_sequences.record(&first.head);

@@ -157,6 +157,8 @@ pub struct Log {
     cursors: Cursors,
     /// The memory budget for caching the newest batches, shared by all logs of a log directory.
     tail_budget: Arc<TailBudget>,
+    /// Set only during [`Log::rejecting`].
+    rejection: Option<Box<DiskError>>,
     /// The log directory's journal, if the log belongs to a `LogDir`.
     journal: Option<Arc<Journal>>,
     /// For a future replica, the journal of its log directory. The replica writes nothing to it, but reports a failed

@@ -84,6 +84,7 @@ impl Log {
             quarantine: Quarantine::default(),
             cursors: Cursors::default(),
             tail_budget: Arc::default(),
+            rejection: None,
             journal: None,
             future_journal: None,
         };

@@ -155,10 +155,12 @@ impl Node {
             let counts = context.counts.get_or_insert_with(|| {
                 self.storage.log_dirs.partition_counts(partitions.values(), image, self.me)
             });
-            let chosen =
-                home.or_else(|| self.storage.log_dirs.choose(assigned, counts, context.settings));
+            let is_copied = partition_image.adding_replicas.contains(&self.me);
+            let chosen = home.or_else(|| {
+                self.storage.log_dirs.choose(assigned, is_copied, counts, context.settings)
+            });
             let Some(log_dir) = chosen else { continue };
-            counts.add(&self.storage.log_dirs, log_dir, home.is_none());
+            counts.add(&self.storage.log_dirs, log_dir, is_copied);
             let init = PartitionInit {
                 id: key,
                 name: Arc::clone(&topic.name),

@@ -7,10 +7,11 @@ use super::phase::OpenLog;
 use crate::topic_name::is_internal;
 use headwater_log::internal::SpaceUse;
 use headwater_log::{AppendError, DiskError};
-use headwater_metadata::image::PartitionImage;
+use headwater_metadata::image::{Image, PartitionImage};
+use headwater_metadata::version;
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::Leader;
-use headwater_types::Now;
+use headwater_types::{BrokerId, Now};
 use std::io;
 use std::path::Path;
 
@@ -47,6 +48,13 @@ impl FullDisk {
     }
 }
 
+/// Whether a broker's release has the reserve. An older one reports a full disk until its next append, so its leader
+/// must not wait for that report to end.
+pub(super) fn keeps_reserve(cluster: &Image, broker: BrokerId) -> bool {
+    let levels = cluster.broker(broker).and_then(|one| one.features.get(version::FEATURE));
+    levels.is_none_or(|levels| levels.max_level > version::RECOVERY)
+}
+
 /// A leader's append, with the space that it needs.
 pub(super) struct Write<F> {
     pub usage: SpaceUse,
@@ -70,14 +78,14 @@ impl Partition {
         Write { usage: self.space_use(), bytes, append }
     }
 
-    /// Rejects new records if their commit would need a follower that is full.
-    pub(super) fn check_followers_have_room(&self, leader: &Leader) -> Result<(), AppendError> {
-        let Some(follower) = leader.required_full_follower() else { return Ok(()) };
+    /// The error for new records, if their commit would need a follower that is full.
+    pub(super) fn full_follower_error(&self, leader: &Leader) -> Option<DiskError> {
+        let follower = leader.required_full_follower()?;
         let text = format!(
             "the disk of broker {follower} is full, and min.insync.replicas needs its replica"
         );
         let cause = io::Error::new(io::ErrorKind::StorageFull, text);
-        Err(AppendError::Full(DiskError::new("replicate", Path::new(&*self.name), cause)))
+        Some(DiskError::new("replicate", Path::new(&*self.name), cause))
     }
 
     /// Checks that a follower has room for fetched batches.
@@ -96,7 +104,7 @@ impl Partition {
             usage => usage,
         };
         let bytes = batches.iter().map(ValidBatch::size_bytes).sum();
-        self.log_dir.load().admit(usage, bytes)
+        self.log_dir.load().admit(usage, bytes).map_err(AppendError::Full)
     }
 
     /// Updates whether the replica counts as full, and notifies its leader of a change.

@@ -457,11 +457,15 @@ impl Partition {
         }
         serving.log.note_committed(leader.high_watermark());
         let (has_records, end) = (write.usage != SpaceUse::Marker, serving.log.log_end());
-        let admitted = log_dir.admit(write.usage, write.bytes);
-        if has_records && admitted.is_ok() {
-            self.check_followers_have_room(leader)?;
-        }
-        let appended = admitted.and_then(|()| (write.append)(&mut serving.log, leader.epoch()));
+        let own_error = log_dir.admit(write.usage, write.bytes).err();
+        let follower_error =
+            self.full_follower_error(leader).filter(|_| has_records && own_error.is_none());
+        let is_follower_full = follower_error.is_some();
+        let append = |log: &mut Log| (write.append)(log, leader.epoch());
+        let appended = match serving.log.rejecting(own_error.or(follower_error), append) {
+            Err(error @ AppendError::Full(_)) if is_follower_full => return Err(error.into()),
+            appended => appended,
+        };
         serving.full_disk.record(&appended, has_records && serving.log.log_end() > end, now);
         match &appended {
             Ok(_) if log_dir.is_full() => {}

@@ -14,8 +14,9 @@ use headwater_metadata::image::Image;
 use headwater_metadata::internal::{OpenOutcome, OpenReply};
 use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
 use headwater_replication::{IsrLimits, IsrResponse};
-use headwater_types::{ErrorCode, Now};
+use headwater_types::{ErrorCode, Now, TopicPartition};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 
 /// The maximum gap between two ISR checks, in ms. After a longer gap one check is skipped, because this process may
 /// have been paused, and followers whose fetches are still unread would look dead.
@@ -44,6 +45,8 @@ struct Times {
     cut_off_ms: Option<u64>,
     /// The number of such hand-overs that the shell has not logged yet.
     cut_off_count: usize,
+    /// The partitions with such a hand-over in the in-flight command.
+    cut_off_in_flight: BTreeSet<TopicPartition>,
 }
 
 impl IsrCheckSchedule {
@@ -55,6 +58,22 @@ impl IsrCheckSchedule {
         times.sent_ms = times.sent_ms.filter(|asked_ms| is_within(*asked_ms, RESPONSE_TIMEOUT_MS));
         times.sent_ms.is_none()
             && before_ms.is_some_and(|before_ms| is_within(before_ms, CHECK_GAP_MAX_MS))
+    }
+
+    /// Records the controller's response. `results` is empty if it was lost.
+    fn end(&self, results: &[(TopicPartition, ItemResult<AlteredPartition>)]) {
+        let times = &mut *self.0.lock();
+        times.sent_ms = None;
+        let cut_off = std::mem::take(&mut times.cut_off_in_flight);
+        let moved = results.iter().filter(|(id, result)| {
+            cut_off.contains(id)
+                && result.as_ref().is_err_and(|error| error.code == ErrorCode::NewLeaderElected)
+        });
+        let count = moved.count();
+        times.cut_off_count += count;
+        if count > 0 || (results.is_empty() && !cut_off.is_empty()) {
+            times.cut_off_ms = times.checked_ms;
+        }
     }
 }
 
@@ -98,15 +117,9 @@ impl Node {
         if !isr_check.command.partitions.is_empty() {
             let times = &mut *self.replication.isr_checks.0.lock();
             times.sent_ms = Some(now.monotonic_ms);
-            let cut_off = isr_check
-                .command
-                .partitions
-                .iter()
-                .filter(|one| names_eligible(isr_check.image, one))
-                .count();
-            if cut_off > 0 {
-                (times.cut_off_ms, times.cut_off_count) = (times.sent_ms, cut_off);
-            }
+            let proposals = isr_check.command.partitions.iter();
+            let cut_off = proposals.filter(|one| names_eligible(isr_check.image, one));
+            times.cut_off_in_flight = cut_off.map(|one| one.partition).collect();
             out.alter_partition(isr_check.command);
         }
     }
@@ -117,7 +130,7 @@ impl Node {
         cut_off_ms.is_some_and(|at_ms| now.monotonic_ms.saturating_sub(at_ms) < CUT_OFF_BACKOFF_MS)
     }
 
-    /// Takes the number of partitions in the last such hand-over, for the broker's log.
+    /// Takes the number of partitions that it has handed over so, for the broker's log.
     #[doc(hidden)]
     pub fn take_cut_off_count(&self) -> usize {
         std::mem::take(&mut self.replication.isr_checks.0.lock().cut_off_count)
@@ -131,11 +144,11 @@ impl Node {
         outcome: OpenOutcome,
         out: &mut Outbox,
     ) {
-        self.replication.isr_checks.0.lock().sent_ms = None;
         let results = match outcome {
             Ok(OpenReply::Plain(CommandReply::PartitionsAltered(results))) => results,
             Ok(_) | Err(_) => Vec::new(),
         };
+        self.replication.isr_checks.end(&results);
         let view = self.view();
         let mut results = results.into_iter().map(|(_, result)| result);
         for proposal in &requested.partitions {

@@ -14,8 +14,7 @@ use crate::partition::Partition;
 use crate::storage::commit_delay::CommitDelay;
 use headwater_log::internal::SpaceUse;
 use headwater_log::{
-    AppendError, Completion, Disk, DiskError, DiskTask, LogDir, LogDirError, LogIdentity,
-    QueueFull, SyncPlan,
+    Completion, Disk, DiskError, DiskTask, LogDir, LogDirError, LogIdentity, QueueFull, SyncPlan,
 };
 use headwater_types::{DirectoryId, Uuid, buggify};
 use parking_lot::Mutex;
@@ -112,8 +111,8 @@ impl BrokerLogDir {
     }
 
     /// Checks that an append leaves enough of the reserve.
-    pub(crate) fn admit(&self, usage: SpaceUse, bytes: usize) -> Result<(), AppendError> {
-        self.storage.reserve().admit(usage, bytes).map_err(AppendError::Full)
+    pub(crate) fn admit(&self, usage: SpaceUse, bytes: usize) -> Result<(), DiskError> {
+        self.storage.reserve().admit(usage, bytes)
     }
 
     /// Whether a write or a sync has failed. After that, nothing in this log directory is trusted to become durable.

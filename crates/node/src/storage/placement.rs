@@ -39,7 +39,7 @@ pub(crate) struct PartitionCounts(Vec<Count>);
 #[derive(Clone, Copy, Default)]
 struct Count {
     all: usize,
-    /// The replicas that were just placed or are being copied. The free space does not show their size yet.
+    /// The replicas that are being copied. The free space does not show their size yet.
     growing: u64,
 }
 
@@ -145,10 +145,12 @@ impl LogDirs {
     }
 
     /// The log directory for a partition without files: the assigned one, or else one that is neither failed nor
-    /// cordoned. The most room for each growing replica wins. If all have similar room, the fewest partitions win.
+    /// cordoned. A replica that `is_copied` from another broker takes the most room. An empty one takes the fewest
+    /// partitions among those with half as much room, because its size will not show for a long time.
     pub fn choose(
         &self,
         assigned: DirectoryId,
+        is_copied: bool,
         counts: &PartitionCounts,
         settings: &BrokerConfig,
     ) -> Option<&Arc<BrokerLogDir>> {
@@ -165,8 +167,8 @@ impl LogDirs {
         let most = rooms().max().unwrap_or(0);
         let is_uneven = rooms().any(|bytes| bytes < most - most / SIMILAR_ROOM_DIVISOR);
         let chosen = self.all.iter().zip(&counts.0).min_by_key(|(log_dir, count)| {
-            let share = is_uneven.then(|| room(log_dir) / (count.growing + 1));
-            (flaws(log_dir), Reverse(share), count.all)
+            let share = (is_copied && is_uneven).then(|| room(log_dir) / (count.growing + 1));
+            (flaws(log_dir), Reverse(share), room(log_dir) < most / 2, count.all)
         });
         chosen.map(|(log_dir, _)| log_dir)
     }

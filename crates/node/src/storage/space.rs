@@ -25,7 +25,7 @@ impl Node {
         self.storage.log_dirs.measure(&view.settings);
         let mut full = Vec::new();
         for log_dir in self.log_dirs().iter().filter(|log_dir| log_dir.is_full()) {
-            if let Err(error) = log_dir.storage().reserve().admit(SpaceUse::Records, 0) {
+            if let Err(error) = log_dir.admit(SpaceUse::Records, 0) {
                 self.events().record_full(&error, log_dir.path(), now);
                 full.push(log_dir.id().to_string());
             }

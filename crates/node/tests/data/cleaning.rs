@@ -603,3 +603,30 @@ fn alter(broker: &mut Broker, name: &str, value: &str) {
         validate_only: false,
     }));
 }
+
+#[test]
+fn a_compaction_uses_the_reserve_only_if_it_begins_on_a_full_disk() {
+    // The reserve has 4 MiB, and space is low with 8 MiB more.
+    for (free_bytes, is_done) in [(3 << 20, true), ((12 << 20) + 100_000, false)] {
+        let settings = vec![("log.dir.reserved.bytes", "4194304")];
+        let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+        broker.tick();
+        create(&mut broker, "t", 1, &[("internal.segment.bytes", "200000")]);
+        for number in 0..40 {
+            let (key, value) = (number.to_string(), "v".repeat(20_000));
+            let batch = keyed(&broker, &[(Some("k"), "v"), (Some(&key), &value)]);
+            broker.request(9, &produce_request(-1, vec![(0, batch)]));
+        }
+        let space = broker.disk.space(Path::new("/logs-0")).expect("it is known");
+        let capacity = space.total_bytes - space.usable_bytes + free_bytes;
+        broker.disk.plan_failures(|plan| plan.capacity_bytes = Some(capacity));
+        broker.tick();
+        alter(&mut broker, "cleanup.policy", "compact");
+        assert_eq!(broker.compact_now("t"), Ok(1));
+        broker.advance_time(1_000);
+        broker.tick();
+        let status = super::follower::partition(&broker).compaction(broker.now);
+        assert_eq!(status.expect("it is compacted").last_ms.is_some(), is_done);
+        assert_eq!(broker.node.log_dirs()[0].is_full(), is_done);
+    }
+}

@@ -36,7 +36,10 @@ fn the_oldest_idle_producers_of_the_largest_replica_are_evicted() {
     }
     assert_eq!(after(&mut broker, 10_000), (20, 0));
     assert_eq!(broker.node.take_producer_id_excess(), None);
+    // The newest producer has old timestamps.
+    broker.now.wall_ms -= 3_600_000;
     produce_as(&mut broker, "t", 0, 1, ProducerId(50));
+    broker.now.wall_ms += 3_600_000;
     assert_eq!(after(&mut broker, 10_000), (21, 0), "they may still retry");
     assert_eq!(after(&mut broker, 300_000), (18, 3));
     let excess = broker.node.take_producer_id_excess().expect("it is logged");

@@ -81,3 +81,20 @@ fn a_move_between_log_directories_cannot_use_the_reserve() {
     let is_full = |event: &NodeEvent| matches!(event, NodeEvent::MoveFailed { problem, .. } if problem.contains("disk is full"));
     assert!(events.iter().any(is_full), "{events:?}");
 }
+
+#[test]
+fn a_full_disk_recognises_retries_and_keeps_a_producers_order() {
+    let mut broker = broker_with_topic(&[]);
+    let send = |broker: &mut Broker, id, sequence| {
+        let request =
+            produce_request(-1, vec![(0, batch(broker, &["a"], Some((id, 0, sequence))))]);
+        outcomes(&broker.request(9, &request))[0].1
+    };
+    assert_eq!(send(&mut broker, 7, 0), OK);
+    fill(&mut broker);
+    assert_eq!(send(&mut broker, 7, 0), OK);
+    assert_eq!(send(&mut broker, 8, 5), ErrorCode::KafkaStorageError);
+    broker.disk.plan_failures(|plan| plan.capacity_bytes = None);
+    assert_ne!(send(&mut broker, 8, 6), OK);
+    assert_eq!([5, 6].map(|sequence| send(&mut broker, 8, sequence)), [OK; 2]);
+}

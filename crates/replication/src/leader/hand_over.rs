@@ -45,6 +45,14 @@ impl Leader {
         (in_sync.len() - 1 - full.count() < self.isr.min_isr()).then_some(*first)
     }
 
+    /// Drops a follower's report of a full disk, unless it lacks records.
+    #[doc(hidden)]
+    pub fn forget_full(&mut self, replica: BrokerId) {
+        if let Some(follower) = self.followers.get_mut(&replica) {
+            follower.is_full &= follower.ends.log < self.local.log;
+        }
+    }
+
     /// Whether an in-sync follower is full, and writes go on without it. The leader sends it no more records, and
     /// removes it from the ISR once it lacks some.
     #[doc(hidden)]

@@ -182,6 +182,7 @@ impl Log {
             identity: Arc::clone(&self.identity),
             journal: self.journal.clone(),
             throttle: IoThrottle::default(),
+            may_use_reserve: self.reserve().is_some_and(crate::reserve::Reserve::is_low),
         };
         let mut cleaning = Cleaning::new(location, Arc::clone(&self.config), sources.collect());
         cleaning.dirty = first_dirty..first_uncleanable;

@@ -120,19 +120,26 @@ struct LogLocation {
     identity: Arc<LogIdentity>,
     journal: Option<Arc<Journal>>,
     throttle: IoThrottle,
+    /// Whether space was already low when the compaction began. Otherwise it must not make the directory full.
+    may_use_reserve: bool,
 }
 
 impl LogLocation {
     /// Fails if the disk is nearly full. The remaining space is left for appends, which would otherwise be rejected.
     fn check_free_space(&self) -> Result<(), DiskError> {
+        let full = || Err(DiskError::new("compact", &self.dir, io::ErrorKind::StorageFull));
         if let Some(journal) = self.journal.as_ref().filter(|journal| journal.reserve.bytes() > 0) {
-            return journal.reserve.check(SpaceUse::Compaction, 0);
+            journal.reserve.check(SpaceUse::Compaction, 0)?;
+            return match journal.reserve.is_low() && !self.may_use_reserve {
+                true => full(),
+                false => Ok(()),
+            };
         }
         match self.disk.space(&self.dir) {
             Ok(Space { total_bytes, usable_bytes })
                 if usable_bytes < total_bytes / FREE_SPACE_DIVISOR =>
             {
-                Err(DiskError::new("compact", &self.dir, io::ErrorKind::StorageFull))
+                full()
             }
             // There is enough free space, or the amount is unknown. In the latter case, the writes themselves will
             // detect a full disk.

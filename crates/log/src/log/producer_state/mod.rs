@@ -296,24 +296,25 @@ impl ProducerStateManager {
         high_watermark: EndOffset,
         recent_ms: &Range<i64>,
     ) -> usize {
-        let idle = self.by_id.iter().filter_map(|(id, entry)| {
-            // Order by offset, because the clients choose the timestamps.
-            let last = entry.batches.newest().map_or(-1, |batch| batch.last.0);
-            let is_idle = entry.transaction_first.is_none()
-                && last < high_watermark.0
-                && !recent_ms.contains(&entry.last_timestamp);
-            is_idle.then_some((last, *id))
-        });
-        let mut idle: Vec<_> = idle.collect();
+        // Choose by offset first. The clients set the timestamps, so an active producer's may be old.
+        let closed = self.by_id.iter().filter(|(_, entry)| entry.transaction_first.is_none());
+        let mut oldest: Vec<_> = closed
+            .map(|(id, entry)| {
+                (entry.batches.newest().map_or(-1, |batch| batch.last.0), *id, entry.last_timestamp)
+            })
+            .collect();
         let excess = self.by_id.len().saturating_sub(kept);
-        if excess < idle.len() {
-            idle.select_nth_unstable(excess);
-            idle.truncate(excess);
+        if excess < oldest.len() {
+            oldest.select_nth_unstable(excess);
+            oldest.truncate(excess);
         }
-        for (_, id) in &idle {
+        oldest.retain(|(last, _, timestamp)| {
+            *last < high_watermark.0 && !recent_ms.contains(timestamp)
+        });
+        for (_, id, _) in &oldest {
             self.by_id.remove(id);
         }
-        idle.len()
+        oldest.len()
     }
 
     /// For producer ids below `ids_end`, forgets the batches before `offset`. A producer left with no batch and no open
