@@ -16,7 +16,7 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("headwater_balancer_enabled", "1 if the balancer moves replicas, and 0 if it only reports."),
     ("headwater_balancer_planned_moves", "Moves that the balancer has yet to start."),
-    ("headwater_balancer_problem", "Always 1; the label has an obstacle of the balancer."),
+    ("headwater_balancer_problem", "Always 1; the label names a problem of the balancer."),
     ("headwater_balancer_running_moves", "Moves that the balancer has started."),
     ("headwater_build_info", "Always 1; the label has the version."),
     ("headwater_consumergroup_info", "Always 1; the labels have the group's type and state."),
@@ -95,10 +95,7 @@ const HELP: &[(&str, &str)] = &[
         "Records that share groups have given up without a dead letter.",
     ),
     ("headwater_sharegroup_lag", "Records of a partition that a share group has not finished."),
-    (
-        "headwater_sharegroup_lag_sum",
-        "Records that a share group has not finished, in all. Absent while a part is unknown.",
-    ),
+    ("headwater_sharegroup_lag_sum", "Total lag of a share group. Absent while a part is unknown."),
     (
         "headwater_sharegroup_lag_unknown_partitions",
         "Partitions in which a share group's lag is unknown.",
@@ -173,10 +170,7 @@ const HELP: &[(&str, &str)] = &[
     ("kafka_consumergroup_current_offset", "The next offset that a group will read."),
     ("kafka_consumergroup_current_offset_sum", "Sum of a group's committed offsets."),
     ("kafka_consumergroup_lag", "Committed records that a group has not read."),
-    (
-        "kafka_consumergroup_lag_sum",
-        "Committed records that a group has not read, in all. Absent while a part is unknown.",
-    ),
+    ("kafka_consumergroup_lag_sum", "Total lag of a group. Absent while a part is unknown."),
     ("kafka_consumergroup_members", "Members of a group."),
     (
         "kafka_controller_controllerstats_uncleanleaderelections_total",

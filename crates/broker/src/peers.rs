@@ -54,7 +54,7 @@ impl Peers {
         let traffic = match request.id.connection {
             PeerConnection::Records => Traffic::Records(request.id.broker),
             connection if connection.is_for_share_groups() => Traffic::Shares,
-            PeerConnection::Loads => Traffic::Loads,
+            PeerConnection::Loads | PeerConnection::ConsumerLag => Traffic::Loads,
             _ => Traffic::Other,
         };
         let (requests, _) = match threads.running.entry(traffic) {

@@ -38,7 +38,9 @@ fn totals(page: &mut Page, statuses: &GroupStatuses, sums: &[GroupTotals]) {
         ("kafka_consumergroup_lag_sum", |sum| sum.lag),
         ("kafka_consumergroup_current_offset_sum", |sum| sum.offsets),
         ("headwater_consumergroup_lag_unknown_partitions", unknown),
-        ("headwater_consumergroup_offsets_out_of_range", |sum| sum.out_of_range.try_into().ok()),
+        ("headwater_consumergroup_offsets_out_of_range", |sum| {
+            sum.out_of_range.try_into().ok().filter(|count| *count > 0 || sum.unknown == 0)
+        }),
     ];
     let of_shares: &[(&str, TotalMetric)] = &[
         ("headwater_sharegroup_lag_sum", |sum| sum.lag),

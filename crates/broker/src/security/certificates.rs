@@ -19,6 +19,9 @@ const STORE_BYTES_MAX: u64 = 16 << 20;
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The broker warns if a certificate expires within this many days.
 const WARNING_DAYS: f64 = 14.0;
+/// How far ahead a chain is verified for `cluster health`, and in which steps.
+const LOOK_AHEAD_S: i64 = 16 * 86_400;
+const LOOK_STEP_S: usize = 2 * 86_400;
 
 /// The TLS stores of all listeners.
 pub(crate) struct Certificates {
@@ -129,10 +132,19 @@ impl Stores {
 
     /// The certificate's state for `cluster health`. `None` if the listener has no key.
     pub(super) fn status(&self) -> Option<ListenerCertificate> {
-        let validity = self.current.get().validity_s()?;
+        let (tls, now_s) = (self.current.get(), UnixTime::now().as_secs());
+        let validity = tls.validity_s()?;
+        let mut remaining_s = validity.end.saturating_sub_unsigned(now_s);
+        let verifies_after = |seconds: &i64| {
+            let then = Duration::from_secs(now_s.saturating_add_signed(*seconds));
+            tls.check_peer(&tls, UnixTime::since_unix_epoch(then)).is_ok()
+        };
+        // A chain may hold a certificate that no peer needs, such as an old cross-signed root. It then verifies for longer.
+        let later = (remaining_s.max(0).saturating_add(1)..LOOK_AHEAD_S).step_by(LOOK_STEP_S);
+        remaining_s = later.take_while(verifies_after).last().unwrap_or(remaining_s);
         Some(ListenerCertificate {
             listener: self.name.clone(),
-            remaining_s: validity.end.saturating_sub_unsigned(UnixTime::now().as_secs()),
+            remaining_s,
             lifetime_s: validity.end.saturating_sub(validity.start),
             is_inter_node: self.is_inter_node,
             has_reload_failed: self.is_outdated(),

@@ -53,7 +53,7 @@ impl Lag {
     }
 
     /// The lag, unless a part of it is unknown.
-    pub fn whole(&self) -> Option<i64> {
+    pub fn total(&self) -> Option<i64> {
         self.value().filter(|_| !self.is_partial)
     }
 

@@ -95,8 +95,10 @@ impl Sample {
         sample.may_lack_groups = !sample.gaps.is_empty();
         if let Some(base) = base {
             // While a group moves, both its coordinators may omit it.
-            sample.may_lack_groups |=
-                base.groups.keys().any(|name| !sample.groups.contains_key(name));
+            sample.may_lack_groups |= base.groups.iter().any(|(name, old)| {
+                (old.lag.is_partial || old.lag.value() > Some(0))
+                    && !sample.groups.contains_key(name)
+            });
             sample.add_rates(base);
         }
         Ok(sample)

@@ -56,9 +56,9 @@ impl Past {
             (VALUES_MAX / (sample.topics.len() + sample.groups.len()).max(1)).min(POINTS_MAX);
         push_each(&mut self.topics, &sample.topics, most, |topic| topic.rate);
         let missing = push_each(&mut self.groups, &sample.groups, most, |group| {
-            Some(group.lag.whole()? as f64)
+            Some(group.lag.total()? as f64)
         });
-        // A group keeps its past during a failover, as long as any of it is left.
+        // A group keeps its history during a failover, as long as any of it is left.
         for (name, mut track) in missing.into_iter().filter(|_| sample.may_lack_groups) {
             let length = track.len().min(most);
             push(&mut track, None, length);

@@ -13,8 +13,9 @@ use headwater_protocol::extension::monitoring::{CommittedRange, LogBounds};
 use headwater_protocol::wire::Str;
 use headwater_share::internal::{ShareKey, ShareState, StateOp};
 use headwater_types::{Now, PartitionIndex, TopicPartition};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The maximum number of offsets to list one by one. Further groups have only their totals.
 const LISTED_OFFSETS_MAX: usize = 20_000;
@@ -22,9 +23,11 @@ const LISTED_OFFSETS_MAX: usize = 20_000;
 /// The maximum number of groups to report.
 const GROUPS_MAX: usize = 10_000;
 
-/// The maximum number of share states that one measurement reads. The lag in further partitions is unknown, because
-/// these reads use the same queue as acknowledgements.
-const SHARE_STATES_MAX: usize = 50_000;
+/// The maximum number of share states that are read at a time. These reads use the same queue as acknowledgements.
+const SHARE_READS_MAX: usize = 128;
+
+/// The share states that are still to be read, each with its group's index.
+type UnreadStates = Mutex<Vec<(usize, ShareKey)>>;
 
 /// A measurement that waits for other brokers.
 pub struct LagMeasurement {
@@ -35,6 +38,8 @@ pub struct LagMeasurement {
     bounds: Bounds,
     /// By the group's index in `positions`. `None` if the share coordinator has no state.
     share_states: BTreeMap<(usize, TopicPartition), Option<ShareState>>,
+    /// Callbacks hold it weakly, so that the reads end with the measurement.
+    unread: Arc<UnreadStates>,
 }
 
 enum Positions {
@@ -85,12 +90,15 @@ impl Node {
         take: impl Fn(LagResponse) + Clone + Send + 'static,
     ) -> LagMeasurement {
         let mut measurement = LagMeasurement::new(self);
+        let quorum = self.quorum();
+        let is_cut_off =
+            quorum.leader.is_none() && quorum.voters.iter().any(|voter| voter.node != self.me());
         // With stale metadata, another broker may have the groups and newer offsets.
-        if !self.is_metadata_stuck() {
+        if !self.is_metadata_stuck() && !is_cut_off {
             measurement.request_share_states(self, out, &take);
             let take = move |bounds| take(LagResponse(Response::Leader(bounds)));
             measurement.bounds =
-                log_bounds::from_leaders(self, &measurement.query(), now, out, take);
+                log_bounds::from_leaders(self, &Arc::new(measurement.query()), now, out, take);
         }
         measurement
     }
@@ -112,6 +120,7 @@ impl LagMeasurement {
             positions: Vec::new(),
             bounds: Bounds::new(),
             share_states: BTreeMap::new(),
+            unread: Arc::default(),
         };
         for hosted in node.groups.coordinator.all() {
             hosted.with_machine(|groups| this.copy(groups));
@@ -184,23 +193,15 @@ impl LagMeasurement {
         out: &mut Outbox,
         take: &(impl Fn(LagResponse) + Clone + Send + 'static),
     ) {
-        let (groups, mut left) =
-            (self.statuses.groups.iter().zip(&self.positions), SHARE_STATES_MAX);
+        let groups = self.statuses.groups.iter().zip(&self.positions);
         for (index, (status, positions)) in groups.enumerate() {
             let Positions::Shared(partitions) = positions else { continue };
-            let Some(rest) = left.checked_sub(partitions.len()) else { continue };
-            left = rest;
             let group = Arc::<str>::from(&*status.group);
-            for &partition in partitions {
-                let take = take.clone();
-                let done: StateCallback = Box::new(move |_, result, _, _| {
-                    if let Ok(state) = result {
-                        take(LagResponse(Response::ShareCoordinator((index, partition), state)));
-                    }
-                });
-                let key = ShareKey { group: Arc::clone(&group), partition };
-                node.shares.persister.submit(key, StateOp::Summary, out, done);
-            }
+            let key = |&partition| (index, ShareKey { group: Arc::clone(&group), partition });
+            self.unread.lock().extend(partitions.iter().map(key));
+        }
+        for _ in 0..SHARE_READS_MAX {
+            read_next_state(node, Arc::downgrade(&self.unread), take.clone(), out);
         }
     }
 
@@ -268,6 +269,25 @@ impl LagMeasurement {
         }
         totals
     }
+}
+
+fn read_next_state(
+    node: &Node,
+    unread: Weak<UnreadStates>,
+    take: impl Fn(LagResponse) + Send + 'static,
+    out: &mut Outbox,
+) {
+    let Some((index, key)) = unread.upgrade().and_then(|unread| unread.lock().pop()) else {
+        return;
+    };
+    let partition = key.partition;
+    let done: StateCallback = Box::new(move |node, result, _, out| {
+        if let Ok(state) = result {
+            take(LagResponse(Response::ShareCoordinator((index, partition), state)));
+        }
+        read_next_state(node, unread, take, out);
+    });
+    node.shares.persister.submit(key, StateOp::Summary, out, done);
 }
 
 fn lag(bounds: &LogBounds, committed: i64) -> i64 {

@@ -77,7 +77,7 @@ fn expired(subjects: Vec<String>) -> Finding {
         kind: "certificate_expired",
         message: "certificates that have expired, so that new connections fail",
         subjects,
-        remedy: format!("{RENEW}. Restart no node until then"),
+        remedy: format!("{RENEW}. A node that restarts with an expired certificate cannot rejoin"),
     }
 }
 
@@ -85,7 +85,7 @@ fn untrusted(reports: &Reports) -> Finding {
     Finding {
         severity: Severity::Critical,
         kind: "certificate_rejected",
-        message: "brokers that run, but whose TLS handshake fails",
+        message: "brokers whose certificate is not trusted",
         subjects: reports.untrusted.iter().map(|(id, error)| format!("{id} ({error})")).collect(),
         remedy:
             "correct the listener's key store or trust store. The node loads it without a restart"

@@ -15,8 +15,12 @@ const LOW_DISK_PERCENT: u64 = 5;
 /// It is a warning if the replicas cannot grow by this share.
 const LOW_GROWTH_PERCENT: u64 = 4;
 
-/// It is advice if they cannot grow by this share.
+/// It is advice if they cannot grow by this share, or if the room is below [`FILLING_DISK_PERCENT`] of the disk.
 const FILLING_GROWTH_PERCENT: u64 = 15;
+const FILLING_DISK_PERCENT: u64 = 2;
+
+/// With less free space than this, even metadata may not fit.
+const EXHAUSTED_BYTES: u64 = 256 << 10;
 
 const MAKE_ROOM: &str = "add disk space, lower retention.ms or retention.bytes, or run `headwater topic delete` or \
     `headwater topic delete-records`. None of these needs a restart";
@@ -52,6 +56,11 @@ impl Disk {
         self.replica_bytes = self.used_bytes();
     }
 
+    /// Whether the reserve is used up too.
+    pub fn is_exhausted(&self) -> bool {
+        self.usable_bytes < EXHAUSTED_BYTES
+    }
+
     fn used_bytes(&self) -> u64 {
         self.total_bytes.saturating_sub(self.usable_bytes)
     }
@@ -67,7 +76,9 @@ impl Disk {
             Space::Full
         } else if room < least.max(replica_bytes / 100 * LOW_GROWTH_PERCENT) {
             Space::Low
-        } else if room < replica_bytes / 100 * FILLING_GROWTH_PERCENT {
+        } else if room < replica_bytes / 100 * FILLING_GROWTH_PERCENT
+            || room < self.total_bytes / 100 * FILLING_DISK_PERCENT
+        {
             Space::Filling
         } else {
             Space::Ample
@@ -150,7 +161,7 @@ mod tests {
             (200, 15, 0, Space::Low),
             (200, 100, 100, Space::Ample),
             (500_000, 50_000, 100, Space::Ample),
-            (500_000, 10_000, 100, Space::Ample),
+            (500_000, 10_000, 100, Space::Filling),
             (500_000, 2_000, 100, Space::Low),
             (8_000_000, 1_600_000, 6_400_000, Space::Ample),
             (8_000_000, 800_000, 7_200_000, Space::Filling),

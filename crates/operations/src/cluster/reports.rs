@@ -27,6 +27,8 @@ pub struct Reports {
     pub answered: BTreeMap<BrokerId, BrokerReport>,
     /// The brokers whose TLS handshake has failed on a certificate, with the error.
     pub untrusted: BTreeMap<BrokerId, String>,
+    /// The other brokers without an answer, with the reason.
+    pub failed: BTreeMap<BrokerId, String>,
 }
 
 /// One broker's answer. Apache Kafka reports only its disks.
@@ -45,14 +47,22 @@ impl Reports {
         brokers.retain(|broker| !self.answered.contains_key(&broker.id));
         let asked: Vec<_> = brokers.iter().map(|broker| ask(admin, broker)).collect();
         for (broker, outcome) in brokers.iter().zip(join_all(asked).await) {
-            match outcome.map_err(|error| error.to_string()) {
-                Ok(report) => self.answered.extend(report.map(|report| (broker.id, report))),
-                // The client has only a text for TLS errors.
-                Err(error) if error.contains("certificate") => {
-                    self.untrusted.insert(broker.id, error);
+            self.untrusted.remove(&broker.id);
+            self.failed.remove(&broker.id);
+            let error = match outcome {
+                Ok(Some(report)) => {
+                    self.answered.insert(broker.id, report);
+                    continue;
                 }
-                Err(_) => {}
-            }
+                Ok(None) => "no answer in time".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            // The client has only a text for TLS errors. At a fenced broker's address, a certificate that is wrong in
+            // another way probably belongs to another server.
+            let is_untrusted = error.contains("certificate is not trusted")
+                && (!broker.fenced || error.contains("certificate expired"));
+            let errors = if is_untrusted { &mut self.untrusted } else { &mut self.failed };
+            errors.insert(broker.id, error);
         }
     }
 }

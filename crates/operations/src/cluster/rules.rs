@@ -73,13 +73,17 @@ impl Survey {
         // A replica on a full disk stays in sync only until the next write.
         let is_able =
             |one: &Partition, id: &BrokerId| one.in_sync.contains(id) && !self.reports.is_full(*id);
-        let needs_node = |one: &Partition| {
+        let is_at_minimum =
+            |one: &Partition| one.in_sync.contains(&node) && one.in_sync.len() <= one.minimum;
+        let writes_need_node = |one: &Partition| {
             is_able(one, &node)
                 && one.in_sync.iter().filter(|id| is_able(one, id)).count() <= one.minimum
         };
-        let are_all_able = |one: &Partition| one.replicas.iter().all(|id| is_able(one, id));
-        let without_spare = self.keys(|one| needs_node(one) && are_all_able(one));
-        let must_wait = |one: &Partition| needs_node(one) && !are_all_able(one);
+        let without_spare = self.keys(|one| is_at_minimum(one) && one.is_complete());
+        let must_wait = |one: &Partition| match is_at_minimum(one) {
+            true => !one.is_complete(),
+            false => writes_need_node(one),
+        };
         // If nothing is down, waiting does not help. A refusal would block every upgrade.
         let are_all_up = voters.values().all(|&is_up| is_up);
         let all = [
@@ -90,7 +94,7 @@ impl Survey {
                 subjects: texts(breaks_quorum.then_some(node)),
                 remedy: match are_all_up {
                     true => "a quorum needs three voters to survive the loss of one".into(),
-                    false => self.remedy(
+                    false => self.quorum_remedy(
                         self.voters_down(),
                         "start the other voters first; `headwater quorum describe` shows them",
                     ),
@@ -119,6 +123,7 @@ impl Survey {
             .into_iter()
             .chain(breaks_quorum.then(|| self.few_voters()))
             .chain(certificates::before_stop(self, node))
+            .chain([self.unchecked_brokers()])
             .chain(all);
         all.filter(|finding| !finding.subjects.is_empty()).collect()
     }
@@ -174,7 +179,7 @@ impl Survey {
                 kind: "no_quorum",
                 message: "the cluster cannot change its metadata",
                 subjects: texts(self.quorum.is_none().then_some("no active controller answers")),
-                remedy: self.remedy(
+                remedy: self.quorum_remedy(
                     self.layout.brokers.keys().copied(),
                     "start the voters that are down. If most voters run, their logs and /readyz name the cause, such \
                     as a disk that hangs. docs/operating/recovery.md has all cases",
@@ -196,7 +201,7 @@ impl Survey {
         let lost = self.keys(is_lost);
         let lagging = self.lagging(is_short);
         let fix = match lagging.iter().all(|&id| self.runs(id)) {
-            true => "their brokers run, so check the network between them",
+            true => "their brokers are running, so check the network between them",
             false => "start their brokers",
         };
         let lost_remedy = format!(
@@ -239,7 +244,7 @@ impl Survey {
         ]
     }
 
-    fn warnings(&self) -> [Finding; 7] {
+    fn warnings(&self) -> [Finding; 8] {
         let inactive = self.layout.brokers.keys().copied().filter(|&id| !self.layout.is_active(id));
         let (fenced, down): (Vec<_>, Vec<_>) = inactive.partition(|&id| self.runs(id));
         let weak = self.weak_service_topics();
@@ -254,17 +259,18 @@ impl Survey {
             Finding {
                 severity: Severity::Warning,
                 kind: "broker_fenced",
-                message: "brokers that run, but are out of service",
+                message: "brokers that are running but fenced",
                 subjects: texts(&fenced),
                 remedy: self.remedy(fenced, "check their logs"),
             },
+            self.unchecked_brokers(),
             self.few_voters(),
             Finding {
                 severity: Severity::Warning,
                 kind: "voter_down",
                 message: "voters that are down or behind",
                 subjects: texts(self.voters_down()),
-                remedy: self.remedy(
+                remedy: self.quorum_remedy(
                     self.voters_down(),
                     "`headwater quorum describe` shows how far each is",
                 ),
@@ -604,8 +610,14 @@ mod tests {
 
         fill(&mut survey, 1);
         fill(&mut survey, 2);
+        assert_eq!(told(survey.before_stop(BrokerId(1))), ["Critical needed_by_partitions t-0"]);
         survey.quorum = None;
         assert_eq!(survey.findings()[1].remedy, "free disk space on brokers 1, 2, 3");
+        // A disk at its reserve still takes metadata.
+        for disk in survey.reports.answered.values_mut().flat_map(|report| &mut report.disks) {
+            (disk.usable_bytes, disk.reserve.is_full) = (50 << 20, true);
+        }
+        assert!(survey.findings()[1].remedy.starts_with("start the voters"));
     }
 
     #[test]

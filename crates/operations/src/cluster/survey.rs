@@ -153,16 +153,13 @@ async fn settings(admin: &AdminClient, active: &[BrokerId]) -> Option<BTreeMap<S
     Some(entries.filter_map(|one| Some((one.name, one.value?.parse().ok()?))).collect())
 }
 
-/// Returns the failed log directories and the brokers' reports. A broker without a report then counts as fenced.
+/// Returns the failed log directories and the brokers' reports.
 async fn probe(admin: &AdminClient, layout: &mut Layout) -> (Vec<String>, Reports) {
     let (mut reports, all) = (Reports::default(), layout.brokers.values().cloned().collect());
     let (failed_folders, ()) = tokio::join!(layout.probe(admin), reports.ask(admin, all));
     // Only the layout's probe retries, so it may have reached a broker that was restarting.
     let active = layout.brokers.values().filter(|broker| !broker.fenced).cloned().collect();
     reports.ask(admin, active).await;
-    for (id, broker) in &mut layout.brokers {
-        broker.fenced |= !reports.answered.contains_key(id);
-    }
     (failed_folders, reports)
 }
 

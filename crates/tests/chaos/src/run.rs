@@ -220,9 +220,7 @@ impl Run {
             }
             self.load(chapter, &topic, rounds.div_ceil(parts))?;
             let book = self.books.len() - 1;
-            if !self.cluster.is_alone() {
-                self.check_monitoring()?;
-            }
+            self.check_monitoring()?;
             self.await_in_sync()?;
             self.await_monitoring()?;
             for client in Client::FOREIGN {
@@ -302,7 +300,10 @@ impl Run {
             shares.iter_mut().try_for_each(|all| self.disturb_shares(all))?;
             if self.cluster.is_alone() {
                 self.round(chapter)?;
-                self.check_monitoring()?;
+                // The check takes a moment, and most kills should still hit the first retries after a recovery.
+                if round % 3 == 2 {
+                    self.check_monitoring()?;
+                }
             } else {
                 self.cluster_round(chapter)?;
             }

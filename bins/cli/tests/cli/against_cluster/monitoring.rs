@@ -61,7 +61,9 @@ fn lag_covers_other_brokers_and_has_no_total_while_one_is_silent() {
 fn a_transaction_marker_on_another_broker_is_no_lag() {
     let mut cluster = start();
     cluster.json("topic create t --assignment 2");
-    cluster.json("perf transactions t -n 1 --records 1");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "one\n").unwrap();
+    cluster.json(&format!("produce t --transactional-id x {}", file.path().display()));
     let began = Instant::now();
     while cluster.partition("t")["offsets"]["latest"] != 2 {
         assert!(began.elapsed() < RUN_TIME_MAX, "{}", cluster.partition("t"));

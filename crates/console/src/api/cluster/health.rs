@@ -102,6 +102,7 @@ fn may_see(permissions: &Permissions, kind: &str, subject: &str) -> bool {
         "broker_down"
         | "balancer_blocked"
         | "broker_fenced"
+        | "broker_unchecked"
         | "certificate_due"
         | "certificate_expired"
         | "certificate_expiring"

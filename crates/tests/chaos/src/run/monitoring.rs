@@ -38,17 +38,15 @@ impl Run {
     /// While a fault lasts, health must not say "healthy", and each lag is right or unknown.
     pub(super) fn check_monitoring_during(&mut self, fault: Fault) -> Result<()> {
         match fault {
-            Fault::KillForLong | Fault::FreezeForLong | Fault::CutOff => {
-                ensure!(
-                    !is_healthy(&self.health()?),
-                    "health says \"healthy\" while a broker is away"
-                );
-            }
-            // The broker still answers clients, so the controller must notice first.
-            Fault::CutFromPeers => self.await_cluster(|run| {
-                Ok(is_healthy(&run.health()?)
-                    .then(|| "health misses a broker without peers".to_owned()))
-            })?,
+            Fault::KillForLong | Fault::FreezeForLong | Fault::CutOff | Fault::CutFromPeers => self
+                .await_cluster(|run| {
+                    let report = run.health()?;
+                    // A broker without peers still answers clients, so the controller must notice first.
+                    let may_be_early = fault == Fault::CutFromPeers;
+                    ensure!(may_be_early || !is_healthy(&report), "a broker is away: {report}");
+                    let is_reported = report.get("ok") == Some(&Value::Bool(false));
+                    Ok((!is_reported).then(|| format!("health misses the fault: {report}")))
+                })?,
             // Retention may make room at any moment.
             Fault::Fill => self.await_cluster(|run| {
                 let report = run.health()?.to_string();
@@ -60,12 +58,17 @@ impl Run {
             _ => return Ok(()),
         }
         self.tally.unhealthy += 1;
+        if fault == Fault::KillForLong {
+            // The broker returns with stale log ends, which must not reach any lag.
+            self.write_witness()?;
+        }
         self.missing_lag_metric().map(drop)
     }
 
     /// After a fault, each lag is right or unknown, and "healthy" means that partitions take writes and have their replicas.
     pub(super) fn check_monitoring(&mut self) -> Result<()> {
         self.missing_lag_metric()?;
+        self.missing_described_lag()?;
         let (began, mut lagging, mut disagreements) = (Instant::now(), self.out_of_sync()?, 0);
         while is_healthy(&self.health()?) {
             if !lagging.is_empty() {

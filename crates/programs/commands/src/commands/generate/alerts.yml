@@ -178,7 +178,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The lag of group {{ $labels.consumergroup }}{{ $labels.group }} is unknown in {{ $value }} partitions"
-          description: "No alert fires if it is stuck. `headwater cluster health` names offline partitions. Otherwise check the network between the brokers."
+          description: "No alert fires if it is stuck. `headwater cluster health` names offline partitions. Otherwise check the network between the brokers, and their CLUSTER_ACTION permission."
 
       - alert: HeadwaterGroupsUnlisted
         expr: |
