@@ -132,7 +132,10 @@ fn settings(config: &BrokerConfig, is_enabled: bool, window_ms: u64) -> Settings
         is_enabled,
         heal_after: config.balancer_heal_after_ms.map(Duration::from_millis),
         balances_any_load: config.balancer_balances_any_load,
-        disk_load_max: config.balancer_disk_load_max,
+        // As in Kafka, NaN passes the check of a range.
+        disk_load_max: Some(config.balancer_disk_load_max)
+            .filter(|share| !share.is_nan())
+            .unwrap_or(Settings::default().disk_load_max),
         moves_per_broker_max: config.balancer_moves_per_broker_max,
         throttle_bytes_per_second: config
             .balancer_bytes_per_second

@@ -105,6 +105,13 @@ impl Partition {
         Some(follower.lag())
     }
 
+    /// Whether this follower lacks committed records, or is too busy to tell. Never waits for a slow append.
+    pub(crate) fn may_lag(&self) -> bool {
+        let Some(state) = self.state.try_lock() else { return true };
+        let Phase::Serving(serving) = &state.phase else { return false };
+        matches!(&serving.role, Role::Follower(follower) if follower.lag() > 0)
+    }
+
     /// Counts a response to a consumer. Reads are not counted, because a waiting fetch reads repeatedly and sends only
     /// the last result.
     pub fn count_answered(&self, bytes: usize, failed: bool) {

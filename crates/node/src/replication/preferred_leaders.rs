@@ -76,10 +76,12 @@ impl Node {
     }
 }
 
-/// Whether a replica is out of sync although it has a leader. The new replicas of reassignments do not count.
+/// Whether a replica is out of sync and has records to copy. The new replicas of reassignments do not count.
 fn is_catching_up(view: &View, me: BrokerId) -> bool {
-    hosted(view, Bound::Unbounded).any(|(_, one)| {
-        one.leader.is_some() && !one.isr.contains(&me) && one.original_replicas().contains(&me)
+    hosted(view, Bound::Unbounded).any(|(id, one)| {
+        !one.isr.contains(&me)
+            && one.original_replicas().contains(&me)
+            && view.partitions.get(&id).is_some_and(|replica| replica.may_lag())
     })
 }
 

@@ -1,5 +1,7 @@
 //! Tests the running balancer on virtual time. Broker 1 runs it, and the tests act as the other brokers.
 
+use super::discarding::{send, set_in_sync};
+use super::follower::{LEADER, follower, leader_batch, records};
 use super::leader::{all, fetch, fetched, leader_with, send_record};
 use super::{create_on, create_replicated, partitions, values};
 use crate::support::{Broker, ME, Options};
@@ -350,13 +352,15 @@ fn copies_share_the_throttle_and_outrun_faster_producers() {
 #[test]
 fn a_returning_broker_leads_again_in_steps_once_it_has_caught_up() {
     for catches_up in [true, false] {
-        let broker = &mut Broker::start();
-        register(broker, 2);
-        create_replicated(broker, "t", 220, 2);
+        let broker = &mut follower();
+        set_in_sync(broker, &[LEADER]);
+        let far_behind = records(leader_batch(broker, "a", 0, 0), 1_000);
+        send(broker, far_behind);
+        create_replicated(broker, "many", 220, 2);
         broker.commands_at_once(&[Command::FenceBroker(ME), Command::UnfenceBroker(ME)]);
         let mut behind = states(broker);
-        behind.sort_by_key(|(_, one)| one.replicas[0]);
-        let last = behind.pop().expect("a follower");
+        behind.sort_by_key(|(id, _)| broker.image.topic_id("t") == Some(id.topic));
+        let last = behind.pop().expect("the partition of t");
         behind.into_iter().for_each(|one| catch_up(broker, one));
         let led_after = |broker: &mut Broker, ms| {
             broker.advance_time(ms);
