@@ -18,7 +18,8 @@ const COUNTED_IF_NAMED: &[&str] = &[
     "docs/",
     "packaging/",
     "xtask/api/",
-    // The gate only lints these two rounds.
+    // The gate only lints these rounds.
+    "xtask/interop/round_balancer.py",
     "xtask/interop/round_failback.py",
     "xtask/interop/round_mirror_costs.py",
     "xtask/lint/",

@@ -325,6 +325,7 @@ pub const ROUNDS: &[Round] = &[
     Round { limit_s: 2_400, ..system("mirror-costs", "round_mirror_costs.py") },
     Round { bounded: true, ..system("tier", "round_tier.py") },
     system("tier-costs", "round_tier_costs.py"),
+    Round { limit_s: 2_400, ..system("balancer", "round_balancer.py") },
     Round {
         name: "java-clients-under-fire",
         bounded: false,
