@@ -12,7 +12,7 @@ use headwater_types::{ProducerEpoch, ProducerId};
 
 /// The base of this producer's self-chosen ids. It is higher than any producer id that the brokers allocate in a
 /// simulation run.
-const FIRST_ID: i64 = 1 << 40;
+const FIRST_ID: i64 = 3 << 61;
 
 /// The partition of the bank topic that this producer writes to.
 const PARTITION: i32 = 0;
