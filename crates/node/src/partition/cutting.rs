@@ -35,12 +35,6 @@ fn has_tail(log: &Log, cut: &Cut) -> bool {
         && cut.epochs.iter().any(|(_, start)| has_part(log.log_start().max(*start)))
 }
 
-/// Whether compaction, here or in the log that this one has copied, may have left a key's only value in the tail.
-fn may_lose_keys(log: &Log, offset: Offset, config: &TopicConfig) -> bool {
-    log.may_be_compacted_behind(offset.as_end())
-        || config.cleanup_policy.compact && log.has_compacted_copy().unwrap_or(true)
-}
-
 /// Whether the source may have removed tombstones since the divergence. After a truncation the mirror could not tell,
 /// because it takes the time of the log's last change for that of its last copy.
 fn may_miss_tombstones(log: &Log, offset: Offset, config: &TopicConfig, now: Now) -> bool {
@@ -104,7 +98,7 @@ impl Partition {
         // After the stop, a leader has nobody to copy from. It keeps what compaction has left.
         let has_origin = config.mirroring == Mirroring::ReadOnly || image.leader != Some(self.me);
         let log = &mut serving.log;
-        if offset < log.log_start() || has_origin && may_lose_keys(log, offset, &config) {
+        if offset < log.log_start() || has_origin && log.may_be_compacted_behind(offset.as_end()) {
             return false;
         }
         if config.mirroring == Mirroring::ReadOnly && may_miss_tombstones(log, offset, &config, now)
@@ -113,6 +107,9 @@ impl Partition {
         }
         if log.has_background_work() {
             return true;
+        }
+        if has_origin && config.cleanup_policy.compact && log.has_compacted_copy().unwrap_or(true) {
+            return false;
         }
         match log.truncate_to(offset.as_end(), now.wall_ms) {
             Ok(()) => {}

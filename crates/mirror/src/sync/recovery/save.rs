@@ -14,7 +14,7 @@ use headwater_protocol::records::{
     ReceivedBatches, RecordHeader, RecordView, ValidBatch,
 };
 use headwater_protocol::wire::Records;
-use headwater_types::{EndOffset, ErrorCode, Offset, ProducerId};
+use headwater_types::{EndOffset, Offset, ProducerId};
 use std::collections::BTreeMap;
 
 /// The headers that a saved record gets after its own.
@@ -57,15 +57,14 @@ pub(super) async fn save(
     progress: impl Fn(&PartitionKey, Offset, EndOffset),
 ) -> Result<Vec<Cut>, String> {
     let mut writer = Writer::open(pass, topic, &plan.saved_in).await?;
-    let partial = plan.cuts.iter().filter(|(cut, log_start)| cut.offset > *log_start);
-    let source_offsets = offsets_of(pass, &topic.name, partial.map(|(cut, _)| cut)).await?;
     let mut cuts = Vec::new();
     for (cut, log_start) in &plan.cuts {
         let key = PartitionKey::new(&*topic.name, cut.partition.partition.0);
         let mut cut = cut.clone();
         // A transaction that was open at the failover may be committed here. The cut removes its marker, and the source
         // has aborted it, so its earlier records are lost too.
-        let aborted = match source_offsets.get(&key) {
+        let partial = Some(&cut).filter(|cut| cut.offset > *log_start);
+        let aborted = match offsets_of(pass, &topic.name, partial.into_iter()).await?.get(&key) {
             Some(&offset) => aborted_at_source(pass, &key, Offset(offset)).await?,
             None => BTreeMap::new(),
         };
@@ -139,12 +138,7 @@ async fn aborted_at_source(
     // The first fetch does not wait, because the source may have written nothing since the failover.
     let mut options = FetchOptions { read_committed: true, max_wait_ms: 0 };
     for _ in 0..EMPTY_FETCHES_MAX {
-        let data = match fetch(pass.source, key, offset, options).await {
-            Err(error) if error.error_code() == Some(ErrorCode::OffsetOutOfRange) => {
-                return Ok(BTreeMap::new());
-            }
-            data => data.map_err(at_source)?,
-        };
+        let data = fetch(pass.source, key, offset, options).await.map_err(at_source)?;
         let has_records = data.records.as_ref().is_some_and(|records| records.length() > 0);
         if has_records || data.last_stable_offset <= offset.0 {
             let aborted = data.aborted_transactions.into_iter().flatten();
