@@ -1,13 +1,13 @@
 //! Brokers on small disks. The tests measure the files themselves, and keep their own model of the records.
 
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::print_stdout, reason = "tests")]
 
 use crate::clients::{COMMITTED, Pair, Side, broker, poll, same, three_brokers};
 use headwater_broker::testing::{ErrorCode, TestCluster};
 use headwater_client::admin::{
     CommittedOffset, ConfigOperation, DeleteRecords, DeleteTopics, PartitionKey, TopicKey,
 };
-use headwater_producer::Record;
+use headwater_producer::{Record, TransactionalProducer};
 use headwater_types::SplitMix64;
 use std::path::Path;
 use std::time::Duration;
@@ -130,7 +130,9 @@ impl World {
 
     /// Takes some steps while a transaction is open, and some after it.
     async fn round(&mut self) {
-        let mut producer = self.side.transactional().await;
+        let settings = [("transactional.id", "teller"), ("transaction.timeout.ms", "900000")];
+        let mut producer =
+            TransactionalProducer::from_properties(self.side.with(&settings)).await.unwrap();
         let transaction = producer.begin();
         transaction.send(Record::to(RUNAWAY).value("x")).await.unwrap().await.unwrap();
         let sent = transaction.send(Record::to(ORDERS).value("order")).await.unwrap().await;
