@@ -49,6 +49,9 @@ pub(super) struct Health {
     due_ms: u64,
     running_since_ms: Option<u64>,
     first_check_ms: Option<u64>,
+    /// The number of reads of `cluster.json` that have begun, and that of the latest one with a result.
+    reads_begun: u64,
+    latest_read: u64,
     is_verified: bool,
     /// When `access` became `Read`.
     readable_ms: u64,
@@ -145,6 +148,18 @@ impl Health {
 
     pub fn end_check(&mut self) {
         self.running_since_ms = None;
+    }
+
+    /// Returns the number of a new read of `cluster.json`.
+    pub fn begin_read(&mut self) -> u64 {
+        self.reads_begun += 1;
+        self.reads_begun
+    }
+
+    /// Returns false if a later read has ended first. The result may then be from before a take-over.
+    pub fn end_read(&mut self, number: u64) -> bool {
+        self.latest_read = self.latest_read.max(number);
+        self.latest_read == number
     }
 
     /// Takes the result of reading `cluster.json`.
@@ -256,6 +271,13 @@ impl Health {
 mod tests {
     use super::*;
     use headwater_metadata::config::{Layers, ServerConfig};
+
+    #[test]
+    fn a_read_is_stale_once_a_later_one_has_ended() {
+        let mut health = Health::default();
+        let [first, second, third] = [(); 3].map(|()| health.begin_read());
+        assert_eq!([first, third, second].map(|read| health.end_read(read)), [true, true, false]);
+    }
 
     fn settings() -> BrokerConfig {
         BrokerConfig::resolve(Layers::at_start(&ServerConfig::builder().build().unwrap()))

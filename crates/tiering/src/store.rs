@@ -148,9 +148,14 @@ impl Tier {
     /// Checks now, on the calling thread, that the store works and that this cluster is its current owner.
     pub(super) fn check_store_now(&self) -> Result<(), Error> {
         let store = &**self.store()?;
+        let number = self.bucket.health.lock().begin_read();
         let read = check_current(store, self);
         self.update_health(|health, now_ms, settings| {
-            health.read(read.clone().map(drop), now_ms, settings);
+            if health.end_read(number) {
+                health.read(read.clone().map(drop), now_ms, settings);
+            } else if read.is_err() {
+                health.suspect(now_ms, settings);
+            }
         });
         let stored = read?.unwrap_or(0);
         self.with_node(|shared| self.observe_cluster(shared));
