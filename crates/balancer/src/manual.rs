@@ -182,6 +182,8 @@ pub fn preview_loss(
         if lost.contains(&model.nodes[node].id) {
             model.close(node);
             model.nodes[node].is_active = false;
+        } else if model.nodes[node].storage.largest_room() == 0 {
+            model.close(node);
         }
     }
     let mut problems = Problems::default();

@@ -97,7 +97,7 @@ fn message(kind: ProblemKind, subjects: &str) -> String {
             "Add a broker or disk space, or delete records",
         ),
         ProblemKind::DiskLimit => (
-            "Log directories stay above the disk limit",
+            "Log directories stay above confluent.balancer.disk.max.load",
             "Add a broker or disk space, or delete records",
         ),
         ProblemKind::Stalled => (

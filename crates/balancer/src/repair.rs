@@ -152,7 +152,9 @@ impl Model<'_> {
                 !self.nodes[node].has_loads || !self.fits(part, node, self.disk_percent_max);
             let in_rack = self.in_rack(kept, node, node);
             let load = self.rank(part, node, topic_counts);
-            (is_nearly_full, in_rack, is_doubtful, replica(node).is_none(), load)
+            let will_lead = part.to.first().is_some_and(|leader| !kept.contains(leader));
+            let leaders = will_lead.then(|| self.nodes[node].leaders.count());
+            (is_nearly_full, in_rack, is_doubtful, replica(node).is_none(), load, leaders)
         });
         best.ok_or_else(|| match free().max_by_key(|&node| room(node)) {
             Some(node) => self.no_room(part, node, part.lack(self.nodes[node].id)),

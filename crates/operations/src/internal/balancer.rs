@@ -169,7 +169,7 @@ pub struct Preview {
     pub lost: Vec<i32>,
     /// Whether a majority of the voters is left. `None` if the cluster does not tell.
     pub keeps_quorum: Option<bool>,
-    /// The partitions without a replica in sync.
+    /// The partitions that are left without a leader.
     pub offline: usize,
     /// The other partitions that reject `acks=all` until they are healed. `None` if the topics' configs are hidden.
     pub under_min_isr: Option<usize>,
@@ -205,9 +205,20 @@ pub async fn preview_loss(
     // A voter that is no broker counts as running.
     let survives =
         |id: &BrokerId| !lost.contains(id) && layout.brokers.get(id).is_none_or(|one| !one.fenced);
+    let keeps_quorum = quorum.map(|quorum| {
+        quorum.voters.iter().filter(|voter| survives(&voter.id)).count() * 2 > quorum.voters.len()
+    });
+    // Without a quorum no leader is elected, and nothing heals.
+    let is_frozen = keeps_quorum == Some(false);
+    let (brokers, planned, planned_count, bytes) = if is_frozen {
+        (Vec::new(), Vec::new(), 0, Some(0))
+    } else {
+        (brokers, planned, planned_count, bytes)
+    };
     let (mut offline, mut under_min_isr) = (0, Some(0));
     for (key, partition) in &layout.partitions {
-        let left = partition.in_sync.iter().filter(|id| survives(id)).count();
+        let is_led = !is_frozen || partition.leader.as_ref().is_some_and(survives);
+        let left = partition.in_sync.iter().filter(|id| is_led && survives(id)).count();
         let minimum =
             minimums.get(&ConfigResource::topic(&key.topic)).and_then(|text| text.parse().ok());
         let is_under =
@@ -216,9 +227,7 @@ pub async fn preview_loss(
         under_min_isr =
             under_min_isr.zip(is_under).map(|(count, is_under)| count + usize::from(is_under));
     }
-    let keeps_quorum = quorum.map(|quorum| {
-        quorum.voters.iter().filter(|voter| survives(&voter.id)).count() * 2 > quorum.voters.len()
-    });
+
     let lost = lost.iter().map(|id| id.0).collect();
     Ok(Preview {
         lost,

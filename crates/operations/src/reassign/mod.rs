@@ -2,6 +2,7 @@
 
 mod loads;
 mod moves;
+mod pace;
 pub(crate) mod pinning;
 pub(crate) mod planner;
 pub mod throttle;

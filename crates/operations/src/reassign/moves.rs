@@ -1,5 +1,6 @@
 //! Starts a plan of reassignments, and follows it to its end.
 
+use super::pace::{Pace, Slots};
 use super::planner::{ALL_FOLDERS, CORDONED, Planner, Targets};
 use super::{pinning, throttle};
 use crate::layout::{LOOK_EVERY, Layout, without};
@@ -30,6 +31,7 @@ pub struct Plan {
     moves: BTreeMap<PartitionKey, Move>,
     purpose: Purpose,
     throttle: Option<i64>,
+    moves_per_broker_max: usize,
     patience: Duration,
     errors: Vec<Error>,
 }
@@ -60,10 +62,12 @@ impl Purpose {
         let are = |other: &[BrokerId]| {
             other.len() == replicas.len() && without(other, replicas).is_empty()
         };
-        !matches!(self, Self::Place(_))
-            && replicas.len() == one.to.len()
-            && (are(&one.to) || !are(&one.from))
-            && !replicas.iter().any(|id| self.drained().contains(id))
+        // A deleted topic has left the drained brokers too.
+        replicas.is_empty() && matches!(self, Self::Drain(_))
+            || !matches!(self, Self::Place(_))
+                && replicas.len() == one.to.len()
+                && (are(&one.to) || !are(&one.from))
+                && !replicas.iter().any(|id| self.drained().contains(id))
     }
 
     fn drained(&self) -> &[BrokerId] {
@@ -90,7 +94,15 @@ impl Plan {
         purpose: Purpose,
     ) -> Self {
         let (moves, patience, errors) = (BTreeMap::new(), Duration::ZERO, Vec::new());
-        let mut plan = Self { layout, moves, purpose, throttle: None, patience, errors };
+        let mut plan = Self {
+            layout,
+            moves,
+            purpose,
+            throttle: None,
+            moves_per_broker_max: usize::MAX,
+            patience,
+            errors,
+        };
         plan.add(targets);
         plan.measure(admin).await;
         plan
@@ -159,6 +171,9 @@ impl Plan {
     /// Starts the moves, waits for their end without a time limit, and removes their throttle. Calls `progress` when
     /// they have begun, and after each later look at the cluster.
     ///
+    /// If Headwater's balancer is on, a drain starts only as many moves at once as the balancer would, and has its
+    /// throttle by default.
+    ///
     /// # Errors
     /// Those of [`Plan::start`], or the cluster stops answering. Moves that have begun go on.
     pub async fn execute(
@@ -166,12 +181,17 @@ impl Plan {
         admin: &AdminClient,
         mut progress: impl FnMut(&Report),
     ) -> Result<Report, Error> {
+        if matches!(self.purpose, Purpose::Drain(_)) && !self.moves.is_empty() {
+            self.adopt_pace(admin).await;
+        }
         self.begin(admin).await?;
         progress(&self.report());
         loop {
             self.layout = look(admin, self.patience).await?;
             self.settle();
-            if self.with(Status::Moving).next().is_none() && !self.drain_latecomers(admin).await {
+            let outcome = self.continue_drain(admin).await;
+            self.errors.extend(outcome.err());
+            if self.with(Status::Moving).next().is_none() {
                 break;
             }
             self.measure(admin).await;
@@ -191,25 +211,58 @@ impl Plan {
         self.report()
     }
 
-    /// The balancer or a new topic may have put replicas on a drained broker before its cordon. Starts their moves, and
-    /// returns whether there are any.
-    async fn drain_latecomers(&mut self, admin: &AdminClient) -> bool {
-        let is_late =
-            |id: &BrokerId| self.layout.held_by(*id).any(|key| !self.moves.contains_key(key));
-        if !self.errors.is_empty() || !self.purpose.drained().iter().any(is_late) {
-            return false;
+    async fn adopt_pace(&mut self, admin: &AdminClient) {
+        let Some(pace) = Pace::read(admin, &self.layout).await else { return };
+        self.moves_per_broker_max = pace.moves_per_broker_max;
+        // The user has not asked for this throttle, and may lack the permission to set it.
+        if let (None, Some(rate)) = (self.throttle, pace.throttle)
+            && throttle::may_set(admin, &self.layout, &self.targets(), rate).await
+        {
+            self.throttle = Some(rate);
         }
-        let start = async {
-            self.layout.probe(admin).await;
-            let mut targets =
-                Planner::new(admin, &self.layout).await?.drain(self.purpose.drained())?;
-            targets.retain(|key, _| !self.moves.contains_key(key));
-            self.add(targets);
-            self.begin(admin).await
-        };
-        let outcome = start.await;
-        self.errors.extend(outcome.err());
-        self.with(Status::Moving).next().is_some()
+    }
+
+    /// Starts the next moves of a drain, unless one has failed or was cancelled. It plans the rest again if the cluster
+    /// has changed, or if replicas have reached a drained broker before its cordon.
+    async fn continue_drain(&mut self, admin: &AdminClient) -> Result<(), Error> {
+        if !self.errors.is_empty() {
+            return Ok(());
+        }
+        let layout = &self.layout;
+        let has_more = |id: &BrokerId| layout.held_by(*id).any(|key| !self.moves.contains_key(key));
+        let is_stale = self.with(Status::Planned).any(|(key, one)| {
+            layout.target(key) != one.from
+                || without(&one.to, &one.from).iter().any(|&id| !layout.is_active(id))
+        });
+        if !is_stale && !self.purpose.drained().iter().any(has_more) {
+            let due = self.due();
+            self.alter(admin, due, Status::Moving).await;
+            return Ok(());
+        }
+        self.layout.probe(admin).await;
+        let mut targets = Planner::new(admin, &self.layout).await?.drain(self.purpose.drained())?;
+        targets
+            .retain(|key, _| self.moves.get(key).is_none_or(|one| one.status == Status::Planned));
+        // The balancer has healed those that the new plan lacks, or their topic was deleted.
+        for (key, one) in self.moves.iter_mut().filter(|(_, one)| one.status == Status::Planned) {
+            (one.status, one.to, one.bytes_left) = (Status::Done, self.layout.target(key), Some(0));
+        }
+        self.add(targets);
+        self.begin(admin).await
+    }
+
+    /// The planned moves that may start now. One that replaces a running move does not wait.
+    fn due(&self) -> BTreeMap<PartitionKey, Option<Vec<BrokerId>>> {
+        let mut slots = Slots::default();
+        let due =
+            self.with(Status::Moving).chain(self.with(Status::Planned)).filter(|(key, one)| {
+                let is_running =
+                    one.status == Status::Moving || self.layout.moving.contains_key(*key);
+                let max = if is_running { usize::MAX } else { self.moves_per_broker_max };
+                slots.take(&self.layout, key, without(&one.to, &one.from), max)
+                    && one.status == Status::Planned
+            });
+        due.map(|(key, one)| (key.clone(), Some(one.to.clone()))).collect()
     }
 
     async fn begin(&mut self, admin: &AdminClient) -> Result<(), Error> {
@@ -232,18 +285,15 @@ impl Plan {
         // After an automatic unclean election the controller ends a move only when it is asked again.
         // A plan takes its running moves over, because the balancer may cancel its own.
         let again = self.with(Status::Moving).filter(|(key, one)| {
-            !matches!(self.purpose, Purpose::Other)
+            !matches!(self.purpose, Purpose::Other) && one.looks_astray == 0
                 || self
                     .layout
                     .partitions
                     .get(*key)
                     .is_some_and(|partition| partition.in_sync == one.to)
         });
-        let planned = self
-            .with(Status::Planned)
-            .chain(again)
-            .map(|(key, one)| (key.clone(), Some(one.to.clone())))
-            .collect();
+        let mut planned = self.due();
+        planned.extend(again.map(|(key, one)| (key.clone(), Some(one.to.clone()))));
         self.alter(admin, planned, Status::Moving).await;
         Ok(())
     }

@@ -122,6 +122,20 @@ pub(super) async fn set(
     alter(admin, throttled(layout, running, planned, rate)).await
 }
 
+/// Whether the cluster would accept [`set`].
+pub(super) async fn may_set(
+    admin: &AdminClient,
+    layout: &Layout,
+    planned: &Targets,
+    rate: i64,
+) -> bool {
+    let call = AlterConfigs {
+        validate_only: true,
+        ..changes(throttled(layout, Vec::new(), planned, rate))
+    };
+    admin.alter_configs(call).await.values().all(Result::is_ok)
+}
+
 /// Removes the throttle of moves that have ended. Configs that other moves need stay.
 pub(super) async fn release(
     admin: &AdminClient,
@@ -198,7 +212,7 @@ fn rates(layout: &Layout, rate: Option<i64>) -> Values {
     keys.map(|key| (key, rate.map(|rate| rate.to_string()))).collect()
 }
 
-async fn current(admin: &AdminClient, layout: &Layout) -> Result<Values, Error> {
+pub(super) async fn current(admin: &AdminClient, layout: &Layout) -> Result<Values, Error> {
     let brokers: Vec<_> = layout.active().map(ConfigResource::broker).collect();
     let mut values = Values::new();
     for (names, resources) in [(RATES, brokers), (REPLICAS, layout.topics())] {
@@ -210,7 +224,7 @@ async fn current(admin: &AdminClient, layout: &Layout) -> Result<Values, Error> 
     Ok(values)
 }
 
-async fn alter(admin: &AdminClient, values: Values) -> Result<(), Error> {
+fn changes(values: Values) -> AlterConfigs {
     let mut call = AlterConfigs::default();
     for ((resource, name), value) in values {
         let operation = value.map_or(ConfigOperation::Delete, ConfigOperation::Set);
@@ -219,7 +233,11 @@ async fn alter(admin: &AdminClient, values: Values) -> Result<(), Error> {
             .or_default()
             .push(ConfigChange { name: name.to_owned(), operation });
     }
-    let outcomes = admin.alter_configs(call).await.into_values().map(unless_deleted);
+    call
+}
+
+async fn alter(admin: &AdminClient, values: Values) -> Result<(), Error> {
+    let outcomes = admin.alter_configs(changes(values)).await.into_values().map(unless_deleted);
     outcomes.collect::<Result<Vec<_>, _>>()?;
     Ok(())
 }

@@ -52,7 +52,8 @@ fn a_preview_tells_what_a_loss_would_stop() {
     let one = cluster.json("cluster balancer --lose-broker 3");
     assert_eq!([&one["offline"], &one["under_min_isr"], &one["planned_count"]], [1, 1, 1]);
     assert_eq!((&one["keeps_quorum"], &one["planned"][0]["to"]), (&json!(true), &json!([2, 1])));
-    assert_eq!(cluster.json("cluster balancer --lose-broker 2,3")["keeps_quorum"], false);
+    let two = cluster.json("cluster balancer --lose-broker 1,3");
+    assert_eq!((&two["keeps_quorum"], &two["offline"]), (&json!(false), &json!(2)));
     cluster.refuses("cluster balancer --lose-broker 9", "no node 9");
     cluster.refuses("cluster balancer --lose-rack z", "no rack z");
 }
@@ -68,6 +69,35 @@ fn no_plan_copies_into_the_reserve() {
     for plan in ["cluster drain 1", "partition reassign t --to 2", "partition reassign t -r 2"] {
         cluster.refuses(&format!("{plan} --execute"), "but has room for 0 KiB");
     }
+}
+
+#[test]
+fn a_drain_keeps_the_limits_of_the_balancer() {
+    let mut cluster = Cluster::start(1);
+    cluster.0.add_broker();
+    cluster.switch_balancer_on();
+    cluster.json("config alter --cluster --set balancer.max.moves.per.broker=2");
+    cluster.json("topic create t --assignment 2,2,2,2,2");
+    let mut drain = Command::new(env!("CARGO_BIN_EXE_headwater"));
+    let output = drain
+        .args([
+            "cluster",
+            "drain",
+            "2",
+            "--execute",
+            "--timeout",
+            "2m",
+            "-b",
+            &cluster.0.bootstrap(),
+        ])
+        .finish();
+    let table = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(
+        ["moving", "planned", "5 partitions moved"].map(|word| table.matches(word).count()),
+        [2, 3, 1],
+        "{output:?}"
+    );
+    cluster.until("partition throttle", |it| it["configs"] == json!([]));
 }
 
 #[test]

@@ -220,7 +220,7 @@ async fn follow(admin: &AdminClient, plan: Plan, broker: i32, told: watch::Sende
     let mut drain =
         Drain { broker, partitions, moved: 0, bytes, bytes_left, has_ended, failure: None };
     let note = |drain: &mut Drain, report: &Report| {
-        (drain.moved, drain.bytes_left) = (report.count(Status::Done), report.bytes_left());
+        (drain.moved, drain.bytes_left) = (report.count(Status::Done), size(report));
         drain.failure = report.errors.first().cloned().map(Failure::from);
     };
     let progress = |report: &Report| {

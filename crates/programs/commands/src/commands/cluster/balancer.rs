@@ -49,8 +49,8 @@ fn state(Report { state, broker, status, .. }: &Report, out: &mut dyn Write) -> 
             counted(status.planned_count, "move")
         ),
         "moving" => &format!(
-            "is moving {}, and plans {} more",
-            counted(status.running_count, "partition"),
+            "has {} running and {} planned",
+            counted(status.running_count, "move"),
             status.planned_count
         ),
         "balanced" => "has nothing to do",
@@ -100,6 +100,9 @@ fn problems(problems: &[Problem], out: &mut dyn Write) -> io::Result<()> {
 }
 
 fn loads(brokers: &[BrokerLoad], out: &mut dyn Write) -> io::Result<()> {
+    if brokers.is_empty() {
+        return Ok(());
+    }
     let mut table =
         Table::new([">BROKER", ">REPLICAS", ">LEADERS", ">SIZE", ">DISK-LOAD", ">TRAFFIC"]);
     for one in brokers {

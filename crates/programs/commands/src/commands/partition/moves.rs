@@ -10,6 +10,7 @@ use clap::Args;
 use headwater_client::AdminClient;
 use headwater_operations::Status;
 use headwater_operations::elect::unclean_commands;
+use headwater_operations::internal::balancer;
 use headwater_operations::reassign::{Plan, Report};
 use std::io::{self, Write};
 
@@ -72,6 +73,15 @@ impl Execution {
         plan: Plan,
         format: Format,
     ) -> Result<(), Failures> {
+        if balancer::describe(admin)
+            .await
+            .is_ok_and(|now| now.status.enabled && now.status.running_count > 0)
+        {
+            let _ = writeln!(
+                io::stderr(),
+                "  help: the balancer starts its moves again unless you set confluent.balancer.enable=false"
+            );
+        }
         let report = if self.execute { plan.cancel(admin).await } else { plan.report() };
         show(format, &report, Status::Moving)
     }
@@ -124,11 +134,13 @@ fn tell(format: Format, now: &Report, told: &mut Option<String>) {
 }
 
 fn progress(now: &Report) -> String {
-    let partitions = counted(now.count(Status::Moving), "partition");
-    let is_partial =
-        now.partitions.iter().any(|row| row.status == Status::Moving && row.bytes_left.is_none());
-    let bound = if is_partial { "at least " } else { "" };
-    let mut line = format!("{partitions} and {bound}{} to go", shown_bytes(now.bytes_left()));
+    let open = || {
+        now.partitions.iter().filter(|row| matches!(row.status, Status::Moving | Status::Planned))
+    };
+    let partitions = counted(open().count(), "partition");
+    let bound = if open().any(|row| row.bytes_left.is_none()) { "at least " } else { "" };
+    let bytes = open().filter_map(|row| row.bytes_left).fold(0, u64::saturating_add);
+    let mut line = format!("{partitions} and {bound}{} to go", shown_bytes(bytes));
     if let Some(id) = now.brokers_down.first() {
         line += &format!("; broker {id} is down");
     }
