@@ -98,7 +98,11 @@ impl Reports {
         for (id, report) in &self.answered {
             for disk in report.disks.iter().filter(|disk| disk.space() == space) {
                 let [free, total] = [disk.usable_bytes, disk.total_bytes].map(size);
-                subjects.push(format!("{id}:{} ({free} of {total} free)", disk.path));
+                let reserve = match disk.reserve.bytes {
+                    0 => String::new(),
+                    bytes => format!("; log.dir.reserved.bytes keeps {}", size(bytes)),
+                };
+                subjects.push(format!("{id}:{} ({free} of {total} free{reserve})", disk.path));
             }
         }
         subjects
