@@ -23,7 +23,7 @@ const FILLING_DISK_PERCENT: u64 = 2;
 const EXHAUSTED_BYTES: u64 = 256 << 10;
 
 const MAKE_ROOM: &str = "add disk space, lower retention.ms or retention.bytes, or run `headwater topic delete` or \
-    `headwater topic delete-records`. None of these needs a restart";
+    `headwater topic delete-records`. None of these needs a restart. The space of deleted data can take a minute to return";
 
 /// The disk of one log directory.
 #[derive(Debug, Default)]

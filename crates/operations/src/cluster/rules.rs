@@ -398,7 +398,7 @@ impl Survey {
                 kind: "throttled",
                 message: "topics that are throttled although nothing moves",
                 subjects: texts(self.throttled.iter().filter(|_| layout.moving.is_empty())),
-                remedy: "`headwater partition throttle --off` lets replicas catch up at full speed"
+                remedy: "`headwater partition throttle --off` with --execute lets replicas catch up at full speed"
                     .into(),
             },
             Finding {
@@ -409,7 +409,7 @@ impl Survey {
                     one.leader != one.preferred
                         && one.preferred.is_some_and(|id| one.in_sync.contains(&id))
                 }),
-                remedy: "`headwater partition elect` moves the leaders now".into(),
+                remedy: "`headwater partition elect` with --execute moves the leaders now".into(),
             },
             Finding {
                 severity: Severity::Advice,
