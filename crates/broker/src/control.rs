@@ -373,7 +373,12 @@ fn run_expired_timers(shared: &Arc<Shared>, out: &mut Outbox) {
 async fn maintenance_loop(shared: Arc<Shared>) {
     tokio::time::sleep(Duration::from_millis(shared.node.housekeeping_delay_ms())).await;
     loop {
-        tokio::time::sleep(Duration::from_millis(shared.node.housekeeping_every_ms())).await;
+        // Sleep in steps, because the interval shrinks when a disk fills.
+        let began = tokio::time::Instant::now();
+        let every = || Duration::from_millis(shared.node.housekeeping_every_ms());
+        while began.elapsed() < every() {
+            tokio::time::sleep(every().saturating_sub(began.elapsed()).min(TICK_EVERY)).await;
+        }
         let (told, done) = oneshot::channel();
         run_maintenance(&shared, told);
         let _ = done.await;
