@@ -36,8 +36,11 @@ pub struct Layout {
 impl Layout {
     /// Asks the cluster.
     pub async fn read(admin: &AdminClient) -> Result<Self, Error> {
-        let moving = moving(admin).await?;
-        Ok(Self { moving, ..Self::read_without_controller(admin).await? })
+        let before = moving(admin).await?;
+        let mut layout = Self { moving: before, ..Self::read_without_controller(admin).await? };
+        // Otherwise the new replicas of a move that has just begun would look like a higher replication factor.
+        layout.moving.extend(moving(admin).await?);
+        Ok(layout)
     }
 
     /// Asks only for the brokers.

@@ -3,15 +3,16 @@
 use super::pace::{Pace, Slots};
 use super::planner::{ALL_FOLDERS, CORDONED, Planner, Targets};
 use super::{pinning, throttle};
-use crate::layout::{LOOK_EVERY, Layout, without};
+use crate::layout::{LOOK_EVERY, Layout, config_values, without};
 use crate::report::noted;
 use crate::{Error, ItemError, Status};
 use headwater_client::AdminClient;
+use headwater_client::core::AdminError;
 use headwater_client::core::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, PartitionKey,
 };
 use headwater_protocol::extension::balancer::Pinning;
-use headwater_types::BrokerId;
+use headwater_types::{BrokerId, ErrorCode};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -31,7 +32,13 @@ pub struct Plan {
     moves: BTreeMap<PartitionKey, Move>,
     purpose: Purpose,
     throttle: Option<i64>,
+    /// Whether the topics list the moves as throttled, by the plan's rate or by an earlier one.
+    is_listed: bool,
     moves_per_broker_max: usize,
+    /// The drained brokers that have confirmed their cordon.
+    cordoned: BTreeSet<BrokerId>,
+    /// Consecutive looks that found more replicas than a waiting move had.
+    looks_unsettled: u32,
     patience: Duration,
     errors: Vec<Error>,
 }
@@ -99,6 +106,9 @@ impl Plan {
             moves,
             purpose,
             throttle: None,
+            is_listed: false,
+            cordoned: BTreeSet::new(),
+            looks_unsettled: 0,
             moves_per_broker_max: usize::MAX,
             patience,
             errors,
@@ -125,7 +135,7 @@ impl Plan {
     /// Limits the speed at which each broker copies.
     #[must_use]
     pub fn throttled(self, bytes_per_second: i64) -> Self {
-        Self { throttle: Some(bytes_per_second), ..self }
+        Self { throttle: Some(bytes_per_second), is_listed: true, ..self }
     }
 
     /// Lets [`Plan::execute`] wait at least so long for a cluster that has stopped answering. A caller that nobody
@@ -189,17 +199,20 @@ impl Plan {
         loop {
             self.layout = look(admin, self.patience).await?;
             self.settle();
-            let outcome = self.continue_drain(admin).await;
-            self.errors.extend(outcome.err());
-            if self.with(Status::Moving).next().is_none() {
+            match self.continue_drain(admin).await {
+                Err(Error::Admin(error)) if is_transient(&error) => {}
+                outcome => self.errors.extend(outcome.err()),
+            }
+            let has = |status| self.with(status).next().is_some();
+            if !has(Status::Moving) && (!self.errors.is_empty() || !has(Status::Planned)) {
                 break;
             }
             self.measure(admin).await;
             progress(&self.report());
             tokio::time::sleep(LOOK_EVERY).await;
         }
-        if self.throttle.is_some() && !self.moves.is_empty() {
-            throttle::release(admin, &self.layout, &self.targets()).await?;
+        if self.is_listed && !self.moves.is_empty() {
+            throttle::release(admin, &self.layout, &self.targets(), self.throttle).await?;
         }
         Ok(self.report())
     }
@@ -215,10 +228,11 @@ impl Plan {
         let Some(pace) = Pace::read(admin, &self.layout).await else { return };
         self.moves_per_broker_max = pace.moves_per_broker_max;
         // The user has not asked for this throttle, and may lack the permission to set it.
-        if let (None, Some(rate)) = (self.throttle, pace.throttle)
-            && throttle::may_set(admin, &self.layout, &self.targets(), rate).await
+        if !self.is_listed
+            && (pace.has_rate || pace.throttle.is_some())
+            && throttle::may_set(admin, &self.layout, &self.targets(), pace.throttle).await
         {
-            self.throttle = Some(rate);
+            (self.throttle, self.is_listed) = (pace.throttle, true);
         }
     }
 
@@ -230,15 +244,70 @@ impl Plan {
         }
         let layout = &self.layout;
         let has_more = |id: &BrokerId| layout.held_by(*id).any(|key| !self.moves.contains_key(key));
-        let is_stale = self.with(Status::Planned).any(|(key, one)| {
-            layout.target(key) != one.from
-                || without(&one.to, &one.from).iter().any(|&id| !layout.is_active(id))
-        });
-        if !is_stale && !self.purpose.drained().iter().any(has_more) {
-            let due = self.due();
-            self.alter(admin, due, Status::Moving).await;
+        let has_more = self.purpose.drained().iter().any(has_more);
+        // A broker's metadata may still show the old and the new replicas of a move that has ended.
+        let is_unsettled =
+            self.with(Status::Planned).any(|(key, one)| layout.target(key).len() > one.from.len());
+        self.looks_unsettled =
+            if is_unsettled { self.looks_unsettled.saturating_add(1) } else { 0 };
+        if (1..LOOKS_ASTRAY_MAX).contains(&self.looks_unsettled) {
             return Ok(());
         }
+        let has_moved = self.with(Status::Planned).any(|(key, one)| layout.target(key) != one.from);
+        let new: BTreeSet<_> =
+            self.with(Status::Planned).flat_map(|(_, one)| without(&one.to, &one.from)).collect();
+        let may_return = new.iter().any(|id| layout.brokers.get(id).is_some_and(|one| one.fenced));
+        let is_open = self.check_cordons(admin, &new).await?;
+        if has_more || has_moved || !is_open {
+            match self.plan_again(admin).await {
+                Err(Error::TooFewBrokers { .. } | Error::NoRoom { .. }) if may_return => {
+                    return Ok(());
+                }
+                outcome => outcome?,
+            }
+        }
+        let due = self.due();
+        if self.is_listed && !due.is_empty() {
+            // A change of the throttle lists only the moves that run at that time.
+            let targets =
+                due.iter().filter_map(|(key, to)| Some((key.clone(), to.clone()?))).collect();
+            throttle::set(admin, &self.layout, &targets, None).await?;
+        }
+        self.alter(admin, due, Status::Moving).await;
+        Ok(())
+    }
+
+    /// Returns whether all `targets` still take replicas. Fails if the operator has removed a drained broker's cordon.
+    async fn check_cordons(
+        &mut self,
+        admin: &AdminClient,
+        targets: &BTreeSet<BrokerId>,
+    ) -> Result<bool, Error> {
+        let Some(next) = self.with(Status::Planned).next().map(|(key, _)| key.clone()) else {
+            return Ok(true);
+        };
+        let drained: Vec<_> =
+            self.layout.active().filter(|id| self.purpose.drained().contains(id)).collect();
+        let asked = self
+            .layout
+            .active()
+            .filter(|id| targets.contains(id) || drained.contains(id))
+            .map(ConfigResource::broker)
+            .collect();
+        let values = config_values(admin, asked, CORDONED).await?;
+        let is_cordoned =
+            |id| values.get(&ConfigResource::broker(id)).is_some_and(|list| list == ALL_FOLDERS);
+        for id in drained {
+            if is_cordoned(id) {
+                self.cordoned.insert(id);
+            } else if self.cordoned.contains(&id) {
+                return Err(Error::NotMoved(next));
+            }
+        }
+        Ok(targets.iter().all(|&id| self.layout.is_active(id) && !is_cordoned(id)))
+    }
+
+    async fn plan_again(&mut self, admin: &AdminClient) -> Result<(), Error> {
         self.layout.probe(admin).await;
         let mut targets = Planner::new(admin, &self.layout).await?.drain(self.purpose.drained())?;
         targets
@@ -248,7 +317,7 @@ impl Plan {
             (one.status, one.to, one.bytes_left) = (Status::Done, self.layout.target(key), Some(0));
         }
         self.add(targets);
-        self.begin(admin).await
+        Ok(())
     }
 
     /// The planned moves that may start now. One that replaces a running move does not wait.
@@ -277,15 +346,13 @@ impl Plan {
                 keys.iter().filter(|key| !self.moves.contains_key(key)).cloned().collect();
             pinning::set(admin, staying, self.purpose.pinning()).await?;
         }
-        if let Some(rate) = self.throttle
-            && !self.moves.is_empty()
-        {
-            throttle::set(admin, &self.layout, &self.targets(), rate).await?;
+        if self.is_listed && !self.moves.is_empty() {
+            throttle::set(admin, &self.layout, &self.targets(), self.throttle).await?;
         }
         // After an automatic unclean election the controller ends a move only when it is asked again.
         // A plan takes its running moves over, because the balancer may cancel its own.
         let again = self.with(Status::Moving).filter(|(key, one)| {
-            !matches!(self.purpose, Purpose::Other) && one.looks_astray == 0
+            !matches!(self.purpose, Purpose::Other)
                 || self
                     .layout
                     .partitions
@@ -315,6 +382,10 @@ impl Plan {
         let pinning = self.purpose.pinning();
         for (key, outcome) in pinning::reassign(admin, partitions, pinning).await {
             let Some(one) = self.moves.get_mut(&key) else { continue };
+            // A paced drain sends the move again with its next ones.
+            if self.moves_per_broker_max < usize::MAX && outcome.as_ref().is_err_and(is_transient) {
+                continue;
+            }
             one.error = outcome.err().map(|error| noted(&mut self.errors, error));
             one.status = if one.error.is_none() { then } else { Status::Failed };
         }
@@ -362,6 +433,10 @@ impl Plan {
             });
         }
     }
+}
+
+fn is_transient(error: &AdminError) -> bool {
+    error.is_unreachable() || error.error_code() == Some(ErrorCode::RequestTimedOut)
 }
 
 /// Reads the layout. A failover of the controller must not end a wait of hours.

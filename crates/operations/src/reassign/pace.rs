@@ -14,8 +14,10 @@ const TRAFFIC_ALLOWANCE: u64 = 3;
 /// The balancer's limits.
 pub struct Pace {
     pub moves_per_broker_max: usize,
-    /// `None` if the balancer has no throttle, or the operator has set another.
+    /// `None` if the balancer has no throttle, or the brokers have a rate.
     pub throttle: Option<i64>,
+    /// Whether the operator or an interrupted drain has set a rate.
+    pub has_rate: bool,
 }
 
 impl Pace {
@@ -35,10 +37,14 @@ impl Pace {
             setting("balancer.max.moves.per.broker").await?.try_into().ok()?;
         let busiest = report.status.brokers.iter().filter_map(|one| one.bytes_per_second).max();
         let allowance = busiest.unwrap_or(0).saturating_mul(TRAFFIC_ALLOWANCE);
-        let is_free = throttle::current(admin, layout).await.is_ok_and(|set| set.is_empty());
+        let mut has_rate = false;
+        for name in throttle::RATES {
+            has_rate |= setting(name).await.is_some_and(|rate| rate < i64::MAX);
+        }
         let rate =
-            setting("confluent.balancer.throttle.bytes.per.second").await.filter(|_| is_free);
+            setting("confluent.balancer.throttle.bytes.per.second").await.filter(|_| !has_rate);
         Some(Self {
+            has_rate,
             moves_per_broker_max,
             throttle: rate.map(|rate| rate.saturating_add_unsigned(allowance)),
         })

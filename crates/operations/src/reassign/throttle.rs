@@ -12,7 +12,7 @@ use headwater_metadata::limits::CONFIG_VALUE_BYTES_MAX;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-const RATES: [&str; 2] =
+pub(super) const RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
@@ -78,7 +78,7 @@ pub async fn plan(admin: &AdminClient, change: Change) -> Result<Plan, Error> {
     let values = match change {
         Change::Rate(_) if layout.moving.is_empty() => return Err(Error::NothingMoves),
         Change::Rate(rate) => {
-            throttled(&layout, layout.moving.keys().collect(), &Targets::new(), rate)
+            throttled(&layout, layout.moving.keys().collect(), &Targets::new(), Some(rate))
         }
         Change::Off => {
             let set = current(admin, &layout).await?.into_keys();
@@ -111,12 +111,13 @@ impl Plan {
     }
 }
 
-/// Throttles the moves of a plan, in addition to those that are throttled already.
+/// Throttles the moves of a plan, in addition to those that are throttled already. Without a `rate`, the brokers keep
+/// theirs.
 pub(super) async fn set(
     admin: &AdminClient,
     layout: &Layout,
     planned: &Targets,
-    rate: i64,
+    rate: Option<i64>,
 ) -> Result<(), Error> {
     let running = still_throttled(admin, layout).await;
     alter(admin, throttled(layout, running, planned, rate)).await
@@ -127,7 +128,7 @@ pub(super) async fn may_set(
     admin: &AdminClient,
     layout: &Layout,
     planned: &Targets,
-    rate: i64,
+    rate: Option<i64>,
 ) -> bool {
     let call = AlterConfigs {
         validate_only: true,
@@ -141,6 +142,7 @@ pub(super) async fn release(
     admin: &AdminClient,
     layout: &Layout,
     ended: &Targets,
+    own_rate: Option<i64>,
 ) -> Result<(), Error> {
     let lists = |topic: &str| REPLICAS.map(|name| (ConfigResource::topic(topic), name));
     let mut values: Values =
@@ -149,7 +151,7 @@ pub(super) async fn release(
     for list in others.iter().flat_map(|key| lists(&key.topic)) {
         values.remove(&list);
     }
-    if others.is_empty() {
+    if others.is_empty() && own_rate.is_some() {
         values.extend(rates(layout, None));
     }
     alter(admin, values).await
@@ -185,7 +187,12 @@ pub(crate) async fn throttled_topics(
         .collect())
 }
 
-fn throttled(layout: &Layout, running: Vec<&PartitionKey>, planned: &Targets, rate: i64) -> Values {
+fn throttled(
+    layout: &Layout,
+    running: Vec<&PartitionKey>,
+    planned: &Targets,
+    rate: Option<i64>,
+) -> Values {
     let running = running.into_iter().map(|key| (key.clone(), layout.target(key)));
     let mut lists: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for (key, to) in running.chain(planned.clone()).collect::<Targets>() {
@@ -203,7 +210,7 @@ fn throttled(layout: &Layout, running: Vec<&PartitionKey>, planned: &Targets, ra
     lists
         .into_iter()
         .map(|(key, list)| (key, value(list)))
-        .chain(rates(layout, Some(rate)))
+        .chain(rates(layout, rate).into_iter().filter(|_| rate.is_some()))
         .collect()
 }
 
@@ -212,7 +219,7 @@ fn rates(layout: &Layout, rate: Option<i64>) -> Values {
     keys.map(|key| (key, rate.map(|rate| rate.to_string()))).collect()
 }
 
-pub(super) async fn current(admin: &AdminClient, layout: &Layout) -> Result<Values, Error> {
+async fn current(admin: &AdminClient, layout: &Layout) -> Result<Values, Error> {
     let brokers: Vec<_> = layout.active().map(ConfigResource::broker).collect();
     let mut values = Values::new();
     for (names, resources) in [(RATES, brokers), (REPLICAS, layout.topics())] {

@@ -75,22 +75,28 @@ fn no_plan_copies_into_the_reserve() {
 fn a_drain_keeps_the_limits_of_the_balancer() {
     let mut cluster = Cluster::start(1);
     cluster.0.add_broker();
-    cluster.switch_balancer_on();
     cluster.json("config alter --cluster --set balancer.max.moves.per.broker=2");
+    cluster.json("config alter --cluster --set confluent.balancer.throttle.bytes.per.second=1");
+    cluster.json("config alter --cluster --set confluent.balancer.exclude.topic.names=t");
     cluster.json("topic create t --assignment 2,2,2,2,2");
+    cluster.json("perf produce t --records 20000");
+    cluster.switch_balancer_on();
     let mut drain = Command::new(env!("CARGO_BIN_EXE_headwater"));
-    let output = drain
-        .args([
-            "cluster",
-            "drain",
-            "2",
-            "--execute",
-            "--timeout",
-            "2m",
-            "-b",
-            &cluster.0.bootstrap(),
-        ])
-        .finish();
+    drain.args([
+        "cluster",
+        "drain",
+        "2",
+        "--execute",
+        "--timeout",
+        "2m",
+        "-b",
+        &cluster.0.bootstrap(),
+    ]);
+    let drain = drain.stdout(Stdio::piped()).stderr(Stdio::piped()).start();
+    // Two rates on each broker, and the topic's two lists.
+    cluster.until("partition throttle", |it| !it["configs"][5].is_null());
+    cluster.json("partition throttle --off --execute");
+    let output = drain.output();
     let table = String::from_utf8_lossy(&output.stdout);
     assert_eq!(
         ["moving", "planned", "5 partitions moved"].map(|word| table.matches(word).count()),
