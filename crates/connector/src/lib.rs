@@ -55,6 +55,7 @@ mod folders;
 pub mod internal {
     pub use crate::folders::Folders;
     pub use crate::template::Template;
+    pub use crate::warehouse::{BUILT_IN_CATALOG, TableVersion, Warehouse};
     pub use headwater_settings::internal::{Term, Transform, parse_terms};
 }
 #[doc(hidden)]
@@ -70,6 +71,7 @@ mod template;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod testing;
+mod warehouse;
 
 pub use async_trait::async_trait;
 pub use bytestring::ByteString;

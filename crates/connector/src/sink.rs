@@ -2,6 +2,7 @@
 //!
 //! [`SinkTask::positions`] describes how a sink keeps its own offsets.
 
+use crate::warehouse::Warehouse;
 use crate::{Connector, Error, Progress, Record, Settings, SinkPosition, SinkStart};
 use async_trait::async_trait;
 use bytestring::ByteString;
@@ -31,6 +32,12 @@ pub trait Sink: Connector {
     #[doc(hidden)]
     fn uses_keys(&self, _settings: &Settings) -> bool {
         false
+    }
+
+    /// Opens the built-in Iceberg catalog for reading, without the network. `settings` has only `iceberg.catalog.*`.
+    #[doc(hidden)]
+    fn open_warehouse(&self, _settings: &Settings) -> Result<Arc<dyn Warehouse>, Error> {
+        Err(Error::fatal("the sink has no built-in catalog"))
     }
 
     /// A person changes the offsets of the stopped connector `name`. A sink that keeps its own offsets changes them

@@ -1,0 +1,34 @@
+//! The worker's view of the tables in the built-in Iceberg catalog. The Iceberg sink implements it.
+
+use crate::Error;
+use async_trait::async_trait;
+
+/// The value of `iceberg.catalog.type` for the built-in catalog. The worker refuses it in a user's config.
+pub const BUILT_IN_CATALOG: &str = "headwater";
+
+/// Reads the tables, and never writes. A namespace has dots between its levels.
+#[async_trait]
+pub trait Warehouse: Send + Sync {
+    /// The names of the tables that have a committed version.
+    async fn tables(&self, namespace: &str) -> Result<Vec<String>, Error>;
+
+    /// The current version of a table, or `None` if the table does not exist.
+    async fn load(&self, namespace: &str, table: &str) -> Result<Option<TableVersion>, Error>;
+}
+
+/// One metadata file of a table.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TableVersion {
+    /// The file's URL.
+    pub location: String,
+    /// The file's content, which is a JSON object.
+    pub metadata: Vec<u8>,
+}
+
+impl TableVersion {
+    /// The file at `location`.
+    pub fn new(location: String, metadata: Vec<u8>) -> Self {
+        Self { location, metadata }
+    }
+}
