@@ -157,7 +157,11 @@ fn health_readiness_and_metrics_follow_a_rolling_restart() {
     // The leader answers no fetch, so the broker that returns cannot catch up.
     cluster.0.broker(1).delay_requests(std::time::Duration::from_secs(600));
     cluster.0.start_stopped();
-    let answer = cluster.get(3, "/readyz");
+    // The active controller may confirm the node's controller after it has unfenced the node's broker.
+    let (began, mut answer) = (std::time::Instant::now(), cluster.get(3, "/readyz"));
+    while answer.contains("not caught up") && began.elapsed() < RUN_TIME_MAX {
+        answer = cluster.get(3, "/readyz");
+    }
     assert!(answer.contains(" 503 ") && answer.contains("not in sync: t-0"), "{answer}");
     cluster.0.broker(1).delay_requests(std::time::Duration::ZERO);
     cluster.0.broker(1).cut_connections();
