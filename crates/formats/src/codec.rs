@@ -41,6 +41,21 @@ macro_rules! dispatch {
     };
 }
 
+/// Makes the codec read the values of a valid record that Connect's schema cannot describe. They break that schema:
+/// - A struct with undeclared members has one more value than fields. It is a map of those members.
+/// - A value that its type cannot hold has another type, as if it had no schema.
+/// - A count of microseconds is a decimal if it has a fraction.
+pub fn keep_all_values(codec: &mut Codec) {
+    match codec.0 {
+        #[cfg(feature = "avro")]
+        Format::Avro(_) => {}
+        #[cfg(feature = "json-schema")]
+        Format::JsonSchema(ref mut codec) => codec.keeps_all = true,
+        #[cfg(feature = "protobuf")]
+        Format::Protobuf(ref mut codec) => codec.keep_all_values(),
+    }
+}
+
 impl Codec {
     /// The codec of `schema`. For Protobuf it takes the first message of the file.
     ///

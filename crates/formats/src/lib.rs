@@ -33,6 +33,8 @@ pub mod internal {
     pub mod time;
     #[cfg(feature = "avro")]
     pub use crate::avro::wire::put_long;
+    pub use crate::codec::keep_all_values;
+    pub use crate::json::plan::{ONE_OF, is_inline};
     pub use crate::json::surrogates::replaced_surrogates;
     pub use crate::json::template::JsonTemplate;
     pub use crate::style::{JsonForm, JsonStyle, UnknownFields};

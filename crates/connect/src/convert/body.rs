@@ -56,6 +56,11 @@ impl Body {
         Ok(Self { codec, form: BodyForm::of(schema) })
     }
 
+    /// Reads as `keep.all.values` asks.
+    pub(super) fn keep_all_values(&mut self) {
+        headwater_formats::internal::keep_all_values(&mut self.codec);
+    }
+
     pub(super) fn codec(&self) -> &Codec {
         &self.codec
     }

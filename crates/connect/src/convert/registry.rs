@@ -63,6 +63,11 @@ const PRECISE: Setting = flag(
     "A sink gets Protobuf's times as `int64` of microseconds, and `google.protobuf.Struct` as JSON text.",
 )
 .or("false");
+const KEEPS_ALL: Setting = flag(
+    "keep.all.values",
+    "Only for an Iceberg sink with `iceberg.tables.exact-values` and no SMT. It also gets the values that Connect's types cannot hold, such as undeclared members.",
+)
+.or("false");
 
 const COMMON: &[Setting] = &[
     URL.required(),
@@ -76,6 +81,7 @@ const COMMON: &[Setting] = &[
     KEEPS_NULLS,
     IGNORES_TRAILING,
     PRECISE,
+    KEEPS_ALL,
     flag("normalize.schemas", "The registry normalizes each new schema.").or("false"),
     Setting::text("basic.auth.credentials.source", "USER_INFO or URL."),
     Setting::new("basic.auth.user.info", Kind::Password, "USER:PASSWORD for the registry."),
@@ -157,6 +163,15 @@ enum Choice {
     Id(i32),
 }
 
+/// The types in which a sink gets the values.
+#[derive(Clone, Copy, PartialEq)]
+enum Types {
+    Connect,
+    Precise,
+    /// Precise types, and values beyond them.
+    All,
+}
+
 pub(super) struct RegistryConverter {
     client: RegistryClient,
     pub(super) guard: Guard,
@@ -170,7 +185,7 @@ pub(super) struct RegistryConverter {
     nulls: ProtobufNulls,
     /// The form of nulls in the schemas that the converter derives.
     derived_nulls: ProtobufNulls,
-    is_precise: bool,
+    types: Types,
     pub(super) trailing: Trailing,
     pub(super) writers: Writers,
     /// By topic, because the topic's subject chooses the context of an id.
@@ -192,7 +207,7 @@ impl Reader {
         &mut self,
         rest: Bytes,
         nulls: ProtobufNulls,
-        is_precise: bool,
+        types: Types,
         trailing: Trailing,
     ) -> Result<Data, ConvertError> {
         let (indexes, bytes) = match self.schema.schema_type() {
@@ -202,10 +217,15 @@ impl Reader {
         if let Some(body) = self.bodies.get(&indexes) {
             return body.decode(&bytes, trailing);
         }
-        let body = match self.schema.schema_type() {
-            SchemaType::Protobuf if is_precise => Body::precise(&self.schema, &indexes, nulls)?,
+        let mut body = match self.schema.schema_type() {
+            SchemaType::Protobuf if types != Types::Connect => {
+                Body::precise(&self.schema, &indexes, nulls)?
+            }
             _ => Body::new(&self.schema, &indexes, nulls)?,
         };
+        if types == Types::All {
+            body.keep_all_values();
+        }
         keep(&mut self.bodies, indexes, body).decode(&bytes, trailing)
     }
 }
@@ -251,7 +271,11 @@ impl RegistryConverter {
             filled: filled(settings),
             nulls,
             derived_nulls: if marks_nulls { ProtobufNulls::Optional } else { nulls },
-            is_precise: settings.flag(PRECISE),
+            types: match (settings.flag(KEEPS_ALL), settings.flag(PRECISE)) {
+                (true, _) => Types::All,
+                (_, true) => Types::Precise,
+                _ => Types::Connect,
+            },
             trailing: Trailing::new(settings, part),
             writers: Writers::default(),
             readers: BTreeMap::new(),
@@ -374,7 +398,7 @@ impl RegistryConverter {
     ) -> Result<Data, ConvertError> {
         let (id, rest) = framing::read(bytes)?;
         if let Some(reader) = self.readers.get_mut(topic).and_then(|it| it.get_mut(&id)) {
-            return reader.decode(rest, self.nulls, self.is_precise, self.trailing);
+            return reader.decode(rest, self.nulls, self.types, self.trailing);
         }
         let subject = Box::pin(self.client.subject_for(topic, self.part, id, rest.clone())).await?;
         let schema = Box::pin(self.schema(&subject, id, topic)).await?;
@@ -387,7 +411,7 @@ impl RegistryConverter {
         of_topic.entry(id).or_insert(Reader { schema, bodies: BTreeMap::new() }).decode(
             rest,
             self.nulls,
-            self.is_precise,
+            self.types,
             self.trailing,
         )
     }

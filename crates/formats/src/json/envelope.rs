@@ -71,9 +71,12 @@ impl EnvelopeReader {
         let codec = codec.ok_or_else(not_an_envelope)?;
         scanner.end()?;
         let value = match early_payload {
-            Some(early) => {
-                read::document(&codec.plan, &text.slice_ref(early), JSON_FILLED_BASE_MAX)?
-            }
+            Some(early) => read::document(
+                &codec.plan,
+                &text.slice_ref(early),
+                JSON_FILLED_BASE_MAX,
+                read::Keep::Declared,
+            )?,
             None => payload.ok_or_else(not_an_envelope)?,
         };
         Ok((codec.schema.clone(), value))

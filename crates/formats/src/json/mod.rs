@@ -48,6 +48,7 @@ mod write;
 pub use envelope::EnvelopeReader;
 #[doc(hidden)]
 pub use normalize::normalize;
+pub(crate) use read::Keep;
 #[cfg(feature = "protobuf")]
 pub(crate) use read::decode_base64;
 
@@ -140,7 +141,11 @@ impl JsonCodec {
     ///
     /// The text is not JSON, or it does not follow the schema.
     pub fn decode(&self, json: &Bytes) -> Result<Value, FormatError> {
-        read::document(&self.plan, &utf8(json)?, JSON_FILLED_BASE_MAX)
+        self.decode_keeping(json, Keep::Declared)
+    }
+
+    pub(crate) fn decode_keeping(&self, json: &Bytes, keep: Keep) -> Result<Value, FormatError> {
+        read::document(&self.plan, &utf8(json)?, JSON_FILLED_BASE_MAX, keep)
     }
 
     /// Appends `value` as JSON. A failure leaves `out` as it was.
@@ -175,7 +180,7 @@ impl JsonCodec {
 
     /// Reads the default of a schema from its text.
     pub(crate) fn decode_default(&self, text: String) -> Result<Value, FormatError> {
-        read::document(&self.plan, &text.into(), JSON_DEFAULT_FILLED_BASE_MAX)
+        read::document(&self.plan, &text.into(), JSON_DEFAULT_FILLED_BASE_MAX, Keep::Declared)
     }
 
     /// The work that making this codec took, in about the work for one field.

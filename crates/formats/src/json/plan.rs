@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The name of a struct that stands for a union. At most one of its fields is not null.
-pub(crate) const ONE_OF: &str = "io.confluent.connect.json.OneOf";
+pub const ONE_OF: &str = "io.confluent.connect.json.OneOf";
 
 /// The name of a string that holds any JSON value as text. Debezium uses it for JSON columns.
 pub(crate) const JSON_TEXT: &str = "io.debezium.data.Json";
@@ -223,7 +223,8 @@ fn kind(schema: &Schema, dialect: Dialect) -> Kind {
     }
 }
 
-pub(crate) fn is_inline(schema: &Schema) -> bool {
+/// Whether the string holds the JSON text of a part that has no Connect type.
+pub fn is_inline(schema: &Schema) -> bool {
     schema.name() == Some(JSON_TEXT) && schema.parameter(JSON_INLINE).is_some()
 }
 

@@ -1,7 +1,7 @@
 //! Reads JSON straight into values, along a plan.
 
 use super::number::{digits, integer, is_exact};
-use super::plan::{Dialect, Kind, Node, Plan};
+use super::plan::{ANY, Dialect, Kind, Node, Plan};
 use super::scan::{Scanner, Token};
 use crate::limits::{JSON_FILLED_PER_BYTE_MAX, VALUE_DEPTH_MAX};
 use crate::{Decimal, ErrorKind, FormatError, Value};
@@ -23,24 +23,38 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 const FLOAT_DIGITS_MAX: usize = 17;
 
 /// Up to this many entries, comparing all pairs of keys is cheaper than a tree.
-const SMALL_MAP: usize = 16;
+const SMALL_MAP: usize = 64;
 
 /// The room with which a record's outermost object starts. Inner ones start empty, because a record may have very many.
 const USUAL_FIELDS: usize = 8;
+
+/// The treatment of values for which the plan has no place.
+#[derive(Clone, Copy, PartialEq)]
+#[cfg_attr(not(feature = "json-schema"), allow(dead_code))]
+pub(crate) enum Keep {
+    /// The reader skips undeclared members, and rounds a number to its float.
+    Declared,
+    /// Undeclared members follow their struct's fields as one map, and a number keeps its digits.
+    Undeclared,
+    /// In addition, a value of another type is read without a schema.
+    All,
+}
 
 /// Reads a whole text. `filled_base` counts the values that it may fill in for free.
 pub(super) fn document(
     plan: &Plan,
     text: &ByteString,
     filled_base: usize,
+    keep: Keep,
 ) -> Result<Value, FormatError> {
     let mut scanner = Scanner::new(text);
     // Java's converter reads an empty record without a schema as null. `peek` spares other records the cost of an error.
     if plan.root.kind == Kind::Any && scanner.peek().is_err() && scanner.end().is_ok() {
         return Ok(Value::Null);
     }
-    let value = value(plan, text, &mut scanner, filled_base)?;
-    scanner.end()?;
+    let mut reader = Reader::new(plan, text, scanner, filled_base, keep);
+    let value = reader.value(&plan.root, 0)?;
+    reader.scanner.end()?;
     Ok(value)
 }
 
@@ -51,9 +65,7 @@ pub(super) fn value(
     scanner: &mut Scanner<'_>,
     filled_base: usize,
 ) -> Result<Value, FormatError> {
-    let fills_left =
-        text.len().saturating_mul(JSON_FILLED_PER_BYTE_MAX).saturating_add(filled_base);
-    let mut reader = Reader { plan, text, scanner: scanner.clone(), fills_left, seen: Vec::new() };
+    let mut reader = Reader::new(plan, text, scanner.clone(), filled_base, Keep::Declared);
     let value = reader.value(&plan.root, 0)?;
     *scanner = reader.scanner;
     Ok(value)
@@ -64,12 +76,43 @@ struct Reader<'a, 'text> {
     text: &'a ByteString,
     scanner: Scanner<'text>,
     fills_left: usize,
+    keep: Keep,
     /// For the open structs whose keys came out of order: whether each field was there.
     seen: Vec<bool>,
 }
 
-impl Reader<'_, '_> {
+impl<'a, 'text> Reader<'a, 'text> {
+    fn new(
+        plan: &'a Plan,
+        text: &'a ByteString,
+        scanner: Scanner<'text>,
+        filled_base: usize,
+        keep: Keep,
+    ) -> Self {
+        let fills_left =
+            text.len().saturating_mul(JSON_FILLED_PER_BYTE_MAX).saturating_add(filled_base);
+        Self { plan, text, scanner, fills_left, keep, seen: Vec::new() }
+    }
+
+    #[inline]
     fn value(&mut self, node: &Node, depth: usize) -> Result<Value, FormatError> {
+        if self.keep == Keep::All && node.kind != Kind::Any {
+            return self.typed_or_any(node, depth);
+        }
+        self.typed(node, depth)
+    }
+
+    #[cold]
+    fn typed_or_any(&mut self, node: &Node, depth: usize) -> Result<Value, FormatError> {
+        let (start, open) = (self.scanner.clone(), self.seen.len());
+        self.typed(node, depth).or_else(|_| {
+            self.scanner = start;
+            self.seen.truncate(open);
+            self.typed(&ANY, depth)
+        })
+    }
+
+    fn typed(&mut self, node: &Node, depth: usize) -> Result<Value, FormatError> {
         match (self.scanner.peek()?, node.kind) {
             (Token::Null, _) => self.scanner.null().and_then(|()| self.null(node)),
             (token, Kind::Union) => self.union(node, token, depth),
@@ -80,6 +123,15 @@ impl Reader<'_, '_> {
             (Token::Array, Kind::Entries) => self.entries(node, depth),
             (Token::Boolean, Kind::Boolean | Kind::Any) => {
                 self.scanner.boolean().map(Value::Boolean)
+            }
+            (Token::Number, Kind::Any) => any_number(self.scanner.number()?),
+            (Token::Number, Kind::Float64) if self.keep != Keep::Declared => {
+                Ok(match any_number(self.scanner.number()?)? {
+                    Value::Int64(it) if it as f64 as i128 == i128::from(it) => {
+                        Value::Float64(it as f64)
+                    }
+                    other => other,
+                })
             }
             (Token::Number, _) => number(self.scanner.number()?, node),
             (Token::String, _) => self.string(node),
@@ -222,13 +274,17 @@ impl Reader<'_, '_> {
         self.seen.resize(start + values.len(), true);
         self.seen.resize(start + shape.parts.len(), false);
         values.resize(shape.parts.len(), Value::Null);
+        let mut undeclared = Vec::new();
         while more {
-            let index = shape.by_name.get(&*self.scanner.key()?).map_or(usize::MAX, |index| *index);
+            let key = self.scanner.key()?;
+            let index = shape.by_name.get(&*key).map_or(usize::MAX, |index| *index);
             if let (Some(part), Some(slot)) = (shape.parts.get(index), values.get_mut(index)) {
                 *slot = self.value(&part.node, depth + 1).map_err(|it| it.in_field(&part.name))?;
                 self.seen.get_mut(start + index).into_iter().for_each(|seen| *seen = true);
-            } else {
+            } else if self.keep == Keep::Declared {
                 self.scanner.skip(depth + 1)?;
+            } else {
+                undeclared.push((Value::String(self.share(key)), self.value(&ANY, depth + 1)?));
             }
             more = self.scanner.more(b'}')?;
         }
@@ -238,6 +294,9 @@ impl Reader<'_, '_> {
             }
         }
         self.seen.truncate(start);
+        if !undeclared.is_empty() {
+            values.push(Value::Map(without_repeats(undeclared)));
+        }
         Ok(Value::Struct(values))
     }
 
@@ -349,13 +408,17 @@ fn any_number(text: &str) -> Result<Value, FormatError> {
     if let Ok(integer) = text.parse() {
         return Ok(Value::Int64(integer));
     }
-    let digits = digits(text).count();
+    let digits = || digits(text).count();
     match text.parse::<f64>() {
+        // A short text needs no count of its digits. It is no integer, because that would have fitted.
+        Ok(float) if text.len() <= FLOAT_DIGITS_MAX && float.is_normal() => {
+            Ok(Value::Float64(float))
+        }
         Ok(float)
             if text.contains(['.', 'e', 'E'])
-                && digits <= FLOAT_DIGITS_MAX
+                && digits() <= FLOAT_DIGITS_MAX
                 && float.is_finite()
-                && (float != 0.0 || digits == 0) =>
+                && (float != 0.0 || digits() == 0) =>
         {
             Ok(Value::Float64(float))
         }
@@ -369,8 +432,14 @@ fn parse<T: FromStr>(text: &str, node: &Node) -> Result<T, FormatError> {
 
 /// A repeated key keeps its first position and its last value, as in Jackson.
 fn without_repeats(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
+    // Each key sets one bit. Only a key whose bit was set before can be a repeat.
+    let mut bits = 0_u64;
     let repeats = |(index, (key, _)): (usize, &(Value, Value))| {
-        entries.iter().take(index).any(|(earlier, _)| earlier.as_str() == key.as_str())
+        let name = key.as_str().unwrap_or_default().as_bytes();
+        let bit = 1 << ((name.len() * 7 + name.last().map_or(0, |it| usize::from(*it))) % 64);
+        let is_known = bits & bit != 0;
+        bits |= bit;
+        is_known && entries.iter().take(index).any(|(earlier, _)| earlier.as_str() == key.as_str())
     };
     if entries.len() <= SMALL_MAP && !entries.iter().enumerate().any(repeats) {
         return entries;

@@ -13,7 +13,7 @@ use self::defaults::Defaults;
 use crate::json::plan::Dialect;
 use crate::json::raw::Raw;
 use crate::json::scan::{StrictScanner, Token, not_utf8};
-use crate::json::{DecimalFormat, JsonCodec, JsonOptions, compact, normalize};
+use crate::json::{DecimalFormat, JsonCodec, JsonOptions, Keep, compact, normalize};
 use crate::style::{JsonForm, JsonStyle};
 use crate::{FormatError, Schema, Value};
 use bytes::Bytes;
@@ -30,6 +30,7 @@ pub(crate) struct JsonSchemaCodec {
     schema: Schema,
     json: JsonCodec,
     defaults: OnceLock<Defaults>,
+    pub(crate) keeps_all: bool,
 }
 
 impl JsonSchemaCodec {
@@ -40,6 +41,7 @@ impl JsonSchemaCodec {
             json: json_codec(&schema),
             schema,
             defaults: OnceLock::new(),
+            keeps_all: false,
         })
     }
 
@@ -48,7 +50,15 @@ impl JsonSchemaCodec {
     }
 
     pub(crate) fn decode(&self, body: &Bytes) -> Result<Value, FormatError> {
-        self.json.decode(body)
+        if !self.keeps_all {
+            return self.json.decode(body);
+        }
+        // Connect's types are narrower than JSON Schema's, so the validator decides whether the record is at fault.
+        self.json.decode_keeping(body, Keep::Undeclared).or_else(|error| {
+            let schema = self.parsed.as_json_schema().ok_or_else(other_format)?;
+            check(schema, body).map_err(|_| error)?;
+            self.json.decode_keeping(body, Keep::All)
+        })
     }
 
     /// Like Confluent's converter, this checks the types, but not rules such as `minimum`.

@@ -60,6 +60,9 @@ impl Decoder<'_> {
         let mut slots = [const { Value::Null }; 4];
         let slots = slots.get_mut(..message.slots_count).unwrap_or_default();
         self.fill(message, slots, input)?;
+        if self.plan.keeps_all {
+            return logical::with_all_digits(role, message, slots);
+        }
         logical::from_fields(role, slots)
     }
 

@@ -1,6 +1,6 @@
 //! Converts between Connect's logical types and the fields of the messages that carry them.
 
-use super::plan::Role;
+use super::plan::{MessagePlan, Role};
 use super::wire::{VARINT, put_bytes, put_key, put_varint};
 use crate::{Decimal, FormatError, Value};
 use jiff::SignedDuration;
@@ -52,6 +52,26 @@ pub(super) fn from_fields(role: Role, fields: &mut [Value]) -> Result<Value, For
         let numbers: Vec<_> = fields.iter().filter_map(Value::as_i64).collect();
         FormatError::data(format_args!("{numbers:?} is not a valid {}", name(role)))
     })
+}
+
+/// As [`from_fields`], but microseconds keep their fraction. A message without such a value, such as a date
+/// without a year, becomes a map of its fields.
+pub(super) fn with_all_digits(
+    role: Role,
+    message: &MessagePlan,
+    fields: &mut [Value],
+) -> Result<Value, FormatError> {
+    let nanos = fields.last().and_then(Value::as_i64).unwrap_or(0) % 1000;
+    match (role, from_fields(role, fields)) {
+        (Role::TimestampMicros | Role::TimeMicros, Ok(Value::Int64(micros))) if nanos != 0 => {
+            Decimal::new(i128::from(micros) * 1000 + i128::from(nanos), 3).map(Value::Decimal)
+        }
+        (_, Ok(value)) => Ok(value),
+        (_, Err(_)) => {
+            let names = message.fields.iter().map(|it| Value::from(it.name.as_str()));
+            Ok(Value::Map(names.zip(fields.iter_mut().map(std::mem::take)).collect()))
+        }
+    }
 }
 
 /// Writes the fields of the message for a timestamp, a date, a time or a decimal.

@@ -109,6 +109,10 @@ impl ProtobufCodec {
         Ok(Self { descriptor, indexes, plan, role, schema })
     }
 
+    pub fn keep_all_values(&mut self) {
+        self.plan.keeps_all = true;
+    }
+
     pub fn schema(&self) -> &Schema {
         &self.schema
     }

@@ -12,6 +12,8 @@ pub(super) struct Plan {
     pub enums: Vec<EnumPlan>,
     /// The types that are read with [`Role::Json`], by their position in `messages`.
     pub as_json: BTreeMap<usize, MessageDescriptor>,
+    /// See `keep_all_values`.
+    pub keeps_all: bool,
 }
 
 pub(super) struct MessagePlan {

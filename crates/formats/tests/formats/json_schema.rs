@@ -244,3 +244,19 @@ fn many_uses_of_a_large_default_share_it() {
     let error = codec.decode(&"{}".into()).unwrap_err();
     assert!(error.reason().contains("too many fields"), "{error}");
 }
+
+#[test]
+fn a_codec_that_keeps_all_values_refuses_only_invalid_records() {
+    let mut codec = codec(r#"{"type":"object","properties":{"id":{"type":"integer"}}}"#);
+    let (more, huge) = (r#"{"more":2,"id":1}"#.into(), r#"{"id":18446744073709551615}"#.into());
+    assert_eq!(codec.decode(&more), Ok(Value::Struct(vec![Value::Int64(1)])));
+    assert!(codec.decode(&huge).is_err());
+
+    headwater_formats::internal::keep_all_values(&mut codec);
+    let undeclared = Value::Map(vec![("more".into(), Value::Int64(2))]);
+    assert_eq!(codec.decode(&more), Ok(Value::Struct(vec![Value::Int64(1), undeclared])));
+    let number = Value::Decimal("18446744073709551615".parse().unwrap());
+    assert_eq!(codec.decode(&huge), Ok(Value::Struct(vec![number])));
+    let error = codec.decode(&r#"{"id":"a"}"#.into()).unwrap_err();
+    assert_eq!(error.to_string(), "id: expected int64, found string");
+}
