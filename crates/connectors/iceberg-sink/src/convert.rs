@@ -30,6 +30,30 @@ pub(crate) fn put(
         .ok_or_else(|| misfit(kind, value.type_name()))
 }
 
+/// Whether [`put`] would succeed, for a value that is no `uint64` beyond the range of a `long`.
+pub(crate) fn can_put(kind: Kind, schema: Option<&Schema>, value: &Value) -> bool {
+    try_put(kind, schema, value, &mut Nowhere).is_some()
+}
+
+/// As [`can_put`], but text such as `01234` or `1e3` is no number, because the number would print differently.
+pub(crate) fn can_convert(kind: Kind, schema: Option<&Schema>, value: &Value) -> bool {
+    let is_number =
+        matches!(kind, Kind::Int | Kind::Long | Kind::Float | Kind::Double | Kind::Decimal { .. });
+    let changes = |text: &str| exact(value).is_none_or(|it| it.to_string() != text);
+    !(is_number && value.as_str().is_some_and(changes)) && can_put(kind, schema, value)
+}
+
+trait Output: Extend<u8> + for<'a> Extend<&'a u8> {}
+
+impl Output for Vec<u8> {}
+impl Output for Nowhere {}
+
+struct Nowhere;
+
+impl<T> Extend<T> for Nowhere {
+    fn extend<I: IntoIterator<Item = T>>(&mut self, _: I) {}
+}
+
 /// Whether an `int64` holds the bits of Protobuf's `uint64` or `fixed64`.
 pub(crate) fn is_unsigned(schema: &Schema) -> bool {
     matches!(schema.parameter("io.confluent.connect.protobuf.Type"), Some("uint64" | "fixed64"))
@@ -39,10 +63,15 @@ pub(crate) fn misfit(kind: Kind, found: &str) -> FormatError {
     FormatError::value(format_args!("this {found} does not fit the column's type {kind}"))
 }
 
-fn try_put(kind: Kind, schema: Option<&Schema>, value: &Value, out: &mut Vec<u8>) -> Option<()> {
+fn try_put(
+    kind: Kind,
+    schema: Option<&Schema>,
+    value: &Value,
+    out: &mut impl Output,
+) -> Option<()> {
     match (kind, value) {
-        (Kind::Boolean, Value::Boolean(it)) => out.push((*it).into()),
-        (Kind::Boolean, _) => out.push(value.as_str()?.parse::<bool>().ok()?.into()),
+        (Kind::Boolean, Value::Boolean(it)) => out.extend([u8::from(*it)]),
+        (Kind::Boolean, _) => out.extend([u8::from(value.as_str()?.parse::<bool>().ok()?)]),
         (Kind::Int, _) => out.extend(i32::try_from(whole(value)?).ok()?.to_le_bytes()),
         (Kind::Long, Value::Time(ms)) => out.extend((i64::from(*ms) * 1000).to_le_bytes()),
         (Kind::Long, _) => out.extend(whole(value)?.to_le_bytes()),
@@ -112,9 +141,9 @@ fn try_put(kind: Kind, schema: Option<&Schema>, value: &Value, out: &mut Vec<u8>
     Some(())
 }
 
-fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) -> Option<()> {
+fn put_bytes(bytes: &[u8], out: &mut impl Output) -> Option<()> {
     out.extend(i32::try_from(bytes.len()).ok()?.to_le_bytes());
-    out.extend_from_slice(bytes);
+    out.extend(bytes);
     Some(())
 }
 

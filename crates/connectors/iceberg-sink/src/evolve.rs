@@ -1,15 +1,18 @@
 //! Derives columns from records, and changes a schema so that a record fits.
 
 use crate::convert::{is_unsigned, time_unit};
+use crate::exact::grown;
 use crate::item::{Item, Rules, is_same_in_any_case};
+use crate::layout::Layout;
+use crate::metadata::Spec;
 use crate::schema::{DEPTH_MAX, Field, Kind, PRECISION_MAX};
 use headwater_formats::{FormatError, Logical, Schema, Type, Value};
 use std::collections::BTreeSet;
 
 /// The sink lets no table grow beyond this many fields, nested ones included.
-const FIELDS_MAX: usize = 2000;
+pub(crate) const FIELDS_MAX: usize = 2000;
 /// The longest name of a column, with those of its parents. Each column stores its whole path.
-const PATH_BYTES_MAX: usize = 4096;
+pub(crate) const PATH_BYTES_MAX: usize = 4096;
 /// The digits of the greatest `uint64`.
 const UNSIGNED_DIGITS: u32 = 20;
 
@@ -19,9 +22,17 @@ pub(crate) struct Evolution {
 }
 
 impl Evolution {
-    /// The row that `item` needs. It equals `row` if no change helps.
-    pub fn widen(row: &Field, item: Item<'_>, rules: Rules) -> Result<Field, FormatError> {
-        let (mut row, fields) = (row.clone(), row.count());
+    /// The row that `item` needs. It equals the layout's row if no change helps.
+    pub fn widen(layout: &Layout, item: Item<'_>, rules: Rules) -> Result<Field, FormatError> {
+        if rules.is_exact {
+            return grown(
+                &layout.row,
+                &layout.spec,
+                item,
+                Rules { converts: layout.converts, ..rules },
+            );
+        }
+        let (mut row, fields) = (layout.row.clone(), layout.row.count());
         Self { rules, fields }.change(&mut row, item, 0)?;
         check_paths(&row, "", &mut BTreeSet::new())?;
         Ok(row)
@@ -29,12 +40,16 @@ impl Evolution {
 
     /// The row of a new table.
     pub fn first_row(item: Item<'_>, rules: Rules) -> Result<Field, FormatError> {
-        let children = Self { rules, fields: 0 }.fields_of(item, 0)?;
-        if children.is_empty() {
+        let mut row = Field { is_required: true, ..Field::new("table", Kind::Struct, Vec::new()) };
+        if rules.is_exact {
+            row = grown(&row, &Spec::default(), item, rules)?;
+        } else {
+            row.children = Self { rules, fields: 0 }.fields_of(item, 0)?;
+            check_paths(&row, "", &mut BTreeSet::new())?;
+        }
+        if row.children.is_empty() {
             return Err(FormatError::value("the record has no field from which to create a table"));
         }
-        let mut row = Field { is_required: true, ..Field::new("table", Kind::Struct, children) };
-        check_paths(&row, "", &mut BTreeSet::new())?;
         row.assign_ids(&mut 0);
         Ok(row)
     }
@@ -179,17 +194,10 @@ impl Evolution {
                 let fields = Some(self.fields_of(item, depth)?).filter(|it| !it.is_empty());
                 return Ok(fields.map(|it| Field::new(name, Kind::Struct, it)));
             }
-            Item::Value(_, Value::Boolean(_)) => Kind::Boolean,
-            Item::Value(_, Value::Float32(_) | Value::Float64(_)) => Kind::Double,
-            Item::Value(_, Value::String(_)) => Kind::String,
-            Item::Value(_, Value::Bytes(_)) => Kind::Binary,
-            Item::Value(_, Value::Decimal(number)) => decimal(number.scale()),
-            Item::Value(_, Value::Date(_)) => Kind::Date,
-            Item::Value(_, Value::Time(_)) => self.time(),
-            Item::Value(_, Value::Timestamp(_)) => Kind::TimestampTz,
-            Item::Value(_, value) if value.as_i64().is_some() => Kind::Long,
-            _ => return Ok(None),
+            Item::Value(_, value) => inferred_kind(value),
+            _ => None,
         };
+        let Some(kind) = kind.map(|it| self.rules.allowed(it)) else { return Ok(None) };
         self.admit(depth)?;
         Ok(Some(Field::new(name, kind, Vec::new())))
     }
@@ -202,32 +210,14 @@ impl Evolution {
     ) -> Result<Option<Field>, FormatError> {
         self.admit(depth)?;
         let mut children = Vec::new();
-        let kind = match (schema.logical(), schema.kind()) {
-            (Some(Logical::Decimal { scale }), _) => decimal(scale),
-            (Some(Logical::Date), _) => Kind::Date,
-            (Some(Logical::Time), _) => self.time(),
-            (Some(Logical::Timestamp), _) => Kind::TimestampTz,
-            (_, Type::Int8 | Type::Int16 | Type::Int32) => Kind::Int,
-            (_, Type::Int64) if is_unsigned(schema) => {
-                Kind::Decimal { precision: UNSIGNED_DIGITS, scale: 0 }
-            }
-            (_, Type::Int64) => match time_unit(schema).map(|it| it.0) {
-                Some("timestamp") => Kind::TimestampTz,
-                Some("local-timestamp") => Kind::Timestamp,
-                Some("time") => self.time(),
-                _ => Kind::Long,
-            },
-            (_, Type::Float32) => Kind::Float,
-            (_, Type::Float64) => Kind::Double,
-            (_, Type::Boolean) => Kind::Boolean,
-            (_, Type::String) => Kind::String,
-            (_, Type::Struct) => {
+        let kind = match schema.kind() {
+            Type::Struct => {
                 for field in schema.fields() {
                     add(&mut children, self.translate(field.name(), &field.schema(), depth + 1)?)?;
                 }
                 Kind::Struct
             }
-            (_, Type::Array | Type::Map) => {
+            Type::Array | Type::Map => {
                 let keys = schema.key_schema();
                 let (kind, last) =
                     if keys.is_some() { (Kind::Map, "value") } else { (Kind::List, "element") };
@@ -240,16 +230,12 @@ impl Evolution {
                 }
                 kind
             }
-            _ => Kind::Binary,
+            _ => self.rules.allowed(declared_kind(schema)),
         };
         // Parquet has no struct without fields.
         let is_empty = kind.is_nested() && children.is_empty();
         let is_required = !schema.is_optional() && !self.rules.forces_optional;
         Ok((!is_empty).then(|| Field { is_required, ..Field::new(name, kind, children) }))
-    }
-
-    fn time(&self) -> Kind {
-        if self.rules.avoids_time { Kind::Long } else { Kind::Time }
     }
 
     fn admit(&mut self, depth: usize) -> Result<(), FormatError> {
@@ -298,7 +284,48 @@ fn check_paths(
     Ok(())
 }
 
-fn decimal(scale: i32) -> Kind {
+/// The type for a schema that is no struct, array or map.
+pub(crate) fn declared_kind(schema: &Schema) -> Kind {
+    match (schema.logical(), schema.kind()) {
+        (Some(Logical::Decimal { scale }), _) => decimal(scale),
+        (Some(Logical::Date), _) => Kind::Date,
+        (Some(Logical::Time), _) => Kind::Time,
+        (Some(Logical::Timestamp), _) => Kind::TimestampTz,
+        (_, Type::Int8 | Type::Int16 | Type::Int32) => Kind::Int,
+        (_, Type::Int64) if is_unsigned(schema) => {
+            Kind::Decimal { precision: UNSIGNED_DIGITS, scale: 0 }
+        }
+        (_, Type::Int64) => match time_unit(schema).map(|it| it.0) {
+            Some("timestamp") => Kind::TimestampTz,
+            Some("local-timestamp") => Kind::Timestamp,
+            Some("time") => Kind::Time,
+            _ => Kind::Long,
+        },
+        (_, Type::Float32) => Kind::Float,
+        (_, Type::Float64) => Kind::Double,
+        (_, Type::Boolean) => Kind::Boolean,
+        (_, Type::String) => Kind::String,
+        _ => Kind::Binary,
+    }
+}
+
+/// The type for a single value without a schema.
+pub(crate) fn inferred_kind(value: &Value) -> Option<Kind> {
+    Some(match value {
+        Value::Boolean(_) => Kind::Boolean,
+        Value::Float32(_) | Value::Float64(_) => Kind::Double,
+        Value::String(_) => Kind::String,
+        Value::Bytes(_) => Kind::Binary,
+        Value::Decimal(number) => decimal(number.scale()),
+        Value::Date(_) => Kind::Date,
+        Value::Time(_) => Kind::Time,
+        Value::Timestamp(_) => Kind::TimestampTz,
+        _ if value.as_i64().is_some() => Kind::Long,
+        _ => return None,
+    })
+}
+
+pub(crate) fn decimal(scale: i32) -> Kind {
     Kind::Decimal {
         precision: PRECISION_MAX,
         scale: scale.max(0).unsigned_abs().min(PRECISION_MAX),

@@ -1,11 +1,15 @@
 //! One view of a record's values, with or without schemas, and of the envelope around them.
 
+use crate::schema::Kind;
 use bytes::Bytes;
 use headwater_connector::{Data, Header, Record};
+use headwater_formats::internal::time::unit_nanos;
 use headwater_formats::json::{JsonCodec, JsonOptions};
 use headwater_formats::{FormatError, Schema, SchemaBuilder, Type, Value};
 use std::borrow::Cow;
 use std::sync::LazyLock;
+
+pub(crate) const KAFKA_COLUMN: &str = "_kafka";
 
 /// The settings that turn records into rows.
 #[derive(Clone, Copy, Default)]
@@ -17,9 +21,19 @@ pub(crate) struct Rules {
     pub ignores_case: bool,
     pub uses_defaults: bool,
     pub has_envelope: bool,
+    /// The module `exact` makes the rows.
+    pub is_exact: bool,
+    /// The table lacks [`PROPERTY`](crate::exact::PROPERTY). Its layout sets this.
+    pub converts: bool,
 }
 
 impl Rules {
+    /// The type that a new column gets in place of `kind`.
+    pub fn allowed(self, kind: Kind) -> Kind {
+        if kind == Kind::Time && self.avoids_time { Kind::Long } else { kind }
+    }
+
+    #[inline]
     pub fn is_same(self, left: &str, right: &str) -> bool {
         left == right || self.ignores_case && is_same_in_any_case(left, right)
     }
@@ -47,17 +61,37 @@ static KAFKA: LazyLock<Result<[Schema; 3], FormatError>> = LazyLock::new(|| {
     Ok([of(Type::Int32).build()?, time, SchemaBuilder::array(header).optional().build()?])
 });
 
-type Visit<'v> = dyn FnMut(&str, Item<'_>) -> Result<(), FormatError> + 'v;
-
 impl<'a> Item<'a> {
-    pub const NULL: Item<'static> = Item::Value(None, &Value::Null);
-
     pub fn row(record: &'a Record, rules: Rules) -> Self {
         if rules.has_envelope { Self::Envelope(record) } else { Self::of(&record.value) }
     }
 
     pub fn of(data: &'a Data) -> Self {
         Self::Value(data.schema.as_ref(), &data.value)
+    }
+
+    pub fn schema(self) -> Option<&'a Schema> {
+        match self {
+            Self::Value(schema, _) => schema,
+            Self::Envelope(record) => record.value.schema.as_ref(),
+            Self::Kafka(_) => None,
+        }
+    }
+
+    /// Drops a schema that does not describe the value. A converter with `keep.all.values` gives such values.
+    pub fn checked(self) -> Self {
+        let Self::Value(Some(schema), value) = self else { return self };
+        let is_described = match (value, schema.kind()) {
+            (Value::Decimal(_), kind) => kind == Type::Bytes || unit_nanos(schema).is_some(),
+            (Value::Boolean(_), kind) => kind == Type::Boolean,
+            (Value::Int64(_), kind) => kind == Type::Int64,
+            (Value::Float64(_), kind) => kind == Type::Float64,
+            (Value::String(_), kind) => kind == Type::String,
+            (Value::Array(_), kind) => kind == Type::Array,
+            (Value::Map(_), kind) => kind == Type::Map,
+            _ => true,
+        };
+        Self::Value(is_described.then_some(schema), value)
     }
 
     pub fn is_null(self) -> bool {
@@ -78,8 +112,20 @@ impl<'a> Item<'a> {
         !matches!(self, Self::Value(_, it) if !matches!(it, Value::Struct(_) | Value::Map(_)))
     }
 
+    /// Whether this is a struct, or a map whose keys are all text.
+    pub fn has_named_fields(self) -> bool {
+        match self {
+            Self::Value(_, Value::Map(entries)) => entries.iter().all(|it| it.0.as_str().is_some()),
+            _ => self.has_fields(),
+        }
+    }
+
     /// Visits the fields of a struct, or the entries of a map.
-    pub fn each_field(self, rules: Rules, visit: &mut Visit<'_>) -> Result<(), FormatError> {
+    pub fn each_field(
+        self,
+        rules: Rules,
+        visit: &mut impl FnMut(&str, Item<'_>) -> Result<(), FormatError>,
+    ) -> Result<(), FormatError> {
         match self {
             Self::Value(Some(schema), Value::Struct(values)) => {
                 schema.fields().zip(values).try_for_each(|(field, value)| {
@@ -88,7 +134,9 @@ impl<'a> Item<'a> {
                     let default = || schema.default_value().filter(|_| fills());
                     let value = if value.is_null() { default().unwrap_or(value) } else { value };
                     visit(field.name(), Item::Value(Some(&schema), value))
-                })
+                })?;
+                let undeclared = values.get(schema.fields().len());
+                undeclared.map_or(Ok(()), |it| Item::Value(None, it).each_field(rules, visit))
             }
             Self::Value(schema, Value::Map(entries)) => {
                 let schema = schema.and_then(Schema::value_schema);
@@ -108,7 +156,7 @@ impl<'a> Item<'a> {
                     value if value.is_null() => {}
                     value => visit("value", value)?,
                 }
-                visit("_kafka", Item::Kafka(record))
+                visit(KAFKA_COLUMN, Item::Kafka(record))
             }
             Self::Kafka(record) => {
                 let [int, time, list] = KAFKA.as_ref().map_err(Clone::clone)?;
@@ -168,6 +216,8 @@ pub(crate) fn text<'a>(
     options.replace_null_with_default = false;
     let with_schema = |it| JsonCodec::new(it, options);
     let mut out = Vec::new();
-    schema.map_or_else(JsonCodec::schemaless, with_schema).encode(value, &mut out)?;
+    let written = schema.map_or_else(JsonCodec::schemaless, with_schema).encode(value, &mut out);
+    // The codec refuses undeclared members.
+    written.or_else(|_| crate::exact::put_json(Item::Value(schema, value), &mut out))?;
     String::from_utf8(out).map(Cow::Owned).map_err(FormatError::value)
 }

@@ -3,9 +3,10 @@
 //! The columns have the form that the S3 sink's column writer takes: each entry has a byte for the repetition level,
 //! one for the definition level, and then the value.
 
-use crate::convert::{self, INT_DIGITS, LONG_DIGITS, misfit};
+use crate::convert::{self, INT_DIGITS, LONG_DIGITS, can_convert, misfit};
 use crate::datum::{Datum, put_optional};
 use crate::evolve::{Evolution, double_name, needs_double, wider};
+use crate::exact::{Scope, count_fields};
 use crate::item::{Item, Rules};
 use crate::metadata::Spec;
 use crate::partition::Apply;
@@ -27,6 +28,9 @@ pub(crate) struct Layout {
     pub parquet: TypePtr,
     pub leaves: Vec<Leaf>,
     pub parts: Vec<Part>,
+    /// See [`Rules::converts`].
+    pub converts: bool,
+    fields: usize,
 }
 
 /// A column of Parquet.
@@ -56,14 +60,32 @@ pub(crate) struct Row {
     pub key: Vec<u8>,
     /// For each struct that is being written, the fields that it has got.
     seen: Vec<bool>,
+    /// The lengths of some columns before a write that may be undone.
+    lengths: Vec<usize>,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Levels {
-    repetition: u8,
-    definition: u8,
+pub(crate) struct Levels {
+    pub repetition: u8,
+    pub definition: u8,
     /// The count of lists and maps around the value.
     depth: u8,
+}
+
+impl Levels {
+    /// The levels of a value of `field` that is not null.
+    pub fn inside(self, field: &Field) -> Self {
+        Self { definition: self.definition + u8::from(!field.is_required), ..self }
+    }
+
+    /// The levels of an entry of a list or a map.
+    pub fn entry(self, index: usize) -> Self {
+        Self {
+            repetition: if index == 0 { self.repetition } else { self.depth + 1 },
+            definition: self.definition + 1,
+            depth: self.depth + 1,
+        }
+    }
 }
 
 impl Layout {
@@ -99,7 +121,12 @@ impl Layout {
             })
         });
         let parts = parts.collect::<Result<_, _>>()?;
-        Ok(Self { row, schema_id, spec, parquet, leaves, parts })
+        let fields = count_fields(&row);
+        Ok(Self { row, schema_id, spec, parquet, leaves, parts, converts: false, fields })
+    }
+
+    pub fn converting(self, converts: bool) -> Self {
+        Self { converts, ..self }
     }
 
     /// Fills `row`. If the schema may evolve, a record that calls for a change fails too.
@@ -109,7 +136,13 @@ impl Layout {
         row.seen.clear();
         row.partition.clear();
         row.key.clear();
-        row.put_struct(&self.row, item, Levels::default(), rules)?;
+        if rules.is_exact {
+            let scope =
+                Scope::of_row(item, Rules { converts: self.converts, ..rules }, self.fields);
+            row.put_exact_struct(&self.row, item, Levels::default(), &scope)?;
+        } else {
+            row.put_struct(&self.row, item, Levels::default(), rules)?;
+        }
         for part in &self.parts {
             let source = self.leaves.get(part.column).zip(row.columns.get(part.column));
             let source =
@@ -214,7 +247,7 @@ impl Row {
         &mut self,
         field: &Field,
         item: Item<'_>,
-        mut at: Levels,
+        at: Levels,
         rules: Rules,
     ) -> Result<(), FormatError> {
         if rules.evolves
@@ -223,32 +256,22 @@ impl Row {
             return Err(FormatError::value("its schema has a field without a column"));
         }
         if item.is_null() {
-            if field.is_required {
-                return Err(FormatError::value(
-                    "the column is required, but the record has no value",
-                ));
-            }
-            self.mark(field, at);
-            return Ok(());
+            return self.put_null(field, at);
         }
-        at.definition += u8::from(!field.is_required);
+        let at = at.inside(field);
         let (schema, value) = match item {
             _ if field.kind == Kind::Struct => return self.put_struct(field, item, at, rules),
             Item::Value(schema, value) => (schema, value),
             _ => return Err(misfit(field.kind, "struct")),
         };
-        let entry = |index: usize| Levels {
-            repetition: if index == 0 { at.repetition } else { at.depth + 1 },
-            definition: at.definition + 1,
-            depth: at.depth + 1,
-        };
         match (field.children.as_slice(), value) {
             ([], _) => {
-                if rules.evolves && wider(field.kind, schema, value).is_some() {
+                if rules.evolves && wider(field.kind, schema, value).is_some()
+                    || rules.is_exact && !can_convert(field.kind, schema, value)
+                {
                     return Err(misfit(field.kind, value.type_name()));
                 }
-                let column = self.columns.get_mut(field.columns.start);
-                let column = column.ok_or_else(|| FormatError::value("it has no column"))?;
+                let column = self.column(field)?;
                 column.extend([at.repetition, at.definition]);
                 convert::put(field.kind, schema, value, column)?;
             }
@@ -258,7 +281,7 @@ impl Row {
                 let schema = schema.and_then(Schema::value_schema);
                 for (index, value) in items.iter().enumerate() {
                     let item = Item::Value(schema.as_deref(), value);
-                    self.put(element, item, entry(index), rules)
+                    self.put(element, item, at.entry(index), rules)
                         .map_err(|it| it.at_index(index))?;
                 }
             }
@@ -268,11 +291,11 @@ impl Row {
                 // Iceberg cannot change a map's keys.
                 let fixed = Rules { evolves: false, ..rules };
                 for (index, (key, value)) in entries.iter().enumerate() {
-                    self.put(keys, Item::Value(of_keys.as_deref(), key), entry(index), fixed)?;
+                    self.put(keys, Item::Value(of_keys.as_deref(), key), at.entry(index), fixed)?;
                     self.put(
                         values,
                         Item::Value(of_values.as_deref(), value),
-                        entry(index),
+                        at.entry(index),
                         rules,
                     )?;
                 }
@@ -289,12 +312,15 @@ impl Row {
         at: Levels,
         rules: Rules,
     ) -> Result<(), FormatError> {
-        let (first, mut next) = (self.seen.len(), 0);
-        self.seen.resize(first + field.children.len(), false);
+        let (first, mut next) = (self.open_struct(field), 0);
         item.each_field(rules, &mut |name, item| {
             // Fields mostly come in the order of the columns.
             let is_named = |it: &(usize, &Field)| rules.is_same(&it.1.name, name);
             let usual = field.children.get(next).map(|it| (next, it)).filter(is_named);
+            if usual.is_some_and(|it| self.put_plain(it.1, item, at)) {
+                next += 1;
+                return self.claim(first + next - 1).map_err(|it| it.in_field(name));
+            }
             let mut found = usual.or_else(|| {
                 let all = field.children.iter().enumerate();
                 all.clone().skip(next).chain(all.take(next)).find(is_named)
@@ -307,10 +333,7 @@ impl Row {
             let outcome = match found {
                 Some((index, child)) => {
                     next = index + 1;
-                    match self.seen.get_mut(first + index).map(|it| std::mem::replace(it, true)) {
-                        Some(false) => self.put(child, item, at, rules),
-                        _ => Err(FormatError::value("the record has this field twice")),
-                    }
+                    self.claim(first + index).and_then(|()| self.put(child, item, at, rules))
                 }
                 None if rules.evolves && Evolution::tells_type(item, rules) => {
                     Err(FormatError::value("the table has no such column"))
@@ -319,9 +342,95 @@ impl Row {
             };
             outcome.map_err(|it| it.in_field(name))
         })?;
+        self.close_struct(field, first, at)
+    }
+
+    /// Converts and writes the item, or leaves the row as it was.
+    pub fn put_or_undo(&mut self, field: &Field, item: Item<'_>, at: Levels, rules: Rules) -> bool {
+        let open = self.seen.len();
+        self.lengths.clear();
+        self.lengths.extend(
+            self.columns.get(field.columns.clone()).unwrap_or_default().iter().map(Vec::len),
+        );
+        let is_written = self.put(field, item, at, rules).is_ok();
+        if !is_written {
+            let own = self.columns.iter_mut().skip(field.columns.start);
+            own.zip(&self.lengths).for_each(|(column, length)| column.truncate(*length));
+            self.seen.truncate(open);
+        }
+        is_written
+    }
+
+    /// The short path for most values: it writes the item if that has the column's type and no further meaning.
+    #[inline]
+    pub fn put_plain(&mut self, field: &Field, item: Item<'_>, at: Levels) -> bool {
+        let (Item::Value(schema, value), Some(out)) =
+            (item, self.columns.get_mut(field.columns.start))
+        else {
+            return false;
+        };
+        if schema.is_some_and(|it| it.name().is_some() || !it.parameters().is_empty()) {
+            return false;
+        }
+        let mut put = |bytes: &[u8]| {
+            out.extend_from_slice(&[at.repetition, at.inside(field).definition]);
+            out.extend_from_slice(bytes);
+        };
+        match (field.kind, value) {
+            (Kind::Boolean, Value::Boolean(it)) => put(&[(*it).into()]),
+            (Kind::Int, Value::Int32(it)) => put(&it.to_le_bytes()),
+            (Kind::Long, Value::Int64(it)) => put(&it.to_le_bytes()),
+            (Kind::Double, Value::Float64(it)) => put(&it.to_le_bytes()),
+            (Kind::String, Value::String(it)) => {
+                let Ok(length) = i32::try_from(it.len()) else { return false };
+                put(&length.to_le_bytes());
+                out.extend_from_slice(it.as_bytes());
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    pub fn put_null(&mut self, field: &Field, at: Levels) -> Result<(), FormatError> {
+        if field.is_required {
+            return Err(FormatError::value("the column is required, but the record has no value"));
+        }
+        self.mark(field, at);
+        Ok(())
+    }
+
+    pub fn column(&mut self, field: &Field) -> Result<&mut Vec<u8>, FormatError> {
+        self.columns
+            .get_mut(field.columns.start)
+            .ok_or_else(|| FormatError::value("it has no column"))
+    }
+
+    /// Gives the slot of the struct's first child. The slots of the others follow it.
+    pub fn open_struct(&mut self, field: &Field) -> usize {
+        let first = self.seen.len();
+        self.seen.resize(first + field.children.len(), false);
+        first
+    }
+
+    /// Notes that a child of an open struct has its value.
+    #[inline]
+    pub fn claim(&mut self, slot: usize) -> Result<(), FormatError> {
+        match self.seen.get_mut(slot).map(|it| std::mem::replace(it, true)) {
+            Some(false) => Ok(()),
+            _ => Err(FormatError::value("the record has this field twice")),
+        }
+    }
+
+    /// Writes a null for each child without a value.
+    pub fn close_struct(
+        &mut self,
+        field: &Field,
+        first: usize,
+        at: Levels,
+    ) -> Result<(), FormatError> {
         for (index, child) in field.children.iter().enumerate() {
             if self.seen.get(first + index) == Some(&false) {
-                self.put(child, Item::NULL, at, rules).map_err(|it| it.in_field(&child.name))?;
+                self.put_null(child, at).map_err(|it| it.in_field(&child.name))?;
             }
         }
         self.seen.truncate(first);
@@ -329,7 +438,7 @@ impl Row {
     }
 
     /// Adds an entry without a value to each of the field's columns.
-    fn mark(&mut self, field: &Field, at: Levels) {
+    pub fn mark(&mut self, field: &Field, at: Levels) {
         let own = self.columns.get_mut(field.columns.clone()).unwrap_or_default();
         own.iter_mut().for_each(|column| column.extend([at.repetition, at.definition]));
     }
