@@ -58,13 +58,17 @@ pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> R
     let mut unread = Some(body).filter(|body| !body.is_end_stream());
     caller.has_unread.store(unread.is_some(), Relaxed);
     let is_http2 = parts.version == Version::HTTP_2;
+    let other_errors = service.errors_below.filter(|it| parts.uri.path().starts_with(it.0));
     let outcome = without_panic(decide(&caller, parts, &mut unread, is_in_pieces)).await;
     if is_http2 && let Some(body) = &mut unread {
         http2::discard(body).await;
     }
     let mut response = outcome.unwrap_or_else(|Refusal { status, message }| {
         tracing::debug!(%status, %message, "the HTTP server refused a request");
-        let mut response = (service.errors)(status, &message);
+        let mut response = match other_errors {
+            Some((_, errors)) => errors(status, &message),
+            None => (service.errors)(status, &message),
+        };
         if let (StatusCode::UNAUTHORIZED, Some(login)) = (status, &settings.login) {
             response.headers_mut().insert(header::WWW_AUTHENTICATE, login.challenge.clone());
         }

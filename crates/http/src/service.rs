@@ -11,6 +11,7 @@ use std::fmt;
 type Ready = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
 type Metrics = Box<dyn Fn(&mut String) + Send + Sync>;
 type Errors = Box<dyn Fn(StatusCode, &str) -> Response + Send + Sync>;
+type OtherErrors = (&'static str, fn(StatusCode, &str) -> Response);
 
 /// The routes of a service, with its readiness, its metrics and the form of its errors.
 ///
@@ -23,6 +24,7 @@ pub struct Service {
     pub(crate) ready: Ready,
     pub(crate) metrics: Metrics,
     pub(crate) errors: Errors,
+    pub(crate) errors_below: Option<OtherErrors>,
     pub(crate) speaks_http2: bool,
     pub(crate) takes_pieces: fn(&str) -> bool,
     pub(crate) estimate: Estimate,
@@ -40,6 +42,7 @@ impl Service {
             ready: Box::new(|| Ok(())),
             metrics: Box::new(|_| {}),
             errors: Box::new(|status, message| (status, format!("{message}\n")).into_response()),
+            errors_below: None,
             speaks_http2: false,
             takes_pieces: |_| false,
             estimate: |_, _| (Tier::Low, 0),
@@ -108,6 +111,17 @@ impl Service {
         errors: impl Fn(StatusCode, &str) -> Response + Send + Sync + 'static,
     ) -> Service {
         Service { errors: Box::new(errors), ..self }
+    }
+
+    /// The same for the paths with this prefix, which belong to another protocol.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn errors_below(
+        self,
+        prefix: &'static str,
+        errors: fn(StatusCode, &str) -> Response,
+    ) -> Service {
+        Service { errors_below: Some((prefix, errors)), ..self }
     }
 }
 
