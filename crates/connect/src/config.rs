@@ -1,7 +1,7 @@
 //! The worker's settings, under the names of Kafka's `connect-distributed.properties` and
 //! `connect-standalone.properties`.
 
-use crate::iceberg::TableRules;
+use crate::iceberg::{Location, TableRules, WAREHOUSE};
 use crate::providers::Providers;
 use headwater_client::{CLIENT_SETTINGS, Security};
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
@@ -262,13 +262,34 @@ impl WorkerConfig {
         let providers = Providers::from_properties(given).map_err(|it| it.to_string())?;
         let mut secrets = Secrets::default();
         let resolved = providers.resolve(given, &mut secrets).map_err(|it| it.to_string())?;
-        Self::parse(resolved, providers, &secrets, warnings).map_err(|it| secrets.hide(&it.0))
+        let config = Self::parse(resolved, providers, &secrets, warnings)
+            .map_err(|it| secrets.hide(&it.0))?;
+        let mut allowed = config.file_folders.iter().filter_map(|it| it.to_str());
+        if config.warehouse().is_some_and(|warehouse| allowed.any(|it| warehouse.overlaps(it))) {
+            let risk = format!(
+                "it overlaps {WAREHOUSE}, so other connectors can read and change the tables"
+            );
+            warnings.push(Finding::new(FILE_FOLDERS.name, risk));
+        }
+        Ok(config)
     }
 
     /// The directories in which connectors may read and write.
     #[doc(hidden)]
     pub fn allowed_paths(&self) -> &[PathBuf] {
         &self.file_folders
+    }
+
+    /// The location of the built-in catalog.
+    pub(crate) fn warehouse(&self) -> Option<&Location> {
+        self.tables.as_ref()?.catalog.location.as_ref()
+    }
+
+    /// The values of the providers, and the passwords.
+    pub(crate) fn all_secrets(&self) -> Secrets {
+        let mut secrets = self.secrets.clone();
+        secrets.add_passwords(&[], &self.properties);
+        secrets
     }
 
     fn parse(

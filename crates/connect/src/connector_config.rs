@@ -128,6 +128,7 @@ const ELSEWHERE: &[Setting] = &[
     Setting::ignored("config.action.reload"),
     Setting::ignored("connector.plugin.version"),
     Setting::ignored(MARKER),
+    Setting::ignored(crate::iceberg::WAREHOUSE_ID),
     Setting::ignored("task.class"),
     Setting::ignored("tasks.max.enforce"),
 ];
@@ -172,7 +173,7 @@ pub(crate) fn read(
     let mut checked = Checked::default();
     let mut secrets = worker.secrets.clone();
     let resolved = worker.providers.resolve(given, &mut secrets);
-    let resolved = resolved.and_then(|it| crate::iceberg::add_catalog(&worker.properties, it));
+    let resolved = resolved.and_then(|it| crate::iceberg::add_catalog(worker.catalog.as_ref(), it));
     let resolved = checked.keep(resolved.map_err(|it| vec![it]));
     let config = resolved.as_ref().unwrap_or(given);
     let plugin = match config.get(CLASS.name) {

@@ -12,3 +12,13 @@ pub fn advise_if_missing(worker: &mut Worker, classes: &'static [&'static str], 
 pub fn admin(config: &crate::WorkerConfig) -> headwater_client::AdminClient {
     headwater_client::AdminClient::on(config.connect.client())
 }
+
+/// Whether `iceberg.warehouse` contains this URL or directory, or lies inside it.
+pub fn warehouse_overlaps(config: &crate::WorkerConfig, other: &str) -> bool {
+    config.warehouse().is_some_and(|it| it.overlaps(other))
+}
+
+/// Whether `iceberg.warehouse` is a local directory.
+pub fn has_local_warehouse(config: &crate::WorkerConfig) -> bool {
+    config.warehouse().is_some_and(|it| it.directory().is_some())
+}

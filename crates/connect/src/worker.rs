@@ -4,13 +4,14 @@ use crate::builtin::{FileSink, FileSource, Generator};
 use crate::config::{Mode, WorkerConfig, joined};
 use crate::error::StartError;
 use crate::herder::{Crew, Herder, TargetState};
-use crate::iceberg::{TableMetrics, Tables};
+use crate::iceberg::{TableMetrics, Tables, WAREHOUSE};
 use crate::offsets::OffsetFile;
 use crate::plugins::Plugins;
-use crate::rest::Loggers;
+use crate::rest::{CatalogApi, Loggers};
 use crate::task::{Environment, Runtime};
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
+use headwater_connector::internal::Warehouse;
 use headwater_connector::{Definition, Finding, Properties, Sink, Source};
 use headwater_http::Server;
 use headwater_state_topic::internal::ReadOnly;
@@ -110,7 +111,14 @@ impl Worker {
         if let Mode::Standalone { offset_file } = &self.config.mode {
             OffsetFile::check(offset_file).map_err(|it| it.to_string())?;
         }
+        self.open_warehouse()?;
         worker.check_defaults()
+    }
+
+    fn open_warehouse(&self) -> Result<Option<Arc<dyn Warehouse>>, String> {
+        let Some(tables) = &self.config.tables else { return Ok(None) };
+        let opened = tables.catalog.open(&self.plugins);
+        opened.map_err(|it| format!("{WAREHOUSE}: {}", self.config.all_secrets().hide(&it)))
     }
 
     /// Runs until Ctrl-C or SIGTERM, and then stops cleanly.
@@ -140,13 +148,18 @@ impl Worker {
     /// The port is in use, a topic is unsuitable, the group has Java's workers, or the cluster does not answer or
     /// refuses the worker.
     pub async fn start(self) -> Result<RunningWorker, StartError> {
-        let Self { config, plugins, connectors, loggers } = self;
+        let warehouse = self.open_warehouse().map_err(StartError::permanent)?;
+        let Self { mut config, plugins, connectors, loggers } = self;
         if !connectors.is_empty() && !config.is_standalone() {
             let rule = "only a standalone worker creates connectors at its start; use the REST API, \
                         or set offset.storage.file.filename";
             return Err(StartError::new(rule, true));
         }
         let server = Server::bind(config.http.clone()).await.map_err(StartError::permanent)?;
+        if let Some(tables) = &mut config.tables {
+            let identified = tables.catalog.identify().await;
+            identified.map_err(|it| StartError::permanent(format_args!("{WAREHOUSE}: {it}")))?;
+        }
         let advertised = &config.advertised;
         let mut own = server.advertised(advertised.host.as_deref(), advertised.scheme.as_deref());
         own.port = advertised.port.unwrap_or(own.port);
@@ -172,8 +185,16 @@ impl Worker {
         let loggers = loggers.filter(|_| !config.properties.contains_key("admin.listeners"));
         let (forwarder, metrics) = (server.forwarder(), TableMetrics::default());
         let tables = Tables::new(&config, herder.clone(), metrics.clone());
-        let service =
-            crate::rest::service(herder.clone(), runtime, forwarder, cluster_id, loggers, metrics);
+        let catalog = warehouse.and_then(|it| CatalogApi::new(&config, it, herder.clone()));
+        let service = crate::rest::service(
+            herder.clone(),
+            runtime,
+            forwarder,
+            cluster_id,
+            loggers,
+            metrics,
+            catalog,
+        );
         let ((stop, stopped), mut serving) = (oneshot::channel(), JoinSet::new());
         serving.spawn(server.serve(service, async { drop(stopped.await) }));
 

@@ -2,6 +2,7 @@
 //!
 //! [`SinkTask::positions`] describes how a sink keeps its own offsets.
 
+use crate::replay::{Replay, Replayed};
 use crate::warehouse::Warehouse;
 use crate::{Connector, Error, Progress, Record, Settings, SinkPosition, SinkStart};
 use async_trait::async_trait;
@@ -91,6 +92,12 @@ pub struct SinkContext {
 pub trait Topics: Debug + Send + Sync {
     /// The id that the topic has now. An old broker gives none.
     async fn id(&self, topic: &str) -> Result<Option<String>, Error>;
+
+    /// The cluster's own id, also if the reader has inherited another one.
+    #[doc(hidden)]
+    fn cluster_id(&self) -> Option<String> {
+        None
+    }
 
     /// The offset that the next record of each partition will get. By default none is known.
     async fn ends(
@@ -206,6 +213,14 @@ pub trait SinkTask: Send {
     /// The worker calls it about once a second, also while no records come and while the connector is paused.
     async fn tick(&mut self) -> Result<(), Error> {
         Ok(())
+    }
+
+    /// Writes those dead letters that the other system lacks, and returns an outcome for each.
+    ///
+    /// The worker starts a task for this call alone, while the connector's tasks may run.
+    #[doc(hidden)]
+    async fn replay(&mut self, _replay: &Replay) -> Result<Vec<Replayed>, Error> {
+        Err(Error::fatal("this connector cannot replay dead letters"))
     }
 
     /// The task loses these partitions.

@@ -132,3 +132,23 @@ fn version_and_help_succeed() {
     let (code, said) = finish(&mut program(&folder, "--help"));
     assert!(code == 0 && said.starts_with("A Kafka-compatible broker and"), "{said}");
 }
+
+#[test]
+#[cfg(feature = "iceberg")]
+fn the_warehouse_must_be_apart_from_the_brokers_data() {
+    let folder = TempDir::new().unwrap();
+    for (warehouse, expected_code, expected) in [
+        ("headwater-data-lake", 0, "connect settings good"),
+        ("lake --connect-set file.connectors.allowed.paths=.", 0, "other connectors can read"),
+        ("./headwater-data/lake", 2, "overlaps the broker's log.dirs"),
+        (".", 2, "overlaps the broker's log.dirs"),
+        ("meta/lake --set metadata.log.dir=meta", 2, "metadata.log.dir"),
+        ("s3://a --set remote.log.storage.url=s3://a/tier", 2, "overlaps the broker's remote"),
+        ("s3://a/b/c --set remote.log.storage.url=s3://a/b/", 2, "overlaps the broker's remote"),
+    ] {
+        let line = format!("--check --set connect.iceberg.warehouse={warehouse}");
+        let (code, said) = finish(&mut program(&folder, &line));
+        assert!(code == expected_code && said.contains(expected), "{warehouse}: {code} {said}");
+    }
+    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0);
+}

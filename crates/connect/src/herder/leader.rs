@@ -197,7 +197,11 @@ impl Leader {
             (Change::Manage(_), Some(stored)) if !crate::iceberg::is_managed(&stored.config) => {
                 return Err(HerderError::Exists(format!("a user's connector has the name {name}")));
             }
-            (Change::Manage(Some(config)), _) => vec![connector_record(name, Some(&config), None)],
+            (Change::Manage(Some(config)), stored) => {
+                let config =
+                    crate::iceberg::keep_warehouse(config, stored.as_ref().map(|it| &it.config));
+                vec![connector_record(name, Some(&config), None)]
+            }
             (_, None) => return Err(HerderError::unknown(name)),
             (Change::Put { allow_replace: false, .. }, Some(_)) => {
                 return Err(HerderError::Exists(format!("Connector {name} already exists")));

@@ -1,5 +1,8 @@
-//! The worker's settings for tables, and the config of a topic's connector. It has no I/O.
+//! The worker's settings for tables, and the config of a topic's connector.
 
+use super::catalog::{
+    CATALOG, CREATE_PROPERTIES, Catalog, WAREHOUSE, WAREHOUSE_ID, WRITE_PROPERTIES,
+};
 use crate::connector_config::Checked;
 use headwater_client::admin::TopicListing;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
@@ -8,15 +11,9 @@ use headwater_operations::internal::iceberg::{
 };
 use std::time::Duration;
 
-const CATALOG_PREFIX: &str = "iceberg.catalog.";
-const CATALOG_URI: &str = "iceberg.catalog.uri";
+pub(super) const CLASS: &str = "org.apache.iceberg.connect.IcebergSinkConnector";
 const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 
-const CATALOG: Setting = Setting::new(
-    "iceberg.catalog.*",
-    Kind::Password,
-    "A setting of the catalog for the topics that have headwater.iceberg.mode, as in the Iceberg sink.",
-);
 const NAMESPACE: Setting =
     Setting::text("iceberg.namespace", "The namespace of these topics' tables.").or("headwater");
 const TASKS: Setting =
@@ -31,12 +28,14 @@ const INTERVAL: Setting = Setting::new(
 .or("5000")
 .between(10, i32::MAX as i64);
 
-pub(crate) const SETTINGS: &[Setting] = &[CATALOG, NAMESPACE, TASKS, INTERVAL];
+pub(crate) const SETTINGS: &[Setting] =
+    &[WAREHOUSE, CATALOG, NAMESPACE, TASKS, INTERVAL, CREATE_PROPERTIES, WRITE_PROPERTIES];
 
 /// The worker's choices for all tables.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct TableRules {
-    namespace: String,
+    pub catalog: Catalog,
+    pub namespace: String,
     tasks_max: usize,
     pub interval: Duration,
 }
@@ -44,12 +43,7 @@ pub(crate) struct TableRules {
 impl TableRules {
     /// Gives `None` for a worker without a catalog.
     pub fn new(worker: &Settings) -> Result<Option<Self>, Finding> {
-        if !has_catalog(worker.given()) {
-            return match worker.given().keys().find(|it| it.starts_with(CATALOG_PREFIX)) {
-                Some(name) => Err(Finding::new(name, format!("it needs {CATALOG_URI}"))),
-                None => Ok(None),
-            };
-        }
+        let Some(catalog) = Catalog::new(worker)? else { return Ok(None) };
         let namespace = worker.text(NAMESPACE);
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-".contains(it);
         if !namespace.split('.').all(|level| !level.is_empty() && level.chars().all(is_plain)) {
@@ -57,20 +51,24 @@ impl TableRules {
             return Err(Finding::new(NAMESPACE.name, rule));
         }
         Ok(Some(Self {
+            catalog,
             namespace: namespace.to_owned(),
             tasks_max: usize::try_from(worker.number(TASKS)).unwrap_or(1),
             interval: Duration::from_millis(worker.number(INTERVAL).unsigned_abs()),
         }))
     }
 
-    /// The config to store. It has nothing of the catalog.
+    /// The config to store. It has none of the catalog's settings.
     pub fn config(&self, topic: &TopicListing, settings: &TableSettings) -> Properties {
         let mut config = Properties::new();
         let mut set = |name: &str, value: &str| drop(config.insert(name.into(), value.into()));
         set("name", &connector_name(&topic.name));
         // The id restarts the tasks of a recreated topic.
         set(MARKER, &topic.id.to_string());
-        set("connector.class", "org.apache.iceberg.connect.IcebergSinkConnector");
+        set("connector.class", CLASS);
+        if let Some(id) = &self.catalog.id {
+            set(WAREHOUSE_ID, id);
+        }
         set("tasks.max", &self.tasks_max.min(topic.partitions).max(1).to_string());
         set("topics", &topic.name);
         set("consumer.override.isolation.level", "read_committed");
@@ -87,6 +85,7 @@ impl TableRules {
             "value_schema_id_prefix" => {
                 set("value.converter", "io.confluent.connect.avro.AvroConverter");
                 set("value.converter.protobuf.precise.types", "true");
+                set("value.converter.keep.all.values", "true");
             }
             // A newer broker may have more modes. The connector then fails with the mode's name.
             unknown => set("value.converter", unknown),
@@ -112,31 +111,9 @@ impl TableRules {
     }
 }
 
-fn has_catalog(worker: &Properties) -> bool {
-    worker.get(CATALOG_URI).is_some_and(|it| !it.trim().is_empty())
-}
-
 /// Whether a topic's settings have created this connector.
 pub(crate) fn is_managed(config: &Properties) -> bool {
     config.contains_key(MARKER)
-}
-
-/// Gives the worker's catalog to the connector of a topic. Any other config stays as it is.
-pub(crate) fn add_catalog(
-    worker: &Properties,
-    mut config: Properties,
-) -> Result<Properties, Finding> {
-    if !is_managed(&config) {
-        return Ok(config);
-    }
-    if !has_catalog(worker) {
-        let fix = "this worker has no catalog: give all workers the same iceberg.catalog.*";
-        return Err(Finding::new(CATALOG_URI, fix));
-    }
-    config.retain(|name, _| !name.starts_with(CATALOG_PREFIX));
-    config.insert("iceberg.catalog.type".to_owned(), "rest".to_owned());
-    config.extend(worker.clone().into_iter().filter(|it| it.0.starts_with(CATALOG_PREFIX)));
-    Ok(config)
 }
 
 /// A caller's config must not get the worker's catalog, because it could write to any table.

@@ -4,9 +4,13 @@
 //! the config tells these connectors from those of users, and the REST API refuses a config with it. The catalog's
 //! settings are never stored: each worker adds its own when it reads such a config.
 
+mod catalog;
 mod config;
+mod location;
 
-pub(crate) use config::{SETTINGS, TableRules, add_catalog, is_managed, refuse_marker};
+pub(crate) use catalog::{Catalog, WAREHOUSE, WAREHOUSE_ID, add_catalog, keep_warehouse};
+pub(crate) use config::{SETTINGS, TableRules, is_managed, refuse_marker};
+pub(crate) use location::Location;
 
 use crate::config::WorkerConfig;
 use crate::herder::{Herder, HerderError};
@@ -140,8 +144,8 @@ impl Tables {
     }
 
     async fn apply(&self, name: &str, wanted: Option<Properties>) -> Result<(), HerderError> {
-        let stored = self.herder.connector(name).map(|it| it.config);
-        if stored.filter(is_managed) == wanted {
+        let stored = self.herder.connector(name).map(|it| it.config).filter(is_managed);
+        if stored == wanted.clone().map(|it| keep_warehouse(it, stored.as_ref())) {
             return Ok(());
         }
         let is_on = wanted.is_some();

@@ -1,18 +1,22 @@
 //! The REST API of Kafka Connect. Each worker answers reads itself, and brings a change to the leader.
 //!
 //! `route` names the paths, and `permissions` says who may use them. `connectors`, `status`, `plugins` and `loggers` answer
-//! them, and `answer` has the forms of the answers.
+//! them, and `answer` has the forms of the answers. `catalog` serves Iceberg's protocol on the same port.
 
 mod answer;
+mod catalog;
 mod connectors;
+mod lines;
 mod loggers;
 mod memory;
 mod permissions;
 mod plugins;
+mod replay;
 mod route;
 mod status;
 mod verify;
 
+pub(crate) use catalog::CatalogApi;
 pub(crate) use loggers::Loggers;
 pub use permissions::ROUTES;
 
@@ -56,9 +60,11 @@ struct Api {
     cluster_id: String,
     loggers: Option<Loggers>,
     tables: TableMetrics,
+    catalog: Option<CatalogApi>,
     /// A patch reads a config and then writes it, so two at once would lose one.
     patches: tokio::sync::Mutex<()>,
     verifications: Arc<tokio::sync::Semaphore>,
+    replays: Arc<tokio::sync::Semaphore>,
 }
 
 pub(crate) fn service(
@@ -68,6 +74,7 @@ pub(crate) fn service(
     cluster_id: String,
     loggers: Option<Loggers>,
     tables: TableMetrics,
+    catalog: Option<CatalogApi>,
 ) -> Service {
     let authorizer = runtime.authorizer().clone();
     let api = Arc::new(Api {
@@ -77,8 +84,10 @@ pub(crate) fn service(
         cluster_id,
         loggers,
         tables,
+        catalog,
         patches: Default::default(),
         verifications: Arc::new(tokio::sync::Semaphore::new(verify::VERIFICATIONS_MAX)),
+        replays: Arc::new(tokio::sync::Semaphore::new(replay::REPLAYS_MAX)),
     });
     let (for_ready, for_metrics) = (api.clone(), api.clone());
     let handle = move |request: Request| {
@@ -89,6 +98,7 @@ pub(crate) fn service(
         .ready(move || for_ready.herder.health())
         .metrics(move |out| out.push_str(&for_metrics.metrics().to_string()))
         .errors(error_answer)
+        .errors_below(catalog::PREFIX, catalog::error_answer)
         .with_estimate(memory::estimate)
         .guarded(authorizer, ROUTES)
 }
@@ -101,13 +111,16 @@ fn limited(caller: &Permissions) -> Option<Principal> {
 impl Api {
     async fn handle(&self, request: Request) -> Outcome {
         let (parts, body) = request.into_parts();
+        let caller = parts.extensions.get::<Permissions>();
+        let caller = caller.ok_or_else(|| Refusal::failed("The caller is unknown"))?;
+        if parts.uri.path().starts_with(catalog::PREFIX) {
+            return Ok(catalog::answer(self.catalog.as_ref(), caller, &parts).await);
+        }
         // The server has read the body, within its limit.
         let body = axum::body::to_bytes(body, usize::MAX).await.map_err(Refusal::malformed)?;
         let route = Route::new(&parts.method, &parts.uri)?;
         let text = str::from_utf8(&body).map_err(|_| Refusal::malformed("it is not UTF-8"))?;
         let text = text.trim_start_matches('\u{feff}');
-        let caller = parts.extensions.get::<Permissions>();
-        let caller = caller.ok_or_else(|| Refusal::failed("The caller is unknown"))?;
         let deadline = Instant::now() + RETRY_TIME_MAX;
         loop {
             let leader = match self.answer(caller, &route, text).await {

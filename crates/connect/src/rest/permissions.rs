@@ -7,6 +7,8 @@ use headwater_http::internal::{Need, Route};
 const STATUS: Need = Connector(Describe);
 const CONFIG: Need = Connector(DescribeConfigs);
 const CHANGE: Need = Connector(AlterConfigs);
+const TABLE: Need = Handler("READ on the table's topic");
+const READ_ONLY: Need = Handler("always refused with 406");
 
 const AUTHOR: &str = "the permissions for all that the connector uses";
 const TRACES: &str = "DESCRIBE_CONFIGS to see traces, warnings and texts";
@@ -57,6 +59,8 @@ pub const ROUTES: &[Route] = &[
         .and(OTHER_GROUP),
     Route::new("POST", "/connectors/{connector}/verify", "verify a connector", CONFIG)
         .and("READ on each compared topic"),
+    Route::new("POST", "/connectors/{connector}/replay", "replay a table's dead letters", CHANGE)
+        .and("READ on the table's topic, and WRITE to trust the dead letters"),
     Route::new("GET", "/connector-plugins", "list plugins", Login),
     Route::new("GET", "/connector-plugins/{class}/config", "get a plugin's settings", Login),
     Route::new(
@@ -68,6 +72,31 @@ pub const ROUTES: &[Route] = &[
     Route::new("GET", "/admin/loggers", "list log levels", Cluster(DescribeConfigs)),
     Route::new("GET", "/admin/loggers/{logger}", "get a log level", Cluster(DescribeConfigs)),
     Route::new("PUT", "/admin/loggers/{logger}", "set a log level", Cluster(AlterConfigs)),
+    Route::new("GET", "/iceberg/v1/config", "get the Iceberg catalog's config", Login),
+    Route::new("GET", "/iceberg/v1/namespaces", "list Iceberg namespaces", Login),
+    Route::new("GET", "/iceberg/v1/namespaces/{namespace}", "get an Iceberg namespace", Login),
+    Route::new(
+        "GET",
+        "/iceberg/v1/namespaces/{namespace}/tables",
+        "list Iceberg tables",
+        Handler("shows those with READ on their topic"),
+    ),
+    Route::new(
+        "GET",
+        "/iceberg/v1/namespaces/{namespace}/tables/{table}",
+        "load an Iceberg table",
+        TABLE,
+    ),
+    Route::new(
+        "POST",
+        "/iceberg/v1/namespaces/{namespace}/tables/{table}/metrics",
+        "report a scan of an Iceberg table",
+        TABLE,
+    )
+    .quiet(),
+    Route::new("POST", "/iceberg/{*path}", "change the Iceberg catalog", READ_ONLY),
+    Route::new("DELETE", "/iceberg/{*path}", "delete from the Iceberg catalog", READ_ONLY),
+    Route::new("GET", "/iceberg/{*path}", "get another Iceberg resource", Handler("always 404")),
 ];
 
 #[cfg(test)]
@@ -86,7 +115,8 @@ mod tests {
             let segments = path.split('/').map(|it| if it.starts_with('{') { "1" } else { it });
             segments.collect::<Vec<_>>().join("/")
         };
-        let table: BTreeSet<_> = ROUTES.iter().map(|it| (it.method, filled(it.path))).collect();
+        let own = ROUTES.iter().filter(|it| !it.path.starts_with(crate::rest::catalog::PREFIX));
+        let table: BTreeSet<_> = own.map(|it| (it.method, filled(it.path))).collect();
         let mut paths = BTreeSet::new();
         for (_, path) in &table {
             let parents = path.match_indices('/').map(|(at, _)| &path[..at]);

@@ -3,6 +3,7 @@
 use super::{Clients, Pipeline, Secrets, registry};
 use crate::config::{WorkerConfig, joined};
 use crate::connector_config::Checked;
+use crate::iceberg::Catalog;
 use crate::providers::Providers;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
 pub(super) use headwater_settings::internal::below;
@@ -81,6 +82,7 @@ pub(crate) struct Environment {
     pub properties: Properties,
     pub providers: Providers,
     pub secrets: Secrets,
+    pub catalog: Option<Catalog>,
     pub group_id: String,
     pub offsets_topic: Option<String>,
     pub is_exactly_once: bool,
@@ -135,12 +137,11 @@ impl Environment {
                 return Err(vec![Finding::new(POLICY.name, rule)]);
             }
         };
-        let mut secrets = config.secrets.clone();
-        secrets.add_passwords(&[], &properties);
         Ok(Self {
             properties,
             providers: config.providers.clone(),
-            secrets,
+            secrets: config.all_secrets(),
+            catalog: config.tables.as_ref().map(|it| it.catalog.clone()),
             group_id: config.group_id.clone(),
             offsets_topic: (!config.is_standalone()).then(|| config.offset_topic.clone()),
             is_exactly_once: config.exactly_once,

@@ -58,12 +58,17 @@ const OF_TASK: &[(&str, Figure)] = &[
 ];
 
 /// Each has the label `table` too, and is a number in the table's entry of the fact `tables`.
-const OF_TABLE: [(&str, &str); 5] = [
+const OF_TABLE: [(&str, &str); 10] = [
     ("headwater_connect_table_rows_total", "rows"),
     ("headwater_connect_table_commits_total", "commits"),
     ("headwater_connect_table_failed_commits_total", "failed_commits"),
     ("headwater_connect_table_gaps_total", "gaps"),
     ("headwater_connect_table_last_commit_timestamp_ms", "last_commit_ms"),
+    ("headwater_connect_table_merges_total", "merges"),
+    ("headwater_connect_table_merged_files_total", "merged_files"),
+    ("headwater_connect_table_merged_bytes_total", "merged_bytes"),
+    ("headwater_connect_table_removed_files_total", "removed_files"),
+    ("headwater_connect_table_maintenance_failures_total", "maintenance_failures"),
 ];
 
 pub(super) fn add(tasks: &[Arc<Status>], buffered_bytes: usize, page: &mut Page) {

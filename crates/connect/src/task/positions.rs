@@ -108,6 +108,10 @@ impl Topics for ClusterTopics {
         }
     }
 
+    fn cluster_id(&self) -> Option<String> {
+        self.0.client().cluster().cluster_id().map(str::to_owned)
+    }
+
     async fn ends(&self, partitions: &[Named]) -> Result<BTreeMap<Named, i64>, Error> {
         let partitions = partitions.iter().map(unnamed).collect();
         let ends = list(&self.0, &partitions, OffsetSpec::Latest, Isolation::ReadUncommitted);
@@ -427,6 +431,11 @@ pub(super) fn report(status: &Status, partition: &TopicPartition, start: &Start)
             "{partition}: the offsets from {} to {} were removed before the sink read them; raise the topic's retention",
             expired.start,
             expired.end - 1
+        ));
+    }
+    if start.is_incomplete {
+        status.warn(format!(
+            "{partition}: the target is new or was emptied, and will lack the records before offset {next}"
         ));
     }
     if start.overrides_group {

@@ -66,6 +66,8 @@ pub(super) struct Start {
     pub overrides_group: bool,
     /// The sink continues at the point of divergence, so no record comes twice.
     pub is_exact: bool,
+    /// The sink has lost the records that its group has read, and the log no longer has all of them.
+    pub is_incomplete: bool,
 }
 
 /// The result of a rule, before retention is considered.
@@ -89,7 +91,9 @@ impl Facts {
     /// Gives `None` if no stored offset is usable, and `auto.offset.reset=none` forbids another.
     pub fn decide(&self) -> Option<Start> {
         if self.is_empty {
-            return self.with_lost_records().decide();
+            let facts = self.with_lost_records();
+            let is_incomplete = facts.own.is_some() && self.log.start > 0;
+            return facts.decide().map(|start| Start { is_incomplete, ..start });
         }
         let rewound = self.rewind();
         let Choice { next, taken, reason, proof, overrides_group } =
@@ -111,7 +115,8 @@ impl Facts {
         let (scope, record) = (self.scope, proof.and_then(|it| it.record));
         let next = next.max(self.log.start);
         let mark = Mark { scope, generation, cause, time_ms, next, taken, record };
-        Some(Start { mark, reason, expired, overrides_group, is_exact: rewound.is_some() })
+        let is_exact = rewound.is_some();
+        Some(Start { mark, reason, expired, overrides_group, is_exact, is_incomplete: false })
     }
 
     /// Gives an empty sink a position from which the records that its group has read come again.
@@ -416,6 +421,10 @@ mod tests {
         {
             let facts = Facts { default: Some(default), is_empty: true, ..facts(None, group) };
             assert_eq!(outcome(facts), (next, Continued));
+        }
+        for (group, first, expected) in [(read, 10, true), (read, 0, false), (None, 10, false)] {
+            let facts = Facts { log: first..100, is_empty: true, ..facts(None, group) };
+            assert_eq!(facts.decide().unwrap().is_incomplete, expected);
         }
         let cut =
             diverged(read).map(|it| Stored { divergence: Some(35), is_inherited: true, ..it });

@@ -103,6 +103,7 @@ impl Site {
         let (collector, database) = (Collector::default(), Database::default());
         database.0.lock().apply(write("a", 1, "text", "1.00"));
         let worker = Worker::new(WorkerConfig::from_properties(settings).unwrap());
+        let worker = worker.with(crate::iceberg::Table::default());
         let worker = worker.with(collector.clone()).with(database).start().await.unwrap();
         Self { worker, admin, login, collector, broker }
     }
@@ -324,4 +325,56 @@ async fn a_converter_uses_only_the_subjects_of_its_author() {
     client.register("shop-value", &schema).await.unwrap();
     site.restart("a-out").await;
     until(async || site.collector.keys("shop"), ["k"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_needs_read_on_its_topic_and_nothing_else() {
+    const TABLES: &str = "/iceberg/v1/namespaces/headwater/tables";
+    let site = Site::start(crate::catalog::IN_S3).await;
+    site.allow("bob", &[Operation::Write, Operation::DescribeConfigs], topic("orders")).await;
+    site.allow("alice", &[Operation::Read], topic("web_clicks__h")).await;
+    site.allow("bob", &[Operation::Read], topic("web-clicks")).await;
+    site.ok("bob", &format!("GET {TABLES}/web_clicks__h"), "").await;
+    site.ok("bob", "GET /iceberg/v1/config", "").await;
+    site.ok("bob", "GET /iceberg/v1/namespaces", "").await;
+    site.ok("bob", "HEAD /iceberg/v1/namespaces/headwater", "").await;
+    let listed = site.ok("bob", &format!("GET {TABLES}"), "").await;
+    assert_eq!(
+        listed["identifiers"],
+        json!([{"namespace": ["headwater"], "name": "web_clicks__h"}])
+    );
+    for (user, method, table, expected) in [
+        ("alice", "GET", "web_clicks__h", 403),
+        ("bob", "GET", "orders", 403),
+        ("bob", "HEAD", "orders", 403),
+        ("bob", "GET", "missing", 403),
+        ("bob", "POST", "orders/metrics", 403),
+        ("bob", "POST", "web_clicks__h/metrics", 204),
+        ("bob", "GET", "web_clicks__h/credentials", 404),
+        ("bob", "POST", "web_clicks__h", 406),
+        (ADMIN, "DELETE", "orders", 406),
+    ] {
+        let (status, answer) = site.call(user, &format!("{method} {TABLES}/{table}"), "").await;
+        assert_eq!(status, expected, "{user} {method} {table}: {answer}");
+    }
+    let (_, answer) = site.call("stranger", "GET /iceberg/v1/config", "").await;
+    assert_eq!(answer["error"]["type"], "NotAuthorizedException");
+    site.worker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_needs_the_connector_and_its_topic() {
+    const REPLAY: &str = "POST /connectors/iceberg-orders/replay";
+    let site = Site::start(crate::catalog::IN_S3).await;
+    crate::iceberg::create(&site.admin, "orders", "value_json").await;
+    until(async || site.call(ADMIN, REPLAY, "").await.0, 200).await;
+    site.allow("alice", &[Operation::Read], topic("orders")).await;
+    let connector = Resource::literal(ResourceType::Group, "connect-iceberg-orders");
+    site.allow("bob", &[Operation::AlterConfigs], connector).await;
+    for user in ["alice", "bob"] {
+        assert_eq!(site.call(user, REPLAY, "").await.0, 403, "{user}");
+    }
+    site.allow("bob", &[Operation::Read], topic("orders")).await;
+    site.ok("bob", REPLAY, "").await;
+    site.worker.shutdown().await;
 }

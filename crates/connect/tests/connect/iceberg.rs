@@ -13,17 +13,19 @@ use headwater_connect::{
     Connector, Error, Json, Properties, Record, RunningWorker, Setting, Settings, Sink,
     SinkContext, SinkTask, Worker, WorkerConfig, Written, async_trait, json,
 };
+use headwater_connector::internal::Warehouse;
 use headwater_operations::internal::iceberg;
 use headwater_producer::Producer;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-const CATALOG: &str = "iceberg.catalog.uri=http://127.0.0.1:1 iceberg.catalog.token=hunter2hunter2
+pub const CATALOG: &str =
+    "iceberg.catalog.uri=http://127.0.0.1:1 iceberg.catalog.token=hunter2hunter2
     iceberg.refresh.interval.ms=20";
 
 /// It has the config of the last task, and the number of records.
 #[derive(Clone, Default)]
-struct Table(Arc<Mutex<(Properties, usize)>>);
+pub struct Table(pub Arc<Mutex<(Properties, usize)>>);
 
 impl Connector for Table {
     fn classes(&self) -> &'static [&'static str] {
@@ -38,6 +40,10 @@ impl Connector for Table {
 
 #[async_trait]
 impl Sink for Table {
+    fn open_warehouse(&self, _: &Settings) -> Result<Arc<dyn Warehouse>, Error> {
+        Ok(Arc::new(crate::catalog::Stored))
+    }
+
     async fn start(&self, settings: &Settings, _: SinkContext) -> Result<Box<dyn SinkTask>, Error> {
         self.0.lock().0 = settings.given().clone();
         Ok(Box::new(self.clone()))
@@ -56,18 +62,18 @@ fn bootstrap(broker: &TestBroker) -> Properties {
     properties(&format!("bootstrap.servers={}", broker.bootstrap()))
 }
 
-fn admin(broker: &TestBroker) -> AdminClient {
+pub fn admin(broker: &TestBroker) -> AdminClient {
     AdminClient::from_properties(bootstrap(broker)).unwrap()
 }
 
-async fn create(admin: &AdminClient, topic: &str, mode: &str) {
+pub async fn create(admin: &AdminClient, topic: &str, mode: &str) {
     let configs = properties(&format!("headwater.iceberg.mode={mode}"));
     let topics = [(topic.to_owned(), NewTopic { configs, ..NewTopic::default() })].into();
     let created = admin.create_topics(CreateTopics { topics, ..Default::default() }).await;
     assert!(created[topic].is_ok());
 }
 
-async fn set_mode(admin: &AdminClient, topic: &str, mode: &str) {
+pub async fn set_mode(admin: &AdminClient, topic: &str, mode: &str) {
     let (name, operation) = ("headwater.iceberg.mode".into(), ConfigOperation::Set(mode.into()));
     let resources = [(ConfigResource::topic(topic), vec![ConfigChange { name, operation }])].into();
     let altered = admin.alter_configs(AlterConfigs { resources, validate_only: false }).await;

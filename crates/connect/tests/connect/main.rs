@@ -1,6 +1,7 @@
 //! Workers on real brokers, over HTTP.
 
 mod access;
+mod catalog;
 mod cluster;
 mod iceberg;
 mod mirrored;

@@ -2,12 +2,13 @@
 
 use crate::connectors::worker;
 use crate::links::Link;
-use crate::node::Settings;
+use crate::node::{Node, Settings};
 use crate::options::Names;
 use crate::part::{Context, Facts, Fault, Kind, Mode, Part};
 use crate::service::{self, Service, failure_before, listens_on};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use headwater_client::AdminClient;
+use headwater_connect::internal::{has_local_warehouse, warehouse_overlaps};
 use headwater_connect::{Definition, RunningWorker, Worker, WorkerConfig};
 use headwater_service::logging;
 use headwater_settings::Finding;
@@ -142,6 +143,9 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
         log_level,
     };
     let config = service::check(&part, &gathered.properties)?;
+    if let Some(node) = &context.node {
+        part.warnings.extend(check_warehouse(&config, node)?);
+    }
     let is_standalone = config.is_standalone();
     let worker = worker(config);
     part.client_warnings = worker.check_clients()?.into_iter().map(|it| ("warning", it)).collect();
@@ -163,6 +167,18 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
         part.connectors.push(definition);
     }
     Ok(service::checked(part, gathered, context))
+}
+
+/// The broker and the built-in catalog both remove files, so they must not share a location. Gives the warnings.
+fn check_warehouse(config: &WorkerConfig, node: &Node) -> Result<Facts, String> {
+    if let Some((name, _)) = node.storage.iter().find(|it| warehouse_overlaps(config, &it.1)) {
+        return Err(format!(
+            "iceberg.warehouse: it overlaps the broker's {name}; choose a location beside it"
+        ));
+    }
+    let risk = "iceberg.warehouse is a local directory, so a table's task fails on any other node: use S3 for several workers";
+    let is_at_risk = !node.is_alone && has_local_warehouse(config);
+    Ok(Vec::from_iter(is_at_risk.then(|| ("warning", risk.to_owned()))))
 }
 
 /// Reads a file in UTF-8, or in Latin-1 as Java does.

@@ -38,7 +38,16 @@ pub(crate) fn node(server: &ServerConfig, for_services: Settings, is_strict: boo
         is_alone: is_unset("controller.quorum.voters")
             && is_unset("controller.quorum.bootstrap.servers"),
         log_dirs: server.log_dirs.clone(),
+        storage: storage(server),
     }
+}
+
+fn storage(server: &ServerConfig) -> Vec<(&'static str, String)> {
+    const TIER: &str = "remote.log.storage.url";
+    let logs = server.log_dirs.iter().map(|it| ("log.dirs", it));
+    let directories = logs.chain([("metadata.log.dir", &server.metadata_log_dir)]);
+    let tier = server.setting(TIER).map(|url| (TIER, url));
+    directories.map(|(name, it)| (name, it.display().to_string())).chain(tier).collect()
 }
 
 fn listener(server: &ServerConfig, name: &str) -> Listener {

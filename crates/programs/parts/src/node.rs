@@ -60,6 +60,8 @@ pub(crate) struct Node {
     /// Its settings name no other node.
     pub is_alone: bool,
     pub log_dirs: Vec<PathBuf>,
+    /// The directories and the URL that hold the broker's data, each after the name of its setting.
+    pub storage: Vec<(&'static str, String)>,
 }
 
 pub(crate) struct Listener {

@@ -1,0 +1,98 @@
+"""A platform with passwords and ACLs, whose built-in catalog the readers use as a user who may only read one topic."""
+import os
+import subprocess
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+
+import duckdb
+from pyiceberg.catalog.rest import RestCatalog
+from pyiceberg.exceptions import ForbiddenError, UnauthorizedError
+
+from brokers import FIRST_PORT, Folder
+from connectors.process import PATIENCE_S, Program, until
+from harness import contains, equal
+from lake.readers import EXTENSIONS, Spark, extension_file
+
+BROKER_PORT, CONNECT_PORT = FIRST_PORT + 1, FIRST_PORT + 2
+URI = f"http://127.0.0.1:{CONNECT_PORT}/iceberg"
+ADMIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="a"'
+NODE = f"""listeners=SASL_PLAINTEXT://127.0.0.1:{BROKER_PORT}
+metrics.listener=
+sasl.enabled.mechanisms=PLAIN
+listener.name.sasl_plaintext.plain.sasl.jaas.config={ADMIN} user_admin="a" user_bob="b";
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:admin
+connect.rest.port={CONNECT_PORT}
+connect.iceberg.warehouse=lake
+connect.iceberg.refresh.interval.ms=500
+"""
+ALLOWED, DENIED = "headwater.web_clicks__h", "headwater.salaries"
+DENIAL = "lacks the permission READ on the topic salaries"
+
+
+def failure(kind: type[Exception], action: Callable[[], object]) -> str:
+    try:
+        action()
+    except kind as error:
+        return str(error)
+    raise AssertionError(f"there was no {kind.__name__}")
+
+
+def catalog(user: str, password: str) -> RestCatalog:
+    return RestCatalog("lake", uri=URI, auth={"type": "basic", "basic": {"username": user, "password": password}})
+
+
+def start(at_end: ExitStack) -> None:
+    folder = Path(at_end.enter_context(Folder()))
+    (folder / "node.properties").write_text(NODE)
+    command = [os.environ["HEADWATER_PLATFORM"], "--config", "node.properties", "--without", "registry,sql,rest,console"]
+    platform = at_end.enter_context(Program("the platform", command, folder, CONNECT_PORT)).listening()
+    login = ["-b", f"127.0.0.1:{BROKER_PORT}", "-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN", f"-Xsasl.jaas.config={ADMIN};"]
+    for line in ["acl add User:bob read topic web-clicks",
+                 "topic create web-clicks salaries -c headwater.iceberg.mode=value_json -c headwater.iceberg.target.lag.ms=1000",
+                 "produce web-clicks", "produce salaries"]:
+        subprocess.run([os.environ["HEADWATER_CLI"], *line.split(), *login, f"--timeout={PATIENCE_S}s"], input=b'{"id": 7}\n',
+                       stdout=subprocess.DEVNULL, check=True)
+
+    def has_rows() -> None:
+        platform.must_live()
+        try:
+            tables = [catalog("bob", "b").load_table(ALLOWED), catalog("admin", "a").load_table(DENIED)]
+        except Exception as error:
+            raise AssertionError(repr(error)) from error
+        equal([it.scan().count() for it in tables], [1, 1], "the rows")
+
+    until(has_rows)
+
+
+def check_pyiceberg() -> None:
+    bob = catalog("bob", "b")
+    equal([".".join(table) for it in bob.list_namespaces() for table in bob.list_tables(it)], [ALLOWED], "PyIceberg's tables")
+    equal(bob.load_table(ALLOWED).scan().to_arrow()["id"].to_pylist(), [7], "PyIceberg's rows")
+    contains(failure(ForbiddenError, lambda: bob.load_table(DENIED)), DENIAL)
+    contains(failure(UnauthorizedError, lambda: catalog("bob", "wrong")), "NotAuthorizedException")
+    contains(failure(NotImplementedError, lambda: bob.drop_table(ALLOWED)), "does not support")
+
+
+def check_duckdb() -> None:
+    database = duckdb.connect(config={"autoinstall_known_extensions": False, "autoload_known_extensions": False, "threads": 2})
+    for name in EXTENSIONS:
+        database.execute(f"LOAD '{extension_file(name)}'")
+    database.execute(f"""ATTACH '' AS lake (TYPE iceberg, ENDPOINT '{URI}', AUTHORIZATION_TYPE 'none',
+                         EXTRA_HTTP_HEADERS MAP {{'Authorization': 'Basic ' || base64(encode('bob:b'))}})""")
+    equal([f"{it[1]}.{it[2]}" for it in database.execute("SHOW ALL TABLES").fetchall()], [ALLOWED], "DuckDB's tables")
+    equal(database.execute(f"SELECT id FROM lake.{ALLOWED}").fetchall(), [(7,)], "DuckDB's rows")
+    failure(duckdb.Error, lambda: database.execute(f"SELECT id FROM lake.{DENIED}"))
+
+
+def check_spark(spark: Spark) -> None:
+    settings = {"": "org.apache.iceberg.spark.SparkCatalog", ".type": "rest", ".uri": URI, ".rest.auth.type": "basic",
+                ".rest.auth.basic.username": "bob", ".rest.auth.basic.password": "b"}
+    for name, value in settings.items():
+        spark.run(f"SET spark.sql.catalog.secured{name}={value}")
+    equal([f"{it['namespace']}.{it['tableName']}" for it in spark.run("SHOW TABLES IN secured.headwater")], [ALLOWED], "Spark's tables")
+    equal(spark.run(f"SELECT id FROM secured.{ALLOWED}"), [{"id": 7}], "Spark's rows")
+    equal(spark.run(f"SELECT record_count FROM secured.{ALLOWED}.files"), [{"record_count": 1}], "Spark's metadata table")
+    contains(failure(RuntimeError, lambda: spark.run(f"SELECT id FROM secured.{DENIED}")), DENIAL)
+    contains(failure(RuntimeError, lambda: spark.run(f"DROP TABLE secured.{ALLOWED}")), "does not support")
