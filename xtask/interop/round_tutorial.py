@@ -22,7 +22,7 @@ FOLDER = "/tmp/headwater-tutorial"
 LISTENERS = ["SCHEMA_REGISTRY", "CONNECT", "KSQL", "KAFKA_REST", "CONSOLE"]
 URLS = {name: f"http://127.0.0.1:{FIRST_PORT + number}" for number, name in enumerate(LISTENERS, 1)}
 # The commands that start the platform, and the start of the line that it prints last.
-LAST_LINES = {"/connect.properties\n": "console", "headwater-platform --demo\n": "open"}
+LAST_LINES = {"/tables\n": "console", "headwater-platform --demo\n": "open"}
 
 Step = tuple[str, str | None]
 
@@ -53,7 +53,7 @@ def tutorial_environment(folder: Path) -> dict[str, str]:
     # A reader's DuckDB downloads these extensions.
     loads = "".join(f"LOAD '{extension_file(name)}';\n" for name in EXTENSIONS)
     (folder / ".duckdbrc").write_text(f"SET autoinstall_known_extensions = false;\n{loads}")
-    run([SERVERS, "install", "s3", "iceberg"], timeout=None)
+    run([SERVERS, "install", "s3"], timeout=None)
     return {**environment(folder, tools), "AWS_EC2_METADATA_DISABLED": "true", "POSTGRES_BIN": str(homes["postgres"] / "bin"),
             "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME", str(Path.home() / ".cache"))}
 
@@ -106,9 +106,9 @@ def the_commands_of_the_tutorial_give_its_output() -> None:
     with ExitStack() as at_end:
         folder = Path(at_end.enter_context(Folder()))
         # The page starts the servers. Their leases kill them if the round fails.
-        postgres, s3, iceberg = (at_end.enter_context(Server(name)) for name in ["postgres", "s3", "iceberg"])
-        places = {f"{FOLDER}/postgres": postgres.folder, f"{FOLDER}/s3": s3.folder, f"{FOLDER}/iceberg": iceberg.folder,
-                  FOLDER: str(folder / "tutorial"), "15432": str(postgres.port), "19000": str(s3.port), "18181": str(iceberg.port)}
+        postgres, s3 = (at_end.enter_context(Server(name)) for name in ["postgres", "s3"])
+        places = {f"{FOLDER}/postgres": postgres.folder, f"{FOLDER}/s3": s3.folder, "http://127.0.0.1:8083": URLS["CONNECT"],
+                  FOLDER: str(folder / "tutorial"), "15432": str(postgres.port), "19000": str(s3.port)}
         variables, (*work, (clean_up, _)) = tutorial_environment(folder), steps("tutorial.md", places)
         follow(work, variables, folder, at_end)
         shell(clean_up, variables)
