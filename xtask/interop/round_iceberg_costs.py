@@ -1,29 +1,39 @@
 """Measures our Iceberg sink beside Apache Iceberg's in Kafka Connect. Use a release build on an idle machine.
 
 It prints the figures, and judges only the tables. Both workers write the same RECORDS (default 1,000,000) of JSON once to
-warm up, and then five times for the median.
+warm up, and then five times for the median. Then our worker fills TABLES (default 4) tables of the built-in catalog with
+COMMITS (default 120) commits each, about one a second, and merges their files.
 """
 import json
 import os
+import random
+import re
 import statistics
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import cache
+from http.client import HTTPConnection
 from pathlib import Path
 
 from confluent_kafka import Producer
+from pyiceberg.table import StaticTable
 
 import maven
 from brokers import FIRST_PORT, Folder
-from connectors.process import PATIENCE_S, Broker, Worker
+from connectors.process import PATIENCE_S, Broker, Worker, until
 from harness import case, equal, main, run
 from lake.readers import DuckDb, Lake, PyIceberg
 
 RECORDS = int(os.environ.get("RECORDS", "1000000"))
+TABLES = int(os.environ.get("TABLES", "4"))
+COMMITS = int(os.environ.get("COMMITS", "120"))
+# The rows of a commit. They make a file of about 1 MB, so merges reach their largest size.
+ROWS = int(os.environ.get("ROWS", "2000"))
 # Java's sink looks for due commits only when a poll ends, which this interval limits.
 WORKER = {"offset.flush.interval.ms": 1000, "value.converter.schemas.enable": "false",
           "key.converter": "org.apache.kafka.connect.converters.ByteArrayConverter"}
 RUNS = 5
+METRICS_PORT = FIRST_PORT + 21
 AT_END = ExitStack()
 
 
@@ -36,6 +46,7 @@ class Bench:
     def __init__(self) -> None:
         self.platform, self.folder = os.environ["HEADWATER_PLATFORM"], Path(AT_END.enter_context(Folder()))
         self.broker = AT_END.enter_context(Broker(self.platform, self.folder, FIRST_PORT)).listening()
+        self.cpu_us: dict[str, float] = {}
         self.lake = Lake(AT_END)
         self.pyiceberg, self.duckdb = PyIceberg(self.lake), DuckDb(self.lake)
         self.producer = Producer({"bootstrap.servers": self.broker.at, "enable.idempotence": True, "log_level": 0})
@@ -99,7 +110,10 @@ class Bench:
                   f"{time.monotonic() - began:.1f} s, {worker.peak_mb():.0f} MB at most", flush=True)
             worker.call(f"DELETE /connectors/{side}_{turn}")
             self.check(table, RECORDS)
-        print(f"{side}, warm: {statistics.median(costs[1:]):.2f} CPU µs a record", flush=True)
+        self.cpu_us[side] = statistics.median(costs[1:])
+        print(f"{side}, warm: {self.cpu_us[side]:.2f} CPU µs a record", flush=True)
+        if len(self.cpu_us) == 2:
+            print(f"ours needs {self.cpu_us['ours'] / self.cpu_us['java']:.2f} of Java's CPU (goal: 0.25)", flush=True)
 
 
 bench = cache(Bench)
@@ -115,6 +129,50 @@ def records_through_our_sink() -> None:
 def records_through_the_java_sink() -> None:
     with bench().java() as worker:
         bench().copy(worker, "java")
+
+
+def table_counts(worker: Worker, metric: str) -> dict[str, int]:
+    worker.must_live()
+    with closing(HTTPConnection("127.0.0.1", METRICS_PORT, timeout=PATIENCE_S)) as connection:
+        connection.request("GET", "/metrics")
+        page = connection.getresponse().read().decode()
+    return {table: int(count) for table, count in re.findall(rf'headwater_connect_table_{metric}_total.*table="(.*?)".* (\d+)', page)}
+
+
+def wait_for_rows(worker: Worker, count: int) -> None:
+    until(lambda: equal(list(table_counts(worker, "rows").values()), [count] * TABLES, "rows"))
+
+
+@case
+def merges_in_the_built_in_catalog() -> None:
+    platform, topics = os.environ["HEADWATER_PLATFORM"], [f"events{it}" for it in range(TABLES)]
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(Folder()))
+        broker = stack.enter_context(Broker(platform, directory, FIRST_PORT + 10)).listening()
+        cli = [os.environ["HEADWATER_CLI"], "-b", broker.at]
+        for topic in topics:
+            run([*cli, "topic", "create", topic, "-p", "1"])
+            run([*cli, "config", "alter", "--topic", topic, "--set", "headwater.iceberg.mode=value_json",
+                 "--set", "headwater.iceberg.target.lag.ms=1000"])
+        settings: dict[str, object] = {"iceberg.warehouse": directory / "lake", "metrics.listener": f"127.0.0.1:{METRICS_PORT}"}
+        worker = stack.enter_context(Worker([platform, "connect"], broker, FIRST_PORT + 20, "merges", settings))
+        worker.call("GET /health")
+        producer, draw = Producer({"bootstrap.servers": broker.at, "enable.idempotence": True, "log_level": 0}), random.Random(0)
+        for commit in range(COMMITS):
+            for topic in topics:
+                for number in range(commit * ROWS, (commit + 1) * ROWS):
+                    producer.produce(topic, json.dumps({"id": number, "payload": draw.randbytes(500).hex()}))
+            equal(producer.flush(PATIENCE_S), 0, "unsent records")
+            wait_for_rows(worker, (commit + 1) * ROWS)
+        for name in table_counts(worker, "rows"):
+            facts = {it: table_counts(worker, it)[name] for it in ("commits", "merges", "merged_bytes", "maintenance_failures")}
+            scan = StaticTable.from_metadata(str(directory.joinpath("lake", *name.split(".")))).scan(selected_fields=("id",))
+            assert sorted(scan.to_arrow()["id"].to_pylist()) == list(range(COMMITS * ROWS)), f"{name} differs from its topic"
+            equal(facts["maintenance_failures"], 0, "failures")
+            sizes = [it.file.file_size_in_bytes for it in scan.plan_files()]
+            print(f"{name}, {facts['commits']} commits: {len(sizes)} data files with {sum(sizes) / 1e6:.0f} MB (goal: 50 for each GB), "
+                  f"{facts['merges']} merges wrote {facts['merged_bytes'] / sum(sizes):.2f} times as much (goal: 5)", flush=True)
+        print(f"the worker needs {worker.peak_mb():.0f} MB at most (goal: 200)", flush=True)
 
 
 if __name__ == "__main__":

@@ -5,27 +5,31 @@ use crate::layout::{Layout, Leaf, Row};
 use crate::schema::Kind;
 use headwater_connector::Properties;
 use headwater_s3_sink::internal::{put_bytes, put_long, write_column};
-use parquet::basic::{Compression, ZstdLevel};
+use parquet::basic::{Compression, Type as Physical, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
-use parquet::file::properties::{WriterProperties, WriterPropertiesPtr};
+use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::types::{ColumnDescriptor, SchemaDescriptor};
 use std::sync::Arc;
 
 /// The size of a row group before it is encoded.
-const ROW_GROUP_BYTES: usize = 16 << 20;
+pub(crate) const ROW_GROUP_BYTES: usize = 16 << 20;
 /// A file stays in memory until one request uploads it.
 const FILE_BYTES_MAX: usize = 128 << 20;
 /// About so much memory stays for each column of each row group until the footer is written.
-const CHUNK_METADATA_BYTES: usize = 1024;
+pub(crate) const CHUNK_METADATA_BYTES: usize = 1024;
 /// Only this many columns have statistics, unless a property names them.
 const MEASURED_COLUMNS_MAX: usize = 100;
 const BOUND_BYTES: usize = 16;
 const BOUND_BYTES_MAX: usize = 1024;
+/// The first values of a column of this size decide whether it gets a dictionary.
+const SAMPLED_BYTES_MIN: usize = 256 << 10;
+const SAMPLED_VALUES: usize = 4096;
 
 /// The table's properties that shape its data files.
 pub(crate) struct FileOptions {
-    writer: WriterPropertiesPtr,
+    writer: WriterProperties,
     target_bytes: usize,
     /// The properties below `write.metadata.metrics.`.
     metrics: Properties,
@@ -62,8 +66,28 @@ impl FileOptions {
         });
         let bound_bytes = bound_bytes.unwrap_or(BOUND_BYTES).clamp(1, BOUND_BYTES_MAX);
         let writer = WriterProperties::builder().set_compression(codec);
-        let writer = Arc::new(writer.set_statistics_truncate_length(Some(bound_bytes)).build());
+        let writer = writer.set_statistics_truncate_length(Some(bound_bytes)).build();
         Ok(Self { writer, target_bytes: target_bytes.min(FILE_BYTES_MAX), metrics })
+    }
+
+    /// Starts a file in `buffer`. `columns` has its first rows, if they are known.
+    pub fn start(
+        &self,
+        layout: &Layout,
+        columns: &[Vec<u8>],
+        buffer: Vec<u8>,
+    ) -> Result<SerializedFileWriter<Vec<u8>>, ParquetError> {
+        let mut properties = self.writer.clone().into_builder();
+        if columns.iter().any(|it| it.len() >= SAMPLED_BYTES_MIN) {
+            let schema = SchemaDescriptor::new(layout.parquet.clone());
+            for (column, entries) in schema.columns().iter().zip(columns) {
+                if entries.len() >= SAMPLED_BYTES_MIN && is_unique(column, entries) == Some(true) {
+                    properties =
+                        properties.set_column_dictionary_enabled(column.path().clone(), false);
+                }
+            }
+        }
+        SerializedFileWriter::new(buffer, layout.parquet.clone(), Arc::new(properties.build()))
     }
 
     fn mode(&self, index: usize, leaf: &Leaf) -> &str {
@@ -73,6 +97,26 @@ impl FileOptions {
     }
 }
 
+/// Whether the first values hardly repeat. Parquet's writer would hash a megabyte of them in each row group before it
+/// gives up the dictionary.
+fn is_unique(column: &ColumnDescriptor, mut entries: &[u8]) -> Option<bool> {
+    let mut values = Vec::with_capacity(SAMPLED_VALUES);
+    while values.len() < SAMPLED_VALUES {
+        if i16::from(*entries.split_off(..2)?.last()?) == column.max_def_level() {
+            let length = match column.physical_type() {
+                Physical::BOOLEAN => return None,
+                Physical::INT32 | Physical::FLOAT => 4,
+                Physical::INT64 | Physical::DOUBLE => 8,
+                _ => u32::from_le_bytes(entries.split_off(..4)?.try_into().ok()?) as usize,
+            };
+            values.push(entries.split_off(..length)?);
+        }
+    }
+    values.sort_unstable();
+    values.dedup();
+    Some(values.len() * 100 >= SAMPLED_VALUES * 98)
+}
+
 pub(crate) struct OpenFile {
     partition: Vec<Option<Datum>>,
     /// The rows of the next row group.
@@ -80,12 +124,11 @@ pub(crate) struct OpenFile {
     /// The length of `columns`, and their capacity.
     waiting_bytes: usize,
     reserved_bytes: usize,
-    rows: i64,
     /// It is large, so it starts with the first row group.
     writer: Option<Box<SerializedFileWriter<Vec<u8>>>>,
 }
 
-/// An uploaded file that waits for its commit.
+/// An uploaded file.
 pub(crate) struct DataFile {
     pub layout: Arc<Layout>,
     pub location: String,
@@ -99,7 +142,7 @@ pub(crate) struct DataFile {
 impl OpenFile {
     pub fn new(row: &Row) -> Self {
         let (partition, columns) = (row.partition.clone(), vec![Vec::new(); row.columns.len()]);
-        Self { partition, columns, waiting_bytes: 0, reserved_bytes: 0, rows: 0, writer: None }
+        Self { partition, columns, waiting_bytes: 0, reserved_bytes: 0, writer: None }
     }
 
     pub fn append(&mut self, row: &Row) {
@@ -109,7 +152,6 @@ impl OpenFile {
             self.waiting_bytes += entries.len();
             self.reserved_bytes += column.capacity() - before;
         }
-        self.rows += 1;
     }
 
     /// An estimate of the memory that it holds.
@@ -142,11 +184,7 @@ impl OpenFile {
     ) -> Result<&mut SerializedFileWriter<Vec<u8>>, ParquetError> {
         let writer = match self.writer.take() {
             Some(writer) => writer,
-            None => Box::new(SerializedFileWriter::new(
-                Vec::new(),
-                layout.parquet.clone(),
-                options.writer.clone(),
-            )?),
+            None => Box::new(options.start(layout, &self.columns, Vec::new())?),
         };
         let writer = self.writer.insert(writer);
         if self.waiting_bytes > 0 {
@@ -170,18 +208,33 @@ impl OpenFile {
         key: &[u8],
         location: String,
     ) -> Result<(DataFile, Vec<u8>), ParquetError> {
+        let partition = std::mem::take(&mut self.partition);
         let writer = self.end_row_group(layout, options)?;
+        DataFile::finish(writer, layout, options, partition, key, location)
+    }
+}
+
+impl DataFile {
+    /// Writes the footer, and gives the file's description and its bytes.
+    pub fn finish(
+        writer: &mut SerializedFileWriter<Vec<u8>>,
+        layout: &Arc<Layout>,
+        options: &FileOptions,
+        partition: Vec<Option<Datum>>,
+        key: &[u8],
+        location: String,
+    ) -> Result<(Self, Vec<u8>), ParquetError> {
         let footer = writer.finish()?;
         let content = std::mem::take(writer.inner_mut());
-        let (rows, bytes, mut entry) = (self.rows, content.len() as i64, vec![0]);
+        let (rows, bytes, mut entry) =
+            (footer.file_metadata().num_rows(), content.len() as i64, vec![0]);
         put_bytes(location.as_bytes(), &mut entry);
         put_bytes(b"PARQUET", &mut entry);
         entry.extend_from_slice(key);
         put_long(rows, &mut entry);
         put_long(bytes, &mut entry);
         put_statistics(footer.row_groups(), layout, options, &mut entry);
-        let (layout, partition) = (Arc::clone(layout), self.partition);
-        Ok((DataFile { layout, location, partition, rows, bytes, entry }, content))
+        Ok((Self { layout: Arc::clone(layout), location, partition, rows, bytes, entry }, content))
     }
 }
 

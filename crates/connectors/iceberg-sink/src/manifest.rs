@@ -17,10 +17,43 @@ pub(crate) const OURS: &str = "hw1-";
 /// So many manifests of about the same count of files become one, or fewer if they fill it.
 const MERGED_AT_ONCE: usize = 8;
 /// A manifest of this size stays as it is. One commit merges less than twice as much.
-const FULL_BYTES: i64 = 2 << 20;
+pub(crate) const FULL_BYTES: i64 = 2 << 20;
 
-const EXISTING: i64 = 0;
+pub(crate) const EXISTING: i64 = 0;
 const ADDED: i64 = 1;
+pub(crate) const DELETED: i64 = 2;
+
+/// A committed file, with the snapshot that has added it.
+pub(crate) struct Entry {
+    pub snapshot_id: i64,
+    pub sequence: i64,
+    pub file: DataFile,
+}
+
+/// A manifest of ours, taken apart.
+pub(crate) struct Blocks<'a> {
+    /// The JSON of the table's schema.
+    pub schema: &'a [u8],
+    pub entries: Vec<&'a [u8]>,
+}
+
+impl<'a> Blocks<'a> {
+    pub fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let rest = &mut bytes.strip_prefix(b"Obj\x01")?;
+        let (mut schema, mut entries) = (None, Vec::new());
+        for _ in 0..take_long(rest)? {
+            if let (b"schema", value) = (take_bytes(rest)?, take_bytes(rest)?) {
+                schema = Some(value);
+            }
+        }
+        let marker = rest.split_off(..17)?.strip_prefix(&[0])?;
+        while !rest.is_empty() {
+            entries.push(take_long(rest).filter(|it| *it == 1).and_then(|_| take_bytes(rest))?);
+            *rest = rest.strip_prefix(marker)?;
+        }
+        Some(Self { schema: schema?, entries })
+    }
+}
 
 /// An Avro container without compression.
 pub(crate) struct Container {
@@ -172,11 +205,48 @@ pub(crate) fn of_files(
     mut new: Manifest,
     marker: u128,
 ) -> (Manifest, Vec<u8>) {
+    (new.added_files, new.added_rows) = (files.len() as i64, files.iter().map(|it| it.rows).sum());
+    let id = new.snapshot_id;
+    write(layout, ADDED, files.iter().map(|it| (it, id, None)), new, marker)
+}
+
+/// A manifest that keeps or deletes these files.
+///
+/// Deleted files get a manifest of their own. The next commit leaves it out, so [`merge`] never sees them.
+pub(crate) fn of_entries(
+    layout: &Layout,
+    status: i64,
+    entries: &[Entry],
+    mut new: Manifest,
+    marker: u128,
+) -> (Manifest, Vec<u8>) {
+    let rows = entries.iter().map(|it| it.file.rows).fold(0, i64::saturating_add);
+    let deleted_by = (status == DELETED).then_some(new.snapshot_id);
+    if deleted_by.is_some() {
+        (new.deleted_files, new.deleted_rows) = (entries.len() as i64, rows);
+    } else {
+        (new.existing_files, new.existing_rows) = (entries.len() as i64, rows);
+        new.min_sequence = entries.iter().map(|it| it.sequence).fold(new.min_sequence, i64::min);
+    }
+    let files = entries
+        .iter()
+        .map(|it| (&it.file, deleted_by.unwrap_or(it.snapshot_id), Some(it.sequence)));
+    write(layout, status, files, new, marker)
+}
+
+/// Each file comes with its entry's snapshot id and sequence number.
+fn write<'a>(
+    layout: &Layout,
+    status: i64,
+    files: impl Iterator<Item = (&'a DataFile, i64, Option<i64>)>,
+    mut new: Manifest,
+    marker: u128,
+) -> (Manifest, Vec<u8>) {
     let (mut out, mut values) =
         (container(layout, marker), vec![Values::default(); layout.parts.len()]);
-    for file in files {
+    for (file, snapshot_id, sequence) in files {
         let mut entry = Vec::new();
-        put_head(ADDED, new.snapshot_id, None, &mut entry);
+        put_head(status, snapshot_id, sequence, &mut entry);
         entry.extend_from_slice(&file.entry);
         out.add_block(1, &entry);
         for (values, value) in values.iter_mut().zip(&file.partition) {
@@ -187,7 +257,6 @@ pub(crate) fn of_files(
             }
         }
     }
-    (new.added_files, new.added_rows) = (files.len() as i64, files.iter().map(|it| it.rows).sum());
     (new.length, new.partitions) = (out.bytes.len() as i64, summaries(layout, values));
     (new, out.bytes)
 }
@@ -251,16 +320,10 @@ pub(crate) fn merge<'a>(
 
 /// Returns the count of entries. An added file keeps the sequence number of its commit, so later deletes still apply.
 fn copy_entries(source: &Manifest, bytes: &[u8], out: &mut Container) -> Option<i64> {
-    let rest = &mut bytes.strip_prefix(b"Obj\x01")?;
-    for _ in 0..take_long(rest)?.checked_mul(2)? {
-        take_bytes(rest)?;
-    }
-    let (marker, mut count) = (rest.split_off(..17)?.strip_prefix(&[0])?, 0);
-    while !rest.is_empty() {
-        let mut entry = take_long(rest).filter(|it| *it == 1).and_then(|_| take_bytes(rest))?;
-        *rest = rest.strip_prefix(marker)?;
-        let (mut added, mut copy) = (Vec::new(), Vec::new());
-        put_head(ADDED, source.snapshot_id, None, &mut added);
+    let (entries, mut added, mut copy) = (Blocks::parse(bytes)?.entries, Vec::new(), Vec::new());
+    put_head(ADDED, source.snapshot_id, None, &mut added);
+    for mut entry in entries.iter().copied() {
+        copy.clear();
         match entry.strip_prefix(added.as_slice()) {
             Some(file) => {
                 put_head(EXISTING, source.snapshot_id, Some(source.sequence), &mut copy);
@@ -271,9 +334,8 @@ fn copy_entries(source: &Manifest, bytes: &[u8], out: &mut Container) -> Option<
         }
         copy.extend_from_slice(entry);
         out.add_block(1, &copy);
-        count += 1;
     }
-    Some(count)
+    Some(entries.len() as i64)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use crate::datum::{put_array, put_optional};
 use crate::manifest::{Container, optional, record, required};
+use crate::metadata::Snapshot;
 use apache_avro::types::Value;
 use headwater_s3_sink::internal::{put_bytes, put_long};
 use serde_json::json;
@@ -122,7 +123,7 @@ impl Manifest {
     }
 }
 
-fn get<'a>(record: &'a Value, name: &str) -> Option<&'a Value> {
+pub(crate) fn get<'a>(record: &'a Value, name: &str) -> Option<&'a Value> {
     let Value::Record(fields) = record else { return None };
     match &fields.iter().find(|it| it.0 == name)?.1 {
         Value::Union(_, value) => Some(value),
@@ -130,7 +131,7 @@ fn get<'a>(record: &'a Value, name: &str) -> Option<&'a Value> {
     }
 }
 
-fn bytes(record: &Value, name: &str) -> Option<Vec<u8>> {
+pub(crate) fn bytes(record: &Value, name: &str) -> Option<Vec<u8>> {
     let Value::Bytes(bytes) = get(record, name)? else { return None };
     Some(bytes.clone())
 }
@@ -150,11 +151,16 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Manifest>, String> {
     entries.map(|it| it.map_err(|it| it.to_string()).and_then(parse)).collect()
 }
 
-pub(crate) fn write(
-    manifests: &[Manifest],
-    properties: &[(&str, String)],
-    marker: u128,
-) -> Vec<u8> {
+pub(crate) fn of_snapshot(snapshot: &Snapshot, manifests: &[Manifest], marker: u128) -> Vec<u8> {
+    let properties = [
+        ("snapshot-id", snapshot.snapshot_id.to_string()),
+        ("parent-snapshot-id", json!(snapshot.parent_snapshot_id).to_string()),
+        ("sequence-number", snapshot.sequence_number.to_string()),
+    ];
+    write(manifests, &properties, marker)
+}
+
+fn write(manifests: &[Manifest], properties: &[(&str, String)], marker: u128) -> Vec<u8> {
     let summary = [
         required(509, "contains_null", "boolean"),
         optional(518, "contains_nan", "boolean"),

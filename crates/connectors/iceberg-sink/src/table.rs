@@ -6,12 +6,13 @@ use crate::commit::{Commit, Positions, Step};
 use crate::config::Config;
 use crate::data_file::{DataFile, FileOptions, OpenFile};
 use crate::evolve::Evolution;
+use crate::exact::PROPERTY;
+use crate::fence::FileId;
 use crate::item::{Item, Rules};
 use crate::layout::{Layout, Row};
 use crate::metadata::{Metadata, Spec, SpecField};
 use crate::offsets::{Offsets, Position, Scope};
 use crate::partition::Apply;
-use crate::random;
 use crate::schema::Field;
 use crate::store::Store;
 use headwater_connector::internal::Folders;
@@ -42,7 +43,9 @@ pub(crate) struct Table {
     pub metadata: Metadata,
     /// The table's properties with the connector's overrides.
     pub properties: Properties,
-    pub store: Store,
+    pub store: Arc<Store>,
+    /// The built-in catalog has it, so the sink maintains it.
+    pub is_built_in: bool,
     /// The layout of the open files.
     pub layout: Arc<Layout>,
     /// The table was dropped or replaced.
@@ -52,7 +55,7 @@ pub(crate) struct Table {
     /// The table has all records below these offsets. A position of another log gives none.
     pub floors: BTreeMap<TopicPartition, i64>,
     pub memory_bytes: usize,
-    options: FileOptions,
+    pub options: Arc<FileOptions>,
     loaded: Instant,
     row: Row,
     /// By their partition in Avro.
@@ -90,6 +93,7 @@ fn layout_of(table: &Metadata, scope: &Scope) -> Result<Layout, String> {
         table.current_schema_id,
         table.spec().ok_or("it lacks its partition spec")?.clone(),
     )
+    .map(|it| it.converting(!table.properties.contains_key(PROPERTY.0)))
 }
 
 impl Table {
@@ -109,8 +113,9 @@ impl Table {
         let mut table = Self {
             name: Arc::clone(name),
             layout: Arc::new(layout_of(&metadata, &scope).map_err(|it| unusable(name, it))?),
-            options: FileOptions::new(&properties).map_err(|it| unusable(name, it))?,
-            store: Store::new(access, shared.folders.clone()),
+            options: Arc::new(FileOptions::new(&properties).map_err(|it| unusable(name, it))?),
+            store: Arc::new(Store::new(access, shared.folders.clone())),
+            is_built_in: shared.catalog.is_built_in(),
             scope,
             metadata,
             properties,
@@ -153,6 +158,7 @@ impl Table {
         let usual =
             [("format-version", "2"), ("write.metadata.delete-after-commit.enabled", "true")];
         let mut properties = Properties::from(usual.map(|it| (it.0.to_owned(), it.1.to_owned())));
+        properties.extend(rules.is_exact.then(|| (PROPERTY.0.to_owned(), PROPERTY.1.to_owned())));
         properties.extend(shared.config.create_properties.clone());
         shared
             .catalog
@@ -178,6 +184,14 @@ impl Table {
         (self.metadata, self.properties) = (new.metadata, new.properties);
         (self.options, self.loaded) = (new.options, new.loaded);
         Ok(())
+    }
+
+    /// The layout of the loaded schema, which may be newer than that of the open files.
+    pub fn current_layout(&self) -> Result<Arc<Layout>, Error> {
+        if self.has_layout_of(&self.metadata) {
+            return Ok(Arc::clone(&self.layout));
+        }
+        layout_of(&self.metadata, &self.scope).map(Arc::new).map_err(|it| self.unusable(it))
     }
 
     fn has_layout_of(&self, table: &Metadata) -> bool {
@@ -218,8 +232,8 @@ impl Table {
 
     /// The row that the record needs. A record that would still not fit changes no schema.
     fn widened(&self, item: Item<'_>, rules: Rules) -> Result<Field, String> {
-        let row = Evolution::widen(&self.layout.row, item, rules).map_err(|it| it.to_string())?;
-        let trial = Layout::new(row, 0, self.layout.spec.clone())?;
+        let row = Evolution::widen(&self.layout, item, rules).map_err(|it| it.to_string())?;
+        let trial = Layout::new(row, 0, self.layout.spec.clone())?.converting(self.layout.converts);
         trial.encode(item, rules, &mut Row::default()).map_err(|it| it.to_string())?;
         Ok(trial.row)
     }
@@ -302,7 +316,7 @@ impl Table {
         }
         let Some(file) = self.open.remove(key) else { return Ok(()) };
         self.memory_bytes -= file.memory_bytes();
-        let location = format!("{}/{:032x}.parquet", self.folder("data"), random()?);
+        let location = format!("{}/{}.parquet", self.folder("data"), self.file_id(0)?);
         let finished = file.finish(&self.layout, &self.options, key, location);
         let (file, bytes) = finished.map_err(|it| self.unusable(it))?;
         self.store.put(&file.location, bytes).await?;
@@ -326,7 +340,12 @@ impl Table {
         self.closed.len()
     }
 
-    fn start_commit(&self, changes: Positions) -> Commit {
+    /// The time in the name of the oldest uncommitted file, in the built-in catalog.
+    pub fn oldest_upload_ms(&self) -> Option<i64> {
+        Some(FileId::parse(&self.closed.first()?.location)?.created_ms)
+    }
+
+    pub fn start_commit(&self, changes: Positions) -> Commit {
         Commit::new(self.scope.clone(), &self.metadata.table_uuid, self.base.clone(), changes)
     }
 

@@ -1,12 +1,16 @@
 //! One task: it routes records to their tables, and decides when those commit.
 
+mod replay;
+
 use crate::commit::Positions;
 use crate::config::check_name;
 use crate::item::Item;
+use crate::maintenance::{Maintenance, Work};
 use crate::now_ms;
 use crate::offsets::Position;
 use crate::settings::AUTO_CREATE;
 use crate::table::{Fit, Shared, Table};
+use headwater_connector::internal::{Replay, Replayed};
 use headwater_connector::{
     Error, Origin, Record, SinkContext, SinkPosition, SinkStart, SinkTask, TopicPartition, Written,
     async_trait, json,
@@ -33,6 +37,7 @@ pub(crate) struct Task {
     targets: Vec<Arc<str>>,
     counts: BTreeMap<String, Counts>,
     committed: Instant,
+    maintenance: BTreeMap<Arc<str>, Maintenance>,
 }
 
 /// The task's place in a partition.
@@ -56,6 +61,8 @@ struct Counts {
     gaps: u64,
     last_commit_ms: Option<i64>,
     table_rows: Option<i64>,
+    #[serde(flatten)]
+    maintenance: Option<Work>,
 }
 
 impl Task {
@@ -72,6 +79,7 @@ impl Task {
             targets: Vec::new(),
             counts: counts.unwrap_or_default(),
             committed: Instant::now(),
+            maintenance: BTreeMap::new(),
         }
     }
 
@@ -81,6 +89,7 @@ impl Task {
         if let Some(table) = &mut table {
             table.store.check(&table.folder("data")).await?;
             let keys = Vec::from_iter(self.partitions.keys().cloned());
+            table.check_owner(&self.shared).await?;
             read_positions(table, &keys, &self.partitions, &self.context).await?;
             let counts = Counts::of(&mut self.counts, table);
             let was_dropped =
@@ -264,24 +273,32 @@ impl Task {
     }
 
     async fn commit_tables(&mut self) -> Result<(), Error> {
+        let maintains = self.maintains();
         for table in self.tables.values_mut().flatten() {
             let changes = changes(table, &self.partitions);
             if changes.is_empty() {
                 table.watch(&self.shared).await?;
                 Counts::of(&mut self.counts, table);
                 Counts::show(&self.counts, &self.context);
-                continue;
+                if !maintains {
+                    continue;
+                }
+                table.check_owner(&self.shared).await?;
+            } else {
+                let mut failures = 0;
+                let outcome = table.commit(&self.shared, changes, &mut failures).await;
+                let counts = Counts::of(&mut self.counts, table);
+                counts.failed_commits += failures.max(outcome.is_err().into());
+                if let Ok(rows) = &outcome {
+                    (counts.rows, counts.commits) = (counts.rows + rows, counts.commits + 1);
+                    counts.last_commit_ms = Some(now_ms());
+                }
+                Counts::show(&self.counts, &self.context);
+                outcome?;
             }
-            let mut failures = 0;
-            let outcome = table.commit(&self.shared, changes, &mut failures).await;
-            let counts = Counts::of(&mut self.counts, table);
-            counts.failed_commits += failures.max(outcome.is_err().into());
-            if let Ok(rows) = &outcome {
-                (counts.rows, counts.commits) = (counts.rows + rows, counts.commits + 1);
-                counts.last_commit_ms = Some(now_ms());
+            if maintains {
+                self.maintenance.entry(Arc::clone(&table.name)).or_default().wake();
             }
-            Counts::show(&self.counts, &self.context);
-            outcome?;
             if let Err(error) = table.expire(&self.shared).await {
                 tracing::warn!(table = &*table.name, %error, "old snapshots or their files stay");
                 self.context
@@ -293,7 +310,44 @@ impl Task {
     }
 
     fn is_due(&self) -> bool {
+        // Another task's cleanup takes uncommitted files for orphans at the minimum age.
+        let patience_ms = self.shared.config.min_age.as_millis() / 2;
+        let mut uploads = self.tables.values().flatten().filter_map(Table::oldest_upload_ms);
         self.committed.elapsed() >= self.shared.config.interval
+            || uploads.any(|it| u128::from(now_ms().abs_diff(it)) >= patience_ms)
+    }
+
+    /// The task with partition 0 maintains the built-in catalog's tables. A second one would only waste work.
+    fn maintains(&self) -> bool {
+        self.shared.catalog.is_built_in() && self.partitions.keys().any(|it| it.1 == 0)
+    }
+
+    /// Loads the tables that other tasks have created, because this one may never get a record.
+    async fn load_missing(&mut self) -> Result<(), Error> {
+        let missing = self.tables.iter().filter(|it| it.1.is_none()).map(|it| Arc::clone(it.0));
+        for name in Vec::from_iter(missing) {
+            self.load(&name).await?;
+        }
+        Ok(())
+    }
+
+    async fn maintain(&mut self) {
+        let maintains = self.maintains();
+        self.maintenance.retain(|name, _| maintains && self.tables.contains_key(name));
+        for work in self.counts.values_mut().filter_map(|it| it.maintenance.as_mut()) {
+            work.maintaining = false;
+        }
+        for table in self.tables.values_mut().flatten() {
+            if let Some(maintenance) = self.maintenance.get_mut(&table.name) {
+                let work = Counts::of(&mut self.counts, table).maintenance.get_or_insert_default();
+                maintenance.step(table, &self.shared, work).await;
+            }
+        }
+        if !self.counts.is_empty() {
+            Counts::show(&self.counts, &self.context);
+        }
+        let warning = self.maintenance.values().find_map(Maintenance::warning);
+        self.context.progress.set("maintenance_warning", warning);
     }
 }
 
@@ -399,6 +453,7 @@ impl SinkTask for Task {
         }
         for table in self.tables.values_mut().flatten() {
             table.reload(&self.shared).await?;
+            table.check_owner(&self.shared).await?;
             read_positions(table, partitions, &self.partitions, &self.context).await?;
         }
         for name in Vec::from_iter(self.shared.config.tables.iter().map(|it| Arc::clone(&it.0))) {
@@ -492,11 +547,21 @@ impl SinkTask for Task {
 
     async fn tick(&mut self) -> Result<(), Error> {
         if self.is_due() {
+            if self.maintains() {
+                self.load_missing().await?;
+            }
             self.commit().await?;
         }
         self.make_room(&mut Written::default()).await?;
+        if self.shared.catalog.is_built_in() {
+            Box::pin(self.maintain()).await;
+        }
         self.context.progress.set("buffered_bytes", self.share.bytes());
         Ok(())
+    }
+
+    async fn replay(&mut self, replay: &Replay) -> Result<Vec<Replayed>, Error> {
+        self.replay_letters(replay).await
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {

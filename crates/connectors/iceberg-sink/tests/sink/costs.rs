@@ -1,14 +1,17 @@
-//! Counts the work of commits, on a table in memory.
+//! Counts the work of commits and merges.
 
+use crate::maintenance::Lake;
 use crate::mock::Traffic;
 use crate::*;
+use headwater_types::SplitMix64;
 
 impl Mock {
     async fn open_in_memory(&self) -> Task {
         self.state.lock().location = "s3://lake".to_owned();
         let pairs = format!(
             "catalog.s3.endpoint=http://127.0.0.1:{} catalog.s3.path-style-access=true
-             catalog.s3.access-key-id=key catalog.s3.secret-access-key=secret",
+             catalog.s3.access-key-id=key catalog.s3.secret-access-key=secret
+             tables.write-props.history.expire.max-snapshot-age-ms=0",
             self.port
         );
         self.open(&pairs).await.0
@@ -185,4 +188,45 @@ async fn late_commits_cost_about_as_much_as_the_hundredth() {
     let mean = later.iter().map(Window::bytes).sum::<usize>() / later.len();
     let last = later.last().unwrap().bytes();
     assert!(mean.max(last) * 100 <= early.bytes() * 110, "{mean} and {last} bytes after {early:?}");
+}
+
+/// `ICEBERG_COMMITS=2880 ICEBERG_ROWS=1000` runs a day of commits.
+#[tokio::test]
+async fn merges_leave_few_files_and_write_little() {
+    let number = |name, usual: i64| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
+    let (commits, rows) = (number("ICEBERG_COMMITS", 90), number("ICEBERG_ROWS", 20));
+    let (lake, mut random) = (Lake::new("tables.record-layout=envelope"), SplitMix64::new(0));
+    let mut writer = lake.open(0).await.unwrap();
+    for commit in 0..commits {
+        let records =
+            Vec::from_iter((commit * rows..(commit + 1) * rows).map(|it| order(it, &mut random)));
+        assert!(write(&mut writer.task, &records).await.unwrap().is_empty());
+        writer.settle().await.unwrap();
+    }
+    let (files, bytes) = (lake.total("data-files"), lake.total("files-size"));
+    let written = writer.fact("merged_bytes").as_u64().unwrap();
+    println!(
+        "{commits} commits of {rows} rows: {files} data files with {bytes} bytes; {} merges wrote {:.2} times as much",
+        writer.fact("merges"),
+        written as f64 / bytes as f64
+    );
+    assert_eq!(lake.total("records"), (commits * rows) as u64);
+    assert!(files <= 50.max(50 * bytes / 1_000_000_000) && written <= 5 * bytes);
+}
+
+fn order(id: i64, random: &mut SplitMix64) -> Record {
+    let (token, city) = (random.draw(), random.draw() % 97);
+    from_json(id, &format!(r#"{{"id": {id}, "token": "t{token:x}", "city": "city {city}"}}"#))
+}
+
+#[tokio::test]
+async fn a_large_column_without_repeats_gets_no_dictionary() {
+    let (mock, mut random) = (Mock::start().await, SplitMix64::new(0));
+    let records = Vec::from_iter((0..30_000).map(|it| order(it, &mut random)));
+    write(&mut mock.open("").await.0, &records).await.unwrap();
+    let bytes = read(get(get(&entries(&mock.table("db.t"))[0], "data_file"), "file_path"));
+    let file = SerializedFileReader::new(bytes::Bytes::from(bytes)).unwrap();
+    let columns = file.metadata().row_group(0).columns().iter();
+    let encoded = columns.filter(|it| it.dictionary_page_offset().is_some());
+    assert_eq!(Vec::from_iter(encoded.map(|it| it.column_path().string())), ["city"]);
 }
