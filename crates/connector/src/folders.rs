@@ -4,7 +4,9 @@
 //! time without following links, so a link that appears after the check leads nowhere.
 
 use crate::Error;
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, fsync, mkdirat, openat, unlinkat};
+use rustix::fs::{
+    AtFlags, CWD, Dir, Mode, OFlags, fsync, linkat, mkdirat, openat, renameat, unlinkat,
+};
 use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::File;
@@ -66,25 +68,80 @@ impl Folders {
     pub fn create(&self, path: &Path, bytes: &[u8]) -> Result<(), Error> {
         let (place, flags) = (self.locate(path)?, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL);
         let opened = open_parent(&place, true).and_then(|_| open(&place, flags));
-        let (folder, mut file) = opened.map_err(|error| cannot_open(path, &error))?;
+        let (folder, mut file) = opened.map_err(|error| match error.kind() {
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => cannot_write(path, &error),
+            _ => cannot_open(path, &error),
+        })?;
         let written = file.write_all(bytes).and_then(|()| file.sync_all());
         written.and_then(|()| folder.sync_all()).map_err(|error| {
-            Error::transient(format_args!("the file {} cannot be written: {error}", path.display()))
+            // A partial file would keep a full disk full.
+            let _ = self.remove(path);
+            cannot_write(path, &error)
         })
     }
 
-    /// Removes a file.
+    /// Gives a file a second name in its directory, atomically and durably. Returns false if that name is taken.
+    pub fn link(&self, from: &Path, to: &Path) -> Result<bool, Error> {
+        let link = |(folder, name): (File, &OsStr)| {
+            let new_name = to.file_name().ok_or_else(no_file)?;
+            match linkat(&folder, name, &folder, new_name, AtFlags::empty()) {
+                Ok(()) => folder.sync_all().map(|()| true),
+                Err(Errno::EXIST) => Ok(false),
+                Err(error) => Err(error.into()),
+            }
+        };
+        open_parent(&self.locate(from)?, false).and_then(link).map_err(|it| cannot_write(to, &it))
+    }
+
+    /// Renames a file within its directory, atomically and durably. It replaces any file of that name.
+    pub fn rename(&self, from: &Path, to: &Path) -> Result<(), Error> {
+        let rename = |(folder, name): (File, &OsStr)| {
+            renameat(&folder, name, &folder, to.file_name().ok_or_else(no_file)?)?;
+            folder.sync_all()
+        };
+        open_parent(&self.locate(from)?, false).and_then(rename).map_err(|it| cannot_write(to, &it))
+    }
+
+    /// The names in a directory that are valid UTF-8. A missing directory is empty.
+    pub fn names(
+        &self,
+        directory: &Path,
+    ) -> Result<impl Iterator<Item = Result<String, Error>> + Send + use<>, Error> {
+        let (allowed, path) = self.locate(directory)?;
+        let opened = open_parent(&(allowed, path.join("any")), false).map(|it| it.0);
+        let entries = match opened.and_then(|it| Ok(Dir::new(it)?)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            entries => Some(entries.map_err(|error| cannot_open(directory, &error))?),
+        };
+        Ok(entries.into_iter().flatten().filter_map(move |entry| match entry {
+            Ok(entry) => {
+                let name = entry.file_name().to_str().ok().filter(|it| ![".", ".."].contains(it));
+                name.map(|it| Ok(it.to_owned()))
+            }
+            Err(error) => Some(Err(cannot_open(&path, &error.into()))),
+        }))
+    }
+
+    /// Removes a file, if it exists.
     pub fn remove(&self, path: &Path) -> Result<(), Error> {
         let place = self.locate(path)?;
         let remove = |(folder, name)| Ok(unlinkat(&folder, name, AtFlags::empty())?);
-        open_parent(&place, false).and_then(remove).map_err(|error| {
-            Error::fatal(format_args!("the file {} cannot be removed: {error}", path.display()))
-        })
+        match open_parent(&place, false).and_then(remove) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::fatal(format_args!(
+                "the file {} cannot be removed: {error}",
+                path.display()
+            ))),
+            _ => Ok(()),
+        }
     }
 }
 
 fn cannot_open(path: &Path, error: &io::Error) -> Error {
     Error::fatal(format_args!("the file {} cannot be opened: {error}", path.display()))
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Error {
+    Error::transient(format_args!("the file {} cannot be written: {error}", path.display()))
 }
 
 /// Resolves the part of a path that exists. The rest must not climb.

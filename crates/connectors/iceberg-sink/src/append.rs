@@ -91,6 +91,7 @@ impl Table {
                     return Err(error);
                 }
             };
+            self.check_ids(shared)?;
             let mut uploads = match spare {
                 Some(uploads) => uploads,
                 None => self.upload_added(files).await?,
@@ -98,8 +99,12 @@ impl Table {
             let id = uploads.snapshot_id;
             let mut snapshot = next_snapshot(&self.metadata, &self.scope.branch, id, now_ms());
             snapshot.manifest_list = self.upload_list(&snapshot, &mut uploads).await?;
-            last = Some((uploads, snapshot.manifest_list.clone()));
-            let body = commit.request(&self.metadata, offsets, snapshot, added);
+            let list = snapshot.manifest_list.clone();
+            let mut body = commit.request(&self.metadata, offsets, snapshot, added);
+            let manifests = uploads.added.iter().chain(&uploads.merged).map(|it| &*it.path);
+            let new = files.iter().map(|it| &*it.location).chain(manifests).chain([&*list]);
+            self.check_fence(new, &mut body)?;
+            last = Some((uploads, list));
             match shared.catalog.update(&self.name, &body).await {
                 Ok(Answer::Applied(table)) => {
                     self.metadata = *table;
@@ -125,10 +130,10 @@ impl Table {
     }
 
     /// It has no sequence number yet.
-    fn new_manifest(&self, layout: &Layout, snapshot_id: i64) -> Result<Manifest, Error> {
+    pub fn new_manifest(&self, layout: &Layout, snapshot_id: i64) -> Result<Manifest, Error> {
         let (folder, prefix) = (self.folder("metadata"), manifest::name_prefix(layout));
         Ok(Manifest {
-            path: format!("{folder}/{prefix}{:032x}.avro", random()?),
+            path: format!("{folder}/{prefix}{}.avro", self.file_id(snapshot_id)?),
             spec_id: layout.spec.spec_id.into(),
             snapshot_id,
             min_sequence: i64::MAX,
@@ -204,13 +209,8 @@ impl Table {
             (new.sequence, new.min_sequence) = (sequence, new.min_sequence.min(sequence));
         }
         all.append(&mut older);
-        let properties = [
-            ("snapshot-id", id.to_string()),
-            ("parent-snapshot-id", serde_json::json!(snapshot.parent_snapshot_id).to_string()),
-            ("sequence-number", sequence.to_string()),
-        ];
-        let location = format!("{}/snap-{id}-{:032x}.avro", self.folder("metadata"), random()?);
-        self.store.put(&location, manifest_list::write(&all, &properties, random()?)).await?;
+        let location = format!("{}/snap-{id}-{}.avro", self.folder("metadata"), self.file_id(id)?);
+        self.store.put(&location, manifest_list::of_snapshot(snapshot, &all, random()?)).await?;
         Ok(location)
     }
 

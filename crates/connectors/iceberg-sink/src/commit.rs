@@ -92,8 +92,9 @@ impl Commit {
     ) -> Json {
         let Scope { branch, key } = &self.scope;
         let (property, short) = offsets.encode(&snapshot);
-        snapshot.summary = summary(table.head(branch), added);
-        snapshot.summary.insert(key.clone(), short);
+        let mut summary = summary(table.head(branch), added);
+        summary.insert(key.clone(), short);
+        snapshot.summary = summary.into();
         self.attempts.insert(snapshot.snapshot_id, false);
         let mut reference = table.refs.get(branch).map(|it| it.rest.clone()).unwrap_or_default();
         let own = [

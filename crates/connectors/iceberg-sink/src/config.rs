@@ -3,11 +3,11 @@
 use crate::data_file::FileOptions;
 use crate::item::Rules;
 use crate::settings::{
-    ANY_CASE, APPENDS_ONLY, AUTO_CREATE, BRANCH, CREATE_PROPERTIES, DYNAMIC, EVOLVE,
-    FORCE_OPTIONAL, INTERVAL, LAYOUT, MEMORY, PARTITION_BY, ROUTE_FIELD, ROUTE_REGEX, TABLE_BRANCH,
-    TABLE_PARTITION_BY, TABLES, UPSERT, URI, USE_DEFAULTS, WRITE_PROPERTIES,
+    ANY_CASE, APPENDS_ONLY, AUTO_CREATE, BRANCH, CREATE_PROPERTIES, DYNAMIC, EVOLVE, EXACT,
+    FORCE_OPTIONAL, INTERVAL, LAYOUT, MEMORY, MIN_AGE, PARTITION_BY, ROUTE_FIELD, ROUTE_REGEX,
+    TABLE_BRANCH, TABLE_PARTITION_BY, TABLES, TYPE, UPSERT, URI, USE_DEFAULTS, WRITE_PROPERTIES,
 };
-use headwater_connector::internal::{Term, parse_terms};
+use headwater_connector::internal::{BUILT_IN_CATALOG, Term, parse_terms};
 use headwater_connector::pattern::Pattern;
 use headwater_connector::{Finding, Properties, Setting, Settings};
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use std::time::Duration;
 const NAME_BYTES_MAX: usize = 1024;
 
 /// Only the connector that a worker keeps for a topic has this setting.
-const TOPIC_MARKER: &str = "headwater.iceberg.topic.id";
+pub(crate) const TOPIC_MARKER: &str = "headwater.iceberg.topic.id";
 const TOPIC_PARTITION_BY: &str = "the topic's setting headwater.iceberg.partition.spec";
 
 pub(crate) struct Config {
@@ -28,6 +28,9 @@ pub(crate) struct Config {
     pub creates: bool,
     pub rules: Rules,
     pub interval: Duration,
+    pub is_built_in: bool,
+    /// A file of a built-in table stays so long after its last use.
+    pub min_age: Duration,
     pub memory_bytes: usize,
     pub create_properties: Properties,
     pub write_properties: Properties,
@@ -66,6 +69,12 @@ impl Config {
             tables.push((name.into(), pattern));
         }
         let is_for_topic = settings.given().contains_key(TOPIC_MARKER);
+        let is_built_in = settings.text(TYPE) == BUILT_IN_CATALOG;
+        if is_built_in && !is_for_topic {
+            return refuse(TYPE, "the built-in catalog holds only the tables of topics; use rest");
+        } else if !is_built_in && settings.get(URI).is_none() {
+            return refuse(URI, "it is required");
+        }
         let mut partitioning = BTreeMap::new();
         let default = ("", settings.text(PARTITION_BY));
         for (table, text) in settings.each(TABLE_PARTITION_BY).chain([default]) {
@@ -83,6 +92,16 @@ impl Config {
         for setting in [CREATE_PROPERTIES, WRITE_PROPERTIES] {
             let properties = each(setting);
             FileOptions::new(&properties).map_err(|it| Finding::new(setting.name, it))?;
+            // The clean-up would remove the files of other tables from a shared directory.
+            let path = ["write.data.path", "write.metadata.path"]
+                .into_iter()
+                .find(|it| properties.contains_key(*it));
+            if let Some(name) = path.filter(|_| is_built_in) {
+                return Err(Finding::new(
+                    setting.name.replace('*', name),
+                    "a built-in table keeps its files in its own directory",
+                ));
+            }
             for (name, only) in [("format-version", "2"), ("write.format.default", "parquet")] {
                 if properties.get(name).is_some_and(|it| !it.eq_ignore_ascii_case(only)) {
                     let reason = format_args!("the sink writes only {only}");
@@ -92,13 +111,16 @@ impl Config {
         }
         let mut branches = each(TABLE_BRANCH);
         branches.insert(String::new(), settings.text(BRANCH).to_owned());
+        let is_exact = is_for_topic || settings.flag(EXACT);
         let is_databricks = settings.text(URI).contains("/unity-catalog/");
         Ok(Self {
             tables,
             route: route.into_iter().flat_map(|it| it.split('.')).map(str::to_owned).collect(),
             creates: settings.flag(AUTO_CREATE),
             rules: Rules {
-                evolves: settings.flag(EVOLVE),
+                evolves: settings.flag(EVOLVE) || is_exact,
+                is_exact,
+                converts: false,
                 forces_optional: settings.flag(FORCE_OPTIONAL) || is_databricks,
                 avoids_time: is_databricks,
                 ignores_case: settings.flag(ANY_CASE),
@@ -106,6 +128,8 @@ impl Config {
                 has_envelope: settings.text(LAYOUT) == "envelope",
             },
             interval: settings.millis(INTERVAL).unwrap_or_default(),
+            is_built_in,
+            min_age: settings.millis(MIN_AGE).unwrap_or_default(),
             memory_bytes: settings.value(MEMORY).unwrap_or(usize::MAX),
             create_properties: each(CREATE_PROPERTIES),
             write_properties: each(WRITE_PROPERTIES),
@@ -139,7 +163,7 @@ impl Config {
     }
 }
 
-/// A name may come from a record, and catalogues build directories from it.
+/// A name may come from a record, and catalogs build directories from it.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     let is_odd = |it: char| it.is_control() || "/\\%".contains(it);
     let has_parts = name.contains('.') && !name.split('.').any(str::is_empty);

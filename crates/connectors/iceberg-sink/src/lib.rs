@@ -1,4 +1,4 @@
-//! A connector that appends records to Apache Iceberg tables, through a REST catalog.
+//! A connector that appends records to Apache Iceberg tables, through a REST catalog or the worker's built-in one.
 //!
 //! It takes the configs of Apache Iceberg's sink. Each commit stores the rows and their offsets together, so a crash
 //! neither repeats nor loses a record.
@@ -26,40 +26,51 @@ mod convert;
 mod data_file;
 mod datum;
 mod evolve;
+mod exact;
 mod expiry;
+mod fence;
 mod history;
 mod item;
 mod layout;
 mod login;
+mod lookup;
+mod maintenance;
 mod manifest;
 mod manifest_list;
 mod metadata;
 mod offsets;
 mod partition;
+mod rest;
+mod retention;
 mod schema;
 mod settings;
 mod store;
 mod table;
 mod task;
+mod warehouse;
 
 use catalog::Catalog;
-use config::Config;
-use headwater_connector::internal::Folders;
+use config::{Config, TOPIC_MARKER};
+use headwater_connector::internal::{self, Folders};
 use headwater_connector::{
     Connector, Error, Finding, Setting, Settings, Sink, SinkContext, SinkTask, TopicPartition,
     async_trait,
 };
 use headwater_s3_sink::internal::Pool;
+use rest::Rest;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use table::{Shared, Table};
+use warehouse::{BuiltIn, Source, Warehouse, Writer};
 
 /// The sink. A worker takes it with `Worker::with`. All its tasks share one limit on memory.
 #[derive(Clone, Debug, Default)]
 pub struct IcebergSink {
     memory: Arc<Pool>,
     folders: Vec<PathBuf>,
+    /// The random id with which this worker signs its commits to built-in tables.
+    process: Arc<OnceLock<u64>>,
 }
 
 impl IcebergSink {
@@ -69,10 +80,36 @@ impl IcebergSink {
         Self { folders, ..self }
     }
 
-    async fn connect(&self, settings: &Settings, reader: &str) -> Result<Shared, Error> {
+    /// `task` is `None` for a person who sets the offsets.
+    async fn connect(
+        &self,
+        settings: &Settings,
+        reader: &str,
+        task: Option<&SinkContext>,
+    ) -> Result<Shared, Error> {
         let config = Config::new(settings).map_err(Error::fatal)?;
-        let catalog = Catalog::connect(settings).await?;
-        let folders = Folders::for_connectors(self.folders.clone());
+        let (folders, catalog) = if config.is_built_in {
+            let warehouse = Warehouse::new(settings)?;
+            for (table, _) in &config.tables {
+                warehouse.check(table).await?;
+            }
+            let (topics, id) = (task.and_then(|it| it.topics.clone()), random()? as u64);
+            let source = task.map(|_| Source {
+                cluster_id: topics.as_ref().and_then(|it| it.cluster_id()).unwrap_or_default(),
+                topic_id: settings.given().get(TOPIC_MARKER).cloned().unwrap_or_default(),
+            });
+            let writer = Writer {
+                reader: reader.to_owned(),
+                source,
+                process: *self.process.get_or_init(|| id),
+            };
+            (warehouse.folders.clone(), Catalog::BuiltIn(BuiltIn::new(warehouse, writer, topics)))
+        } else {
+            (
+                Folders::for_connectors(self.folders.clone()),
+                Catalog::Rest(Rest::connect(settings).await?),
+            )
+        };
         Ok(Shared { config, catalog, folders, reader: reader.to_owned() })
     }
 }
@@ -91,11 +128,14 @@ impl Connector for IcebergSink {
     }
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
-        if let Err(finding) = Config::new(settings) {
-            return vec![finding];
-        }
-        let failure = Catalog::connect(settings).await.err();
-        Vec::from_iter(failure.map(|it| Finding::new(settings::URI.name, it)))
+        let (setting, failure) = match Config::new(settings) {
+            Err(finding) => return vec![finding],
+            Ok(config) if config.is_built_in => {
+                (settings::WAREHOUSE, Warehouse::new(settings).err())
+            }
+            Ok(_) => (settings::URI, Rest::connect(settings).await.err()),
+        };
+        Vec::from_iter(failure.map(|it| Finding::new(setting.name, it)))
     }
 }
 
@@ -105,12 +145,16 @@ impl Sink for IcebergSink {
         settings.text(settings::LAYOUT) == "envelope"
     }
 
+    fn open_warehouse(&self, settings: &Settings) -> Result<Arc<dyn internal::Warehouse>, Error> {
+        Ok(Arc::new(Warehouse::new(settings)?))
+    }
+
     async fn start(
         &self,
         settings: &Settings,
         context: SinkContext,
     ) -> Result<Box<dyn SinkTask>, Error> {
-        let shared = self.connect(settings, &context.reader).await?;
+        let shared = self.connect(settings, &context.reader, Some(&context)).await?;
         let share = self.memory.join(shared.config.memory_bytes);
         Ok(Box::new(task::Task::new(shared, share, context)))
     }
@@ -122,7 +166,7 @@ impl Sink for IcebergSink {
         reader: &str,
         offsets: Option<&BTreeMap<TopicPartition, Option<i64>>>,
     ) -> Result<(), Error> {
-        let shared = self.connect(settings, reader).await?;
+        let shared = self.connect(settings, reader, None).await?;
         for (name, _) in &shared.config.tables {
             if let Some(mut table) = Table::load(&shared, name).await? {
                 table.alter(&shared, offsets).await?;

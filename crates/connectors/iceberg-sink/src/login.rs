@@ -15,10 +15,13 @@ use object_store::client::{HttpClient, HttpConnector, HttpRequest, ReqwestConnec
 use object_store::signer::{HeaderName, Method, Url};
 use object_store::{Certificate, ClientOptions, HeaderMap, HeaderValue};
 use percent_encoding::utf8_percent_encode;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
-const ANSWER_BYTES_MAX: usize = 32 << 20;
+const ANSWER_BYTES_MAX: usize = store::READ_BYTES_MAX as usize;
+/// The header that asks the catalog for keys to the table's files.
+const DELEGATION: &str = "x-iceberg-access-delegation";
 /// The life of a token whose answer names none.
 const UNKNOWN_LIFETIME: Duration = Duration::from_secs(3600);
 
@@ -27,12 +30,22 @@ pub(crate) struct Reply {
     pub body: Vec<u8>,
 }
 
+impl Reply {
+    /// The message of an error in Iceberg's form. Amazon's own form may repeat the request with its token.
+    pub fn message(&self) -> String {
+        let answer: Json = serde_json::from_slice(&self.body).unwrap_or_default();
+        answer.pointer("/error/message").and_then(Json::as_str).unwrap_or_default().to_owned()
+    }
+}
+
 pub(crate) struct Session {
     /// The catalog's URL, without a final slash.
     pub url: String,
     http: HttpClient,
     headers: HeaderMap,
     login: Login,
+    /// Whether requests ask for vended keys.
+    wants_keys: AtomicBool,
 }
 
 enum Login {
@@ -91,12 +104,6 @@ impl Session {
         let login = Login::new(settings, properties, &url)?;
         let mut headers = HeaderMap::new();
         headers.insert("content-type", HeaderValue::from_static("application/json"));
-        if settings.get(KEY_ID).is_none() {
-            headers.insert(
-                "x-iceberg-access-delegation",
-                HeaderValue::from_static("vended-credentials"),
-            );
-        }
         for (name, value) in settings.each(HEADERS) {
             let name: HeaderName = name.parse().map_err(|_| wrong(HEADERS, "a name is invalid"))?;
             headers.insert(name, secret_header(HEADERS, value)?);
@@ -119,14 +126,35 @@ impl Session {
             options = certificates.into_iter().fold(options, ClientOptions::with_root_certificate);
         }
         let http = ReqwestConnector::default().connect(&options).map_err(Error::fatal)?;
-        Ok(Self { url, http, headers, login })
+        let wants_keys = settings.get(KEY_ID).is_none() && !headers.contains_key(DELEGATION);
+        Ok(Self { url, http, headers, login, wants_keys: wants_keys.into() })
     }
 
-    /// Sends a `POST` if there is a body, and otherwise a `GET`. It repeats a request only after an expired token.
+    /// Sends a `POST` if there is a body, and otherwise a `GET`.
     pub async fn send(&self, path: &str, body: Option<&Json>) -> Result<Reply, Error> {
+        let reply = self.send_with_login(path, body).await?;
+        // Polaris without STS refuses a request for keys, where other catalogs ignore it.
+        let cannot_vend =
+            reply.status == 400 && reply.message().to_lowercase().contains("credential vending");
+        if cannot_vend && self.wants_keys.swap(false, Relaxed) {
+            tracing::info!(
+                "the catalog vends no keys, so the sink uses the worker's login for the files"
+            );
+            return self.send_with_login(path, body).await;
+        }
+        Ok(reply)
+    }
+
+    /// It repeats a request only after an expired token.
+    async fn send_with_login(&self, path: &str, body: Option<&Json>) -> Result<Reply, Error> {
         let url = format!("{}/{path}", self.url);
         let mut request = request(&url, body.map(Json::to_string))?;
         *request.headers_mut() = self.headers.clone();
+        if self.wants_keys.load(Relaxed) {
+            request
+                .headers_mut()
+                .insert(DELEGATION, HeaderValue::from_static("vended-credentials"));
+        }
         match &self.login {
             Login::Fixed => {}
             Login::Signature { credentials, service, region } => {

@@ -1,10 +1,15 @@
 //! The parts of a table's metadata that the sink reads.
 
 use headwater_connector::{Json, Properties};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::value::{RawValue, to_raw_value};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-#[derive(Default, Deserialize)]
+/// The JSON of a snapshot's ids and times, with its entry in the snapshot log.
+const SNAPSHOT_BYTES: usize = 240;
+
+#[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub(crate) struct Metadata {
     pub format_version: i32,
@@ -18,6 +23,7 @@ pub(crate) struct Metadata {
     pub default_spec_id: i32,
     pub partition_specs: Vec<Spec>,
     pub properties: Properties,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub current_snapshot_id: Option<i64>,
     pub snapshots: Vec<Snapshot>,
     pub refs: BTreeMap<String, Reference>,
@@ -28,10 +34,12 @@ pub(crate) struct Metadata {
     pub expired: Option<Snapshot>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct LogEntry {
     pub metadata_file: String,
+    #[serde(default)]
+    pub timestamp_ms: i64,
 }
 
 #[derive(Clone, Default, PartialEq, Deserialize, Serialize)]
@@ -61,13 +69,62 @@ pub(crate) struct Snapshot {
     pub sequence_number: i64,
     pub timestamp_ms: i64,
     pub manifest_list: String,
-    pub summary: Properties,
+    pub summary: Summary,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_id: Option<i32>,
 }
 
+impl Snapshot {
+    /// Its approximate size in a metadata file.
+    pub fn bytes(&self) -> usize {
+        SNAPSHOT_BYTES + self.manifest_list.len() + self.summary.text().len()
+    }
+}
+
+/// A snapshot's summary as shared JSON text, because a table has thousands and the sink reads few. Each access parses.
+#[derive(Clone, Default)]
+pub(crate) struct Summary(Option<Arc<RawValue>>);
+
+impl Summary {
+    pub fn get(&self, name: &str) -> Option<String> {
+        self.to_properties().remove(name)
+    }
+
+    pub fn contains_key(&self, name: &str) -> bool {
+        self.get(name).is_some()
+    }
+
+    pub fn to_properties(&self) -> Properties {
+        let all: BTreeMap<String, Json> = serde_json::from_str(self.text()).unwrap_or_default();
+        let text = |value| if let Json::String(text) = value { text } else { value.to_string() };
+        all.into_iter().map(|(name, value)| (name, text(value))).collect()
+    }
+
+    fn text(&self) -> &str {
+        self.0.as_deref().map_or("", RawValue::get)
+    }
+}
+
+impl From<Properties> for Summary {
+    fn from(properties: Properties) -> Self {
+        Self(to_raw_value(&properties).ok().map(Arc::from))
+    }
+}
+
+impl Serialize for Summary {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.as_deref().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Summary {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Self(Some(Box::<RawValue>::deserialize(deserializer)?.into())))
+    }
+}
+
 /// A branch or a tag.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize, Serialize)]
 pub(crate) struct Reference {
     #[serde(rename = "snapshot-id")]
     pub snapshot_id: i64,

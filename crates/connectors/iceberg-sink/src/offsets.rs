@@ -10,6 +10,10 @@ use std::collections::BTreeMap;
 
 const VERSION: u32 = 1;
 
+/// A replay stores its token as an offset of this topic. Kafka allows no such name.
+pub(crate) const TOKEN_TOPIC: &str = "#replay";
+pub(crate) const KEY_PREFIX: &str = "headwater.offsets.";
+
 /// The branch that a connector writes, and the name of its offsets there.
 #[derive(Clone)]
 pub(crate) struct Scope {
@@ -19,7 +23,11 @@ pub(crate) struct Scope {
 
 impl Scope {
     pub fn new(reader: &str, branch: &str) -> Self {
-        Self { branch: branch.to_owned(), key: format!("headwater.offsets.{reader}.{branch}") }
+        Self { branch: branch.to_owned(), key: format!("{KEY_PREFIX}{reader}.{branch}") }
+    }
+
+    fn damaged(&self) -> String {
+        format!("{} is damaged, or from a later release", self.key)
     }
 }
 
@@ -66,20 +74,13 @@ struct Short {
 impl Offsets {
     /// The offsets of the rows that the branch has now.
     pub fn of(table: &Metadata, scope: &Scope) -> Result<Self, String> {
-        let damaged = || format!("{} is damaged, or from a later release", scope.key);
-        let stored = table.properties.get(&scope.key).map(|text| {
-            serde_json::from_str(text)
-                .ok()
-                .filter(|it: &Self| it.version == VERSION)
-                .ok_or_else(damaged)
-        });
-        let mut stored = stored.transpose()?.unwrap_or_default();
+        let mut stored = Self::stored(table, scope)?;
         let mut oldest = None;
         for snapshot in table.ancestors(&scope.branch) {
             if let Some(text) = snapshot.summary.get(&scope.key) {
                 let short =
-                    serde_json::from_str(text).ok().filter(|it: &Short| it.version == VERSION);
-                stored.go_back_to(short.ok_or_else(damaged)?);
+                    serde_json::from_str(&text).ok().filter(|it: &Short| it.version == VERSION);
+                stored.go_back_to(short.ok_or_else(|| scope.damaged())?);
                 stored.is_rolled_back = snapshot.sequence_number < stored.last_sequence;
                 return Ok(stored);
             }
@@ -97,6 +98,23 @@ impl Offsets {
             }
         }
         Ok(stored)
+    }
+
+    /// The offsets of our last commit, even if it was rolled back.
+    pub fn stored(table: &Metadata, scope: &Scope) -> Result<Self, String> {
+        let Some(text) = table.properties.get(&scope.key) else { return Ok(Self::default()) };
+        let stored = serde_json::from_str(text).ok().filter(|it: &Self| it.version == VERSION);
+        stored.ok_or_else(|| scope.damaged())
+    }
+
+    pub fn into_positions(self) -> BTreeMap<TopicPartition, Position> {
+        let mut all = BTreeMap::new();
+        for (topic, partitions) in self.topics.into_iter().filter(|it| it.0 != TOKEN_TOPIC) {
+            all.extend(
+                partitions.into_iter().map(|(index, it)| ((topic.as_str().into(), index), it)),
+            );
+        }
+        all
     }
 
     /// The sequence number of our first snapshot, if we have written the table.

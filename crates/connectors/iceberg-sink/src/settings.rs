@@ -1,6 +1,15 @@
 //! The table of settings.
 
-use headwater_connector::{Kind, Setting};
+use headwater_connector::internal::BUILT_IN_CATALOG;
+use headwater_connector::{Kind, Properties, Setting, Settings};
+
+/// The settings below `iceberg.catalog.`, without that prefix.
+pub(crate) fn catalog_properties(settings: &Settings) -> Properties {
+    let given = settings.given().iter().filter(|it| !it.1.trim().is_empty());
+    let own =
+        given.filter_map(|(name, it)| Some((name.strip_prefix("iceberg.catalog.")?, it.trim())));
+    own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
 
 const fn secret(name: &'static str, doc: &'static str) -> Setting {
     Setting::new(name, Kind::Password, doc)
@@ -44,6 +53,10 @@ pub(crate) const EVOLVE: Setting = Setting::flag(
     "iceberg.tables.evolve-schema-enabled",
     "Adds columns, widens types and makes columns optional. Otherwise fields without a column are left out.",
 );
+pub(crate) const EXACT: Setting = Setting::flag(
+    "iceberg.tables.exact-values",
+    "A value that does not fit its column exactly gets a further column, as in a topic's table. It implies schema evolution.",
+);
 pub(crate) const FORCE_OPTIONAL: Setting =
     Setting::flag("iceberg.tables.schema-force-optional", "All new columns are optional.");
 pub(crate) const ANY_CASE: Setting = Setting::flag(
@@ -81,8 +94,26 @@ pub(crate) const MEMORY: Setting = Setting::new(
 .or("50331648")
 .between(1 << 20, 1 << 40);
 
-pub(crate) const URI: Setting =
-    Setting::text("iceberg.catalog.uri", "The URL of the REST catalog.").required();
+pub(crate) const URI: Setting = Setting::text(
+    "iceberg.catalog.uri",
+    "The URL of the REST catalog. A connector that you create needs it.",
+);
+pub(crate) const TYPE: Setting = Setting::text(
+    "iceberg.catalog.type",
+    "The kind of catalog. Only the worker sets `headwater`, the built-in catalog.",
+)
+.one_of(&["rest", BUILT_IN_CATALOG]);
+pub(crate) const BASE_LOCATION: Setting = Setting::text(
+    "iceberg.catalog.base-location",
+    "New tables go to `NAMESPACE/NAME` below it, if neither the catalog nor the namespace gives a location.",
+);
+pub(crate) const MIN_AGE: Setting = Setting::new(
+    "iceberg.catalog.cleanup.min-age-ms",
+    Kind::Long,
+    "The built-in catalog removes a file only after it has been unused so long.",
+)
+.or("3600000")
+.between(0, i64::MAX);
 pub(crate) const WAREHOUSE: Setting =
     Setting::text("iceberg.catalog.warehouse", "The warehouse to ask the catalog for.");
 pub(crate) const HEADERS: Setting =
@@ -144,6 +175,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     CREATE_PROPERTIES,
     WRITE_PROPERTIES,
     EVOLVE,
+    EXACT,
     FORCE_OPTIONAL,
     ANY_CASE,
     USE_DEFAULTS,
@@ -152,11 +184,13 @@ pub(crate) const SETTINGS: &[Setting] = &[
     INTERVAL,
     TIMEOUT,
     MEMORY,
-    Setting::text("iceberg.catalog.type", "The kind of catalog.").one_of(&["rest"]),
+    TYPE,
     Setting::text("iceberg.catalog.catalog-impl", "The same as a class.")
         .one_of(&["org.apache.iceberg.rest.RESTCatalog"]),
     URI,
     WAREHOUSE,
+    BASE_LOCATION,
+    MIN_AGE,
     Setting::text("iceberg.catalog.prefix", "The prefix of paths, if the catalog names none."),
     HEADERS,
     AUTH_TYPE,

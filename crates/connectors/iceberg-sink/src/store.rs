@@ -1,5 +1,10 @@
 //! The files of one table, in a bucket or in an allowed local directory.
 
+mod objects;
+
+pub(crate) use objects::{Listed, TEMPORARY};
+
+use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use headwater_connector::internal::Folders;
 use headwater_connector::{Error, Properties};
@@ -9,11 +14,13 @@ use object_store::aws::AmazonS3;
 use object_store::path::Path;
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use tokio::sync::Mutex;
 
-/// The largest manifest or manifest list that the sink reads.
-const READ_BYTES_MAX: u64 = 32 << 20;
+/// The largest file, or answer of a catalog, that the sink reads.
+pub(crate) const READ_BYTES_MAX: u64 = 64 << 20;
 const DELETES_AT_ONCE: usize = 8;
 
 /// Iceberg's properties, and the settings of the S3 sink for them.
@@ -82,6 +89,19 @@ fn in_our_terms(error: &Error) -> Error {
     if error.is_transient() { Error::transient(text) } else { Error::fatal(text) }
 }
 
+fn cannot_read(path: &std::path::Path, error: &std::io::Error) -> Error {
+    Error::transient(format_args!("{} cannot be read: {error}", path.display()))
+}
+
+/// Another writer may just have expired the file, so the error is transient.
+fn missing(location: &str) -> Error {
+    Error::transient(format_args!("the table's file {location} is missing"))
+}
+
+fn too_long(location: &str) -> Error {
+    Error::fatal(format_args!("{location} has more than {READ_BYTES_MAX} bytes"))
+}
+
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
@@ -135,15 +155,36 @@ impl Store {
     }
 
     pub async fn get(&self, location: &str) -> Result<Vec<u8>, Error> {
-        // Another writer may just have expired it.
-        let missing = || Error::transient(format_args!("the table's file {location} is missing"));
-        self.find(location).await?.ok_or_else(missing)
+        self.find(location).await?.ok_or_else(|| missing(location))
+    }
+
+    pub async fn get_range(&self, location: &str, range: Range<u64>) -> Result<Bytes, Error> {
+        let length = range.end.saturating_sub(range.start);
+        if length > READ_BYTES_MAX {
+            return Err(too_long(&format!("a part of {location}")));
+        }
+        let found = match self.place(location).await? {
+            Place::Object(client, key) => match client.get_range(&key, range).await {
+                Ok(bytes) => Some(bytes),
+                Err(object_store::Error::NotFound { .. }) => None,
+                Err(error) => return Err(in_our_terms(&explain(&error, "s3:GetObject", location))),
+            },
+            Place::File(folders, path) => {
+                let read = move || {
+                    let Some(file) = folders.open_to_read(&path)? else { return Ok(None) };
+                    let mut bytes = vec![0; length as usize];
+                    file.read_exact_at(&mut bytes, range.start)
+                        .map_err(|it| cannot_read(&path, &it))?;
+                    Ok(Some(bytes.into()))
+                };
+                blocking(read).await?
+            }
+        };
+        found.ok_or_else(|| missing(location))
     }
 
     /// Gives `None` if the file does not exist.
     pub async fn find(&self, location: &str) -> Result<Option<Vec<u8>>, Error> {
-        let too_long =
-            || Error::fatal(format_args!("{location} has more than {READ_BYTES_MAX} bytes"));
         let failed =
             |error: object_store::Error| in_our_terms(&explain(&error, "s3:GetObject", location));
         match self.place(location).await? {
@@ -153,7 +194,7 @@ impl Store {
                     outcome => outcome.map_err(failed)?,
                 };
                 if object.meta.size > READ_BYTES_MAX {
-                    return Err(too_long());
+                    return Err(too_long(location));
                 }
                 Ok(Some(object.bytes().await.map_err(failed)?.into()))
             }
@@ -161,14 +202,16 @@ impl Store {
                 let read = move || {
                     let Some(file) = folders.open_to_read(&path)? else { return Ok(None) };
                     let mut bytes = Vec::new();
-                    let failed = |it| {
-                        Error::transient(format_args!("{} cannot be read: {it}", path.display()))
-                    };
+                    let failed = |it| cannot_read(&path, &it);
                     file.take(READ_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
                     Ok(Some(bytes))
                 };
                 let Some(bytes) = blocking(read).await? else { return Ok(None) };
-                if bytes.len() as u64 > READ_BYTES_MAX { Err(too_long()) } else { Ok(Some(bytes)) }
+                if bytes.len() as u64 > READ_BYTES_MAX {
+                    Err(too_long(location))
+                } else {
+                    Ok(Some(bytes))
+                }
             }
         }
     }
@@ -183,12 +226,13 @@ impl Store {
         stream::iter(locations).for_each_concurrent(DELETES_AT_ONCE, delete).await;
     }
 
-    async fn delete_one(&self, location: &str) -> Result<(), Error> {
+    /// A missing file is no error.
+    pub async fn delete_one(&self, location: &str) -> Result<(), Error> {
         match self.place(location).await? {
-            Place::Object(client, key) => {
-                let outcome = client.delete(&key).await;
-                outcome.map_err(|it| in_our_terms(&explain(&it, "s3:DeleteObject", location)))
-            }
+            Place::Object(client, key) => match client.delete(&key).await {
+                Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+                Err(error) => Err(in_our_terms(&explain(&error, "s3:DeleteObject", location))),
+            },
             Place::File(folders, path) => blocking(move || folders.remove(&path)).await,
         }
     }

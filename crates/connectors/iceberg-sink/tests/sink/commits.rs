@@ -6,6 +6,9 @@ use headwater_connector::{Topics, async_trait};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+const SHORT_HISTORY: &str = "tables.auto-create-props.history.expire.min-snapshots-to-keep=3
+    tables.auto-create-props.history.expire.max-snapshot-age-ms=0";
+
 #[tokio::test]
 async fn a_crash_a_zombie_and_a_lost_answer_repeat_nothing() {
     let mock = Mock::start().await;
@@ -97,8 +100,7 @@ async fn old_offsets_count_again_only_in_a_new_topic_or_after_a_person_sets_them
 #[tokio::test]
 async fn metadata_stays_small_and_only_unused_files_go() {
     let mock = Mock::start().await;
-    let (mut task, _) =
-        mock.open("tables.auto-create-props.history.expire.min-snapshots-to-keep=3").await;
+    let (mut task, _) = mock.open(SHORT_HISTORY).await;
     for offset in 0..90 {
         write(&mut task, &numbered(offset..offset + 1)).await.unwrap();
         if offset == 4 {
@@ -276,4 +278,29 @@ async fn the_offsets_of_another_topic_id_hide_no_record() {
         write(&mut task, &numbered(0..end)).await.unwrap();
     }
     assert_eq!(mock.rows("db.t"), numbered_rows([0, 1, 0, 1, 2]));
+}
+
+#[tokio::test]
+async fn a_new_table_gets_a_location_if_the_catalog_chooses_none() {
+    let mock = Mock::start().await;
+    let root = mock.state.lock().location.clone();
+    mock.state.lock().glue = Some(Json::Null);
+    let error = write(&mut mock.open("").await.0, &numbered(0..1)).await.unwrap_err();
+    assert!(error.to_string().contains("set iceberg.catalog.base-location"), "{error}");
+    let own = serde_json::json!({"location": format!("{root}/own/")});
+    for (glue, path) in [(Some(own), "own/t"), (Some(Json::Null), "base/db/t"), (None, "db.t")] {
+        mock.state.lock().glue = glue;
+        mock.state.lock().tables.clear();
+        let (mut task, _) = mock.open(&format!("catalog.base-location={root}/base")).await;
+        write(&mut task, &numbered(0..1)).await.unwrap();
+        assert_eq!(mock.table("db.t")["location"], format!("{root}/{path}"));
+    }
+}
+
+#[tokio::test]
+async fn a_catalog_that_cannot_vend_keys_is_used_without_them() {
+    let mock = Mock::start().await;
+    mock.state.lock().cannot_vend = true;
+    write(&mut mock.open("").await.0, &numbered(0..1)).await.unwrap();
+    assert_eq!(mock.rows("db.t"), numbered_rows(0..1));
 }

@@ -4,10 +4,14 @@
 
 mod commits;
 mod costs;
+mod exact;
+mod maintenance;
 mod mock;
 mod model;
 mod records;
+mod replay;
 mod servers;
+mod warehouse;
 
 use apache_avro::types::Value as Avro;
 use headwater_connector::{
@@ -31,6 +35,22 @@ fn settings(port: u16, pairs: &str) -> Settings {
     let pairs = pairs.split_whitespace().map(|it| it.split_once('=').unwrap());
     let given = pairs.map(|(name, value)| (format!("iceberg.{name}"), value.to_owned())).collect();
     Settings::parse(IcebergSink::default().settings(), &given).unwrap()
+}
+
+/// The settings of a topic's connector with the built-in catalog. Its table is at `WAREHOUSE/db/t`.
+fn built_in(warehouse: &str, pairs: &str) -> Settings {
+    let mut given = settings(0, &format!("catalog.type=headwater {pairs}")).given().clone();
+    given.remove("iceberg.catalog.uri");
+    given.insert("iceberg.catalog.warehouse".to_owned(), warehouse.to_owned());
+    given.insert("headwater.iceberg.topic.id".to_owned(), "topic".to_owned());
+    Settings::parse(IcebergSink::default().settings(), &given).unwrap()
+}
+
+/// The metadata that a reader finds in a table's directory.
+fn current(table: &std::path::Path) -> Json {
+    let hint = std::fs::read_to_string(table.join("metadata/version-hint.text")).unwrap();
+    let file = std::fs::read(table.join(format!("metadata/v{hint}.metadata.json"))).unwrap();
+    serde_json::from_slice(&file).unwrap()
 }
 
 /// A task that has opened the partition, and the next offset that its tables know.
@@ -72,17 +92,21 @@ impl Mock {
         open_in(context.clone(), self.sink(), &settings, StartReason::Continued).await.unwrap().0
     }
 
-    /// The rows of the table in Parquet's text, sorted.
     fn rows(&self, name: &str) -> Vec<String> {
-        let mut rows = Vec::new();
-        for entry in entries(&self.table(name)) {
-            let bytes = bytes::Bytes::from(read(get(get(&entry, "data_file"), "file_path")));
-            let file = SerializedFileReader::new(bytes).unwrap();
-            rows.extend(file.get_row_iter(None).unwrap().map(|it| it.unwrap().to_string()));
-        }
-        rows.sort();
-        rows
+        rows_of(&self.table(name))
     }
+}
+
+/// The rows of a local table in Parquet's text, sorted.
+fn rows_of(table: &Json) -> Vec<String> {
+    let mut rows = Vec::new();
+    for entry in entries(table) {
+        let bytes = bytes::Bytes::from(read(get(get(&entry, "data_file"), "file_path")));
+        let file = SerializedFileReader::new(bytes).unwrap();
+        rows.extend(file.get_row_iter(None).unwrap().map(|it| it.unwrap().to_string()));
+    }
+    rows.sort();
+    rows
 }
 
 fn record(offset: i64, value: Data) -> Record {

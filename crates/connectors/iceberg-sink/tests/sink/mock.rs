@@ -20,6 +20,10 @@ pub struct State {
     /// The `storage-credentials` of each table.
     pub vended: Json,
     pub location: String,
+    /// With these properties of each namespace, a new table needs a location, as in AWS Glue.
+    pub glue: Option<Json>,
+    /// A request for a table's keys is refused, as by Polaris without STS.
+    pub cannot_vend: bool,
     /// The objects of the bucket `lake`, by their location.
     pub objects: BTreeMap<String, Vec<u8>>,
     pub traffic: Traffic,
@@ -74,15 +78,27 @@ async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) -> Option<()> {
         let mut body = vec![0; header("content-length: ").map_or(0, |it| it.parse().unwrap())];
         stream.read_exact(&mut body).await.ok()?;
         let (method, path) = (head.split(' ').next()?, head.split(' ').nth(1)?);
-        let reply = state.lock().reply(method, path, header("authorization: "), &body);
+        let wants_keys = header("x-iceberg-access-delegation: ").is_some();
+        let reply = state.lock().reply(method, path, header("authorization: "), wants_keys, &body);
         stream.write_all(&reply).await.ok()?;
     }
 }
 
 impl State {
-    fn reply(&mut self, method: &str, path: &str, login: Option<&str>, body: &[u8]) -> Vec<u8> {
+    fn reply(
+        &mut self,
+        method: &str,
+        path: &str,
+        login: Option<&str>,
+        wants_keys: bool,
+        body: &[u8],
+    ) -> Vec<u8> {
         let (status, answer) = if path.starts_with("/lake") {
             self.answer_as_bucket(method, path, body)
+        } else if wants_keys && self.cannot_vend && path.contains("/tables") {
+            let answer =
+                json!({"error": {"message": "Credential vending was requested for table db.t"}});
+            (400, answer.to_string().into_bytes())
         } else {
             let (status, answer) = self.answer(path, login, body);
             (status, answer.to_string().into_bytes())
@@ -134,12 +150,18 @@ impl State {
         match path.split('/').collect::<Vec<_>>()[2..] {
             ["config"] => (200, json!({"defaults": {}, "overrides": {"prefix": "p"}})),
             ["p", "namespaces"] => (200, request),
+            ["p", "namespaces", _] => (200, json!({"properties": self.glue})),
+            ["p", "namespaces", _, "tables"]
+                if self.glue.is_some() != request["location"].is_string() =>
+            {
+                (400, json!({"error": {"message": "Location is invalid"}}))
+            }
             ["p", "namespaces", namespace, "tables"] => {
                 let name = format!("{namespace}.{}", request["name"].as_str().unwrap());
                 self.created += 1;
                 let table = model::new_table(
                     &self.created.to_string(),
-                    &format!("{}/{name}", self.location),
+                    request["location"].as_str().unwrap_or(&format!("{}/{name}", self.location)),
                     &request,
                 );
                 (200, json!({"metadata": self.tables.entry(name).or_insert(table)}))

@@ -53,6 +53,7 @@ async fn apaches_catalogue_takes_commits_schemas_and_expiry() {
     let catalog = Server::start("iceberg", &[&s3_port]);
     let pairs = format!(
         "{} {KEYS}connect-secret tables.record-layout=envelope tables.write-props.history.expire.min-snapshots-to-keep=2
+         tables.write-props.history.expire.max-snapshot-age-ms=0
          tables.default-partition-by=day(_kafka.timestamp),bucket(id,2),truncate(city,3)",
         store(&s3)
     );
@@ -87,4 +88,24 @@ async fn vended_keys_replace_wrong_ones() {
     mock.state.lock().vended = json!([{"prefix": "s3://lake/", "config": config}]);
     write(&mut mock.open(&pairs).await.0, &numbered(0..1)).await.unwrap();
     assert_eq!(mock.open(&pairs).await.1, Some(1));
+}
+
+#[tokio::test]
+#[ignore = "needs S3"]
+async fn the_built_in_catalog_commits_to_a_bucket() {
+    let (s3, sink) = (Server::start("s3", &[]), IcebergSink::default());
+    let settings = built_in("s3://lake/tables", &format!("{} {KEYS}connect-secret", store(&s3)));
+    let open = || open_with(sink.clone(), &settings, StartReason::Continued);
+    let (mut task, mut zombie) = (open().await.unwrap().0, open().await.unwrap().0);
+    zombie.put(&[order(0)]).await.unwrap();
+    for offset in 0..30 {
+        assert_eq!(write(&mut task, &[order(offset)]).await.unwrap(), [""; 0]);
+    }
+    assert!(zombie.flush().await.unwrap_err().is_transient());
+    assert_eq!(open().await.unwrap().1, Some(30));
+    let catalog = sink.open_warehouse(&settings).unwrap();
+    assert_eq!(catalog.tables("db").await.unwrap(), ["t"]);
+    let table = catalog.load("db", "t").await.unwrap().unwrap();
+    let table: Json = serde_json::from_slice(&table.metadata).unwrap();
+    assert_eq!(table["snapshots"][29]["summary"]["total-records"], "30");
 }
