@@ -147,6 +147,7 @@ pub fn explain(error: &(dyn std::error::Error + 'static), action: &str, key: &st
             "RequestTimeout" | "ExpiredToken" | "RequestTimeTooSkewed" | "KMS.ThrottlingException",
         )
         | (_, "NoSuchUpload" | "IncompleteBody")
+        | (_, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded")
         | ("408" | "409" | "412" | "429", _) => None,
         (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch") => {
             Some("check aws.access.key.id and aws.secret.access.key".to_owned())

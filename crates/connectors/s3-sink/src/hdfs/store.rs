@@ -91,8 +91,15 @@ impl Store for WebHdfs {
             upload.id = format!("{}/{}.tmp", files(record), unique(number));
             self.create(&upload.id, part).await?;
             self.set_mark(&upload.id, &claim.mark).await?;
-        } else {
-            self.transfer("POST", &upload.id, "APPEND", part).await?;
+        } else if let Err(error) = self.transfer("POST", &upload.id, "APPEND", part).await {
+            let status = self.ask("GET", &upload.id, "GETFILESTATUS").await.map(|it| it.json());
+            let is_coded =
+                status.is_ok_and(|it| it.pointer("/FileStatus/ecBit") == Some(&Json::Bool(true)));
+            return Err(if is_coded {
+                self.replicate(split(claim.record.0.as_ref()).0).await
+            } else {
+                error
+            });
         }
         upload.parts.push(String::new());
         match self.length(&upload.id).await? == Some(length) {
@@ -165,6 +172,18 @@ impl WebHdfs {
         match self.rename(&folder, &format!("{probe}/a"), false).await? {
             true => Err(Error::fatal("the server ignores renameoptions: connect to the NameNodes")),
             false => Ok(()),
+        }
+    }
+
+    /// Turns erasure coding off for the new files below `directory`. Returns the error that ends the current upload.
+    async fn replicate(&self, directory: &str) -> Error {
+        let reason = "WebHDFS cannot append to an erasure-coded file";
+        match self.ask("PUT", directory, "SETECPOLICY&ecpolicy=replication").await {
+            Ok(_) => Error::transient(format!("{reason}, so {directory} now uses replication")),
+            Err(error) if error.is_transient() => error,
+            Err(error) => Error::fatal(format!(
+                "{reason}: run `hdfs ec -setPolicy -replicate` on {directory} ({error})"
+            )),
         }
     }
 

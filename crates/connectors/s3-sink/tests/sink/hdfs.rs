@@ -137,6 +137,16 @@ async fn a_request_that_acts_twice_does_no_harm() {
     }
 }
 
+#[tokio::test]
+async fn large_files_reach_an_erasure_coded_directory() {
+    let (hdfs, port) = healthy().await;
+    hdfs.use_erasure_coding("/topics");
+    let error = write(port, "hdfs.part.size=1024", 160).await.unwrap_err();
+    assert!(error.is_transient() && error.to_string().contains("erasure-coded"), "{error}");
+    write(port, "hdfs.part.size=1024", 160).await.unwrap();
+    assert_eq!(stored(&hdfs), range(0..160));
+}
+
 async fn a_zombie_loses(port: u16, start: i64) {
     let (mut old, _) = open(port, BY_FIELD).await.unwrap();
     let (mut new, _) = open(port, BY_FIELD).await.unwrap();

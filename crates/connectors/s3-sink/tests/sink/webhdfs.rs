@@ -33,6 +33,8 @@ struct Node {
     /// A directory has none.
     bytes: Option<Vec<u8>>,
     attributes: Vec<Json>,
+    /// Whether it is erasure-coded. A directory without a policy has that of its parent.
+    is_coded: Option<bool>,
 }
 
 type Nodes = BTreeMap<String, Node>;
@@ -97,6 +99,10 @@ impl FileSystem {
             }
         });
         port
+    }
+
+    pub fn use_erasure_coding(&self, directory: &str) {
+        self.nodes.lock().entry(directory.to_owned()).or_default().is_coded = Some(true);
     }
 
     /// The text of each file by its path.
@@ -168,8 +174,17 @@ fn act(nodes: &mut Nodes, data_node: &str, target: &str, body: Vec<u8>) -> (u16,
         "CREATE" if nodes.contains_key(&path) => return exists,
         "CREATE" => {
             make_folders(nodes, parent(&path));
-            nodes.insert(path.clone(), Node { bytes: Some(body), ..Node::default() });
+            let is_coded =
+                path.rmatch_indices('/').find_map(|it| nodes.get(&path[..it.0])?.is_coded);
+            nodes.insert(path.clone(), Node { bytes: Some(body), is_coded, ..Node::default() });
             return (201, Vec::new());
+        }
+        "SETECPOLICY" => {
+            nodes.get_mut(&path).unwrap().is_coded = Some(query["ecpolicy"] != "replication");
+            return (200, Vec::new());
+        }
+        "APPEND" if nodes[&path].is_coded == Some(true) => {
+            return exception(400, "UnsupportedOperationException", "");
         }
         "APPEND" => {
             nodes.get_mut(&path).unwrap().bytes.as_mut().unwrap().extend(body);
@@ -195,7 +210,7 @@ fn act(nodes: &mut Nodes, data_node: &str, target: &str, body: Vec<u8>) -> (u16,
         "GETXATTRS" => json!({"XAttrs": nodes[&path].attributes}),
         "GETFILESTATUS" => {
             let length = nodes[&path].bytes.as_ref().map_or(0, Vec::len);
-            json!({"FileStatus": {"length": length}})
+            json!({"FileStatus": {"length": length, "ecBit": nodes[&path].is_coded}})
         }
         "LISTSTATUS" => list(nodes, ""),
         "LISTSTATUS_BATCH" => {
