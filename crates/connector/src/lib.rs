@@ -54,6 +54,7 @@ mod folders;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::folders::Folders;
+    pub use crate::replay::{DeadLetter, Replay, Replayed};
     pub use crate::template::Template;
     pub use crate::warehouse::{BUILT_IN_CATALOG, TableVersion, Warehouse};
     pub use headwater_settings::internal::{Term, Transform, parse_terms};
@@ -63,6 +64,8 @@ pub mod pattern;
 mod position;
 mod progress;
 mod record;
+#[allow(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+mod replay;
 mod scan;
 mod signal;
 mod sink;

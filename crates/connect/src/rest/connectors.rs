@@ -147,6 +147,7 @@ impl Api {
                 self.set_state(name, TargetState::Stopped, StatusCode::NO_CONTENT).await
             }
             Action::Verify => self.verify(caller, name, self.usable(caller, name).await?, body),
+            Action::Replay => self.replay(caller, self.stored(name).await?.config, body),
             Action::Topics => {
                 let mut topics = herder.topics(name);
                 topics.retain(|topic| caller.allows(Operation::Describe, Resource::Topic(topic)));

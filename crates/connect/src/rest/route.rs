@@ -40,6 +40,7 @@ pub(super) enum Action {
     AlterOffsets,
     ResetOffsets,
     Verify,
+    Replay,
 }
 
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
@@ -127,6 +128,7 @@ impl Action {
             ("PATCH", ["offsets"]) => Self::AlterOffsets,
             ("DELETE", ["offsets"]) => Self::ResetOffsets,
             ("POST", ["verify"]) => Self::Verify,
+            ("POST", ["replay"]) => Self::Replay,
             _ => return None,
         })
     }

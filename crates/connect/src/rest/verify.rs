@@ -1,22 +1,17 @@
 //! `POST /connectors/NAME/verify`. The answer is a stream of JSON lines: the progress, and then the report or an error.
 
 use super::answer::{Outcome, Refusal};
-use super::{Api, limited};
+use super::{Api, limited, lines};
 use crate::task::VerifyOptions;
-use axum::body::Body;
-use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
-use headwater_connector::{Json, Progress, Properties, json};
+use axum::http::StatusCode;
+use headwater_connector::Properties;
 use headwater_http::internal::Permissions;
 use serde::Deserialize;
-use std::convert::Infallible;
 use std::time::Duration;
-use tokio::sync::mpsc;
 
 /// A worker runs so many verifications at once. Each scans a database, and needs about 40 MB.
 pub(super) const VERIFICATIONS_MAX: usize = 2;
 const DEFAULT_WAIT_MS: u64 = 300_000;
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "an object with tables and wait_ms")]
@@ -45,35 +40,9 @@ impl Api {
             Refusal::Answer(StatusCode::TOO_MANY_REQUESTS, message)
         })?;
         let (runtime, name, caller) = (self.runtime.clone(), name.to_owned(), limited(caller));
-        let (sender, mut lines) = mpsc::channel(1);
-        tokio::spawn(async move {
-            let (progress, options) = (Progress::default(), VerifyOptions { tables, wait, caller });
-            let last = tokio::select! {
-                outcome = Box::pin(runtime.verify(&name, config, &options, &progress)) => match outcome {
-                    Ok(report) => json!({"report": report}),
-                    Err(error) => json!({"error": error.to_string()}),
-                },
-                () = send_progress(&sender, &progress) => return,
-            };
-            drop(permit);
-            drop(sender.send(last).await);
-        });
-        let lines = futures_util::stream::poll_fn(move |context| {
-            lines
-                .poll_recv(context)
-                .map(|line| line.map(|it| Ok::<_, Infallible>(format!("{it}\n"))))
-        });
-        let kind = [(header::CONTENT_TYPE, "application/x-ndjson")];
-        Ok((kind, Body::from_stream(lines)).into_response())
-    }
-}
-
-/// Ends when the caller has gone. The regular lines also keep proxies from closing the connection.
-async fn send_progress(sender: &mpsc::Sender<Json>, progress: &Progress) {
-    loop {
-        tokio::time::sleep(PROGRESS_INTERVAL).await;
-        if sender.send(Json::from_iter(progress.all())).await.is_err() {
-            return;
-        }
+        let options = VerifyOptions { tables, wait, caller };
+        Ok(lines::answer(permit, |progress| async move {
+            runtime.verify(&name, config, &options, &progress).await
+        }))
     }
 }

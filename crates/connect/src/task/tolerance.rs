@@ -31,7 +31,7 @@ const MESSAGE_CHARS_MAX: usize = 2_000;
 const SHORT_KEY_BYTES_MAX: usize = 1_024;
 
 /// This header marks a dead letter that was too large. Its value is the size of the record's value in bytes.
-const OMITTED: &str = "__connect.errors.omitted.value.bytes";
+pub(super) const OMITTED: &str = "__connect.errors.omitted.value.bytes";
 
 pub(super) fn backoff(config: &ConnectorConfig) -> ExponentialBackoff {
     ExponentialBackoff::new(PAUSE_FIRST, duration(&config.common, RETRY_DELAY_MAX).max(PAUSE_MIN))
@@ -117,7 +117,11 @@ impl<'a> DeadLetters<'a> {
                     NewTopic { partitions: Some(1), replication_factor, ..NewTopic::default() };
                 if crate::iceberg::is_managed(config.common.given()) {
                     // A table outlives its topic's records, so the records that it lacks must too.
-                    let kept = [("cleanup.policy", "delete"), ("retention.ms", "-1")];
+                    let kept = [
+                        ("cleanup.policy", "delete"),
+                        ("retention.ms", "-1"),
+                        ("message.timestamp.type", "CreateTime"),
+                    ];
                     new.configs.extend(kept.map(|(name, value)| (name.into(), value.into())));
                 }
                 Some(new)

@@ -11,7 +11,7 @@ use headwater_client::core::admin::{
     ConfigEntry, ConfigResource, DescribeConfigs, ListGroupOffsets, PartitionKey, TopicListing,
 };
 use headwater_types::ErrorCode;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Only the connector of a topic's table has this setting. Its value is the topic's id.
@@ -69,6 +69,45 @@ pub struct TableProgress {
     pub delay_ms: Option<u64>,
     /// The records in the dead letter topic.
     pub dead_letters: Option<i64>,
+}
+
+/// The body of a request to replay a table's dead letters.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ReplayOptions {
+    /// Also write the dead letters whose record has left the topic.
+    pub trust_dead_letters: bool,
+}
+
+/// The outcome of a replay.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct ReplayReport {
+    /// The dead letters that have become rows.
+    pub written: u64,
+    /// Those that the table already had.
+    pub present: u64,
+    /// Those that it still lacks.
+    pub failed: u64,
+    /// The first of the failed ones.
+    pub failures: Vec<ReplayFailure>,
+    /// The table has all dead letters before these offsets, by partition of the dead letter topic.
+    pub done_before: BTreeMap<i32, i64>,
+}
+
+/// A dead letter that a replay has not written.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct ReplayFailure {
+    /// Its offset in the dead letter topic.
+    pub dead_letter_offset: i64,
+    /// The partition of the original record.
+    pub partition: Option<i32>,
+    /// The offset of the original record.
+    pub offset: Option<i64>,
+    /// The reason.
+    pub reason: String,
 }
 
 /// The connector that writes a topic's table.

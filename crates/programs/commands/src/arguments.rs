@@ -76,7 +76,7 @@ pub enum Command {
     Schema(schema::Schema),
     /// Create, show, pause and delete the connectors of a Connect worker
     Connector(connector::Connector),
-    /// Show the topics that are kept as Iceberg tables
+    /// Show the topics that are kept as Iceberg tables, and replay their dead letters
     Iceberg(iceberg::Iceberg),
     /// Run streaming SQL at a prompt, or from a script
     Sql(sql::Sql),

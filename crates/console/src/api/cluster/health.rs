@@ -124,6 +124,7 @@ fn may_see(permissions: &Permissions, kind: &str, subject: &str) -> bool {
         | "waits_for_syncs" => Resource::Cluster,
         "few_racks"
         | "few_replicas"
+        | "iceberg_dead_letters"
         | "iceberg_unserved"
         | "one_site_commits"
         | "one_site_settings"

@@ -8,6 +8,7 @@ mod rules;
 
 pub use probe::not_ready;
 
+use crate::groups::places::logs;
 use crate::internal::{ServiceTopics, TopicKind, iceberg};
 use crate::layout::Layout;
 use futures_util::future::join_all;
@@ -36,6 +37,8 @@ pub struct Services {
     records: BTreeMap<String, Result<Records, String>>,
     /// The topics that should have an Iceberg table, and that no task reads.
     unserved: Vec<String>,
+    /// The topics whose table has dead letters that nobody has replayed or deleted.
+    with_dead_letters: Vec<String>,
 }
 
 impl Services {
@@ -58,19 +61,44 @@ impl Services {
                 });
             }
         }
-        let (records, unserved) =
-            tokio::join!(join_all(reads), timeout(READ_TIME_MAX, unserved(admin, layout)));
-        let (records, unserved) = (records.into_iter().collect(), unserved.unwrap_or_default());
-        Self { topics, groups, records, unserved }
+        let tables = async {
+            let topics =
+                timeout(READ_TIME_MAX, with_tables(admin, layout)).await.unwrap_or_default();
+            let (unserved, dead) = tokio::join!(
+                timeout(READ_TIME_MAX, unserved(admin, &topics)),
+                timeout(READ_TIME_MAX, with_dead_letters(admin, layout, &topics))
+            );
+            (unserved.unwrap_or_default(), dead.unwrap_or_default())
+        };
+        let (records, (unserved, with_dead_letters)) =
+            tokio::join!(join_all(reads), Box::pin(tables));
+        Self { topics, groups, records: records.into_iter().collect(), unserved, with_dead_letters }
     }
 }
 
-async fn unserved(admin: &AdminClient, layout: &Layout) -> Vec<String> {
+async fn with_tables(admin: &AdminClient, layout: &Layout) -> Vec<String> {
     let firsts = layout.partitions.keys().filter(|key| key.partition == 0);
     let mut topics: Vec<String> = firsts.map(|key| key.topic.clone()).collect();
     let settings = iceberg::settings(admin, &topics).await;
     topics.retain(|topic| matches!(settings.get(topic), Some(Ok(Some(_)))));
-    let served = iceberg::served(admin, &topics).await;
+    topics
+}
+
+async fn with_dead_letters(admin: &AdminClient, layout: &Layout, topics: &[String]) -> Vec<String> {
+    let owners: BTreeMap<String, &String> =
+        topics.iter().map(|it| (iceberg::dead_letter_topic(it), it)).collect();
+    let partitions =
+        layout.partitions.keys().filter(|key| owners.contains_key(&key.topic)).cloned().collect();
+    let logs = logs(admin, &partitions, &mut Vec::new()).await;
+    let filled = logs.iter().filter(|(_, log)| !log.is_empty());
+    let mut found =
+        Vec::from_iter(filled.filter_map(|(key, _)| owners.get(&key.topic).copied().cloned()));
+    found.dedup();
+    found
+}
+
+async fn unserved(admin: &AdminClient, topics: &[String]) -> Vec<String> {
+    let served = iceberg::served(admin, topics).await;
     served.into_iter().filter(|it| !it.1).map(|it| it.0).collect()
 }
 

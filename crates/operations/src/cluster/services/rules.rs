@@ -9,7 +9,7 @@ use serde_json::Value;
 
 impl Services {
     /// The findings, some of them without subjects.
-    pub fn findings(&self) -> [Finding; 7] {
+    pub fn findings(&self) -> [Finding; 8] {
         let schemas = self.topics.iter().filter(|(_, kind)| **kind == TopicKind::Schemas);
         let has_no_registry = self.groups_of(REGISTRY_PROTOCOL).is_some_and(|all| all.is_empty());
         [
@@ -47,7 +47,17 @@ impl Services {
                 kind: "iceberg_unserved",
                 message: "topics whose Iceberg table no worker writes",
                 subjects: self.unserved.clone(),
-                remedy: "`headwater iceberg status` shows the cause. Each Connect worker needs iceberg.catalog.uri"
+                remedy: "`headwater iceberg status` shows the cause. Each Connect worker needs iceberg.warehouse or \
+                    iceberg.catalog.uri"
+                    .into(),
+            },
+            Finding {
+                severity: Severity::Warning,
+                kind: "iceberg_dead_letters",
+                message: "topics whose Iceberg table has new dead letters",
+                subjects: self.with_dead_letters.clone(),
+                remedy: "`headwater iceberg replay TOPIC` writes them to the table, or says why it cannot. \
+                    `headwater topic delete-records TOPIC.iceberg-dlq` dismisses them"
                     .into(),
             },
             Finding {

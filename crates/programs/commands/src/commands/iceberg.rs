@@ -1,5 +1,7 @@
 //! `headwater iceberg`: the topics that are kept as Iceberg tables.
 
+mod replay;
+
 use super::connector::worker::{Address, Worker, items, text};
 use crate::connect::with_admin;
 use crate::exit::{Failure, Failures};
@@ -8,11 +10,11 @@ use crate::output::{Table, conclude};
 use clap::{Args, Subcommand};
 use headwater_client::{AdminClient, ErrorCode};
 use headwater_operations::internal::iceberg::{
-    self, MARKER, TableProgress, TableSettings, connector_name, dead_letter_topic,
+    self, MARKER, TableProgress, TableSettings, connector_name, dead_letter_topic, table_name,
 };
 use serde::Serialize;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The worker, and the question.
 #[derive(Debug, Args)]
@@ -30,6 +32,8 @@ enum Command {
         /// The topics [default: all that have headwater.iceberg.mode]
         topics: Vec<String>,
     },
+    /// Write a table's dead letters to it, and delete them; the exit code is 1 if one fails again
+    Replay(replay::Replay),
 }
 
 #[derive(Serialize)]
@@ -41,6 +45,9 @@ struct Row {
     progress: TableProgress,
     #[serde(flatten)]
     sink: SinkState,
+    /// Only a table of the built-in catalog has these two.
+    location: Option<String>,
+    duckdb: Option<String>,
 }
 
 /// The worker's view of a table.
@@ -50,17 +57,22 @@ struct SinkState {
     table: Option<String>,
     rows: Option<u64>,
     error: Option<String>,
+    warnings: BTreeSet<String>,
 }
 
 impl Iceberg {
     /// Carries it out.
     ///
     /// # Errors
-    /// The cluster or the worker cannot be asked, or a table is not being written.
+    /// The cluster or the worker cannot be asked, a table is not being written, or a dead letter fails again.
     pub fn run(self, global: &Global) -> Result<(), Failures> {
-        let (worker, Command::Status { topics }) =
-            (&Worker::new(self.address, global)?, self.command);
-        with_admin(global, |admin| async move { status(global, &admin, worker, topics).await })
+        let (worker, command) = (&Worker::new(self.address, global)?, self.command);
+        with_admin(global, |admin| async move {
+            match command {
+                Command::Status { topics } => status(global, &admin, worker, topics).await,
+                Command::Replay(replay) => replay.run(global, &admin, worker).await,
+            }
+        })
     }
 }
 
@@ -94,19 +106,27 @@ async fn status(
         let answer = worker.get("/connectors?expand=status&expand=info").await;
         connectors = answer.map_err(|it| failures.push(it)).ok();
     }
+    let catalog = match connectors {
+        // A worker without the built-in catalog refuses this.
+        Some(_) => worker.get("/iceberg/v1/config").await.unwrap_or_default(),
+        None => Value::Null,
+    };
+    let directory = catalog.pointer("/defaults/headwater.location").and_then(Value::as_str);
     let mut rows = Vec::new();
     for (topic, settings) in tables {
         let progress = progress.remove(&topic).unwrap_or_default();
         let entry = connectors.as_ref().and_then(|it| it.get(connector_name(&topic)));
         let sink = SinkState::of(entry, progress.is_served);
         failures.extend(sink.failure(&topic));
-        rows.push(Row { topic, settings, progress, sink });
+        let location = directory.map(|it| format!("{it}/{}", table_name(&topic)));
+        let duckdb = location.as_deref().map(duckdb_statement);
+        rows.push(Row { topic, settings, progress, sink, location, duckdb });
     }
     conclude(global.output, failures, &rows, |rows, out| {
         let headings =
             ["TOPIC", "TABLE", "MODE", "STATE", ">ROWS", ">LAG", ">DELAY", ">DEAD-LETTERS"];
         let mut table = Table::new(headings);
-        for Row { topic, settings, progress, sink } in rows {
+        for Row { topic, settings, progress, sink, .. } in rows {
             table.row([
                 topic.clone(),
                 cell(sink.table.as_ref()),
@@ -119,17 +139,30 @@ async fn status(
             ]);
         }
         table.write(out)?;
-        let mut warnings =
-            rows.iter().filter_map(|it| warning(&it.topic, it.progress.dead_letters));
-        warnings.try_for_each(|it| writeln!(out, "{it}"))
+        for Row { topic, progress, sink, .. } in rows {
+            let of_sink =
+                sink.warnings.iter().map(|it| format!("WARNING: the table of topic {topic}: {it}"));
+            for line in of_sink.chain(warning(topic, progress.dead_letters)) {
+                writeln!(out, "{line}")?;
+            }
+        }
+        let mut statements = rows.iter().filter_map(|it| Some((&it.topic, it.duckdb.as_ref()?)));
+        statements.try_for_each(|(topic, it)| {
+            writeln!(out, "\nRead the table of {topic} in DuckDB:\n  {it}")
+        })
     })
+}
+
+fn duckdb_statement(location: &str) -> String {
+    let path = location.strip_prefix("file://").unwrap_or(location);
+    format!("SELECT * FROM iceberg_scan('{}');", path.replace('\'', "''"))
 }
 
 /// Dead letters stay until someone deletes them, so they do not change the exit code.
 fn warning(topic: &str, dead_letters: Option<i64>) -> Option<String> {
     let (count, dead) = (dead_letters.filter(|it| *it > 0)?, dead_letter_topic(topic));
     Some(format!(
-        "WARNING: the table of topic {topic} lacks {count} of its records; they are in the topic {dead}, with the reason in their headers"
+        "WARNING: the table of topic {topic} lacks {count} of its records at most; they are in the topic {dead}, and `headwater iceberg replay {topic}` tries them again"
     ))
 }
 
@@ -158,7 +191,12 @@ impl SinkState {
         };
         let table = Some(text(entry, "/info/config/iceberg.tables")).filter(|it| !it.is_empty());
         let rows = tasks.iter().filter_map(|it| it.pointer("/details/table_rows")?.as_u64()).max();
-        Self { state, table, rows, error }
+        let warnings = tasks
+            .iter()
+            .flat_map(|it| [text(it, "/details/warning"), text(it, "/details/maintenance_warning")])
+            .filter(|it| !it.is_empty())
+            .collect();
+        Self { state, table, rows, error, warnings }
     }
 
     fn failure(&self, topic: &str) -> Option<Failure> {
@@ -167,7 +205,7 @@ impl SinkState {
             "UNSERVED" => (
                 "no worker serves it yet",
                 "a start takes a few seconds, so ask again; if this stays, give each Connect worker \
-                 iceberg.catalog.uri, and DESCRIBE_CONFIGS on the topic"
+                 iceberg.warehouse or iceberg.catalog.uri, and DESCRIBE_CONFIGS on the topic"
                     .to_owned(),
             ),
             "NAME_TAKEN" => (
@@ -204,6 +242,23 @@ mod tests {
         assert_eq!(of(&own, retrying), "RETRYING - 503");
         assert_eq!(of(&json!({}), json!({})), "NAME_TAKEN - -");
         assert!(SinkState::of(None, Some(false)).failure("t").is_some());
+    }
+
+    #[test]
+    fn the_statement_quotes_its_path() {
+        assert_eq!(
+            duckdb_statement("file:///Jo's lake/t"),
+            "SELECT * FROM iceberg_scan('/Jo''s lake/t');"
+        );
+        assert_eq!(duckdb_statement("s3://b/t"), "SELECT * FROM iceberg_scan('s3://b/t');");
+    }
+
+    #[test]
+    fn the_same_warning_of_several_tasks_comes_once() {
+        let task = json!({"details": {"maintenance_warning": "the store is full"}});
+        let state = SinkState::of(Some(&json!({"status": {"tasks": [task, {}, task]}})), None);
+        assert!(state.failure("t").is_none());
+        assert_eq!(Vec::from_iter(state.warnings), ["the store is full"]);
     }
 
     #[test]
