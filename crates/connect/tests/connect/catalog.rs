@@ -122,8 +122,9 @@ async fn the_catalog_answers_reads_and_refuses_writes() {
     worker.shutdown().await;
 }
 
-/// Waits until the worker has stored a new config for `orders`, and has refused to run it.
+/// The worker must refuse to write the table of `orders`, also after it has changed the config itself.
 async fn until_refused(broker: &TestBroker, worker: &RunningWorker, table: &Table) {
+    until_states(worker, "iceberg-orders", "FAILED FAILED").await;
     set_mode(&admin(broker), "orders", "value_json").await;
     let has = async |path: &str, text: &str| {
         ask(worker, &format!("GET /connectors/iceberg-orders/{path}"))
@@ -132,8 +133,8 @@ async fn until_refused(broker: &TestBroker, worker: &RunningWorker, table: &Tabl
             .contains(text)
     };
     until(async || has("config", "JsonConverter").await, true).await;
-    until_states(worker, "iceberg-orders", "FAILED FAILED").await;
-    assert!(has("status", "headwater connector delete iceberg-orders").await);
+    assert!(!has("config", "s3://").await);
+    until(async || has("status", "headwater connector delete iceberg-orders").await, true).await;
     assert!(table.0.lock().0.is_empty());
     let load = "GET /iceberg/v1/namespaces/headwater/tables/orders";
     assert_eq!(call(worker, load, Json::Null).await.0, 500);
