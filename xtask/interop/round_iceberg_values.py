@@ -13,26 +13,47 @@ from typing import Any
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
+from pyarrow.parquet import ParquetFile
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.exceptions import NoSuchNamespaceError, NoSuchTableError
+from pyiceberg.table import Table
 
 from brokers import FIRST_PORT, Folder
 from connectors.process import PATIENCE_S, Broker, Program, Worker, say, send, until
 from harness import case, equal, main
 from lake.feeds import Records
-from lake.readers import Lake, PyIceberg
+from lake.readers import Lake, PyIceberg, Row
 from values.avro import Avro
 from values.json_formats import JsonSchema, PlainJson
 from values.oracle import Untyped, differences
 from values.protobuf import Protobuf
 from values.shapes import Format, Shape
 
-FIRST_SEED, LAST_SEED = map(int, os.environ.get("SEEDS", "1-6").split("-"))
+FIRST_SEED, LAST_SEED = map(int, os.environ.get("SEEDS", "1-8").split("-"))
 # The changes that a topic tries, the records of each version, and the topics that run at once.
 CHANGES, RECORDS, TOPICS = 16, 3, 10
+# Nearly each record of plain JSON changes the table, and so has its own file to read.
+PLAIN_CHANGES = 5
 AT_END = ExitStack()
 
 Record = tuple[bytes, dict[str, Any]]
+
+
+def read(table: Table) -> dict[int, Row]:
+    """The rows by offset. PyIceberg 0.12 turns a null list or map of structs into an empty one, so Arrow's reading of the file decides that."""
+    def with_nulls(found: Any, stored: Any) -> Any:
+        if isinstance(found, dict):
+            return {key: with_nulls(it, (stored or {}).get(key)) for key, it in found.items()}
+        if isinstance(found, list | tuple):
+            return None if stored is None and not found else [with_nulls(*it) for it in zip(found, stored, strict=True)]
+        return found
+
+    files = {}
+    for task in table.scan().plan_files():
+        with table.io.new_input(task.file.file_path).open() as file:
+            files |= {row["_kafka"]["offset"]: row for row in ParquetFile(file).read(use_threads=False).to_pylist()}
+    rows = {row["_kafka"]["offset"]: row for row in table.scan().to_arrow().to_pylist()}
+    return {offset: with_nulls(row, files[offset]) for offset, row in rows.items()}
 
 
 class Platform:
@@ -68,7 +89,7 @@ class Platform:
         level = spelling.random.choice(["BACKWARD", "BACKWARD", "FORWARD", "NONE"])
         until(lambda: send(self.registry.port, f"PUT /config/{topic}-value", {"compatibility": level}))
         versions: list[tuple[bytes, Shape]] = []
-        for _ in range(CHANGES):
+        for _ in range(CHANGES if spelling.TYPE else PLAIN_CHANGES):
             shape = spelling.change(versions[-1][1]) if versions else spelling.draw()
             if (prefix := self.register(topic, spelling, shape)) is not None:
                 versions.append((prefix, shape))
@@ -104,7 +125,7 @@ class Platform:
                 raise AssertionError(f"{topic} has no table") from error
             snapshot = table.current_snapshot()
             equal(snapshot and int(snapshot.summary["total-records"]), len(records), f"the rows of {topic}")
-            rows = {row["_kafka"]["offset"]: row for row in table.scan().to_arrow().to_pylist()}
+            rows = read(table)
             for offset, (_, wanted) in enumerate(records):
                 if found := differences(wanted, {**rows[offset], "_kafka": None}, table.schema().as_struct()):
                     return f"offset {offset}: {found[0]}"

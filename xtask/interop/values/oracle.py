@@ -134,6 +134,11 @@ def in_column(wanted: Any, found: Any, kind: IcebergType) -> bool:
             has = members(found, kind)
             chosen = [it for it in has if it == name or name is None and ".OneOf." in it]
             return len(has) == len(chosen) == 1 and in_columns(value if name else wanted, has[chosen[0]]) or in_column(value, found, kind)
+        # An earlier version may have left a struct for a recursive field. The recursion then starts one level below.
+        case Untyped(dict(fields)), StructType():
+            return not differences({key: Untyped(it) if isinstance(it, dict | list | Entries | Choice) else it for key, it in fields.items()}, found, kind)
+        case Untyped(list(items)), ListType():
+            return in_column([it and Untyped(it) for it in items], found, kind)
         case Untyped(value) | Choice(_, value) | Nanos(value), _:
             return in_column(value, found, kind)
         case (dict(fields) | Entries(fields)), StructType():

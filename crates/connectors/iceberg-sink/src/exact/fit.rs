@@ -13,7 +13,7 @@ use headwater_formats::internal::is_inline;
 use headwater_formats::{Schema, Type, Value};
 
 /// A double holds each whole number up to here.
-const WHOLE_DOUBLE_MAX: f64 = 9_007_199_254_740_992.0;
+pub(super) const WHOLE_DOUBLE_MAX: f64 = 9_007_199_254_740_992.0;
 /// The same for a float.
 const WHOLE_FLOAT_MAX: u64 = 1 << 24;
 

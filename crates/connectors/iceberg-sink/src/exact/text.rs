@@ -1,5 +1,6 @@
 //! A value as JSON that a query can read without the schema: decimals are numbers, and times are ISO 8601.
 
+use super::fit::WHOLE_DOUBLE_MAX;
 use super::scalar::{Moment, as_decimal};
 use super::union::Branch;
 use crate::item::{Item, Rules};
@@ -35,6 +36,10 @@ pub(crate) fn put_json(item: Item<'_>, out: &mut Vec<u8>) -> Result<(), FormatEr
         Value::Null => out.extend_from_slice(b"null"),
         Value::Boolean(it) => print::boolean(*it, out),
         Value::Float32(it) => print::float32(*it, out),
+        // The record may have had an integer, whose last digits the shortest text of a double would change.
+        Value::Float64(it) if (WHOLE_DOUBLE_MAX..=i64::MAX as f64).contains(&it.abs()) => {
+            write!(out, "{it:.0}").map_err(FormatError::value)?
+        }
         Value::Float64(it) => print::float64(*it, out),
         Value::String(it) if schema.is_some_and(is_inline) => out.extend_from_slice(it.as_bytes()),
         Value::String(it) => print::string(it, out),

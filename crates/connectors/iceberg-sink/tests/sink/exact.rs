@@ -56,7 +56,7 @@ fn shown(row: &Row) -> String {
     Vec::from_iter(columns).join(" ")
 }
 
-/// Appends each value with a new task, and gives its row.
+/// Appends the value with a new task, and gives its row.
 async fn append(mock: &Mock, pairs: &str, value: Data) -> String {
     let files = || {
         let table = mock.state.lock().tables.get("db.t").cloned();
@@ -116,6 +116,15 @@ async fn a_name_that_is_taken_gets_a_number() {
     ] {
         assert_eq!(append(&mock, &pairs, plain(text)).await, row);
     }
+}
+
+#[tokio::test]
+async fn a_comment_gives_a_column_to_a_renamed_field() {
+    let mock = Mock::start().await;
+    append(&mock, EXACT, plain(r#"{"old": 1}"#)).await;
+    mock.state.lock().tables.get_mut("db.t").unwrap()["schemas"][0]["fields"][0]["doc"] =
+        "Values of the field new".into();
+    assert_eq!(append(&mock, EXACT, plain(r#"{"new": 2}"#)).await, "old=2");
 }
 
 #[tokio::test]
