@@ -118,6 +118,7 @@ async fn status(
         let entry = connectors.as_ref().and_then(|it| it.get(connector_name(&topic)));
         let sink = SinkState::of(entry, progress.is_served);
         failures.extend(sink.failure(&topic));
+        let directory = directory.filter(|it| writes_to(entry, it));
         let location = directory.map(|it| format!("{it}/{}", table_name(&topic)));
         let duckdb = location.as_deref().map(duckdb_statement);
         rows.push(Row { topic, settings, progress, sink, location, duckdb });
@@ -151,6 +152,14 @@ async fn status(
             writeln!(out, "\nRead the table of {topic} in DuckDB:\n  {it}")
         })
     })
+}
+
+/// A connector keeps its warehouse when the worker gets another one. Only its config tells that.
+fn writes_to(entry: Option<&Value>, directory: &str) -> bool {
+    let Some(config) = entry.and_then(|it| it.pointer("/info/config")) else { return true };
+    let stored = text(config, "/headwater.iceberg.warehouse");
+    let rest = directory.rsplit_once('/').and_then(|(warehouse, _)| stored.strip_prefix(warehouse));
+    rest.is_some_and(|it| it.is_empty() || it.starts_with(" ("))
 }
 
 fn duckdb_statement(location: &str) -> String {
@@ -251,6 +260,18 @@ mod tests {
             "SELECT * FROM iceberg_scan('/Jo''s lake/t');"
         );
         assert_eq!(duckdb_statement("s3://b/t"), "SELECT * FROM iceberg_scan('s3://b/t');");
+    }
+
+    #[test]
+    fn a_connector_of_another_warehouse_has_no_location() {
+        let writes = |stored| {
+            let entry = json!({"info": {"config": {"headwater.iceberg.warehouse": stored}}});
+            writes_to(Some(&entry), "file:///lake/headwater")
+        };
+        assert_eq!(
+            ["file:///lake (created 2027)", "file:///lake2", ""].map(writes),
+            [true, false, false]
+        );
     }
 
     #[test]

@@ -20,6 +20,13 @@ export function Iceberg({ name }: { name: string }): JSX.Element {
   );
 }
 
+// Only a table of the built-in catalog has a warehouse. A directory's name is followed by the time of its creation.
+function duckDbStatement(warehouse: string | undefined, table: string | undefined): string | null {
+  if (!warehouse || !table) return null;
+  const path = `${warehouse.replace(/^file:\/\/(.*) \(created [^)]*\)$/, "$1")}/${table.replace(/\.(?=[^.]*$)/, "/")}`;
+  return `SELECT * FROM iceberg_scan('${path.replaceAll("'", "''")}');`;
+}
+
 function Progress({ of }: { of: TopicTable }): JSX.Element {
   const hasConnect = useAbout().connect !== null;
   const { data: found, error } = useRead("connectors.describe", hasConnect ? { name: of.connector } : null, REFRESH_MS);
@@ -30,10 +37,11 @@ function Progress({ of }: { of: TopicTable }): JSX.Element {
   const retrying = parts.find((it) => it.details.restarting);
   const rows = parts.map((it) => it.details.facts["table_rows"]).filter((it): it is number => typeof it === "number");
   const state = failed ? "FAILED" : retrying ? "RETRYING" : sink?.connector.state;
+  const statement = duckDbStatement(sink?.config["headwater.iceberg.warehouse"], sink?.config["iceberg.tables"]);
   const problem = isTaken
     ? `A user's connector has the name ${of.connector}. Create it under another name, and delete it.`
     : !sink && of.is_served === false
-      ? "No worker serves this topic. Give each Connect worker iceberg.catalog.uri, and DESCRIBE_CONFIGS on the topic."
+      ? "No worker serves this topic. Give each Connect worker iceberg.warehouse or iceberg.catalog.uri, and DESCRIBE_CONFIGS on the topic."
       : (failed?.trace ?? retrying?.details.last_error);
   return (
     <>
@@ -50,6 +58,7 @@ function Progress({ of }: { of: TopicTable }): JSX.Element {
           "Dead letters": of.dead_letters ? <a href={link("topics", of.dead_letter_topic)}>{count(of.dead_letters)}</a> : count(of.dead_letters),
         }}
       />
+      {statement && <p>Read the table in DuckDB: <code>{statement}</code></p>}
     </>
   );
 }
