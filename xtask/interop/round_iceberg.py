@@ -16,6 +16,7 @@ from harness import case, equal, main
 from lake.feeds import CITIES, EPOCH, PARTITIONS, Feed
 from lake.pipelines import Pipelines
 from lake.readers import Row
+from lake.replays import Replays
 
 AT_END = ExitStack()
 
@@ -133,11 +134,18 @@ def the_command_line_shows_rows_lag_and_dead_letters() -> None:
     it = started()
 
     def check() -> None:
-        shown = json.loads(it.command_line("iceberg", "status", "--connect", f"127.0.0.1:{it.workers[0].port}", "-o", "json"))
+        shown = json.loads(it.iceberg("status", "-o", "json"))
         equal({row["topic"]: (row["table"], row["state"], row["rows"], row["lag"], bool(row["dead_letters"])) for row in shown},
               {feed.topic: (feed.table, "RUNNING", len(feed.rows()), 0, bool(feed.rejected())) for feed in (it.bytes, it.json, it.avro)})
 
     it.wait(check)
+
+
+@case
+def a_replay_makes_one_row_of_each_dead_letter() -> None:
+    replays = Replays(started())
+    replays.fill()
+    replays.in_any_order(seed=2)
 
 
 if __name__ == "__main__":

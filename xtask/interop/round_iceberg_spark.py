@@ -13,9 +13,12 @@ import psycopg
 
 from connectors.process import Server, until
 from harness import case, equal, main
+from lake import logins
 from lake.feeds import CITIES, Records
 from lake.pipelines import Pipelines, same_rows
-from lake.readers import DuckDb, Spark
+from lake.readers import DuckDb, Spark, SparkCatalog
+from lake.replays import Replays
+from lake.warehouse import Site, on_both, start_sites
 
 MANUAL = Path(__file__).resolve().parents[2] / "docs/services/iceberg.md"
 CDC_TOPIC, CDC_TABLE = "shop.public.orders", "headwater.shop_public_orders__dd"
@@ -42,6 +45,11 @@ def started() -> tuple[Pipelines, Spark]:
     it.readers.append(spark)
     it.start()
     return it, spark
+
+
+@cache
+def sites() -> list[Site]:
+    return start_sites(AT_END, pipelines().lake.s3)
 
 
 def blocks(heading: str, language: str) -> list[str]:
@@ -103,19 +111,49 @@ def the_sink_resumes_when_all_its_snapshots_have_expired() -> None:
 
 
 @case
-def the_readers_of_the_manual_find_the_rows() -> None:
+def a_replay_finds_the_rows_in_files_that_spark_wrote() -> None:
     it, spark = started()
+    replays = Replays(it)
+    replays.fill()
+    replays.set_mode(replays.feed.MODE)
+    replays.replay("--keep")
+    spark.run(f"CALL lake.system.rewrite_data_files(table => 'lake.{replays.feed.table}', options => map('rewrite-all', 'true'))")
+    expire(spark, replays.feed.table)
+    equal(replays.replay()["written"], 0, "the rows of a repeated replay")
+    replays.compare(replays.feed.rows())
+
+
+@case
+def spark_reads_the_built_in_catalog_after_kills_and_merges() -> None:
+    def prepare(it: Site) -> None:
+        it.settle()
+        it.evolve()
+        it.kill_in_commit(it.avro)
+        it.merge()
+
+    (_, spark), (directory, bucket) = started(), sites()
+    on_both(sites(), prepare)
+    directory.readers += [SparkCatalog(spark, "on_disk", directory.lake), SparkCatalog(spark, "by_path", directory.lake, directory.lake.location)]
+    bucket.readers.append(SparkCatalog(spark, "in_s3", bucket.lake))
+    for it in sites():
+        it.settle()
+
+
+@case
+def the_readers_of_the_manual_find_the_rows() -> None:
+    (_, spark), (_, it) = started(), sites()
+    SparkCatalog(spark, "manual", it.lake)
     it.settle()
     rows, uri = it.avro.rows(), it.lake.properties["uri"]
 
     def example(language: str) -> str:
         [text] = blocks("Reading a table", language)
-        text = text.replace("https://catalog.example.com", uri).replace("headwater.orders", it.avro.table)
+        text = text.replace("http://127.0.0.1:8083/iceberg", uri).replace("headwater.orders", it.avro.table)
         assert uri in text, f"the example in {language} names another catalogue"
         return text
 
-    # The session has the example's catalogue already.
-    counts = spark.run(re.findall(r"-e '(.*)'", example("sh"))[0])
+    # The session already has another catalog with the name `lake`.
+    counts = spark.run(re.findall(r"-e '(.*)'", example("sh"))[0].replace("lake.", "manual."))
     equal(dict(tuple(row.values()) for row in counts), Counter(row["_kafka"]["partition"] for row in rows), "Spark's counts")
     # DuckDB has its extensions already.
     statements = re.sub(r"INSTALL \w+;", "", example("sql"))
@@ -153,6 +191,13 @@ def the_merge_of_the_manual_gives_the_rows_of_the_source() -> None:
         rows = database.execute("SELECT * FROM orders").fetchall()
         for reader in it.readers:
             same_rows(reader.rows("headwater.current_orders"), rows, f"the orders in {type(reader).__name__}")
+
+
+@case
+def spark_logs_in_and_needs_only_read_on_the_topic() -> None:
+    with ExitStack() as at_end:
+        logins.start(at_end)
+        logins.check_spark(started()[1])
 
 
 if __name__ == "__main__":

@@ -85,8 +85,12 @@ class Program:
         self.start()
 
     def start(self) -> None:
+        self.spawn(sys.stderr.fileno())
+
+    def spawn(self, output: int) -> None:
         environment = {key: value for key, value in os.environ.items() if not key.startswith(("HEADWATER_", "CONNECT_", "AWS_"))}
-        self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=sys.stderr, cwd=self.folder, env=environment)
+        self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, cwd=self.folder,
+                                        env=environment)
 
     def kill(self) -> None:
         self.process.kill()

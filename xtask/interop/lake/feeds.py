@@ -117,7 +117,7 @@ class Json(Feed):
         return json.loads(value)
 
     def misfits(self, number: int) -> list[bytes]:
-        return [b"{%b %d" % (MISFIT, number), b'{"id": {"%b": %d}}' % (MISFIT, number)]
+        return [b"{%b %d" % (MISFIT, number), b'{"id": %d} %b' % (number, MISFIT)]
 
 
 def order_schema(is_evolved: bool) -> dict[str, Any]:

@@ -32,6 +32,8 @@ RECORDS, TRANSACTIONS = 12, 10
 PAUSE_S = 0.3
 # The status of a task that was fenced may say FAILED until its successor writes a new one.
 FAILED_S = 45
+# The distance from the broker's port.
+REGISTRY_PORT, WORKER_PORT = 10, 20
 
 
 def frozen(value: Any) -> Hashable:
@@ -52,28 +54,41 @@ def same_rows(found: list[Row], wanted: list[Row], what: str) -> None:
 
 
 class Pipelines:
-    def __init__(self, at_end: ExitStack) -> None:
+    WORKERS: tuple[type[Worker], ...] = (Worker, Worker)
+    FEEDS: tuple[type[Feed], ...] = (Bytes, Json, Avro, Plain)
+    TARGET_LAG_MS = 2000
+
+    def __init__(self, at_end: ExitStack, lake: Lake | None = None, first_port: int = FIRST_PORT) -> None:
         platform = os.environ["HEADWATER_PLATFORM"]
         self.folder = Path(at_end.enter_context(Folder()))
-        self.broker = at_end.enter_context(Broker(platform, self.folder, FIRST_PORT)).listening()
-        port = FIRST_PORT + 10
+        self.broker = at_end.enter_context(Broker(platform, self.folder, first_port)).listening()
+        port = first_port + REGISTRY_PORT
         command = [platform, "registry", "--bootstrap-server", self.broker.at, "--listen", str(port)]
         self.registry = at_end.enter_context(Program("the registry", command, self.folder, port))
-        self.lake = Lake(at_end)
-        settings = {**QUICK_WORKER, **self.lake.settings(), "schema.registry.url": f"http://127.0.0.1:{port}"}
-        self.workers = [at_end.enter_context(Worker([platform, "connect"], self.broker, FIRST_PORT + 20 + number, "lake", settings))
-                        for number in range(2)]
+        self.lake = lake or Lake(at_end)
+        settings = {**QUICK_WORKER, **self.lake.settings(), "iceberg.refresh.interval.ms": 500,
+                    "schema.registry.url": f"http://127.0.0.1:{port}"}
+        self.workers = [at_end.enter_context(kind([platform, "connect"], self.broker, first_port + WORKER_PORT + number, "lake", settings))
+                        for number, kind in enumerate(self.WORKERS)]
+        self.workers[0].call("GET /health")
         self.pyiceberg, self.duckdb = PyIceberg(self.lake), DuckDb(self.lake)
         self.readers: list[Reader] = [self.pyiceberg, self.duckdb]
-        self.bytes, self.json, self.avro, self.plain = self.feeds = [self.feed(kind) for kind in (Bytes, Json, Avro, Plain)]
+        self.bytes, self.json, self.avro, *_ = self.feeds = [self.feed(kind) for kind in self.FEEDS]
         self.numbers, self.failed_since, self.failure = itertools.count(), None, None
         self.producers = {fate: Producer({"bootstrap.servers": self.broker.at, "transactional.id": fate, "log_level": 0})
                           for fate in ["committed", "aborted"]}
         for producer in self.producers.values():
             producer.init_transactions(PATIENCE_S)
 
-    def command_line(self, *words: str) -> str:
-        return run([os.environ["HEADWATER_CLI"], "-b", self.broker.at, *words])
+    @property
+    def plain(self) -> Plain:
+        return self.feeds[self.FEEDS.index(Plain)]
+
+    def command_line(self, *words: str, fails: bool = False) -> str:
+        return run([os.environ["HEADWATER_CLI"], "-b", self.broker.at, *words], fails=fails)
+
+    def iceberg(self, *words: str, fails: bool = False) -> str:
+        return self.command_line("iceberg", *words, "--connect", f"127.0.0.1:{self.workers[0].port}", fails=fails)
 
     def feed(self, kind: type[Feed]) -> Any:
         topic = f"{kind.__name__.lower()}_orders"
@@ -81,8 +96,11 @@ class Pipelines:
         return kind(self.broker, self.registry, topic)
 
     def configure(self, topic: str, mode: str, *more: str) -> None:
-        settings = [f"mode={mode}", "target.lag.ms=2000", *more]
+        settings = [f"mode={mode}", f"target.lag.ms={self.TARGET_LAG_MS}", *more]
         self.command_line("config", "alter", "--topic", topic, *(f"--set=headwater.iceberg.{it}" for it in settings))
+
+    def drop(self, table: str) -> None:
+        self.pyiceberg.catalogue.drop_table(table)
 
     def start(self) -> None:
         """Writes records first, so that each table needs a backfill."""

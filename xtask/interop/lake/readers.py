@@ -29,15 +29,18 @@ def extension_file(name: str) -> Path:
     return next(Path(str(resources.files(f"duckdb_extension_{name}"))).rglob(f"{name}.duckdb_extension"))
 
 
+def s3_properties(s3: Server) -> dict[str, str]:
+    return {"s3.endpoint": f"http://127.0.0.1:{s3.port}", "s3.access-key-id": "connect", "s3.secret-access-key": "connect-secret",
+            "s3.path-style-access": "true", "client.region": "us-east-1"}
+
+
 class Lake:
     def __init__(self, at_end: ExitStack) -> None:
         self.s3 = at_end.enter_context(Server("s3"))
         self.catalogue = at_end.enter_context(Server("iceberg", str(self.s3.port)))
         self.s3.start()
         self.catalogue.start()
-        self.properties = {"uri": f"http://127.0.0.1:{self.catalogue.port}", "s3.endpoint": f"http://127.0.0.1:{self.s3.port}",
-                           "s3.access-key-id": "connect", "s3.secret-access-key": "connect-secret", "s3.path-style-access": "true",
-                           "client.region": "us-east-1"}
+        self.properties = {"uri": f"http://127.0.0.1:{self.catalogue.port}", **s3_properties(self.s3)}
 
     def settings(self) -> dict[str, object]:
         """The catalogue's settings for a sink or a worker."""
@@ -116,3 +119,17 @@ class Spark:
 
     def rows(self, table: str, condition: str = "true") -> list[Row]:
         return self.run(f"SELECT * FROM lake.{table} WHERE {condition}")
+
+
+class SparkCatalog:
+    """A further catalog in a session of Spark. Without a warehouse it is the lake's REST catalog, and with one it opens tables by their paths."""
+
+    def __init__(self, spark: Spark, name: str, lake: Lake, warehouse: str | None = None) -> None:
+        self.spark, self.name = spark, name
+        properties = {"type": "hadoop", "warehouse": warehouse} if warehouse else {"type": "rest", **lake.properties}
+        spark.run(f"SET spark.sql.catalog.{name}=org.apache.iceberg.spark.SparkCatalog")
+        for key, value in {"cache-enabled": "false", **properties}.items():
+            spark.run(f"SET `spark.sql.catalog.{name}.{key}`=`{value}`")
+
+    def rows(self, table: str, condition: str = "true") -> list[Row]:
+        return self.spark.run(f"SELECT * FROM {self.name}.{table} WHERE {condition}")

@@ -243,7 +243,9 @@ pub fn foreign() -> Result<Vec<Check>> {
                 check.reads(&PLATFORM).reads(&[Built("registry"), Tested("registry-client")])
             }
             "sql" | "rest" => check.reads(&PLATFORM).reads(&[Built(round.name), Built("registry")]),
-            "connectors-under-fire" | "iceberg" => check.reads(&PLATFORM).reads(&CONNECTORS),
+            "connectors-under-fire" | "iceberg" | "iceberg-values" | "iceberg-warehouse" => {
+                check.reads(&PLATFORM).reads(&CONNECTORS)
+            }
             "pipelines" => check.reads(&PLATFORM).reads(&CONNECTORS).reads(&[Built("sql")]),
             "tutorial" => check.reads(&[Built("platform"), Files("docs/getting-started/")]),
             _ if interop::needs_platform(&round.program) => check.reads(&[Built("platform")]),
@@ -314,6 +316,8 @@ mod tests {
                 "S3 sink",
                 "connectors-under-fire",
                 "iceberg",
+                "iceberg-values",
+                "iceberg-warehouse",
                 "mirror",
                 "packaging",
                 "pipelines",

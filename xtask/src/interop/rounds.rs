@@ -274,6 +274,8 @@ pub const ROUNDS: &[Round] = &[
     },
     iceberg("tutorial", "round_tutorial.py"),
     iceberg("iceberg", "round_iceberg.py"),
+    iceberg("iceberg-values", "round_iceberg_values.py"),
+    iceberg("iceberg-warehouse", "round_iceberg_warehouse.py"),
     Round { bounded: false, ..iceberg("iceberg-spark", "round_iceberg_spark.py") },
     Round { bounded: false, limit_s: 3_600, ..iceberg("iceberg-costs", "round_iceberg_costs.py") },
     Round {
