@@ -194,7 +194,7 @@ impl Table {
     ) -> Result<String, Error> {
         let (id, sequence) = (snapshot.snapshot_id, snapshot.sequence_number);
         let mut older = match self.metadata.head(&self.scope.branch) {
-            Some(head) => self.read_list(&head.manifest_list).await?,
+            Some(head) => self.read_whole_list(head).await?,
             None => Vec::new(),
         };
         older.retain(|it| it.live_files() > 0);
@@ -212,6 +212,18 @@ impl Table {
         let location = format!("{}/snap-{id}-{}.avro", self.folder("metadata"), self.file_id(id)?);
         self.store.put(&location, manifest_list::of_snapshot(snapshot, &all, random()?)).await?;
         Ok(location)
+    }
+
+    /// A list that is cut after a block is valid Avro. A snapshot that is built on it would lose the other files.
+    async fn read_whole_list(&self, snapshot: &Snapshot) -> Result<Vec<Manifest>, Error> {
+        let (location, total) = (&snapshot.manifest_list, snapshot.summary.get("total-data-files"));
+        let list = self.read_list(location).await?;
+        let files = list.iter().map(Manifest::live_files).fold(0, i64::saturating_add);
+        // The totals of other engines may be wrong.
+        if self.is_built_in && total != Some(files.to_string()) {
+            return Err(self.unusable(format_args!("the manifest list {location} lacks files")));
+        }
+        Ok(list)
     }
 
     pub async fn read_list(&self, location: &str) -> Result<Vec<Manifest>, Error> {

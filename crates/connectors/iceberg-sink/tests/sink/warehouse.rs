@@ -156,6 +156,19 @@ async fn damage_is_named_and_never_looks_like_a_missing_table() {
 }
 
 #[tokio::test]
+async fn no_commit_builds_on_a_truncated_manifest_list() {
+    let lake = Lake::with_rows(1).await;
+    let table = current(&lake.table);
+    let list = &table["snapshots"][0]["manifest-list"].as_str().unwrap()["file://".len()..];
+    let bytes = fs::read(list).unwrap();
+    // Avro's header and each block end with the same 16 bytes.
+    let header = bytes.windows(16).position(|it| bytes.ends_with(it)).unwrap() + 16;
+    fs::write(list, &bytes[..header]).unwrap();
+    assert!(lake.write(&Cluster::new(), 1..2).await.unwrap_err().to_string().contains(list));
+    assert_eq!(current(&lake.table), table);
+}
+
+#[tokio::test]
 async fn a_backup_or_another_cluster_writes_only_after_a_person_sets_its_offsets() {
     for (cluster, reason) in [
         (Cluster { log_end: 1, ..Cluster::new() }, "set this partition's offset to 1"),
