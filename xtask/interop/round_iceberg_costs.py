@@ -33,7 +33,6 @@ ROWS = int(os.environ.get("ROWS", "2000"))
 WORKER = {"offset.flush.interval.ms": 1000, "value.converter.schemas.enable": "false",
           "key.converter": "org.apache.kafka.connect.converters.ByteArrayConverter"}
 RUNS = 5
-METRICS_PORT = FIRST_PORT + 21
 AT_END = ExitStack()
 
 
@@ -133,7 +132,7 @@ def records_through_the_java_sink() -> None:
 
 def table_counts(worker: Worker, metric: str) -> dict[str, int]:
     worker.must_live()
-    with closing(HTTPConnection("127.0.0.1", METRICS_PORT, timeout=PATIENCE_S)) as connection:
+    with closing(HTTPConnection("127.0.0.1", worker.port, timeout=PATIENCE_S)) as connection:
         connection.request("GET", "/metrics")
         page = connection.getresponse().read().decode()
     return {table: int(count) for table, count in re.findall(rf'headwater_connect_table_{metric}_total.*table="(.*?)".* (\d+)', page)}
@@ -154,7 +153,7 @@ def merges_in_the_built_in_catalog() -> None:
             run([*cli, "topic", "create", topic, "-p", "1"])
             run([*cli, "config", "alter", "--topic", topic, "--set", "headwater.iceberg.mode=value_json",
                  "--set", "headwater.iceberg.target.lag.ms=1000"])
-        settings: dict[str, object] = {"iceberg.warehouse": directory / "lake", "metrics.listener": f"127.0.0.1:{METRICS_PORT}"}
+        settings: dict[str, object] = {"iceberg.warehouse": directory / "lake"}
         worker = stack.enter_context(Worker([platform, "connect"], broker, FIRST_PORT + 20, "merges", settings))
         worker.call("GET /health")
         producer, draw = Producer({"bootstrap.servers": broker.at, "enable.idempotence": True, "log_level": 0}), random.Random(0)

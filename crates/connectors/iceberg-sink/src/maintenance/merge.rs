@@ -133,9 +133,9 @@ impl Round {
     ) -> Result<(), Error> {
         // Rows in the order of their commits compress well, and give narrow bounds to the row groups.
         inputs.sort_by_key(|it| it.file.sequence);
-        let bytes = inputs.iter().map(|it| it.bytes as usize).sum();
+        let bytes: i64 = inputs.iter().map(|it| it.bytes).sum();
         tracing::info!(table = &*self.table, files = inputs.len(), bytes, "merging small files");
-        let mut rewrite = Rewrite::new(&self.layout, &self.options, bytes).map_err(Error::fatal)?;
+        let mut rewrite = Rewrite::new(&self.layout, &self.options).map_err(Error::fatal)?;
         let mut taken = Vec::new();
         for input in inputs {
             if rewrite.is_full() && taken.len() > 1 {

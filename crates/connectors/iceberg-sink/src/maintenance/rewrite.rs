@@ -20,6 +20,8 @@ use std::sync::Arc;
 const BATCH_ENTRIES: i64 = 1024;
 /// The output takes no further file at this size, which includes its footer in memory.
 const OUTPUT_BYTES_MAX: usize = 40 << 20;
+/// Only the written part of the buffer is resident. Below 32 MiB, glibc would keep a freed one for each thread.
+const BUFFER_BYTES: usize = 64 << 20;
 
 pub(super) struct Rewrite {
     writer: SerializedFileWriter<Vec<u8>>,
@@ -59,10 +61,8 @@ fn reading<T>(location: &str, work: impl FnOnce() -> Parquet<T>) -> Result<T, Fa
 }
 
 impl Rewrite {
-    pub fn new(layout: &Layout, options: &FileOptions, input_bytes: usize) -> Parquet<Self> {
-        // Growing would hold the old and the new buffer at once.
-        let writer =
-            options.start(layout, &[], Vec::with_capacity(input_bytes + input_bytes / 8))?;
+    pub fn new(layout: &Layout, options: &FileOptions) -> Parquet<Self> {
+        let writer = options.start(layout, &[], Vec::with_capacity(BUFFER_BYTES))?;
         let columns = Columns::of(&layout.parquet);
         Ok(Self { writer, columns, waiting: Vec::new(), waiting_bytes: 0 })
     }
