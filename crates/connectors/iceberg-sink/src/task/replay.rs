@@ -37,10 +37,14 @@ impl Task {
         let mut token = Positions::new();
         if replay.letters.iter().any(|it| it.record.is_ok()) {
             token = self.claim(&name, replay).await?;
-            self.positions(&keys).await?;
         }
+        let mut floors = loaded(&mut self.tables, &name)?.floors.clone();
+        self.positions(&keys).await?;
         let table = loaded(&mut self.tables, &name)?;
-        let floors = table.floors.clone();
+        // The token shows neither a rollback before its commit, nor one that undoes only later commits.
+        for (key, floor) in &mut floors {
+            *floor = table.floors.get(key).copied().unwrap_or(0).min(*floor);
+        }
         table.base = token;
         let wanted = replay.letters.iter().map(|it| (it.offset, it.partition.1)).collect();
         let mut rows = find_rows(table, &wanted).await?;

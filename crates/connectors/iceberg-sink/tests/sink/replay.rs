@@ -145,6 +145,22 @@ async fn each_record_is_one_row_after_operations_in_any_order() {
 }
 
 #[tokio::test]
+async fn a_replay_that_is_overtaken_at_any_point_repeats_no_row() {
+    let replay = letters([3]);
+    for polls in 1.. {
+        let mock = Mock::start().await;
+        write(&mut mock.open(ENVELOPE).await.0, &[original(6)]).await.unwrap();
+        let mut slow = Box::pin(mock.replay(&replay));
+        if advance(&mut slow, polls).await {
+            break;
+        }
+        let (quick, slow) = (mock.replay(&replay).await, slow.await);
+        assert!(quick.is_ok() || slow.is_ok(), "{quick:?}");
+        assert_eq!(mock.row_offsets(), [3, 6], "after {polls} polls");
+    }
+}
+
+#[tokio::test]
 async fn a_replay_passes_the_tables_offset_only_over_skipped_records() {
     let mock = Mock::start().await;
     let replay = async |offset, skipped: std::ops::Range<i64>| {
