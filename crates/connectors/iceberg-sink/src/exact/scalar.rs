@@ -6,6 +6,9 @@ use crate::item::Rules;
 use crate::schema::Kind;
 use headwater_formats::internal::time::{DAY_NANOS, MILLISECOND_NANOS, unit_nanos};
 use headwater_formats::{Decimal, Schema, Type, Value};
+use jiff::civil::DateTime;
+
+pub(super) const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// The scale of the first column of a decimal whose schema names none. It leaves 20 digits before the point.
 const USUAL_SCALE: i32 = 18;
@@ -28,16 +31,14 @@ impl Moment {
             Value::Time(ms) => (Kind::Time, ms.into(), MILLISECOND_NANOS),
             Value::Timestamp(ms) => (Kind::TimestampTz, ms.into(), MILLISECOND_NANOS),
             _ => match (time_kind(schema?)?, value) {
-                (kind, Value::String(it)) => {
-                    (kind, it.parse::<jiff::Timestamp>().ok()?.as_nanosecond(), 1)
-                }
+                (kind, Value::String(it)) => (kind, parse_instant(it)?, 1),
                 (kind, Value::Decimal(it)) if unit_nanos(schema?)? == 1000 => {
                     (kind, it.rescale(3).ok()?.unscaled()?, 1)
                 }
                 (kind, _) => (kind, value.as_i64()?.into(), unit_nanos(schema?)?),
             },
         };
-        let nanos = count * i128::from(unit);
+        let nanos = i128::checked_mul(count, unit.into())?;
         let is_valid = match kind {
             Kind::Time => (0..DAY_NANOS.into()).contains(&nanos),
             _ if (-FINITE_NANOS_MAX..FINITE_NANOS_MAX).contains(&nanos) => true,
@@ -52,6 +53,14 @@ impl Moment {
             Kind::Date => out.extend(((self.nanos / i128::from(DAY_NANOS)) as i32).to_le_bytes()),
             _ => out.extend((self.nanos.div_euclid(1000) as i64).to_le_bytes()),
         }
+    }
+}
+
+/// jiff's instants end a day before 9999-12-31, which many tables use for "never". Its civil times include that day.
+fn parse_instant(text: &str) -> Option<i128> {
+    match text.strip_suffix('Z') {
+        Some(civil) => Some(civil.parse::<DateTime>().ok()?.duration_since(EPOCH).as_nanos()),
+        None => Some(text.parse::<jiff::Timestamp>().ok()?.as_nanosecond()),
     }
 }
 

@@ -1,7 +1,7 @@
 //! A value as JSON that a query can read without the schema: decimals are numbers, and times are ISO 8601.
 
 use super::fit::WHOLE_DOUBLE_MAX;
-use super::scalar::{Moment, as_decimal};
+use super::scalar::{EPOCH, Moment, as_decimal};
 use super::union::Branch;
 use crate::item::{Item, Rules};
 use crate::schema::Kind;
@@ -104,7 +104,7 @@ fn put_moment(moment: Moment, out: &mut Vec<u8>) -> Option<()> {
     let seconds =
         i64::try_from(moment.nanos / SECOND_NANOS).ok().filter(|it| it.unsigned_abs() < 1 << 40)?;
     let since = SignedDuration::new(seconds, (moment.nanos % SECOND_NANOS) as i32);
-    let time = jiff::civil::datetime(1970, 1, 1, 0, 0, 0, 0).checked_add(since).ok()?;
+    let time = EPOCH.checked_add(since).ok()?;
     match moment.kind {
         Kind::Date => write!(out, "\"{}\"", time.date()),
         Kind::Time => write!(out, "\"{}\"", time.time()),

@@ -225,6 +225,7 @@ async fn debeziums_types_become_icebergs() {
         (v(&long("Timestamp"), 2_i64), "timestamp", "v=TimestampMicros(2000)"),
         (v(&long("MicroTimestamp"), i64::MAX), "timestamp", "v__long=9223372036854775807"),
         (v(&zoned, "1970-01-01T01:00:01+01:00"), "timestamptz", "v=TimestampMicros(1000000)"),
+        (v(&zoned, "9999-12-31T23:59:59Z"), "timestamptz", "v=TimestampMicros(253402300799000000)"),
         (v(&zoned, "infinity"), "timestamptz", "v__string='infinity'"),
         (numeric(1, 125), "decimal(38, 18)", "v=12.500000000000000000"),
         (numeric(40, 1), "decimal(38, 18)", "v__json='0.0000000000000000000000000000000000000001'"),
