@@ -173,20 +173,14 @@ impl Input {
             (R::ByteArrayColumnReader(it), W::ByteArrayColumnWriter(to)) => {
                 chunk.copy(it, to, identity)
             }
-            (reader, W::FixedLenByteArrayColumnWriter(to)) => {
+            // The sink creates no decimal column that is narrow enough for an integer.
+            (R::FixedLenByteArrayColumnReader(it), W::FixedLenByteArrayColumnWriter(to)) => {
                 let length = to.get_descriptor().type_length() as usize;
-                match reader {
-                    R::Int32ColumnReader(it) => {
-                        chunk.copy(it, to, |it| widen(&it.to_be_bytes(), length))
-                    }
-                    R::Int64ColumnReader(it) => {
-                        chunk.copy(it, to, |it| widen(&it.to_be_bytes(), length))
-                    }
-                    R::FixedLenByteArrayColumnReader(it) => chunk.copy(it, to, |it| {
-                        if it.len() == length { it } else { widen(it.data(), length) }
-                    }),
-                    _ => Err(misfit()),
-                }
+                chunk.copy(
+                    it,
+                    to,
+                    |it| if it.len() == length { it } else { widen(it.data(), length) },
+                )
             }
             _ => Err(misfit()),
         }
@@ -282,5 +276,17 @@ impl Chunk {
             repetitions.clear();
         }
         if rows == self.rows { Ok(()) } else { Err(invalid("a column has the wrong row count")) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wider_decimal_keeps_its_value() {
+        for number in [i64::MIN, -1, 0, 128, i64::MAX] {
+            assert_eq!(widen(&number.to_be_bytes(), 16).data(), i128::from(number).to_be_bytes());
+        }
     }
 }
