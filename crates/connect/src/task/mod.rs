@@ -15,6 +15,7 @@ mod pipeline;
 mod positions;
 mod predecessor;
 mod registry;
+mod replay;
 mod requirements;
 mod secrets;
 mod signals;
