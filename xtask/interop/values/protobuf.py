@@ -73,7 +73,9 @@ class Protobuf(Format):
         for index, part in enumerate(it for it in shape.parts if it.kind == "union"):
             if self.count(depth):
                 chosen = self.random.choice(part.parts)
-                wanted[f"{part.name}_{index}"] = {f"choice{chosen.number}": put(chosen.number, chosen)}
+                name = f"{part.name}_{index}"
+                name += "_" * any(it.name == name and it.kind != "union" for it in shape.parts)
+                wanted[name] = {f"choice{chosen.number}": put(chosen.number, chosen)}
         for part in shape.parts:
             count = self.count(depth)
             if part.kind == "list":

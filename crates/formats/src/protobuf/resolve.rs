@@ -77,7 +77,11 @@ impl Resolver {
                 fields.push(FieldPlan { member: Some((position, members_count)), ..plan });
                 union = union.field(declared_name(member.name()), schema);
             }
-            let name = format!("{}_{}", oneof.name(), oneofs.len());
+            let mut name = format!("{}_{}", oneof.name(), oneofs.len());
+            // A field may already have that name.
+            while message.fields().any(|it| !in_oneof(&it) && declared_name(it.name()) == name) {
+                name.push('_');
+            }
             oneofs.push(name.clone());
             parts.push((name, union.build()?));
         }

@@ -139,6 +139,13 @@ fn a_long_chain_of_types_resolves() {
 }
 
 #[test]
+fn a_oneof_avoids_the_name_of_a_field() {
+    let schema = parse("syntax = 'proto3'; message M { oneof a { bool b = 1; } bool a_0 = 2; }");
+    let codec = Codec::new(&schema).unwrap();
+    assert_eq!(Vec::from_iter(codec.schema().fields().map(|it| it.name())), ["a_0_", "a_0"]);
+}
+
+#[test]
 fn a_precise_codec_keeps_microseconds_and_reads_a_struct_as_json() {
     let schema = parse(
         "syntax = 'proto3'; import 'google/protobuf/timestamp.proto';
