@@ -75,14 +75,18 @@ impl Log {
         Ok(found)
     }
 
-    /// Whether records are missing in the part that this log has not compacted itself. It was then copied from a
-    /// compacted log, and any later record may have superseded them.
+    /// Whether this log may have been copied from a compacted one that had records at `end` or later. Those may have
+    /// superseded the records that are missing here.
     ///
     /// # Errors
     /// The files cannot be read.
-    pub fn has_compacted_copy(&self) -> Result<bool, ReadError> {
-        let (from, mut has_gap) = (self.cleaned_to.max(self.log_start), false);
-        let mut next = from.0;
+    pub fn has_compacted_copy(&self, end: Offset) -> Result<bool, ReadError> {
+        // Gaps in the compacted part are harmless if it was written before any log had reached `end`.
+        let reached_ms = self.timestamp_before(end).unwrap_or(i64::MIN);
+        let mut compacted = self.sealed.range(..self.cleaned_to.0);
+        let is_older = compacted.all(|(_, segment)| segment.modified_ms < reached_ms);
+        let from = if is_older { self.cleaned_to.max(self.log_start) } else { self.log_start };
+        let (mut next, mut has_gap) = (from.0, false);
         for (segment, _) in self.segments().filter(|(base, _)| self.segment_end(*base).covers(from))
         {
             if !has_gap && let Some(first) = self.find_batch(segment, from)? {

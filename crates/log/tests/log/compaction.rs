@@ -702,3 +702,26 @@ fn a_check_accepts_an_index_that_names_compacted_records() {
             .unwrap();
     assert_eq!(report.findings, []);
 }
+
+#[test]
+fn a_log_knows_copied_gaps_also_after_its_own_compaction() {
+    // Each record has the timestamp `T0`.
+    for (written_ms, is_copy) in [(T0 - 1, false), (NOW, true)] {
+        let (disk, mut log) = new_log(compacted());
+        let copy = |log: &mut Log, base, key| {
+            let (base_offset, leader_epoch) = (Offset(base), LeaderEpoch(0));
+            let options = BatchOptions { base_offset, leader_epoch, ..BatchOptions::default() };
+            let batches = vec![batch(&[(key, Some("1"))], options)];
+            log.append_fetched(batches, leader_epoch, written_ms).unwrap();
+        };
+        copy(&mut log, 0, "a");
+        assert!(!log.has_compacted_copy(Offset(4)).unwrap());
+        copy(&mut log, 2, "b");
+        assert!(log.has_compacted_copy(Offset(3)).unwrap());
+        close(&mut log, &disk);
+        clean(&mut log, &mut map(), NOW).unwrap();
+        assert!(log.has_compacted_copy(Offset(4)).unwrap(), "it has not reached the offset");
+        copy(&mut log, 3, "c");
+        assert_eq!(log.has_compacted_copy(Offset(4)).unwrap(), is_copy);
+    }
+}

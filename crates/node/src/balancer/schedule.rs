@@ -14,7 +14,7 @@ const PARTITIONS_PER_PAUSE_MS: u64 = 10;
 /// The rounds in each interval while the balancer is not idle.
 const ROUNDS_PER_BUSY_INTERVAL: u64 = 6;
 
-/// What the last round has found.
+/// The outcome of the last round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Activity {
     /// Nothing is left to do.

@@ -35,6 +35,21 @@ fn has_tail(log: &Log, cut: &Cut) -> bool {
         && cut.epochs.iter().any(|(_, start)| has_part(log.log_start().max(*start)))
 }
 
+/// Whether the log was copied from a leader whose compaction may have used the tail that begins at `offset`.
+fn may_lack_keys(log: &Log, offset: Offset, config: &TopicConfig) -> bool {
+    config.cleanup_policy.compact && log.has_compacted_copy(offset).unwrap_or(true)
+}
+
+/// Whether a follower that never reached the tail of a cut may lack keys because of it. Only the cuts after the leader
+/// epoch `checked` count. Blocks on the disk.
+pub(super) fn lacks_keys_before_cut(log: &Log, config: &TopicConfig, checked: LeaderEpoch) -> bool {
+    config.cuts.of(log.identity().partition).iter().any(|cut| {
+        cut.leader_epoch > checked
+            && !log.log_end().covers(cut.offset)
+            && may_lack_keys(log, cut.offset, config)
+    })
+}
+
 /// Whether the source may have removed tombstones since the divergence. After a truncation the mirror could not tell,
 /// because it takes the time of the log's last change for that of its last copy.
 fn may_miss_tombstones(log: &Log, offset: Offset, config: &TopicConfig, now: Now) -> bool {
@@ -108,7 +123,7 @@ impl Partition {
         if log.has_background_work() {
             return true;
         }
-        if has_origin && config.cleanup_policy.compact && log.has_compacted_copy().unwrap_or(true) {
+        if has_origin && may_lack_keys(log, offset, &config) {
             return false;
         }
         match log.truncate_to(offset.as_end(), now.wall_ms) {

@@ -1,6 +1,7 @@
 //! A partition's follower logic: builds its fetch entries, and applies the leader's responses. See
 //! [`crate::replication::fetchers`].
 
+use super::cutting::lacks_keys_before_cut;
 use super::phase::{LongTask, OpenLog, Phase};
 use super::tiering::roll_behind_leader;
 use super::{Partition, PartitionError, State, epoch_end};
@@ -199,6 +200,11 @@ impl Partition {
         match follower.handle_response(fetch, response, position, end_of) {
             Step::Ignore => {}
             Step::Append { epoch_max, log_start } => {
+                if !is_complete && lacks_keys_before_cut(log, config, serving.followed_epoch) {
+                    state.discard = Some(DiscardReason::Diverged);
+                    return Ok(None);
+                }
+                serving.followed_epoch = fetch.epoch;
                 let may_miss =
                     follower.may_miss_markers(log.log_start().as_end()..log.log_end(), removed);
                 if is_compacted(&batches, log.log_end()) {

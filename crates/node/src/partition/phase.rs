@@ -16,7 +16,7 @@ use super::{CompactionId, LogOffsets, PartitionError};
 use crate::storage::moves::Move;
 use headwater_log::Log;
 use headwater_replication::{RemovedMarkers, Role};
-use headwater_types::{EndOffset, Offset};
+use headwater_types::{EndOffset, LeaderEpoch, Offset};
 use std::sync::Arc;
 
 pub(super) enum Phase {
@@ -71,6 +71,8 @@ pub(super) struct OpenLog {
     /// The durable log start offset. After a power cut the log starts here or later.
     pub durable_start: Offset,
     pub removed_markers: RemovedMarkers,
+    /// The last leader epoch in which this log accepted a fetch response since it was opened.
+    pub followed_epoch: LeaderEpoch,
     pub mirrored: MirrorLeaderState,
     /// `None` unless the topic is tiered.
     pub tier: Option<Box<TierState>>,
@@ -82,6 +84,7 @@ impl OpenLog {
         Self {
             durable_start: log.log_start(),
             removed_markers,
+            followed_epoch: LeaderEpoch::NONE,
             log,
             role,
             sync: SyncState::default(),
