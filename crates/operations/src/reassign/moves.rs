@@ -3,7 +3,7 @@
 use super::pace::{Pace, Slots};
 use super::planner::{ALL_FOLDERS, CORDONED, Planner, Targets};
 use super::{pinning, throttle};
-use crate::layout::{LOOK_EVERY, Layout, config_values, without};
+use crate::layout::{LOOK_EVERY, Layout, config_values, unless_deleted, without};
 use crate::report::noted;
 use crate::{Error, ItemError, Status};
 use headwater_client::AdminClient;
@@ -386,6 +386,10 @@ impl Plan {
             if self.moves_per_broker_max < usize::MAX && outcome.as_ref().is_err_and(is_transient) {
                 continue;
             }
+            let outcome = match self.purpose {
+                Purpose::Drain(_) => unless_deleted(outcome).map(drop),
+                _ => outcome,
+            };
             one.error = outcome.err().map(|error| noted(&mut self.errors, error));
             one.status = if one.error.is_none() { then } else { Status::Failed };
         }

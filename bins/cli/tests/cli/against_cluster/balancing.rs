@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::child::{RUN_TIME_MAX, TimeLimited};
 use serde_json::{Value, json};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Instant;
 
 impl Cluster {
@@ -71,8 +71,8 @@ fn no_plan_copies_into_the_reserve() {
     }
 }
 
-#[test]
-fn a_drain_keeps_the_limits_of_the_balancer() {
+/// Runs `command` during a throttled drain of five partitions, and returns the drain's output.
+fn drain_during(command: &str) -> Output {
     let mut cluster = Cluster::start(1);
     cluster.0.add_broker();
     cluster.json("config alter --cluster --set balancer.max.moves.per.broker=2");
@@ -95,15 +95,27 @@ fn a_drain_keeps_the_limits_of_the_balancer() {
     let drain = drain.stdout(Stdio::piped()).stderr(Stdio::piped()).start();
     // Two rates on each broker, and the topic's two lists.
     cluster.until("partition throttle", |it| !it["configs"][5].is_null());
-    cluster.json("partition throttle --off --execute");
+    cluster.json(command);
     let output = drain.output();
+    cluster.until("partition throttle", |it| it["configs"] == json!([]));
+    output
+}
+
+#[test]
+fn a_drain_keeps_the_limits_of_the_balancer() {
+    let output = drain_during("partition throttle --off --execute");
     let table = String::from_utf8_lossy(&output.stdout);
     assert_eq!(
         ["moving", "planned", "5 partitions moved"].map(|word| table.matches(word).count()),
         [2, 3, 1],
         "{output:?}"
     );
-    cluster.until("partition throttle", |it| it["configs"] == json!([]));
+}
+
+#[test]
+fn a_drain_survives_the_deletion_of_a_topic() {
+    let output = drain_during("topic delete t");
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
