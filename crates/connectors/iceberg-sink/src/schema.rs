@@ -186,6 +186,15 @@ impl Field {
         self.children.iter_mut().for_each(|it| it.assign_ids(last));
     }
 
+    /// A field below this one that has a doc here, but none in `stored`.
+    pub fn lost_doc(&self, stored: &Self) -> Option<&Self> {
+        self.children.iter().find_map(|child| {
+            let stored = stored.children.iter().find(|it| it.id == child.id)?;
+            let is_lost = child.doc.is_some() && stored.doc.is_none();
+            if is_lost { Some(child) } else { child.lost_doc(stored) }
+        })
+    }
+
     pub fn count(&self) -> usize {
         1 + self.children.iter().map(Self::count).sum::<usize>()
     }

@@ -245,10 +245,18 @@ impl Table {
             return Ok(Err(reason));
         }
         self.close_all(shared).await?;
+        let mut applied: Option<Field> = None;
         for _ in 0..ATTEMPTS_MAX {
             self.reload(shared).await?;
             if self.encode(item, rules).is_ok() {
                 return Ok(Ok(()));
+            }
+            // Each further attempt would add the column again.
+            if let Some(column) = applied.as_ref().and_then(|it| it.lost_doc(&self.layout.row)) {
+                return Err(self.unusable(format_args!(
+                    "the catalog dropped the comment of the column {}, which names its field; use a catalog that keeps comments",
+                    column.name
+                )));
             }
             let mut row = match self.widened(item, rules) {
                 Ok(row) => row,
@@ -260,7 +268,8 @@ impl Table {
                 .await?
             {
                 Answer::Applied(_) => {
-                    tracing::info!(table = &*self.name, "the table has a new schema")
+                    tracing::info!(table = &*self.name, "the table has a new schema");
+                    applied = Some(row);
                 }
                 Answer::Conflict => tokio::time::sleep(pauses.next_pause()).await,
                 Answer::Invalid(error) => return Ok(Err(error.to_string())),

@@ -24,10 +24,24 @@ pub struct State {
     pub glue: Option<Json>,
     /// A request for a table's keys is refused, as by Polaris without STS.
     pub cannot_vend: bool,
+    /// The docs of columns are not stored.
+    pub drops_docs: bool,
     /// The objects of the bucket `lake`, by their location.
     pub objects: BTreeMap<String, Vec<u8>>,
+    /// The bucket honours `If-None-Match`.
+    pub has_conditional_writes: bool,
+    pub failed_upload: Option<FailedUpload>,
     pub traffic: Traffic,
     created: usize,
+}
+
+/// The answer to the next upload whose name has this suffix.
+#[derive(Clone, Copy, Debug)]
+pub struct FailedUpload {
+    pub suffix: &'static str,
+    pub status: u16,
+    pub code: &'static str,
+    pub is_stored: bool,
 }
 
 /// The requests to the catalogue and the bucket, and the bytes of their bodies as the sink sees them.
@@ -74,33 +88,30 @@ async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) -> Option<()> {
         while !head.ends_with("\r\n\r\n") {
             stream.read_line(&mut head).await.ok().filter(|it| *it > 0)?;
         }
-        let header = |name| head.lines().find_map(|it| it.strip_prefix(name));
-        let mut body = vec![0; header("content-length: ").map_or(0, |it| it.parse().unwrap())];
+        let mut body =
+            vec![0; header(&head, "content-length: ").map_or(0, |it| it.parse().unwrap())];
         stream.read_exact(&mut body).await.ok()?;
         let (method, path) = (head.split(' ').next()?, head.split(' ').nth(1)?);
-        let wants_keys = header("x-iceberg-access-delegation: ").is_some();
-        let reply = state.lock().reply(method, path, header("authorization: "), wants_keys, &body);
+        let reply = state.lock().reply(method, path, &head, &body);
         stream.write_all(&reply).await.ok()?;
     }
 }
 
+fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
+    head.lines().find_map(|it| it.strip_prefix(name))
+}
+
 impl State {
-    fn reply(
-        &mut self,
-        method: &str,
-        path: &str,
-        login: Option<&str>,
-        wants_keys: bool,
-        body: &[u8],
-    ) -> Vec<u8> {
+    fn reply(&mut self, method: &str, path: &str, head: &str, body: &[u8]) -> Vec<u8> {
+        let wants_keys = header(head, "x-iceberg-access-delegation: ").is_some();
         let (status, answer) = if path.starts_with("/lake") {
-            self.answer_as_bucket(method, path, body)
+            self.answer_as_bucket(method, path, head, body)
         } else if wants_keys && self.cannot_vend && path.contains("/tables") {
             let answer =
                 json!({"error": {"message": "Credential vending was requested for table db.t"}});
             (400, answer.to_string().into_bytes())
         } else {
-            let (status, answer) = self.answer(path, login, body);
+            let (status, answer) = self.answer(path, header(head, "authorization: "), body);
             (status, answer.to_string().into_bytes())
         };
         self.traffic.requests += 1;
@@ -111,14 +122,39 @@ impl State {
         [head.into_bytes(), answer].concat()
     }
 
-    fn answer_as_bucket(&mut self, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
+    fn list(&self, path: &str) -> Vec<u8> {
+        let prefix = path.split(['?', '&']).find_map(|it| it.strip_prefix("prefix=")).unwrap();
+        let prefix = prefix.replace("%2F", "/");
+        let entries = self.objects.iter().filter_map(|(location, bytes)| {
+            let key = location.strip_prefix("s3://lake/").filter(|it| it.starts_with(&prefix))?;
+            let (size, time) = (bytes.len(), "<LastModified>2020-01-01T00:00:00Z</LastModified>");
+            Some(format!("<Contents><Key>{key}</Key><Size>{size}</Size>{time}</Contents>"))
+        });
+        format!("<ListBucketResult>{}</ListBucketResult>", String::from_iter(entries)).into_bytes()
+    }
+
+    fn answer_as_bucket(
+        &mut self,
+        method: &str,
+        path: &str,
+        head: &str,
+        body: &[u8],
+    ) -> (u16, Vec<u8>) {
         let location = format!("s3:/{path}");
+        let must_be_new = self.has_conditional_writes && header(head, "if-none-match: ").is_some();
         match method {
+            "GET" if path.contains("list-type=2") => (200, self.list(path)),
             "GET" => self.objects.get(&location).map_or((404, Vec::new()), |it| (200, it.clone())),
+            "PUT" if must_be_new && self.objects.contains_key(&location) => (412, Vec::new()),
             "PUT" => {
                 self.traffic.uploads += 1;
-                self.objects.insert(location, body.to_vec());
-                (200, Vec::new())
+                let failure = self.failed_upload.take_if(|it| path.ends_with(it.suffix));
+                if failure.is_none_or(|it| it.is_stored) {
+                    self.objects.insert(location, body.to_vec());
+                }
+                failure.map_or((200, Vec::new()), |it| {
+                    (it.status, format!("<Error><Code>{}</Code></Error>", it.code).into_bytes())
+                })
             }
             "POST" => {
                 let text = String::from_utf8_lossy(body);
@@ -146,7 +182,10 @@ impl State {
         } else if self.login.as_ref().is_some_and(|it| !login.unwrap_or("").starts_with(it)) {
             return (401, json!({"error": {"message": "Not authorized"}}));
         }
-        let request: Json = serde_json::from_slice(body).unwrap_or_default();
+        let mut request: Json = serde_json::from_slice(body).unwrap_or_default();
+        if self.drops_docs {
+            request = request.to_string().replace(r#""doc":"#, r#""ignored":"#).parse().unwrap();
+        }
         match path.split('/').collect::<Vec<_>>()[2..] {
             ["config"] => (200, json!({"defaults": {}, "overrides": {"prefix": "p"}})),
             ["p", "namespaces"] => (200, request),
