@@ -6,6 +6,7 @@ use headwater_formats::internal::time::{DAY_NANOS, in_unit, unit_nanos};
 use headwater_formats::{Decimal, FormatError, Logical, Schema, Value};
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::Offset;
+use std::str::FromStr;
 
 pub(crate) const DAY_MICROS: i64 = 86_400_000_000;
 
@@ -35,12 +36,20 @@ pub(crate) fn can_put(kind: Kind, schema: Option<&Schema>, value: &Value) -> boo
     try_put(kind, schema, value, &mut Nowhere).is_some()
 }
 
-/// As [`can_put`], but text such as `01234` or `1e3` is no number, because the number would print differently.
+/// As [`can_put`], but text such as `01234`, `1e3` or `1.10` is no number, because the number would print differently.
 pub(crate) fn can_convert(kind: Kind, schema: Option<&Schema>, value: &Value) -> bool {
-    let is_number =
-        matches!(kind, Kind::Int | Kind::Long | Kind::Float | Kind::Double | Kind::Decimal { .. });
-    let changes = |text: &str| exact(value).is_none_or(|it| it.to_string() != text);
-    !(is_number && value.as_str().is_some_and(changes)) && can_put(kind, schema, value)
+    let keeps_text = |text: &str| match kind {
+        Kind::Int | Kind::Long => prints_same::<i64>(text),
+        Kind::Float => prints_same::<f32>(text),
+        Kind::Double => prints_same::<f64>(text),
+        Kind::Decimal { .. } => prints_same::<Decimal>(text),
+        _ => true,
+    };
+    value.as_str().is_none_or(keeps_text) && can_put(kind, schema, value)
+}
+
+fn prints_same<T: FromStr + ToString>(text: &str) -> bool {
+    text.parse::<T>().is_ok_and(|it| it.to_string() == text)
 }
 
 trait Output: Extend<u8> + for<'a> Extend<&'a u8> {}

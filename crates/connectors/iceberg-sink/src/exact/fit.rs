@@ -95,6 +95,9 @@ fn scalar_fit(kind: Kind, schema: Option<&Schema>, value: &Value, rules: Rules) 
         }
         // A user chooses these columns for the types that JSON lacks, or to keep a part as text.
         (Date, Value::String(it)) => rules.converts && !it.contains(':'),
+        (Time | Timestamp | TimestampTz, Value::String(it)) if has_nanos(it) => {
+            return Fit::Rounded.min((rules.converts && can_put(kind, schema, value)).into());
+        }
         (Time | Timestamp | TimestampTz | Uuid, Value::String(_))
         | (Decimal { .. }, Value::Float64(_)) => rules.converts,
         (Date | Time | Timestamp | TimestampTz, Value::Int64(_)) => {
@@ -108,6 +111,12 @@ fn scalar_fit(kind: Kind, schema: Option<&Schema>, value: &Value, rules: Rules) 
         _ => false,
     };
     (keeps_meaning && can_put(kind, schema, value)).into()
+}
+
+/// Whether a time in ISO 8601 is finer than microseconds.
+fn has_nanos(text: &str) -> bool {
+    let fraction = text.split_once(['.', ',']).map_or("", |it| it.1);
+    fraction.bytes().take_while(u8::is_ascii_digit).skip(6).any(|it| it != b'0')
 }
 
 /// A column of the value's own type, without a name. `None` means that Iceberg has no such type.

@@ -7,7 +7,7 @@ use crate::item::{Item, Rules};
 use crate::schema::Kind;
 use headwater_formats::internal::{ONE_OF, is_inline};
 use headwater_formats::json::print;
-use headwater_formats::{FormatError, Schema, Value};
+use headwater_formats::{Decimal, FormatError, Schema, Value};
 use jiff::SignedDuration;
 use std::io::Write;
 
@@ -20,11 +20,12 @@ pub(crate) fn put_json(item: Item<'_>, out: &mut Vec<u8>) -> Result<(), FormatEr
     if Moment::of(schema, value).and_then(|it| put_moment(it, out)).is_some() {
         return Ok(());
     } else if let Some(number) = as_decimal(schema, value) {
-        let written =
-            match number.unscaled().filter(|_| number.scale().unsigned_abs() > PLAIN_SCALE_MAX) {
-                Some(unscaled) => write!(out, "{unscaled}e{}", -number.scale()),
-                None => write!(out, "{number}"),
-            };
+        let written = if number.scale().unsigned_abs() > PLAIN_SCALE_MAX {
+            let unscaled = number.with_be_bytes(|it| Decimal::from_be_bytes(it, 0))?;
+            write!(out, "{unscaled}e{}", -number.scale())
+        } else {
+            write!(out, "{number}")
+        };
         return written.map_err(FormatError::value);
     } else if let Some(branch) =
         Branch::of(item).filter(|_| schema.and_then(Schema::name) == Some(ONE_OF))

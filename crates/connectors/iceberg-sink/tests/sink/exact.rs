@@ -128,6 +128,25 @@ async fn a_comment_gives_a_column_to_a_renamed_field() {
 }
 
 #[tokio::test]
+async fn a_catalog_that_drops_comments_fails_the_task_after_one_column() {
+    let mock = Mock::start().await;
+    mock.state.lock().drops_docs = true;
+    append(&mock, EXACT, plain(r#"{"a": {"b": 1}}"#)).await;
+    let (mut task, _) = mock.open(EXACT).await;
+    let error = write(&mut task, &[from_json(1, r#"{"a": {"b": "x"}}"#)]).await.unwrap_err();
+    assert!(error.to_string().contains("the comment of the column b__string,"), "{error}");
+    assert_eq!(mock.table("db.t")["last-column-id"], 3);
+}
+
+#[tokio::test]
+async fn a_number_keeps_its_large_exponent() {
+    for number in ["1e-9000".to_owned(), format!("-{}e9000", "7".repeat(50))] {
+        let row = format!("v__json='{number}'");
+        check(&[], &[(plain(&format!(r#"{{"v": {number}}}"#)), &row)]).await;
+    }
+}
+
+#[tokio::test]
 async fn values_beyond_the_limits_are_json() {
     let (mock, pairs) = (Mock::start().await, format!("{EXACT} tables.record-layout=envelope"));
     let ids = |count| Json::from_iter((0..count).map(|it| (format!("k{it:04}"), 1))).to_string();
@@ -247,9 +266,19 @@ async fn the_columns_of_an_earlier_table_are_still_filled() {
     )
     .await;
     let time = v(&SchemaBuilder::timestamp().build().unwrap(), Value::Timestamp(0));
-    check(&[time], &[(plain(r#"{"v": "1970-01-01T00:00:01Z"}"#), "v=TimestampMicros(1000000)")])
-        .await;
     let cases = [
+        (r#"{"v": "1970-01-01T00:00:01.000000000Z"}"#, "v=TimestampMicros(1000000)"),
+        (
+            r#"{"v": "1970-01-01T00:00:00.0000011Z"}"#,
+            r#"v=TimestampMicros(1) v__json='"1970-01-01T00:00:00.0000011Z"'"#,
+        ),
+    ];
+    check(&[time], &cases.map(|it| (plain(it.0), it.1))).await;
+    let cases = [
+        (r#"{"d": "1.10"}"#, "d__string='1.10'"),
+        (r#"{"d": "9007199254740993"}"#, "d__string='9007199254740993'"),
+        (r#"{"d": "1.5"}"#, "d=1.5 d__string='1.5'"),
+        (r#"{"n": "3.0"}"#, "n__string='3.0'"),
         (r#"{"n": 2.5}"#, "n__double=2.5"),
         (r#"{"n": "01234"}"#, "n__string='01234'"),
         (r#"{"n": "12"}"#, "n=12 n__string='12'"),
@@ -258,7 +287,7 @@ async fn the_columns_of_an_earlier_table_are_still_filled() {
         (r#"{"l": [1, "+49"]}"#, r#"l__json='[1,"+49"]'"#),
     ];
     check(
-        &[r#"{"n": 1, "s": "a", "l": [1]}"#, r#"{"n": 1.5}"#].map(plain),
+        &[r#"{"n": 1, "d": 0.5, "s": "a", "l": [1]}"#, r#"{"n": 1.5}"#].map(plain),
         &cases.map(|it| (plain(it.0), it.1)),
     )
     .await;
