@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 const AGE_MS: i64 = 5 * 24 * 3_600_000;
 /// So many snapshots stay in a REST catalog, unless the table says otherwise.
 const KEPT: usize = 100;
+const KEPT_RULE: &str = "min-snapshots-to-keep";
 /// Above this size of all snapshots, the default age no longer keeps the oldest.
 const HISTORY_BYTES: usize = 16 << 20;
 /// Above this size no age keeps them, because the metadata must stay readable.
@@ -87,11 +88,14 @@ impl<'a> Retention<'a> {
         let limit = with_offsets.min(chain.len().saturating_sub(self.kept(branch)));
         let (age_ms, mut bytes) =
             (self.age_ms(branch), self.table.snapshots.iter().map(Snapshot::bytes).sum());
+        // Existing configs of REST catalogs limit the history by a count alone.
+        let is_counted = self.min_age_ms.is_none() && self.rule(branch, KEPT_RULE).is_some();
         let mut is_expired = |snapshot: &Snapshot, child: &Snapshot| {
             let before: usize = bytes;
             bytes = before.saturating_sub(snapshot.bytes());
             // A snapshot was current until its child came, so the child's age counts.
-            let is_old = self.is_older(child, age_ms.unwrap_or(AGE_MS));
+            let is_old =
+                self.is_older(child, age_ms.unwrap_or(if is_counted { 0 } else { AGE_MS }));
             let is_due = match before > HISTORY_BYTES {
                 true => is_old || age_ms.is_none(),
                 // An engine deletes the files that its compaction has replaced when it expires that snapshot itself.
@@ -125,8 +129,7 @@ impl<'a> Retention<'a> {
     }
 
     fn kept(&self, branch: &str) -> usize {
-        let given =
-            self.rule(branch, "min-snapshots-to-keep").and_then(|it| usize::try_from(it).ok());
+        let given = self.rule(branch, KEPT_RULE).and_then(|it| usize::try_from(it).ok());
         given.unwrap_or(if self.min_age_ms.is_some() { 1 } else { KEPT }).max(1)
     }
 

@@ -54,6 +54,7 @@ fn the_history_has_no_hole_even_if_an_earlier_release_has_cut_some() {
         let (mut table, mut random) = (Metadata::default(), SplitMix64::new(seed));
         let mut draw = |limit: u64| (random.draw() % limit) as usize;
         set(&mut table, "min-snapshots-to-keep", draw(20) as i64);
+        set(&mut table, "max-snapshot-age-ms", AGE_MS);
         let min_age_ms = [None, Some(HOUR_MS)][draw(2)];
         for _ in 0..20 {
             let other = ["compaction", "headwater.offsets.other.main"][draw(2)];

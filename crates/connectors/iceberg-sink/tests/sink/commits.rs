@@ -6,9 +6,6 @@ use headwater_connector::{Topics, async_trait};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-const SHORT_HISTORY: &str = "tables.auto-create-props.history.expire.min-snapshots-to-keep=3
-    tables.auto-create-props.history.expire.max-snapshot-age-ms=0";
-
 #[tokio::test]
 async fn a_crash_a_zombie_and_a_lost_answer_repeat_nothing() {
     let mock = Mock::start().await;
@@ -100,7 +97,8 @@ async fn old_offsets_count_again_only_in_a_new_topic_or_after_a_person_sets_them
 #[tokio::test]
 async fn metadata_stays_small_and_only_unused_files_go() {
     let mock = Mock::start().await;
-    let (mut task, _) = mock.open(SHORT_HISTORY).await;
+    let (mut task, _) =
+        mock.open("tables.auto-create-props.history.expire.min-snapshots-to-keep=3").await;
     for offset in 0..90 {
         write(&mut task, &numbered(offset..offset + 1)).await.unwrap();
         if offset == 4 {

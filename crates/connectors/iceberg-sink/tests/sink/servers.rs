@@ -53,7 +53,6 @@ async fn apaches_catalogue_takes_commits_schemas_and_expiry() {
     let catalog = Server::start("iceberg", &[&s3_port]);
     let pairs = format!(
         "{} {KEYS}connect-secret tables.record-layout=envelope tables.write-props.history.expire.min-snapshots-to-keep=2
-         tables.write-props.history.expire.max-snapshot-age-ms=0
          tables.default-partition-by=day(_kafka.timestamp),bucket(id,2),truncate(city,3)",
         store(&s3)
     );
