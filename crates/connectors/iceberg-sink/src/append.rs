@@ -26,6 +26,7 @@ pub(crate) fn backoff() -> ExponentialBackoff {
 /// failed for certain, the next one keeps its snapshot id and its manifests.
 #[derive(Default)]
 struct Uploads {
+    /// It is 0 before the first upload.
     snapshot_id: i64,
     added: Vec<Manifest>,
     merged: Option<Manifest>,
@@ -71,35 +72,34 @@ impl Table {
             let failed =
                 last.take().filter(|it| commit.has_failed(it.0.snapshot_id, &self.metadata));
             let (spare, list) = failed.unzip();
+            let mut uploads = spare.unwrap_or_default();
             self.store.delete(Vec::from_iter(list)).await;
             let is_hopeless = attempt == ATTEMPTS_MAX
                 || invalid_at.take() == Some(self.metadata.last_sequence_number);
             let offsets = match commit.next(&self.metadata) {
                 Ok(Step::Append(offsets)) if !is_hopeless => offsets,
                 step => {
-                    self.store.delete(spare.unwrap_or_default().into_paths()).await;
+                    self.store.delete(uploads.into_paths()).await;
                     let error = match step.map_err(|it| self.unusable(it))? {
                         Step::Done => return Ok(()),
                         Step::Restart(reason) => self.interrupted(reason),
                         Step::Append(_) => error,
                     };
-                    if commit.have_all_failed(&self.metadata) {
-                        self.store
-                            .delete(files.iter().map(|it| it.location.clone()).collect())
-                            .await;
-                    }
+                    self.abandon(&commit, files).await;
                     return Err(error);
                 }
             };
             self.check_ids(shared)?;
-            let mut uploads = match spare {
-                Some(uploads) => uploads,
-                None => self.upload_added(files).await?,
+            let snapshot = match self.upload_snapshot(files, &mut uploads).await {
+                Ok(snapshot) => snapshot,
+                Err(error) => {
+                    // While the table is damaged, each restart would leave another copy of the waiting records.
+                    self.store.delete(uploads.into_paths()).await;
+                    self.abandon(&commit, files).await;
+                    return Err(error);
+                }
             };
-            let id = uploads.snapshot_id;
-            let mut snapshot = next_snapshot(&self.metadata, &self.scope.branch, id, now_ms());
-            snapshot.manifest_list = self.upload_list(&snapshot, &mut uploads).await?;
-            let list = snapshot.manifest_list.clone();
+            let (id, list) = (snapshot.snapshot_id, snapshot.manifest_list.clone());
             let mut body = commit.request(&self.metadata, offsets, snapshot, added);
             let manifests = uploads.added.iter().chain(&uploads.merged).map(|it| &*it.path);
             let new = files.iter().map(|it| &*it.location).chain(manifests).chain([&*list]);
@@ -127,6 +127,28 @@ impl Table {
             tokio::time::sleep(pauses.next_pause()).await;
         }
         Err(error)
+    }
+
+    /// Deletes the data files, unless an attempt may reach the table. The table must be loaded after the last attempt.
+    async fn abandon(&self, commit: &Commit, files: &[DataFile]) {
+        if commit.have_all_failed(&self.metadata) {
+            self.store.delete(files.iter().map(|it| it.location.clone()).collect()).await;
+        }
+    }
+
+    /// Uploads the next snapshot's list, and the manifests that `uploads` lacks.
+    async fn upload_snapshot(
+        &self,
+        files: &[DataFile],
+        uploads: &mut Uploads,
+    ) -> Result<Snapshot, Error> {
+        if uploads.snapshot_id == 0 {
+            *uploads = self.upload_added(files).await?;
+        }
+        let mut snapshot =
+            next_snapshot(&self.metadata, &self.scope.branch, uploads.snapshot_id, now_ms());
+        snapshot.manifest_list = self.upload_list(&snapshot, uploads).await?;
+        Ok(snapshot)
     }
 
     /// It has no sequence number yet.

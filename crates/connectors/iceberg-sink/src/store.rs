@@ -5,7 +5,7 @@ mod objects;
 pub(crate) use objects::{Listed, TEMPORARY};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use headwater_connector::internal::Folders;
 use headwater_connector::{Error, Properties};
 use headwater_s3_sink::internal::{client, explain};
@@ -219,11 +219,12 @@ impl Store {
     /// Deletes files that no snapshot uses. A failure only wastes space, so it is logged.
     pub async fn delete(&self, locations: Vec<String>) {
         let delete = |location: String| async move {
-            if let Err(error) = self.delete_one(&location).await {
-                tracing::warn!(%error, "an unused file of a table stays");
-            }
+            let Err(error) = self.delete_one(&location).await else { return Ok(()) };
+            tracing::warn!(%error, "an unused file of a table stays");
+            // During an outage, each further file would wait for its own timeout.
+            if error.is_transient() { Err(()) } else { Ok(()) }
         };
-        stream::iter(locations).for_each_concurrent(DELETES_AT_ONCE, delete).await;
+        _ = stream::iter(locations).map(Ok).try_for_each_concurrent(DELETES_AT_ONCE, delete).await;
     }
 
     /// A missing file is no error.

@@ -164,8 +164,9 @@ async fn no_commit_builds_on_a_truncated_manifest_list() {
     // Avro's header and each block end with the same 16 bytes.
     let header = bytes.windows(16).position(|it| bytes.ends_with(it)).unwrap() + 16;
     fs::write(list, &bytes[..header]).unwrap();
+    let before = lake.files();
     assert!(lake.write(&Cluster::new(), 1..2).await.unwrap_err().to_string().contains(list));
-    assert_eq!(current(&lake.table), table);
+    assert!(before == lake.files(), "the failed commit has left files");
 }
 
 #[tokio::test]
