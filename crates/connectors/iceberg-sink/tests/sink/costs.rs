@@ -24,12 +24,12 @@ impl Mock {
         std::mem::take(&mut self.state.lock().traffic)
     }
 
-    fn object(&self, location: &Avro) -> Vec<u8> {
+    pub fn object(&self, location: &Avro) -> Vec<u8> {
         let Avro::String(location) = location else { panic!("{location:?}") };
         self.state.lock().objects[location].clone()
     }
 
-    fn avro(&self, location: &Avro) -> Vec<Avro> {
+    pub fn avro(&self, location: &Avro) -> Vec<Avro> {
         let bytes = self.object(location);
         apache_avro::Reader::new(&bytes[..]).unwrap().map(Result::unwrap).collect()
     }
@@ -41,17 +41,22 @@ impl Mock {
         self.avro(&head["manifest-list"].as_str().unwrap().into())
     }
 
-    /// The table must have each uploaded data file once, and these must have the ids below `count`.
-    fn check_files(&self, count: i64) {
-        let manifests = self.manifests();
+    /// The rows of the manifests' live files, sorted.
+    pub fn rows_in(&self, manifests: &[Avro]) -> Vec<String> {
         let mut rows = Vec::new();
-        for entry in manifests.iter().flat_map(|it| self.avro(get(it, "manifest_path"))) {
+        let entries = manifests.iter().flat_map(|it| self.avro(get(it, "manifest_path")));
+        for entry in entries.filter(|it| *get(it, "status") != Avro::Int(2)) {
             let bytes = self.object(get(get(&entry, "data_file"), "file_path"));
             let file = SerializedFileReader::new(bytes::Bytes::from(bytes)).unwrap();
             rows.extend(file.get_row_iter(None).unwrap().map(|it| it.unwrap().to_string()));
         }
         rows.sort();
-        assert_eq!(rows, numbered_rows(0..count));
+        rows
+    }
+
+    /// The table must have each uploaded data file once, and these must have the ids below `count`.
+    fn check_files(&self, count: i64) {
+        assert_eq!(self.rows_in(&self.manifests()), numbered_rows(0..count));
         let uploaded =
             self.state.lock().objects.keys().filter(|it| it.ends_with(".parquet")).count();
         assert_eq!(uploaded as i64, count);

@@ -1,5 +1,6 @@
 //! Merges and cleanups of a table in the built-in catalog.
 
+mod outages;
 mod reader;
 mod seeded;
 mod shapes;
@@ -38,19 +39,8 @@ impl Lake {
     }
 
     pub async fn open(&self, partition: usize) -> Result<Writer, Error> {
-        let mut context = SinkContext::default();
-        context.reader = "first".to_owned();
-        let progress = context.progress.clone();
         let settings = built_in(self.warehouse.path().to_str().unwrap(), &self.pairs);
-        let mut task = IcebergSink::default().start(&settings, context).await?;
-        let stored =
-            testing::open(&mut *task, &[("t".into(), partition as i32)], StartReason::Continued)
-                .await?;
-        Ok(Writer {
-            task,
-            progress,
-            next: stored.values().next().map_or(0, |it| it.next.max(0) as usize),
-        })
+        Writer::open(&settings, partition).await
     }
 
     /// The newest version. After a kill the version hint may be behind it.
@@ -90,6 +80,21 @@ impl Lake {
 }
 
 impl Writer {
+    async fn open(settings: &Settings, partition: usize) -> Result<Self, Error> {
+        let mut context = SinkContext::default();
+        context.reader = "first".to_owned();
+        let progress = context.progress.clone();
+        let mut task = IcebergSink::default().start(settings, context).await?;
+        let stored =
+            testing::open(&mut *task, &[("t".into(), partition as i32)], StartReason::Continued)
+                .await?;
+        Ok(Self {
+            task,
+            progress,
+            next: stored.values().next().map_or(0, |it| it.next.max(0) as usize),
+        })
+    }
+
     pub fn fact(&self, name: &str) -> Json {
         self.progress.all().remove("tables").unwrap_or_default()["db.t"][name].clone()
     }
