@@ -13,8 +13,7 @@ from lake.replays import Replays
 from lake.warehouse import Site, live_files, on_both, start_sites
 
 AT_END = ExitStack()
-# The data files that kills have left behind, and the first snapshot of each table.
-ORPHANS: dict[Site, set[str]] = {}
+# The first snapshot of each table.
 FIRST_SNAPSHOTS: set[int] = set()
 
 
@@ -31,6 +30,7 @@ def readers_log_in_and_need_only_read_on_the_topic() -> None:
         logins.start(at_end)
         logins.check_pyiceberg()
         logins.check_duckdb()
+        logins.check_replay()
 
 
 @case
@@ -50,7 +50,7 @@ def schema_changes_and_kills_in_commits_and_merges() -> None:
     def check(it: Site) -> None:
         it.evolve()
         it.write(has_misfits=True)
-        ORPHANS[it] = it.kill_in_commit(it.avro)
+        it.kill_in_commit(it.avro)
         it.merge()
         it.settle()
         it.check_types()
@@ -77,7 +77,6 @@ def snapshots_expire_and_unused_files_are_removed() -> None:
         for feed in it.feeds:
             table, stored = it.pyiceberg.table(feed.table), it.lake.data_files(feed.table)
             equal({snapshot.snapshot_id for snapshot in table.snapshots()} & FIRST_SNAPSHOTS, set(), f"old snapshots of {feed.table}")
-            equal(stored & ORPHANS[it], set(), f"orphans of {feed.table}")
             equal(len(stored ^ live_files(table)), 0, f"unused or missing files of {feed.table}")
 
     def check(it: Site) -> None:

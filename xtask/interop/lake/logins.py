@@ -43,17 +43,24 @@ def catalog(user: str, password: str) -> RestCatalog:
     return RestCatalog("lake", uri=URI, auth={"type": "basic", "basic": {"username": user, "password": password}})
 
 
+def command_line(line: str, given: str = "", code: int = 0) -> str:
+    """Logs in to the broker as the admin. Gives the standard error."""
+    login = ["-b", f"127.0.0.1:{BROKER_PORT}", "-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN", f"-Xsasl.jaas.config={ADMIN};"]
+    command = [os.environ["HEADWATER_CLI"], *line.split(), *login, f"--timeout={PATIENCE_S}s"]
+    ended = subprocess.run(command, input=given, capture_output=True, text=True, check=False)
+    equal(ended.returncode, code, f"{line}: {ended.stderr}")
+    return ended.stderr
+
+
 def start(at_end: ExitStack) -> None:
     folder = Path(at_end.enter_context(Folder()))
     (folder / "node.properties").write_text(NODE)
     command = [os.environ["HEADWATER_PLATFORM"], "--config", "node.properties", "--without", "registry,sql,rest,console"]
     platform = at_end.enter_context(Program("the platform", command, folder, CONNECT_PORT)).listening()
-    login = ["-b", f"127.0.0.1:{BROKER_PORT}", "-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN", f"-Xsasl.jaas.config={ADMIN};"]
     for line in ["acl add User:bob read topic web-clicks",
                  "topic create web-clicks salaries -c headwater.iceberg.mode=value_json -c headwater.iceberg.target.lag.ms=1000",
                  "produce web-clicks", "produce salaries"]:
-        subprocess.run([os.environ["HEADWATER_CLI"], *line.split(), *login, f"--timeout={PATIENCE_S}s"], input=b'{"id": 7}\n',
-                       stdout=subprocess.DEVNULL, check=True)
+        command_line(line, '{"id": 7}\n')
 
     def has_rows() -> None:
         platform.must_live()
@@ -84,6 +91,15 @@ def check_duckdb() -> None:
     equal([f"{it[1]}.{it[2]}" for it in database.execute("SHOW ALL TABLES").fetchall()], [ALLOWED], "DuckDB's tables")
     equal(database.execute(f"SELECT id FROM lake.{ALLOWED}").fetchall(), [(7,)], "DuckDB's rows")
     failure(duckdb.Error, lambda: database.execute(f"SELECT id FROM lake.{DENIED}"))
+
+
+def check_replay() -> None:
+    replay = f"iceberg replay web-clicks --connect http://bob:b@127.0.0.1:{CONNECT_PORT}"
+    command_line("acl add User:bob alter-configs group connect-iceberg-web-clicks")
+    until(lambda: command_line(replay))
+    contains(command_line(f"{replay} --trust-dead-letters", code=1), "lacks the permission WRITE on the topic web-clicks")
+    command_line("acl add User:bob write topic web-clicks")
+    until(lambda: command_line(f"{replay} --trust-dead-letters"))
 
 
 def check_spark(spark: Spark) -> None:

@@ -20,6 +20,8 @@ from lake.readers import Row
 WRONG_MODE = "value_schema_id_prefix"
 # A dead letter with a larger value is written without it.
 LETTER_BYTES_MAX = 50_000
+# A replay needs two batches for so many of those.
+LARGE_LETTERS = 9
 
 
 class Replayed(Json):
@@ -117,7 +119,8 @@ class Replays:
         self.replay("--keep")
         self.compare(self.feed.rows())
         self.set_mode(WRONG_MODE)
-        self.send_large()
+        for _ in range(LARGE_LETTERS):
+            self.send_large()
         self.send(b'{"new": 1}', timestamp=1234, headers=[("__connect.errors.topic", b"other"), ("__connect.errors.omitted.value.bytes", b"1")])
         self.write()
         self.expect_warning(True)
