@@ -1,6 +1,7 @@
 //! An open Parquet file in memory, and its statistics for the manifest.
 
 use crate::datum::{Bounds, Datum, put_array, put_optional};
+use crate::fence::with_checksum;
 use crate::layout::{Layout, Leaf, Row};
 use crate::schema::Kind;
 use headwater_connector::Properties;
@@ -206,7 +207,7 @@ impl OpenFile {
         layout: &Arc<Layout>,
         options: &FileOptions,
         key: &[u8],
-        location: String,
+        location: &str,
     ) -> Result<(DataFile, Vec<u8>), ParquetError> {
         let partition = std::mem::take(&mut self.partition);
         let writer = self.end_row_group(layout, options)?;
@@ -222,10 +223,11 @@ impl DataFile {
         options: &FileOptions,
         partition: Vec<Option<Datum>>,
         key: &[u8],
-        location: String,
+        location: &str,
     ) -> Result<(Self, Vec<u8>), ParquetError> {
         let footer = writer.finish()?;
         let content = std::mem::take(writer.inner_mut());
+        let location = with_checksum(location, &content);
         let (rows, bytes, mut entry) =
             (footer.file_metadata().num_rows(), content.len() as i64, vec![0]);
         put_bytes(location.as_bytes(), &mut entry);

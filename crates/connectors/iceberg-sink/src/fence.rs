@@ -19,6 +19,7 @@ pub(crate) struct FileId {
     pub created_ms: i64,
     /// The snapshot for which a manifest or a list was written. A data file has 0.
     pub snapshot_id: i64,
+    /// In a data file, the lower half is the checksum of the content.
     pub random: u64,
 }
 
@@ -32,6 +33,15 @@ impl FileId {
         let table = u32::from_str_radix(parts.next()?, 16).ok()?;
         Some(Self { table, created_ms, snapshot_id, random })
     }
+}
+
+/// Puts the checksum into the name of a built-in table's data file, because our Parquet pages have none.
+pub(crate) fn with_checksum(location: &str, content: &[u8]) -> String {
+    let Some((id, (start, _))) = FileId::parse(location).zip(location.rsplit_once('-')) else {
+        return location.to_owned();
+    };
+    let checksum = murmur3::murmur3_32_of_slice(content, 0);
+    format!("{start}-{:08x}{checksum:08x}.parquet", id.random >> 32)
 }
 
 /// Tells a table's files from those of an earlier table in the same directory.

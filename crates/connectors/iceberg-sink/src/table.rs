@@ -326,7 +326,7 @@ impl Table {
         let Some(file) = self.open.remove(key) else { return Ok(()) };
         self.memory_bytes -= file.memory_bytes();
         let location = format!("{}/{}.parquet", self.folder("data"), self.file_id(0)?);
-        let finished = file.finish(&self.layout, &self.options, key, location);
+        let finished = file.finish(&self.layout, &self.options, key, &location);
         let (file, bytes) = finished.map_err(|it| self.unusable(it))?;
         self.store.put(&file.location, bytes).await?;
         self.memory_bytes += file.entry.capacity();

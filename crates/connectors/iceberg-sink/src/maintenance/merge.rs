@@ -6,7 +6,7 @@ use super::replace::Replacement;
 use super::rewrite::{Failure, Rewrite};
 use crate::data_file::{DataFile, FileOptions};
 use crate::datum::Datum;
-use crate::fence::FileIds;
+use crate::fence::{FileIds, with_checksum};
 use crate::layout::Layout;
 use crate::manifest::Entry;
 use crate::metadata::Snapshot;
@@ -157,7 +157,7 @@ impl Round {
                 &options,
                 partition,
                 &key,
-                location,
+                &location,
             )?)
         };
         let (output, content) = self.compute(finish).await?;
@@ -181,8 +181,8 @@ impl Round {
     async fn download(&mut self, input: &Candidate<Source>) -> Result<Vec<u8>, Error> {
         let location = &input.file.location;
         match self.store.find(location).await {
-            Ok(Some(content)) if content.len() as i64 == input.bytes => Ok(content),
-            Ok(Some(_)) => Err(self.skip(location, "its size differs from the manifest's")),
+            Ok(Some(content)) if with_checksum(location, &content) == *location => Ok(content),
+            Ok(Some(_)) => Err(self.skip(location, "its checksum is wrong")),
             Ok(None) => Err(self.skip(location, "it is missing")),
             Err(error) => {
                 self.skipped.insert(location.clone());

@@ -209,8 +209,8 @@ async fn of_two_merges_of_the_same_files_one_is_committed() {
 
 #[tokio::test]
 async fn a_damaged_data_file_is_named_and_the_others_are_merged() {
-    let damages: [fn(&mut Vec<u8>); 3] =
-        [|it| it.truncate(9), |it| it.fill(0), |it| it[4..30].fill(0xff)];
+    let damages: [fn(&mut Vec<u8>); 4] =
+        [|it| it.truncate(9), |it| it.fill(0), |it| it[4..30].fill(0xff), |it| it[0] ^= 1];
     for damage in damages {
         let lake = Lake::new(FILE_PER_RECORD);
         let mut writer = lake.open(0).await.unwrap();
