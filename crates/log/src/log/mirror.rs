@@ -82,7 +82,8 @@ impl Log {
     /// The files cannot be read.
     pub fn has_compacted_copy(&self, end: Offset) -> Result<bool, ReadError> {
         // Gaps in the compacted part are harmless if it was written before any log had reached `end`.
-        let reached_ms = self.timestamp_before(end).unwrap_or(i64::MIN);
+        let is_past = |at_ms: &i64| Some(*at_ms) <= self.last_modified_ms();
+        let reached_ms = self.timestamp_before(end).filter(is_past).unwrap_or(i64::MIN);
         let mut compacted = self.sealed.range(..self.cleaned_to.0);
         let is_older = compacted.all(|(_, segment)| segment.modified_ms < reached_ms);
         let from = if is_older { self.cleaned_to.max(self.log_start) } else { self.log_start };

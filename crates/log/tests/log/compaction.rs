@@ -706,22 +706,24 @@ fn a_check_accepts_an_index_that_names_compacted_records() {
 #[test]
 fn a_log_knows_copied_gaps_also_after_its_own_compaction() {
     // Each record has the timestamp `T0`.
-    for (written_ms, is_copy) in [(T0 - 1, false), (NOW, true)] {
+    for (first_ms, last_ms, is_copy) in
+        [(T0 - 1, NOW, false), (NOW, NOW, true), (T0 - 1, T0 - 1, true)]
+    {
         let (disk, mut log) = new_log(compacted());
-        let copy = |log: &mut Log, base, key| {
+        let copy = |log: &mut Log, base, key, written_ms| {
             let (base_offset, leader_epoch) = (Offset(base), LeaderEpoch(0));
             let options = BatchOptions { base_offset, leader_epoch, ..BatchOptions::default() };
             let batches = vec![batch(&[(key, Some("1"))], options)];
             log.append_fetched(batches, leader_epoch, written_ms).unwrap();
         };
-        copy(&mut log, 0, "a");
+        copy(&mut log, 0, "a", first_ms);
         assert!(!log.has_compacted_copy(Offset(4)).unwrap());
-        copy(&mut log, 2, "b");
+        copy(&mut log, 2, "b", first_ms);
         assert!(log.has_compacted_copy(Offset(3)).unwrap());
         close(&mut log, &disk);
         clean(&mut log, &mut map(), NOW).unwrap();
         assert!(log.has_compacted_copy(Offset(4)).unwrap(), "it has not reached the offset");
-        copy(&mut log, 3, "c");
+        copy(&mut log, 3, "c", last_ms);
         assert_eq!(log.has_compacted_copy(Offset(4)).unwrap(), is_copy);
     }
 }
