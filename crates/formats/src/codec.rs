@@ -144,7 +144,7 @@ impl Codec {
 
     /// As [`with_protobuf_nulls`](Self::with_protobuf_nulls), but only for reading. A `Timestamp` or `TimeOfDay` field
     /// is an `int64` of microseconds with the parameter [`AVRO_TIME`](crate::Logical::AVRO_TIME). A `Struct`, `Value` or
-    /// `ListValue` field is JSON text.
+    /// `ListValue` field is JSON text. An extension of proto2 is the field `extNUMBER_NAME`.
     ///
     /// # Errors
     ///

@@ -6,6 +6,7 @@
 
 mod decode;
 mod encode;
+mod extensions;
 mod from_json;
 mod logical;
 mod plan;

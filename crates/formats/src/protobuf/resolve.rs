@@ -3,6 +3,7 @@
 //! Each message becomes one definition, and is resolved from a queue. So recursive types and long
 //! chains of types need no recursion.
 
+use super::extensions::Extensions;
 use super::plan::{EnumPlan, FieldPlan, Kind, MessagePlan, Number, Plan, Role, Shape};
 use super::{ENUM, ProtobufNulls, TAG, TYPE, UNION_PREFIX, WRAPPERS, has_enum_default};
 use crate::limits::PROTOBUF_ENUM_PARAMETERS_MAX;
@@ -49,6 +50,7 @@ struct Resolver {
     nulls: ProtobufNulls,
     /// See `Codec::with_precise_protobuf`.
     is_precise: bool,
+    extensions: Extensions,
     plan: Plan,
     /// The messages in the order of `plan.messages`. The last ones are not resolved yet.
     queue: Vec<(MessageDescriptor, Use)>,
@@ -88,6 +90,9 @@ impl Resolver {
         let mut plain: Vec<_> = message.fields().filter(|it| !in_oneof(it)).collect();
         if usage == Use::Struct && role(message) == Role::Struct {
             plain.sort_by_key(|field| field.path().last().copied());
+            if self.is_precise {
+                plain.extend(self.extensions.of(message)?);
+            }
         }
         for field in plain {
             let (mut plan, schema) = self.field(&field, parts.len())?;

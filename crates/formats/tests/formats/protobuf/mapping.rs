@@ -166,3 +166,17 @@ fn a_precise_codec_keeps_microseconds_and_reads_a_struct_as_json() {
     let usual = decode(&Codec::new(&schema).unwrap(), at).unwrap();
     assert_eq!(usual, row([Value::Timestamp(1000), Value::Null, Value::Null]));
 }
+
+#[test]
+fn a_precise_codec_reads_extensions() {
+    let schema = parse(
+        "syntax = 'proto2'; package p; message M { optional int32 a = 1; extensions 2 to 9; }
+         extend M { optional M inner = 2; repeated int32 a = 3; }",
+    );
+    let codec = Codec::with_precise_protobuf(&schema, &[], ProtobufNulls::Zero).unwrap();
+    let names = Vec::from_iter(codec.schema().fields().map(|it| it.name()));
+    assert_eq!(names, ["a", "ext2_inner", "ext3_a"]);
+    let inner = row([Value::Null, Value::Null, Value::Array(vec![Value::Int32(7)])]);
+    let expected = row([Value::Int32(1), inner, Value::Array(Vec::new())]);
+    assert_eq!(decode(&codec, &[0x08, 1, 0x12, 2, 0x18, 7]).unwrap(), expected);
+}
