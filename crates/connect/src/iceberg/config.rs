@@ -75,20 +75,14 @@ impl TableRules {
         set("consumer.override.auto.offset.reset", "earliest");
         set("key.converter", BYTES);
         set("header.converter", BYTES);
+        set("value.converter", converter(&settings.mode));
         match settings.mode.as_str() {
-            "key_value" => set("value.converter", BYTES),
-            "value_json" => {
-                set("value.converter", "org.apache.kafka.connect.json.JsonConverter");
-                set("value.converter.schemas.enable", "false");
-            }
-            // It reads Protobuf and JSON Schema too.
+            "value_json" => set("value.converter.schemas.enable", "false"),
             "value_schema_id_prefix" => {
-                set("value.converter", "io.confluent.connect.avro.AvroConverter");
                 set("value.converter.protobuf.precise.types", "true");
                 set("value.converter.keep.all.values", "true");
             }
-            // A newer broker may have more modes. The connector then fails with the mode's name.
-            unknown => set("value.converter", unknown),
+            _ => {}
         }
         set("errors.tolerance", "all");
         set("errors.retry.delay.max.ms", "10000");
@@ -108,6 +102,18 @@ impl TableRules {
             set("iceberg.tables.default-partition-by", &spec);
         }
         config
+    }
+}
+
+/// The value converter of a mode.
+pub(crate) fn converter(mode: &str) -> &str {
+    match mode {
+        "key_value" => BYTES,
+        "value_json" => "org.apache.kafka.connect.json.JsonConverter",
+        // It reads Protobuf and JSON Schema too.
+        "value_schema_id_prefix" => "io.confluent.connect.avro.AvroConverter",
+        // A newer broker may have more modes. The connector then fails with the mode's name.
+        unknown => unknown,
     }
 }
 

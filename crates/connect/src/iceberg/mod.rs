@@ -9,7 +9,7 @@ mod config;
 mod location;
 
 pub(crate) use catalog::{Catalog, WAREHOUSE, WAREHOUSE_ID, add_catalog, keep_warehouse};
-pub(crate) use config::{SETTINGS, TableRules, is_managed, refuse_marker};
+pub(crate) use config::{SETTINGS, TableRules, converter, is_managed, refuse_marker};
 pub(crate) use location::Location;
 
 use crate::config::WorkerConfig;

@@ -151,7 +151,9 @@ impl Table {
             Err(reason) if is_tombstone => return Ok(Err(reason)),
             Err(reason) => {
                 let setting = config.partition_setting(name);
-                let fix = format!("change {setting}, or create the table yourself");
+                let fix = format!(
+                    "change {setting}, or create the table yourself in an external catalog"
+                );
                 return Err(unusable(name, format!("{reason}; {fix}")));
             }
         };

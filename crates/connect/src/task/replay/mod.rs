@@ -13,6 +13,7 @@ use super::supervisor::guarded;
 use super::tolerance::backoff;
 use super::{Pipeline, Runtime, admin_error, hide_error};
 use crate::connector_config::{ConnectorConfig, DEAD_TOPIC, TOPICS};
+use crate::iceberg::converter;
 use crate::plugins::Plugin;
 use headwater_client::admin::ListGroupOffsets;
 use headwater_client::{AdminClient, ErrorCode, TopicId};
@@ -22,7 +23,9 @@ use headwater_connector::{
     TopicPartition, json,
 };
 use headwater_consumer::Record as Raw;
-use headwater_operations::internal::iceberg::{MARKER, ReplayFailure, ReplayOptions, ReplayReport};
+use headwater_operations::internal::iceberg::{
+    self, MARKER, ReplayFailure, ReplayOptions, ReplayReport,
+};
 use letter::Letter;
 use log::Log;
 use std::collections::BTreeMap;
@@ -40,7 +43,7 @@ const ATTEMPTS_MAX: usize = 5;
 const FAILURES_MAX: usize = 20;
 const REASON_CHARS_MAX: usize = 500;
 
-const NO_PLACE: &str = "its headers name no record of the topic";
+const NO_PLACE: &str = "its headers name no record of the topic, which may have been created again";
 const OTHER_RECORD: &str = "the topic has another record at this offset";
 const NO_VALUE: &str = "the topic no longer has the record, and the dead letter lacks its value";
 const UNVERIFIED: &str =
@@ -58,6 +61,7 @@ impl Runtime {
         let replaying = async {
             let worker = &self.0.worker;
             let mut run = Run::start(&config, pipeline, options).await?;
+            check_mode(&run.admin, &run.topic, config.common.given()).await?;
             let letters =
                 Log::open(worker, config.own.given(), config.common.text(DEAD_TOPIC)).await?;
             // The topic's ends come second, so that they lie past the record of each dead letter.
@@ -225,6 +229,17 @@ impl<'a> Run<'a> {
                 self.config.secrets.hide(reason).chars().take(REASON_CHARS_MAX).collect();
             report.failures.push(failure);
         }
+    }
+}
+
+/// The connector gets a topic's new mode only after some seconds.
+async fn check_mode(admin: &AdminClient, topic: &str, config: &Properties) -> Result<(), Error> {
+    let used = config.get("value.converter").map(String::as_str);
+    match iceberg::settings(admin, &[topic.to_owned()]).await.remove(topic) {
+        Some(Ok(Some(settings))) if used != Some(converter(&settings.mode)) => {
+            Err(Error::transient("the connector does not have the topic's new mode yet"))
+        }
+        _ => Ok(()),
     }
 }
 
