@@ -24,7 +24,10 @@ impl Extensions {
         let extended = Vec::from_iter(pool.all_messages().filter(|it| it.extensions().len() > 0));
         let holders = extended.iter().enumerate().map(|(index, message)| DescriptorProto {
             name: Some(format!("M{index}")),
-            field: message.extensions().map(|it| as_field(&it)).collect(),
+            // Two files may use the same number, which two fields may not.
+            field: BTreeMap::from_iter(message.extensions().map(|it| (it.number(), as_field(&it))))
+                .into_values()
+                .collect(),
             ..DescriptorProto::default()
         });
         let file = FileDescriptorProto {
