@@ -20,7 +20,7 @@ from lake.readers import Row
 WRONG_MODE = "value_schema_id_prefix"
 # A dead letter with a larger value is written without it.
 LETTER_BYTES_MAX = 50_000
-# A replay needs two batches for so many of those.
+# This many large dead letters need two batches.
 LARGE_LETTERS = 9
 
 

@@ -147,8 +147,8 @@ class Site(Pipelines):
         self.worker.start()
         self.worker.call("GET /health")
 
-    def kill_in_commit(self, feed: Feed) -> set[str]:
-        """Kills the worker until it dies between an upload and its commit. Gives the orphans."""
+    def kill_in_commit(self, feed: Feed) -> None:
+        """Kills the worker until it dies between an upload and its commit."""
         for _ in range(KILLS_MAX):
             self.arrived(feed.table, len(feed.rows()))
             before, end = self.lake.data_files(feed.table), time.monotonic() + PATIENCE_S
@@ -161,7 +161,7 @@ class Site(Pipelines):
             say(f"the kill has left {len(orphans)} orphans in {self.lake.path(feed.table)}")
             self.restart()
             if orphans:
-                return orphans
+                return
         raise AssertionError(f"none of {KILLS_MAX} kills has hit a commit")
 
     def merge(self) -> None:

@@ -92,7 +92,7 @@ impl Config {
         for setting in [CREATE_PROPERTIES, WRITE_PROPERTIES] {
             let properties = each(setting);
             FileOptions::new(&properties).map_err(|it| Finding::new(setting.name, it))?;
-            // The clean-up would remove the files of other tables from a shared directory.
+            // The cleanup would remove the files of other tables from a shared directory.
             let path = ["write.data.path", "write.metadata.path"]
                 .into_iter()
                 .find(|it| properties.contains_key(*it));

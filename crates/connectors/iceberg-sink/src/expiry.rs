@@ -42,7 +42,7 @@ impl Table {
             Answer::Invalid(error) => return Err(error),
         };
         if is_built_in {
-            // Scans may still read the files, so the clean-up removes them later.
+            // Scans may still read the files, so the cleanup removes them later.
             self.metadata = *table;
             return Ok(());
         }

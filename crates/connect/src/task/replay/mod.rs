@@ -43,7 +43,8 @@ const ATTEMPTS_MAX: usize = 5;
 const FAILURES_MAX: usize = 20;
 const REASON_CHARS_MAX: usize = 500;
 
-const NO_PLACE: &str = "its headers name no record of the topic, which may have been created again";
+const NO_PLACE: &str =
+    "its headers name no record of the topic; the topic may have been created again";
 const OTHER_RECORD: &str = "the topic has another record at this offset";
 const NO_VALUE: &str = "the topic no longer has the record, and the dead letter lacks its value";
 const UNVERIFIED: &str =
@@ -232,12 +233,12 @@ impl<'a> Run<'a> {
     }
 }
 
-/// The connector gets a topic's new mode only after some seconds.
+/// The connector gets a topic's new mode only after some seconds. If the mode cannot be read, the connector's counts.
 async fn check_mode(admin: &AdminClient, topic: &str, config: &Properties) -> Result<(), Error> {
     let used = config.get("value.converter").map(String::as_str);
     match iceberg::settings(admin, &[topic.to_owned()]).await.remove(topic) {
         Some(Ok(Some(settings))) if used != Some(converter(&settings.mode)) => {
-            Err(Error::transient("the connector does not have the topic's new mode yet"))
+            Err(Error::transient("the connector lacks the topic's new mode; wait a few seconds"))
         }
         _ => Ok(()),
     }

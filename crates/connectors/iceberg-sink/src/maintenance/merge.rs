@@ -181,8 +181,13 @@ impl Round {
     async fn download(&mut self, input: &Candidate<Source>) -> Result<Vec<u8>, Error> {
         let location = &input.file.location;
         match self.store.find(location).await {
-            Ok(Some(content)) if with_checksum(location, &content) == *location => Ok(content),
-            Ok(Some(_)) => Err(self.skip(location, "its checksum is wrong")),
+            Ok(Some(content))
+                if content.len() as i64 == input.bytes
+                    && with_checksum(location, &content) == *location =>
+            {
+                Ok(content)
+            }
+            Ok(Some(_)) => Err(self.skip(location, "its size or checksum is wrong")),
             Ok(None) => Err(self.skip(location, "it is missing")),
             Err(error) => {
                 self.skipped.insert(location.clone());
