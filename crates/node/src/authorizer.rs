@@ -67,6 +67,12 @@ pub trait Authorizer: Send + Sync {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Verdict;
+
+    /// Whether every verdict is `Allowed`. Otherwise each fetch asks about the idle topics of its session too.
+    #[doc(hidden)]
+    fn allows_all(&self) -> bool {
+        false
+    }
 }
 
 /// Allows everything, as Kafka does without an authorizer.
@@ -76,6 +82,10 @@ pub struct AllowAll;
 impl Authorizer for AllowAll {
     fn authorize(&self, _: &RequestContext, _: Operation, _: Resource<'_>) -> Verdict {
         Verdict::Allowed
+    }
+
+    fn allows_all(&self) -> bool {
+        true
     }
 }
 

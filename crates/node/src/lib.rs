@@ -156,6 +156,7 @@ mod storage;
 mod throttle;
 pub mod topic_name;
 mod transactions;
+mod update_queue;
 mod waiting;
 mod worker;
 

@@ -4,11 +4,15 @@
 //! Any connection of the same principal may use a session id, so sessions are stored here. The cache has a fixed number
 //! of slots. If none is free, a new session may evict one that has long been idle, or an old one with fewer partitions.
 //! Otherwise the client gets no session and sends full fetches, which always works.
+//!
+//! This file has the cache. [`super::consumer_session`] has the partitions of one session.
 
+use super::consumer_session::SessionPartitions;
 use bytestring::ByteString;
-use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, SplitMix64, TopicId};
-use parking_lot::Mutex;
+use headwater_types::{ErrorCode, LeaderEpoch, Offset, SplitMix64, TopicId};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A session that has been idle this long may be evicted by any new session. A session this old may be evicted by one
 /// with more partitions (Kafka's `min.incremental.fetch.session.eviction.ms`).
@@ -17,7 +21,7 @@ pub const IDLE_BEFORE_EVICTION_MS: u64 = 120_000;
 /// The maximum number of partitions in a session. A client with more sends full fetches.
 pub const SESSION_PARTITIONS_MAX: usize = 50_000;
 
-/// The maximum total number of partitions in all fetch sessions. That many take about 40 MB.
+/// The maximum total number of partitions in all fetch sessions. That many take about 70 MB.
 pub const CACHED_PARTITIONS_MAX: usize = 200_000;
 
 const _: () = assert!(SESSION_PARTITIONS_MAX <= CACHED_PARTITIONS_MAX);
@@ -55,22 +59,6 @@ pub struct PartitionFetch {
     pub last_fetched_epoch: LeaderEpoch,
 }
 
-/// The offsets last reported for a partition. A session has none before its first response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReportedOffsets {
-    /// The high watermark.
-    pub high_watermark: EndOffset,
-    /// The log start offset.
-    pub log_start: Offset,
-}
-
-#[derive(Debug)]
-struct CachedPartition {
-    requested: PartitionFetch,
-    reported: Option<ReportedOffsets>,
-}
-
-#[derive(Debug)]
 struct Session {
     /// The session's owner. No other principal can see the session's topics or close it.
     principal: Box<str>,
@@ -79,48 +67,9 @@ struct Session {
     by_id: bool,
     created_ms: u64,
     used_ms: u64,
-    /// Maps each partition to its position in the read order, which is its key in `partitions`.
-    positions: BTreeMap<FetchKey, u64>,
-    /// The session's partitions, in the order in which they are read. A partition that returned records moves to the
-    /// end.
-    partitions: BTreeMap<u64, CachedPartition>,
-    next_position: u64,
-}
-
-impl Session {
-    fn put(&mut self, requested: PartitionFetch) {
-        if let Some(cached) = self
-            .positions
-            .get(&requested.key)
-            .and_then(|position| self.partitions.get_mut(position))
-        {
-            cached.requested = requested;
-            return;
-        }
-        self.positions.insert(requested.key.clone(), self.next_position);
-        self.partitions.insert(self.next_position, CachedPartition { requested, reported: None });
-        self.next_position += 1;
-    }
-
-    fn forget(&mut self, key: &FetchKey) {
-        if let Some(position) = self.positions.remove(key) {
-            self.partitions.remove(&position);
-        }
-    }
-
-    fn move_to_end(&mut self, key: &FetchKey) {
-        if let Some(position) = self.positions.get_mut(key)
-            && let Some(cached) = self.partitions.remove(position)
-        {
-            *position = self.next_position;
-            self.partitions.insert(self.next_position, cached);
-            self.next_position += 1;
-        }
-    }
-
-    fn requested(&self) -> Vec<PartitionFetch> {
-        self.partitions.values().map(|cached| cached.requested.clone()).collect()
-    }
+    partitions_count: usize,
+    /// A fetch holds this lock while it reads, so it must not be taken under the cache's lock.
+    partitions: Arc<Mutex<SessionPartitions>>,
 }
 
 /// The session fields of a fetch request.
@@ -137,40 +86,52 @@ pub struct SessionRequest<'a> {
     pub by_id: bool,
 }
 
-/// Whether a fetch gets a full or an incremental response, and which session it uses.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Whether a fetch uses a session.
 pub enum SessionPlan {
     /// A full response, without a session.
     Full {
         /// The requested partitions, in request order.
         requested: Vec<PartitionFetch>,
     },
-    /// A full response, with a newly created session.
-    Created {
-        /// The session's id.
-        id: i32,
-        /// The requested partitions, in request order.
-        requested: Vec<PartitionFetch>,
-    },
-    /// A response with only the partitions that have changed.
-    Incremental {
-        /// The session's id.
-        id: i32,
-        /// All of the session's partitions, in the order in which they are to be served.
-        requested: Vec<PartitionFetch>,
-    },
+    /// A response with the partitions that are new to the session, or have changed.
+    InSession(SessionFetch),
+}
+
+impl SessionPlan {
+    pub fn session_id(&self) -> i32 {
+        match self {
+            Self::Full { .. } => NO_SESSION,
+            Self::InSession(fetch) => fetch.id,
+        }
+    }
+}
+
+/// One fetch's access to its session. It stays valid if the session is closed or evicted meanwhile.
+pub struct SessionFetch {
+    /// The session's id.
+    pub id: i32,
+    /// The session's count of fetches when this one began.
+    number: u64,
+    partitions: Arc<Mutex<SessionPartitions>>,
+}
+
+impl SessionFetch {
+    /// Returns `None` if a later fetch has taken the session over, on another connection.
+    pub fn lock(&self) -> Option<MutexGuard<'_, SessionPartitions>> {
+        Some(self.partitions.lock()).filter(|session| session.fetches_count == self.number)
+    }
 }
 
 /// All sessions of this broker.
-#[derive(Debug)]
 pub struct FetchSessions {
     slots_max: usize,
     state: Mutex<State>,
 }
 
-#[derive(Debug)]
 struct State {
     sessions: BTreeMap<i32, Session>,
+    /// The sum over all sessions.
+    partitions_count: usize,
     /// Generates the session ids.
     random: SplitMix64,
 }
@@ -180,7 +141,11 @@ impl FetchSessions {
     pub fn new(slots_max: usize, seed: u64) -> Self {
         Self {
             slots_max,
-            state: Mutex::new(State { sessions: BTreeMap::new(), random: SplitMix64::new(seed) }),
+            state: Mutex::new(State {
+                sessions: BTreeMap::new(),
+                partitions_count: 0,
+                random: SplitMix64::new(seed),
+            }),
         }
     }
 
@@ -196,126 +161,121 @@ impl FetchSessions {
         forgotten: &[FetchKey],
         now_ms: u64,
     ) -> Result<SessionPlan, ErrorCode> {
+        if (request.id, request.epoch) == (NO_SESSION, FINAL_EPOCH) {
+            return Ok(SessionPlan::Full { requested: named });
+        }
         let mut state = self.state.lock();
-        let cached = state.partitions_count();
         if state.sessions.get(&request.id).is_some_and(|one| *one.principal != *request.principal) {
             request.id = NO_SESSION;
         }
-        match request.epoch {
+        let found = match request.epoch {
             FINAL_EPOCH => {
-                state.sessions.remove(&request.id);
-                Ok(SessionPlan::Full { requested: named })
+                state.remove(request.id);
+                None
             }
             INITIAL_EPOCH => {
-                state.sessions.remove(&request.id);
-                Ok(state.create(self.slots_max, request, named, now_ms))
+                state.remove(request.id);
+                state.create(self.slots_max, request, named.len(), now_ms)
             }
-            epoch => {
-                let session =
-                    state.sessions.get_mut(&request.id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
-                if session.next_epoch != epoch {
-                    return Err(ErrorCode::InvalidFetchSessionEpoch);
-                }
-                if session.by_id != request.by_id {
-                    return Err(ErrorCode::FetchSessionTopicIdError);
-                }
-                if session.partitions.len() + named.len() > SESSION_PARTITIONS_MAX
-                    || cached + named.len() > CACHED_PARTITIONS_MAX
-                {
-                    state.sessions.remove(&request.id);
-                    return Err(ErrorCode::FetchSessionIdNotFound);
-                }
-                session.next_epoch = next_epoch(epoch);
-                session.used_ms = now_ms;
-                for key in forgotten {
-                    session.forget(key);
-                }
-                for requested in named {
-                    session.put(requested);
-                }
-                if session.partitions.is_empty() {
-                    state.sessions.remove(&request.id);
-                    return Ok(SessionPlan::Full { requested: Vec::new() });
-                }
-                Ok(SessionPlan::Incremental { id: request.id, requested: session.requested() })
-            }
-        }
-    }
-
-    /// Returns whether an incremental response must include a partition, because it has records, changed offsets, or an
-    /// error or hint (`must`). Also remembers the reported offsets, and moves a partition with records to the end of
-    /// the session's fetch order.
-    pub fn update_partition(
-        &self,
-        id: i32,
-        key: &FetchKey,
-        reported: ReportedOffsets,
-        has_records: bool,
-        must: bool,
-    ) -> bool {
-        let mut state = self.state.lock();
-        let Some(session) = state.sessions.get_mut(&id) else { return true };
-        let Some(cached) =
-            session.positions.get(key).and_then(|position| session.partitions.get_mut(position))
-        else {
-            return true;
+            _ => Some((request.id, state.advance(request, named.len(), now_ms)?)),
         };
-        let has_changed = cached.reported != Some(reported);
-        // After an error, the next successful result is reported even if its offsets are unchanged.
-        cached.reported = if must { None } else { Some(reported) };
-        if has_records {
-            session.move_to_end(key);
+        drop(state);
+        let Some((id, partitions)) = found else {
+            return Ok(SessionPlan::Full { requested: named });
+        };
+        let mut session = partitions.lock();
+        let count_before = session.count();
+        session.update(named, forgotten);
+        if session.count() != count_before {
+            self.state.lock().resize(id, session.count());
         }
-        has_records || must || has_changed
+        if session.count() == 0 {
+            return Ok(SessionPlan::Full { requested: Vec::new() });
+        }
+        let number = session.fetches_count;
+        drop(session);
+        Ok(SessionPlan::InSession(SessionFetch { id, number, partitions }))
     }
 
     /// How many sessions there are, and how many partitions they hold together.
     pub fn counts(&self) -> (usize, usize) {
         let state = self.state.lock();
-        (state.sessions.len(), state.partitions_count())
+        (state.sessions.len(), state.partitions_count)
     }
 }
 
 impl State {
+    /// Adds an empty session, and reserves room for its partitions. Returns `None` if there is no room.
     fn create(
         &mut self,
         slots_max: usize,
         request: SessionRequest<'_>,
-        requested: Vec<PartitionFetch>,
+        partitions_count: usize,
         now_ms: u64,
-    ) -> SessionPlan {
-        if requested.is_empty() || requested.len() > SESSION_PARTITIONS_MAX {
-            return SessionPlan::Full { requested };
+    ) -> Option<(i32, Arc<Mutex<SessionPartitions>>)> {
+        if !(1..=SESSION_PARTITIONS_MAX).contains(&partitions_count) {
+            return None;
         }
-        let no_place = |state: &Self| {
-            state.sessions.len() >= slots_max
-                || state.partitions_count() + requested.len() > CACHED_PARTITIONS_MAX
-        };
-        while no_place(self) {
-            if !self.evict(requested.len(), now_ms) {
-                return SessionPlan::Full { requested };
+        while self.sessions.len() >= slots_max
+            || self.partitions_count + partitions_count > CACHED_PARTITIONS_MAX
+        {
+            if !self.evict(partitions_count, now_ms) {
+                return None;
             }
         }
-        let id = self.new_session_id();
-        let mut session = Session {
+        let (id, partitions) = (self.new_session_id(), Arc::default());
+        let session = Session {
             next_epoch: next_epoch(INITIAL_EPOCH),
             principal: request.principal.into(),
             by_id: request.by_id,
             created_ms: now_ms,
             used_ms: now_ms,
-            positions: BTreeMap::new(),
-            partitions: BTreeMap::new(),
-            next_position: 0,
+            partitions_count,
+            partitions: Arc::clone(&partitions),
         };
-        for one in &requested {
-            session.put(one.clone());
-        }
         self.sessions.insert(id, session);
-        SessionPlan::Created { id, requested }
+        self.partitions_count += partitions_count;
+        Some((id, partitions))
     }
 
-    fn partitions_count(&self) -> usize {
-        self.sessions.values().map(|session| session.partitions.len()).sum()
+    /// Checks an incremental request, and moves its session to the next epoch.
+    fn advance(
+        &mut self,
+        request: SessionRequest<'_>,
+        named_count: usize,
+        now_ms: u64,
+    ) -> Result<Arc<Mutex<SessionPartitions>>, ErrorCode> {
+        let session =
+            self.sessions.get_mut(&request.id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        if session.next_epoch != request.epoch {
+            return Err(ErrorCode::InvalidFetchSessionEpoch);
+        }
+        if session.by_id != request.by_id {
+            return Err(ErrorCode::FetchSessionTopicIdError);
+        }
+        if session.partitions_count + named_count > SESSION_PARTITIONS_MAX
+            || self.partitions_count + named_count > CACHED_PARTITIONS_MAX
+        {
+            self.remove(request.id);
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
+        session.next_epoch = next_epoch(request.epoch);
+        session.used_ms = now_ms;
+        Ok(Arc::clone(&session.partitions))
+    }
+
+    /// Records a session's number of partitions. A session without partitions ends.
+    fn resize(&mut self, id: i32, count: usize) {
+        let Some(session) = self.sessions.get_mut(&id) else { return };
+        self.partitions_count -= std::mem::replace(&mut session.partitions_count, count);
+        self.partitions_count += count;
+        if count == 0 {
+            self.sessions.remove(&id);
+        }
+    }
+
+    fn remove(&mut self, id: i32) {
+        self.resize(id, 0);
     }
 
     /// Tries to make room for a new session with `partitions` partitions, by evicting an idle session or an old one
@@ -329,11 +289,12 @@ impl State {
         let smallest = || {
             sessions()
                 .filter(|(_, session)| is_long(session.created_ms))
-                .min_by_key(|(_, session)| session.partitions.len())
-                .filter(|(_, session)| session.partitions.len() < partitions)
+                .min_by_key(|(_, session)| session.partitions_count)
+                .filter(|(_, session)| session.partitions_count < partitions)
         };
         let Some((&id, _)) = idle.or_else(smallest) else { return false };
-        self.sessions.remove(&id).is_some()
+        self.remove(id);
+        true
     }
 
     /// An id that is positive and not in use.
@@ -355,6 +316,7 @@ pub fn next_epoch(epoch: i32) -> i32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clients::consumer_session::Visited;
 
     fn key(partition: i32) -> FetchKey {
         FetchKey { topic_id: TopicId::ZERO, topic_name: ByteString::from_static("t"), partition }
@@ -375,14 +337,24 @@ mod tests {
     }
 
     fn created(sessions: &FetchSessions, named: Vec<PartitionFetch>, now_ms: u64) -> i32 {
-        match sessions.begin(request(0, 0), named, &[], now_ms) {
-            Ok(SessionPlan::Created { id, .. }) => id,
-            other => panic!("{other:?}"),
-        }
+        let id = sessions.begin(request(0, 0), named, &[], now_ms).expect("valid").session_id();
+        assert_ne!(id, NO_SESSION);
+        id
     }
 
-    fn reported_offsets(high_watermark: i64) -> ReportedOffsets {
-        ReportedOffsets { high_watermark: EndOffset(high_watermark), log_start: Offset(0) }
+    /// The session id and the partitions to read. The first of them returns records.
+    fn serve_first(plan: Result<SessionPlan, ErrorCode>) -> (i32, Vec<PartitionFetch>) {
+        let fetch = match plan.expect("valid") {
+            SessionPlan::Full { requested } => return (NO_SESSION, requested),
+            SessionPlan::InSession(fetch) => fetch,
+        };
+        let (mut session, mut due) = (fetch.lock().expect("the latest fetch"), Vec::new());
+        session.collect_due();
+        session.visit_due(|entry, _| {
+            due.push(entry.requested.clone());
+            if due.len() == 1 { Visited::Served } else { Visited::Due }
+        });
+        (fetch.id, due)
     }
 
     #[test]
@@ -395,43 +367,7 @@ mod tests {
             &[key(0)],
             0,
         );
-        assert_eq!(
-            plan,
-            Ok(SessionPlan::Incremental {
-                id,
-                requested: vec![partition_fetch(1, 7), partition_fetch(2, 0)]
-            })
-        );
-    }
-
-    #[test]
-    fn only_changed_partitions_are_included() {
-        let sessions = FetchSessions::new(10, 1);
-        let id = created(&sessions, vec![partition_fetch(0, 0)], 0);
-        assert!(
-            sessions.update_partition(id, &key(0), reported_offsets(5), false, false),
-            "said for the first time"
-        );
-        assert!(
-            !sessions.update_partition(id, &key(0), reported_offsets(5), false, false),
-            "nothing new"
-        );
-        assert!(
-            sessions.update_partition(id, &key(0), reported_offsets(6), false, false),
-            "the high watermark moved"
-        );
-        assert!(
-            sessions.update_partition(id, &key(0), reported_offsets(6), true, false),
-            "records"
-        );
-        assert!(
-            sessions.update_partition(id, &key(0), reported_offsets(-1), false, true),
-            "an error"
-        );
-        assert!(
-            sessions.update_partition(id, &key(0), reported_offsets(6), false, false),
-            "well again"
-        );
+        assert_eq!(serve_first(plan), (id, vec![partition_fetch(1, 7), partition_fetch(2, 0)]));
     }
 
     #[test]
@@ -442,10 +378,10 @@ mod tests {
             vec![partition_fetch(0, 0), partition_fetch(1, 0), partition_fetch(2, 0)],
             0,
         );
-        sessions.update_partition(id, &key(0), reported_offsets(1), true, false);
-        let plan = sessions.begin(request(id, 1), Vec::new(), &[], 0);
+        serve_first(sessions.begin(request(id, 1), Vec::new(), &[], 0));
+        let plan = sessions.begin(request(id, 2), Vec::new(), &[], 0);
         let order = vec![partition_fetch(1, 0), partition_fetch(2, 0), partition_fetch(0, 0)];
-        assert_eq!(plan, Ok(SessionPlan::Incremental { id, requested: order }));
+        assert_eq!(serve_first(plan), (id, order));
     }
 
     #[test]
@@ -453,12 +389,12 @@ mod tests {
         let sessions = FetchSessions::new(10, 1);
         let id = created(&sessions, vec![partition_fetch(0, 0)], 0);
         let bad = sessions.begin(request(id, 2), Vec::new(), &[], 0);
-        assert_eq!(bad, Err(ErrorCode::InvalidFetchSessionEpoch));
+        assert_eq!(bad.err(), Some(ErrorCode::InvalidFetchSessionEpoch));
         let unknown = sessions.begin(request(id ^ 1, 1), Vec::new(), &[], 0);
-        assert_eq!(unknown, Err(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(unknown.err(), Some(ErrorCode::FetchSessionIdNotFound));
         let by_id = SessionRequest { by_id: true, ..request(id, 1) };
         let mixed = sessions.begin(by_id, Vec::new(), &[], 0);
-        assert_eq!(mixed, Err(ErrorCode::FetchSessionTopicIdError));
+        assert_eq!(mixed.err(), Some(ErrorCode::FetchSessionTopicIdError));
         assert!(sessions.begin(request(id, 1), Vec::new(), &[], 0).is_ok());
         assert_eq!(next_epoch(i32::MAX), 1);
     }
@@ -468,7 +404,7 @@ mod tests {
         let sessions = FetchSessions::new(10, 1);
         let id = created(&sessions, vec![partition_fetch(0, 0)], 0);
         let full = sessions.begin(request(id, -1), vec![partition_fetch(0, 9)], &[], 0);
-        assert_eq!(full, Ok(SessionPlan::Full { requested: vec![partition_fetch(0, 9)] }));
+        assert_eq!(serve_first(full), (NO_SESSION, vec![partition_fetch(0, 9)]));
         assert_eq!(sessions.counts(), (0, 0));
     }
 
@@ -490,7 +426,7 @@ mod tests {
         let sessions = FetchSessions::new(10, 1);
         let id = created(&sessions, vec![partition_fetch(0, 5)], 0);
         let ended = sessions.begin(request(id, 1), Vec::new(), &[key(0)], 0);
-        assert_eq!(ended, Ok(SessionPlan::Full { requested: Vec::new() }));
+        assert_eq!(serve_first(ended), (NO_SESSION, Vec::new()));
         assert_eq!(sessions.counts(), (0, 0));
     }
 
@@ -505,7 +441,7 @@ mod tests {
         assert!(matches!(same_size, Ok(SessionPlan::Full { .. })));
         created(&sessions, vec![partition_fetch(1, 0), partition_fetch(2, 0)], later_ms);
         let gone = sessions.begin(request(small, 2), Vec::new(), &[], later_ms);
-        assert_eq!(gone, Err(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(gone.err(), Some(ErrorCode::FetchSessionIdNotFound));
     }
 
     #[test]
@@ -518,6 +454,6 @@ mod tests {
         created(&sessions, vec![partition_fetch(0, 0)], IDLE_BEFORE_EVICTION_MS + 1);
         assert_eq!(sessions.counts().0, 2);
         let gone = sessions.begin(request(first, 1), Vec::new(), &[], 0);
-        assert_eq!(gone, Err(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(gone.err(), Some(ErrorCode::FetchSessionIdNotFound));
     }
 }

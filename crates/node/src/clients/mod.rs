@@ -2,6 +2,7 @@
 //!
 //! The handlers in [`crate::api`] use it. None of it is durable, and it writes to no log.
 
+pub(crate) mod consumer_session;
 pub(crate) mod fetch_session;
 pub(crate) mod producer_ids;
 pub(crate) mod quotas;

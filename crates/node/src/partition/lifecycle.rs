@@ -173,6 +173,7 @@ impl Partition {
         drop(deferred);
         // Let the waiting DeleteRecords requests check again, because a replica that they wait for may have died.
         state.waiters.wake_deleters(out);
+        state.waiters.consumers.remove_ended();
         if self.log_dir.load().has_failed() {
             self.notify_fetcher();
         }

@@ -5,6 +5,7 @@
 //! unavailable, and requests wait as for a log that is being opened.
 
 mod cleaning;
+mod consuming;
 mod counters;
 mod cutting;
 mod damage;
@@ -26,6 +27,7 @@ mod producer_limit;
 mod read_replica;
 mod reading;
 mod remote_reads;
+mod state_lock;
 mod syncing;
 mod tiering;
 mod transactions;
@@ -45,6 +47,7 @@ use crate::storage::remote_tier::TierSlot;
 use arc_swap::ArcSwap;
 pub(crate) use cleaning::CompactionId;
 use cleaning::CompactionState;
+pub(crate) use consuming::{ColdData, Consumer, ReadStatus, Subscriber};
 pub use counters::{PartitionCounters, PartitionStatus, ReplicationCounters};
 pub(crate) use discarding::MaintenanceAction;
 use durability::UnsyncedListing;
@@ -77,6 +80,7 @@ use phase::{LongTask, Phase};
 pub(crate) use reading::epoch_end;
 pub use reading::{Isolation, LogView, PartitionRead, ReadRequest};
 pub(crate) use remote_reads::SearchError;
+use state_lock::StateLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
@@ -226,7 +230,7 @@ pub struct Partition {
     move_end: Mutex<()>,
     /// A metadata update that the next tick applies, because `state` was locked for too long when it arrived.
     deferred: Mutex<Option<Box<Metadata>>>,
-    state: Mutex<State>,
+    state: StateLock,
 }
 
 /// A partition's metadata and its topic's configuration.
@@ -291,7 +295,7 @@ impl Partition {
             producer_id_count: AtomicUsize::new(0),
             move_end: Mutex::default(),
             deferred: Mutex::default(),
-            state: Mutex::new(State {
+            state: StateLock::new(State {
                 phase,
                 task: None,
                 discard: discarding::reason_in(&image, me),
@@ -607,11 +611,11 @@ impl Partition {
     /// [`Partition::stop_waiting`] to remove the registration.
     #[doc(alias = "wait_for_move")]
     pub fn wait_for_high_watermark(&self, ticket: Ticket) {
-        self.wait_for_next_high_watermark(ticket);
+        self.register_reader(ticket);
     }
 
-    /// Like `wait_for_high_watermark`. Returns whether the partition may have changed since the reader last registered.
-    pub(crate) fn wait_for_next_high_watermark(&self, ticket: Ticket) -> bool {
+    /// Like `wait_for_high_watermark`. Returns a wrapping count of the changes that have woken readers.
+    pub(crate) fn register_reader(&self, ticket: Ticket) -> u32 {
         self.state.lock().waiters.add_reader(ticket)
     }
 

@@ -3,39 +3,37 @@
 //! The leader returns that preferred read replica instead of records. A follower serves only records that it knows to
 //! be committed, and only while it is in sync. If in doubt, it sends the consumer back to the leader.
 
-use super::{Partition, PartitionError, PartitionRead, ReadRequest, State, check_epoch};
-use headwater_metadata::image::Image;
+use super::{Consumer, Partition, PartitionError, PartitionRead, ReadRequest, State, check_epoch};
 use headwater_replication::Role;
-use headwater_types::{BrokerId, LeaderEpoch, Now};
+use headwater_types::{BrokerId, LeaderEpoch};
 
 impl Partition {
-    /// Reads as leader or as follower. If the leader knows a replica that is nearer to `rack`, it returns that replica
-    /// and no records.
+    /// Reads as leader or as follower. If the leader knows a replica that is nearer to the consumer, it returns that
+    /// replica and no records.
     ///
     /// # Errors
     /// As [`Partition::read`].
-    pub(crate) fn read_or_redirect(
+    #[inline]
+    pub(super) fn read_or_redirect(
         &self,
+        state: &mut State,
         request: &ReadRequest,
-        rack: Option<&str>,
-        cluster: &Image,
-        now: Now,
+        consumer: &Consumer<'_>,
     ) -> Result<(PartitionRead, Option<BrokerId>), PartitionError> {
-        let is_near = |id: BrokerId| {
-            cluster.broker(id).is_some_and(|one| one.is_active() && one.rack.as_deref() == rack)
-        };
-        let mut state = self.state.lock();
+        let Consumer { rack, now, .. } = *consumer;
         let State { phase, image, discard, consumed_ms, .. } = &mut *state;
-        if let Ok(serving) = phase.serving() {
+        if consumer.reads_followers
+            && let Ok(serving) = phase.serving()
+        {
             match &serving.role {
                 Role::Leader(leader)
                     if rack.is_some()
-                        && !is_near(self.me)
+                        && !consumer.is_near(self.me)
                         && !serving.is_uploaded(request.offset) =>
                 {
                     check_epoch(Some(leader), request.current_epoch)?;
                     if let Some(near) =
-                        leader.followers_with(request.offset).find(|id| is_near(*id))
+                        leader.followers_with(request.offset).find(|id| consumer.is_near(*id))
                     {
                         // Validate the offset with an empty read before redirecting the consumer, because only the
                         // leader may report an invalid offset.
@@ -61,7 +59,22 @@ impl Partition {
                 Role::Leader(_) | Role::Follower(_) | Role::Unassigned { .. } => {}
             }
         }
-        drop(state);
-        Ok((self.read(request, now)?, None))
+        Ok((self.read_as_leader(state, request, now)?, None))
+    }
+
+    /// Whether a follower's progress alone may turn it into the consumer's preferred read replica.
+    pub(super) fn may_redirect(&self, state: &State, consumer: &Consumer<'_>) -> bool {
+        consumer.rack.is_some()
+            && state.image.leader == Some(self.me)
+            && !consumer.is_near(self.me)
+            && state.image.replicas.iter().any(|id| consumer.is_near(*id))
+    }
+}
+
+impl Consumer<'_> {
+    fn is_near(&self, id: BrokerId) -> bool {
+        self.cluster
+            .broker(id)
+            .is_some_and(|one| one.is_active() && one.rack.as_deref() == self.rack)
     }
 }

@@ -60,9 +60,17 @@ impl Partition {
     /// # Errors
     /// This broker cannot serve that offset.
     pub fn read(&self, request: &ReadRequest, now: Now) -> Result<PartitionRead, PartitionError> {
-        let mut state = self.state.lock();
+        self.read_as_leader(&mut self.state.lock(), request, now)
+    }
+
+    pub(super) fn read_as_leader(
+        &self,
+        state: &mut State,
+        request: &ReadRequest,
+        now: Now,
+    ) -> Result<PartitionRead, PartitionError> {
         state.consumed_ms = Some(now.monotonic_ms);
-        let read = self.read_from(&mut state, request, now);
+        let read = self.read_from(state, request, now);
         // Report damage even after a successful read, which may have detected damage beyond the records that it
         // returned.
         if let Phase::Serving(serving) = &state.phase {
@@ -87,7 +95,7 @@ impl Partition {
                 Err(PartitionError::NotLeader)
             }
             Err(PartitionError::Read(ReadError::OutOfRange { offset, start, .. }))
-                if offset >= start && self.may_be_stale_leader_locked(&mut state, now) =>
+                if offset >= start && self.may_be_stale_leader_locked(state, now) =>
             {
                 Err(PartitionError::NotLeader)
             }

@@ -17,7 +17,6 @@ use headwater_tier::internal::{
     RemoteLocation, Standing, UploadSource,
 };
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset};
-use parking_lot::MutexGuard;
 use std::sync::Arc;
 
 /// Identifies one leader epoch in which this broker leads a tiered partition.
@@ -85,7 +84,7 @@ impl Partition {
         let closed: Vec<_> = state.leader_log(leadership)?.0.log.closed_segments().collect();
         for segment in &closed {
             state.leader_log(leadership)?.0.log.newest_ms(segment).map_err(local_error)?;
-            MutexGuard::bump(&mut state);
+            state.bump();
         }
         let (serving, tier) = state.leader_log(leadership)?;
         let log = &serving.log;

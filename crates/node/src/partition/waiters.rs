@@ -1,6 +1,8 @@
 //! Requests that wait for a partition's log to grow, or for its high watermark to move.
 
-use super::watches::Watches;
+use super::consuming::VisibleState;
+use super::watches::{ReplicaRead, Watches};
+use crate::clients::consumer_session::EntryId;
 use crate::outbox::Outbox;
 use crate::replication::replica_session::Urgency;
 use crate::shell::Timer;
@@ -18,8 +20,14 @@ pub(super) struct Waiters {
     openers: Vec<Ticket>,
     producers: Vec<(EndOffset, Ticket)>,
     readers: Vec<Reader>,
+    /// A wrapping count of the changes that wake readers. It reveals a change between a read and the registration.
+    changes_count: u32,
+    /// The consumers' fetch sessions.
+    pub consumers: Watches<EntryId>,
+    /// The state that the last idle read has seen. `None` if all sessions were notified since.
+    pub seen_by_idle: Option<VisibleState>,
     /// The followers' waiting fetches. An append wakes them at once, before its records are committed.
-    pub followers: Watches,
+    pub followers: Watches<ReplicaRead>,
     /// Waiting DeleteRecords requests. Each is woken once, when the low watermark may have advanced.
     deleters: Vec<Ticket>,
     /// The timer that wakes this partition's coordinator. Set while the coordinator waits for its records to be
@@ -63,7 +71,7 @@ impl Waiters {
     /// Wakes the affected requests after the manifest was loaded, changed or dropped.
     pub fn tier_changed(&mut self, out: &mut Outbox) {
         self.wake_openers(out);
-        self.readers.iter_mut().for_each(|reader| reader.wake(out));
+        self.wake_readers(out);
         self.wake_deleters(out);
     }
 
@@ -89,16 +97,34 @@ impl Waiters {
     }
 
     /// Registers `ticket` to be woken once, when the high watermark next moves. A request that names the partition
-    /// several times is registered only once. Returns true if `ticket` is new, or has been woken since it was last
-    /// registered.
-    pub fn add_reader(&mut self, ticket: Ticket) -> bool {
+    /// several times is registered only once. Returns the count of changes so far.
+    pub fn add_reader(&mut self, ticket: Ticket) -> u32 {
         match self.readers.iter_mut().rev().find(|reader| reader.ticket == ticket) {
-            Some(reader) => std::mem::take(&mut reader.woken),
-            None => {
-                self.readers.push(Reader { ticket, woken: false });
-                true
-            }
+            Some(reader) => reader.woken = false,
+            None => self.readers.push(Reader { ticket, woken: false }),
         }
+        self.changes_count
+    }
+
+    pub fn changes_count(&self) -> u32 {
+        self.changes_count
+    }
+
+    /// The number of registered readers and consumers' sessions.
+    pub fn readers_count(&self) -> usize {
+        self.readers.len() + self.consumers.iter().count()
+    }
+
+    fn wake_readers(&mut self, out: &mut Outbox) {
+        self.changes_count = self.changes_count.wrapping_add(1);
+        self.readers.iter_mut().for_each(|reader| reader.wake(out));
+        self.notify_consumers(Urgency::Now, out);
+    }
+
+    /// Queues the partition in the consumers' fetch sessions.
+    pub fn notify_consumers(&mut self, urgency: Urgency, out: &mut Outbox) {
+        self.seen_by_idle = None;
+        self.consumers.notify(urgency, out);
     }
 
     /// Wakes `ticket` at the next [`Waiters::wake_deleters`].
@@ -141,9 +167,7 @@ impl Waiters {
     /// Wakes the requests that wait for the high watermark to advance. Consumers and followers are woken before
     /// producers, because they are waiting for the new records.
     pub fn high_watermark_moved(&mut self, high_watermark: EndOffset, out: &mut Outbox) {
-        for reader in &mut self.readers {
-            reader.wake(out);
-        }
+        self.wake_readers(out);
         self.followers.notify_of_commit(out);
         self.schedule_coordinators(out);
         self.wake_committed(high_watermark, out);
@@ -186,9 +210,7 @@ impl Waiters {
         for (_, ticket) in self.producers.drain(..) {
             out.wake(ticket);
         }
-        for reader in &mut self.readers {
-            reader.wake(out);
-        }
+        self.wake_readers(out);
         self.followers.notify(Urgency::Now, out);
         self.wake_deleters(out);
     }

@@ -103,7 +103,7 @@ impl Partition {
             let Phase::Serving(serving) = &state.phase else { break };
             let cold = serving.log.cold_chunk(from, bytes.saturating_add(READ_AHEAD_BYTES));
             let Some(mut chunk) = cold else { break };
-            parking_lot::MutexGuard::unlocked(&mut state, || chunk.check());
+            state.unlocked(|| chunk.check());
             let Phase::Serving(serving) = &state.phase else { break };
             let checked = serving.log.take_checked(chunk);
             self.report_damage(&serving.log);
@@ -114,7 +114,7 @@ impl Partition {
         }
         if state.cache_miss == Some(CacheMiss::Pending(from)) {
             if let Some(range) = state.prefetch_range(from, bytes) {
-                parking_lot::MutexGuard::unlocked(&mut state, || range.load());
+                state.unlocked(|| range.load());
             }
             state.cache_miss = Some(CacheMiss::Loaded(from));
         }

@@ -2,17 +2,18 @@
 //!
 //! The broker responds at once if there is enough data, if it has an error or a hint to report, or if the consumer does
 //! not want to wait. Otherwise the request is parked, and wakes whenever the high watermark of one of its partitions
-//! moves. It then reads again, except for partitions that were empty and have not moved. A download from tiered storage
-//! wakes it too, and never delays the other partitions.
+//! moves. A download from tiered storage wakes it too, and never delays the other partitions.
 //!
-//! This file has the session and the waits. [`read_pass`] reads all partitions within the response's limits,
-//! [`read_partition`] reads one, and [`response`] builds the response. Followers replicate with the same request: see
+//! This file has the waits. [`in_session`] and [`sessionless`] choose the partitions to read, [`read_pass`] reads them
+//! within the response's limits, and [`response`] builds the response. Followers replicate with the same request: see
 //! [`replica`].
 
+mod in_session;
 mod read_partition;
 mod read_pass;
 mod replica;
 mod response;
+mod sessionless;
 
 use super::opening::OPEN_WAIT_MAX_MS;
 use crate::call::{Call, HandlerResult};
@@ -22,13 +23,13 @@ use crate::clients::fetch_session::{
 use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
-use crate::partition::{Isolation, Partition};
+use crate::partition::{ColdData, Isolation, Partition};
 use crate::waiting::wait_for;
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::wire::Str;
 use headwater_types::{LeaderEpoch, Offset, Ticket};
-use read_partition::PartitionResult;
-use read_pass::{ColdData, Limits, ReadPass};
+use read_pass::{ReadOptions, ReadPass};
+use sessionless::Sessionless;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -88,11 +89,12 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> HandlerResul
     };
     let Some(quota_bytes) = quota_bytes else {
         return HandlerResult::Now(FetchResponse {
-            session_id: session_id(&plan),
+            session_id: plan.session_id(),
             ..FetchResponse::default()
         });
     };
-    let limits = Limits {
+    let selects = call.view.settings.selects_replica_by_rack && !request.rack_id.is_empty();
+    let options = ReadOptions {
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
         bytes_max: usize::try_from(request.max_bytes)
             .unwrap_or(0)
@@ -103,18 +105,17 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> HandlerResul
         } else {
             Isolation::ReadUncommitted
         },
+        rack: selects.then(|| owned(&request.rack_id)),
     };
-    let selects = call.view.settings.selects_replica_by_rack && !request.rack_id.is_empty();
-    let rack = selects.then(|| owned(&request.rack_id));
-    let fetch = ConsumerFetch { plan, limits, rack, registered: Vec::new(), empty: Vec::new() };
     let wait_ms = i64::from(request.max_wait_ms).clamp(0, WAIT_MAX_MS);
-    when_readable(call, fetch, wait_ms, DISK_WAITS_MAX)
-}
-
-fn session_id(plan: &SessionPlan) -> i32 {
-    match *plan {
-        SessionPlan::Full { .. } => NO_SESSION,
-        SessionPlan::Created { id, .. } | SessionPlan::Incremental { id, .. } => id,
+    match plan {
+        SessionPlan::Full { requested } => {
+            let fetch = ConsumerFetch::new(Sessionless::new(requested), options);
+            when_readable(call, fetch, wait_ms, DISK_WAITS_MAX)
+        }
+        SessionPlan::InSession(scope) => {
+            when_readable(call, ConsumerFetch::new(scope, options), wait_ms, DISK_WAITS_MAX)
+        }
     }
 }
 
@@ -122,7 +123,7 @@ fn session_id(plan: &SessionPlan) -> i32 {
 /// its log was opened. Waits for such tasks at most `disk_waits` times.
 fn when_readable(
     call: &mut Call<'_>,
-    fetch: ConsumerFetch,
+    mut fetch: ConsumerFetch<impl Scope>,
     wait_ms: i64,
     disk_waits: u8,
 ) -> HandlerResult<FetchResponse> {
@@ -139,7 +140,7 @@ fn when_readable(
 
 fn respond_or_wait(
     call: &mut Call<'_>,
-    mut fetch: ConsumerFetch,
+    mut fetch: ConsumerFetch<impl Scope>,
     pass: ReadPass,
     wait_ms: i64,
 ) -> HandlerResult<FetchResponse> {
@@ -147,25 +148,14 @@ fn respond_or_wait(
         true => wait_ms.max(call.view.settings.remote_fetch_max_wait_ms),
         false => wait_ms,
     };
-    if wait_ms == 0 || pass.is_satisfied(&fetch.limits) {
+    if wait_ms == 0 || pass.is_satisfied(&fetch.options) {
         return HandlerResult::Now(fetch.respond(call, pass));
     }
     let Some(ticket) = call.ticket() else { return HandlerResult::Now(fetch.respond(call, pass)) };
-    fetch.registered = pass.results.into_iter().map(|one| one.partition).collect();
-    fetch
-        .registered
-        .iter()
-        .flatten()
-        .for_each(|partition| partition.wait_for_high_watermark(ticket));
-    // Read again after registering, so that records committed since the first read are not missed.
-    let pass = fetch.read(call, ColdData::Read);
-    let pass = fetch.await_downloads(call, pass, ticket);
-    if pass.is_satisfied(&fetch.limits) {
-        let response = fetch.respond(call, pass);
+    if let Some(response) = fetch.respond_or_park(call, pass, ticket) {
         fetch.unregister(call.node, ticket);
         return HandlerResult::Now(response);
     }
-    fetch.empty = pass.into_empty();
     HandlerResult::Later {
         parked: Box::new(fetch),
         deadline_ms: Some(call.now.deadline_after(wait_ms)),
@@ -207,81 +197,94 @@ fn remove_duplicates(requested: &mut Vec<PartitionFetch>) {
     requested.reverse();
 }
 
-/// A consumer's fetch, from its first read until its response.
-struct ConsumerFetch {
-    plan: SessionPlan,
-    limits: Limits,
-    /// The consumer's rack, if this broker selects preferred read replicas by rack.
-    rack: Option<Str>,
-    /// For each requested partition in `plan`, the `Partition` on which this fetch is registered as a waiter.
-    registered: Vec<Option<Arc<Partition>>>,
-    /// For each requested partition in `plan`, the result of its last read if that returned no records.
-    empty: Vec<Option<PartitionResult>>,
+/// The partitions of a fetch: those of its session, or those in its request.
+trait Scope: Send + 'static {
+    fn read(&mut self, call: &Call<'_>, options: &ReadOptions, cold: ColdData) -> ReadPass;
+
+    /// Registers `ticket` to be woken by a change. Returns false if there has been one since `pass` was read.
+    fn park(&mut self, pass: ReadPass, ticket: Ticket) -> bool;
+
+    /// Prepares the read after a wake. `ticket` is `None` if the wait is over.
+    fn resume(&mut self, _ticket: Option<Ticket>) {}
+
+    /// Builds the response from the last pass, which must not have skipped cold data.
+    fn respond(&self, call: &mut Call<'_>, options: &ReadOptions, pass: ReadPass) -> FetchResponse;
+
+    /// Removes `ticket` from the partitions with which it is registered.
+    fn unregister(&mut self, _ticket: Ticket) {}
 }
 
-impl ConsumerFetch {
-    fn requested(&self) -> &[PartitionFetch] {
-        match &self.plan {
-            SessionPlan::Full { requested }
-            | SessionPlan::Created { requested, .. }
-            | SessionPlan::Incremental { requested, .. } => requested,
-        }
+/// A consumer's fetch, from its first read until its response.
+struct ConsumerFetch<S> {
+    scope: S,
+    options: ReadOptions,
+    /// The partitions with which the fetch has registered for a download from tiered storage.
+    downloading: Vec<Arc<Partition>>,
+}
+
+impl<S: Scope> ConsumerFetch<S> {
+    fn new(scope: S, options: ReadOptions) -> Self {
+        Self { scope, options, downloading: Vec::new() }
     }
 
-    /// Before the fetch is parked, registers it for the tiered storage downloads that it needs. Reads again if a
-    /// download has finished since `pass` was read.
-    fn await_downloads(&self, call: &mut Call<'_>, pass: ReadPass, ticket: Ticket) -> ReadPass {
-        if !self.register_downloads(call, &pass, ticket) {
-            return pass;
+    fn read(&mut self, call: &Call<'_>, cold: ColdData) -> ReadPass {
+        self.scope.read(call, &self.options, cold)
+    }
+
+    fn respond(&self, call: &mut Call<'_>, pass: ReadPass) -> FetchResponse {
+        self.scope.respond(call, &self.options, pass)
+    }
+
+    /// Returns the response if the fetch has enough. Otherwise registers `ticket` to be woken.
+    fn respond_or_park(
+        &mut self,
+        call: &mut Call<'_>,
+        mut pass: ReadPass,
+        ticket: Ticket,
+    ) -> Option<FetchResponse> {
+        if self.register_downloads(call, &pass, ticket) {
+            pass = self.read(call, ColdData::Read);
+            self.register_downloads(call, &pass, ticket);
         }
-        let pass = self.read(call, ColdData::Read);
-        self.register_downloads(call, &pass, ticket);
-        pass
+        if pass.is_satisfied(&self.options) {
+            return Some(self.respond(call, pass));
+        }
+        if !self.scope.park(pass, ticket) {
+            call.out.wake(ticket);
+        }
+        None
     }
 
     /// Registers the fetch to be woken by the tiered storage downloads that it needs. Returns whether a download has
     /// already finished since `pass` was read.
-    fn register_downloads(&self, call: &mut Call<'_>, pass: &ReadPass, ticket: Ticket) -> bool {
-        let mut has_ended = false;
-        if !pass.is_satisfied(&self.limits) {
-            for (requested, one) in self.requested().iter().zip(&pass.results) {
-                if let Some(partition) = one.partition.as_ref().filter(|_| one.is_remote) {
-                    has_ended |=
-                        !partition.wait_for_remote(requested.offset, ticket, call.now, call.out);
-                }
-            }
+    fn register_downloads(&mut self, call: &mut Call<'_>, pass: &ReadPass, ticket: Ticket) -> bool {
+        if pass.remote.is_empty() || pass.is_satisfied(&self.options) {
+            return false;
         }
+        let mut has_ended = false;
+        for (partition, offset) in &pass.remote {
+            has_ended |= !partition.wait_for_remote(*offset, ticket, call.now, call.out);
+            self.downloading.push(Arc::clone(partition));
+        }
+        self.downloading.sort_by_key(|partition| partition.id());
+        self.downloading.dedup_by(|one, other| Arc::ptr_eq(one, other));
         has_ended
     }
 }
 
-impl Parked for ConsumerFetch {
+impl<S: Scope> Parked for ConsumerFetch<S> {
     type Response = FetchResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<FetchResponse> {
-        let (is_over, last) = (matches!(wake, Wake::Deadline), std::mem::take(&mut self.empty));
-        let ticket = call.ticket().filter(|_| !is_over);
-        // Register on each partition before reading it, so that this request wakes again if the high watermark moves
-        // after the read.
-        let empty = self.registered.iter().zip(last).map(|(partition, last)| {
-            let has_moved = partition.as_ref()?.wait_for_next_high_watermark(ticket?);
-            last.filter(|_| !has_moved)
-        });
-        let mut pass = self.read_with_cache(call, ColdData::Read, empty);
-        if let Some(ticket) = ticket {
-            pass = self.await_downloads(call, pass, ticket);
-        }
-        if is_over || pass.is_satisfied(&self.limits) {
-            Progress::Done(self.respond(call, pass))
-        } else {
-            self.empty = pass.into_empty();
-            Progress::Pending
-        }
+        let ticket = call.ticket().filter(|_| !matches!(wake, Wake::Deadline));
+        self.scope.resume(ticket);
+        let pass = self.read(call, ColdData::Read);
+        let Some(ticket) = ticket else { return Progress::Done(self.respond(call, pass)) };
+        self.respond_or_park(call, pass, ticket).map_or(Progress::Pending, Progress::Done)
     }
 
     fn unregister(&mut self, _node: &Node, ticket: Ticket) {
-        for partition in self.registered.drain(..).flatten() {
-            partition.stop_waiting(ticket);
-        }
+        self.scope.unregister(ticket);
+        self.downloading.drain(..).for_each(|partition| partition.stop_waiting(ticket));
     }
 }

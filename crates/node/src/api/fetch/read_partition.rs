@@ -1,17 +1,14 @@
-//! Looks up and reads one partition of a consumer's fetch. The caller enforces the byte limits of the whole response.
+//! Looks up one partition of a consumer's fetch, and describes the result of its read.
 
 use super::BY_ID_FROM;
 use super::response::FetchRefusal;
 use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
+use crate::clients::consumer_session::ReportedOffsets;
 use crate::clients::fetch_session::FetchKey;
-use crate::partition::{Partition, PartitionError, PartitionRead, ReadRequest};
-use crate::waiting::{Condition, PartitionCondition};
-use headwater_types::{BrokerId, ErrorCode, PartitionIndex};
+use crate::partition::{Partition, PartitionRead, ReadStatus};
+use headwater_types::{ErrorCode, PartitionIndex};
 use std::sync::Arc;
-
-/// The first Fetch version in which a consumer may fetch from a follower (KIP-392).
-const FOLLOWERS_SERVE_FROM: i16 = 11;
 
 /// Looks up a partition on this broker, and checks that the consumer may read it.
 pub(super) fn find_partition(call: &Call<'_>, key: &FetchKey) -> Result<Arc<Partition>, ErrorCode> {
@@ -39,55 +36,30 @@ pub(super) fn find_partition(call: &Call<'_>, key: &FetchKey) -> Result<Arc<Part
     }
 }
 
-/// Reads from the local log or the remote tier, unless a replica in the consumer's `rack` should serve the read. If the
-/// log is not open yet, the read fails and the partition is added to `needs_disk`.
-#[inline(always)] // Saves a copy of the large result.
-pub(super) fn read_partition(
-    call: &Call<'_>,
-    partition: Arc<Partition>,
-    request: &ReadRequest,
-    rack: Option<&str>,
-    needs_disk: &mut Vec<PartitionCondition>,
-) -> PartitionResult {
-    let read = match call.api_version >= FOLLOWERS_SERVE_FROM {
-        true => partition.read_or_redirect(request, rack, &call.view.image, call.now),
-        false => partition.read(request, call.now).map(|read| (read, None)),
-    };
-    match read {
-        Ok((read, preferred_replica)) => PartitionResult {
-            is_remote: partition.is_remote(request.offset),
-            partition: Some(partition),
-            result: Ok(read),
-            preferred_replica,
-        },
-        Err(error) => {
-            if matches!(error, PartitionError::Opening) {
-                needs_disk.push((Arc::clone(&partition), Condition::Open));
-            }
-            PartitionResult::failed(Some(partition), error.code_for_reader())
-        }
-    }
-}
-
 /// The outcome for one partition.
 pub(super) struct PartitionResult {
     /// The partition, if it was found.
     pub partition: Option<Arc<Partition>>,
     pub result: Result<PartitionRead, FetchRefusal>,
-    /// The replica that the consumer should read from instead.
-    pub preferred_replica: Option<BrokerId>,
-    /// Whether the read has succeeded at an offset that only the remote tier has.
-    pub is_remote: bool,
+    pub status: ReadStatus,
 }
 
 impl PartitionResult {
     pub fn failed(partition: Option<Arc<Partition>>, error: ErrorCode) -> Self {
-        Self { partition, result: Err(error.into()), preferred_replica: None, is_remote: false }
+        Self { partition, result: Err(error.into()), status: ReadStatus::default() }
     }
 
     /// The size of the records read, in bytes, or 0 if the read failed.
     pub fn bytes(&self) -> usize {
         self.result.as_ref().map_or(0, |read| read.records.bytes)
+    }
+
+    /// The offsets that a session remembers. `None` for an error or a hint, which every response repeats.
+    pub fn offsets(&self) -> Option<ReportedOffsets> {
+        let PartitionRead { high_watermark, log_start, divergence, .. } =
+            *self.result.as_ref().ok()?;
+        (divergence.is_none() && self.status.preferred_replica.is_none())
+            .then_some(ReportedOffsets { high_watermark, log_start })
     }
 
     /// Whether the consumer should get this result at once, even if the response has fewer than `min_bytes`.
@@ -96,8 +68,8 @@ impl PartitionResult {
         match &self.result {
             Ok(read) => {
                 read.divergence.is_some()
-                    || self.preferred_replica.is_some()
-                    || (self.is_remote && read.records.bytes > 0)
+                    || self.status.preferred_replica.is_some()
+                    || (self.status.is_remote && read.records.bytes > 0)
             }
             // As in Kafka, an unknown partition does not end the wait, or a client with stale metadata would fetch in a
             // busy loop.

@@ -1,11 +1,9 @@
 //! Builds a Fetch response from the results of its partitions.
 
 use super::read_partition::PartitionResult;
-use super::read_pass::ReadPass;
-use super::{ConsumerFetch, session_id};
 use crate::api::leader_hints::{LeaderHints, node_endpoints};
 use crate::call::Call;
-use crate::clients::fetch_session::{FetchKey, ReportedOffsets, SessionPlan};
+use crate::clients::fetch_session::FetchKey;
 use crate::partition::{Isolation, PartitionRead};
 use headwater_log::ReadSlice;
 use headwater_protocol::messages::fetch::{
@@ -13,7 +11,7 @@ use headwater_protocol::messages::fetch::{
     NodeEndpoint, PartitionData,
 };
 use headwater_protocol::wire::{Records, RecordsPart};
-use headwater_types::{EndOffset, ErrorCode, Offset};
+use headwater_types::{ErrorCode, Offset};
 
 /// First version whose clients know KAFKA_STORAGE_ERROR. Older ones get another error that they retry.
 const KNOWS_STORAGE_ERROR_FROM: i16 = 6;
@@ -34,59 +32,48 @@ impl From<ErrorCode> for FetchRefusal {
     }
 }
 
-impl ConsumerFetch {
-    /// Builds the response, and charges its bytes to the consumer's quota.
-    pub(super) fn respond(&self, call: &mut Call<'_>, pass: ReadPass) -> FetchResponse {
-        call.charge_fetch(pass.bytes);
-        let mut topics: Vec<FetchableTopicResponse> = Vec::new();
-        let mut hints = LeaderHints::default();
-        for (requested, PartitionResult { partition, result, preferred_replica, .. }) in
-            self.requested().iter().zip(pass.results)
-        {
-            let key = &requested.key;
-            if let Some(partition) = partition {
-                let bytes = result.as_ref().map_or(0, |read| read.records.bytes);
-                partition.count_answered(bytes, result.is_err());
-            }
-            let mut data = partition_data(call, result, self.limits.isolation);
-            data.preferred_read_replica = preferred_replica.map_or(-1, |replica| replica.0);
-            if call.api_version >= LEADER_HINT_FROM && needs_leader_hint(data.error_code) {
-                let topic = call.view.image.topic(key.topic_id);
-                let (leader_id, leader_epoch) =
-                    hints.leader_of(topic.map(|topic| &**topic), key.partition);
-                data.current_leader =
-                    LeaderIdAndEpoch { leader_id, leader_epoch, ..LeaderIdAndEpoch::default() };
-            }
-            if self.belongs_in_response(call, key, &data) {
-                push(&mut topics, key, data);
-            }
+/// A consumer's response that is being built.
+pub(super) struct ResponseBuilder {
+    isolation: Isolation,
+    topics: Vec<FetchableTopicResponse>,
+    hints: LeaderHints,
+    bytes: usize,
+}
+
+impl ResponseBuilder {
+    pub fn new(isolation: Isolation) -> Self {
+        Self { isolation, topics: Vec::new(), hints: LeaderHints::default(), bytes: 0 }
+    }
+
+    #[inline(always)] // Saves a copy of the large result.
+    pub fn add(&mut self, call: &mut Call<'_>, key: &FetchKey, one: PartitionResult) {
+        self.bytes += one.bytes();
+        if let Some(partition) = &one.partition {
+            partition.count_answered(one.bytes(), one.result.is_err());
         }
+        let mut data = partition_data(call, one.result, self.isolation);
+        data.preferred_read_replica = one.status.preferred_replica.map_or(-1, |replica| replica.0);
+        if call.api_version >= LEADER_HINT_FROM && needs_leader_hint(data.error_code) {
+            let topic = call.view.image.topic(key.topic_id);
+            let (leader_id, leader_epoch) =
+                self.hints.leader_of(topic.map(|topic| &**topic), key.partition);
+            data.current_leader =
+                LeaderIdAndEpoch { leader_id, leader_epoch, ..LeaderIdAndEpoch::default() };
+        }
+        push(&mut self.topics, key, data);
+    }
+
+    /// Returns the response, and charges its bytes to the consumer's quota.
+    #[inline]
+    pub fn finish(self, call: &mut Call<'_>, session_id: i32) -> FetchResponse {
+        let Self { topics, hints, bytes, .. } = self;
+        call.charge_fetch(bytes);
         FetchResponse {
-            session_id: session_id(&self.plan),
+            session_id,
             responses: topics,
             node_endpoints: node_endpoints!(NodeEndpoint, hints, call),
             ..FetchResponse::default()
         }
-    }
-
-    /// Returns whether the response must include this partition, and records its offsets in the fetch session. An
-    /// incremental response omits unchanged partitions (KIP-227).
-    fn belongs_in_response(&self, call: &Call<'_>, key: &FetchKey, data: &PartitionData) -> bool {
-        let (id, always) = match self.plan {
-            SessionPlan::Full { .. } => return true,
-            SessionPlan::Created { id, .. } => (id, true),
-            SessionPlan::Incremental { id, .. } => (id, false),
-        };
-        let reported = ReportedOffsets {
-            high_watermark: EndOffset(data.high_watermark),
-            log_start: Offset(data.log_start_offset),
-        };
-        let has_records = data.records.as_ref().is_some_and(|records| records.length() > 0);
-        let must = data.error_code != ErrorCode::None.code()
-            || data.diverging_epoch.epoch >= 0
-            || data.preferred_read_replica >= 0;
-        call.node.clients.fetch_sessions.update_partition(id, key, reported, has_records, must)
-            || always
     }
 }
 

@@ -2,7 +2,7 @@
 //! broker. Both must allow an operation.
 //!
 //! No decision is cached. Each one uses the current metadata, so a changed ACL also applies to open connections, fetch
-//! sessions and resumed requests.
+//! sessions and resumed requests. A fetch session checks the ACLs of its idle partitions after each metadata change.
 
 mod audit;
 

@@ -127,10 +127,15 @@ impl RemoteTier for Fake {
 
 /// Starts a broker with two log directories and tiered storage enabled, backed by a fake remote tier.
 pub fn start(more: &[(&'static str, &'static str)]) -> (Broker, Arc<Fake>) {
+    start_with(Options { settings: more.to_vec(), ..Options::default() })
+}
+
+/// Like `start`, with further options.
+pub fn start_with(options: Options) -> (Broker, Arc<Fake>) {
     let server = SETTINGS.iter().fold(ServerConfig::builder(), |all, one| all.set(one.0, one.1));
     let rules = TableRules::of(server.build().expect("a sound configuration"));
-    let settings = [&SETTINGS[..], more].concat();
-    let broker = Broker::start_with(Options { settings, rules, folders: 2, ..Options::default() });
+    let settings = [&SETTINGS[..], &options.settings].concat();
+    let broker = Broker::start_with(Options { settings, rules, folders: 2, ..options });
     let fake = Arc::new(Fake::default());
     broker.node.set_remote_tier(fake.clone());
     (broker, fake)
