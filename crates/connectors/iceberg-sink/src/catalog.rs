@@ -1,6 +1,6 @@
 //! The catalog of a task's tables. Both kinds take the requests of Iceberg's REST protocol.
 
-use crate::metadata::Metadata;
+use crate::metadata::{Metadata, Spec};
 use crate::rest::Rest;
 use crate::warehouse::BuiltIn;
 use headwater_connector::{Error, Json, Properties};
@@ -8,6 +8,12 @@ use headwater_connector::{Error, Json, Properties};
 pub(crate) enum Catalog {
     Rest(Rest),
     BuiltIn(BuiltIn),
+}
+
+pub(crate) struct NewTable {
+    pub schema: Json,
+    pub spec: Spec,
+    pub properties: Properties,
 }
 
 /// The catalog's answer to a change. After an error instead, the outcome is unknown.
@@ -32,16 +38,10 @@ impl Catalog {
     }
 
     /// Creates the table and its namespace. It is no error if another task was faster.
-    pub async fn create(
-        &self,
-        table: &str,
-        schema: Json,
-        spec: Json,
-        properties: Properties,
-    ) -> Result<(), Error> {
+    pub async fn create(&self, table: &str, new: NewTable) -> Result<(), Error> {
         match self {
-            Self::Rest(it) => it.create(table, schema, spec, properties).await,
-            Self::BuiltIn(it) => it.create(table, schema, spec, properties).await,
+            Self::Rest(it) => it.create(table, new).await,
+            Self::BuiltIn(it) => it.create(table, new).await,
         }
     }
 

@@ -86,6 +86,13 @@ impl Levels {
             depth: self.depth + 1,
         }
     }
+
+    /// Appends an entry. With a constant length the copy needs no call.
+    #[inline]
+    fn put<const N: usize>(self, value: [u8; N], out: &mut Vec<u8>) {
+        out.extend_from_slice(&[self.repetition, self.definition]);
+        out.extend_from_slice(&value);
+    }
 }
 
 impl Layout {
@@ -372,18 +379,15 @@ impl Row {
         if schema.is_some_and(|it| it.name().is_some() || !it.parameters().is_empty()) {
             return false;
         }
-        let mut put = |bytes: &[u8]| {
-            out.extend_from_slice(&[at.repetition, at.inside(field).definition]);
-            out.extend_from_slice(bytes);
-        };
+        let at = at.inside(field);
         match (field.kind, value) {
-            (Kind::Boolean, Value::Boolean(it)) => put(&[(*it).into()]),
-            (Kind::Int, Value::Int32(it)) => put(&it.to_le_bytes()),
-            (Kind::Long, Value::Int64(it)) => put(&it.to_le_bytes()),
-            (Kind::Double, Value::Float64(it)) => put(&it.to_le_bytes()),
+            (Kind::Boolean, Value::Boolean(it)) => at.put([(*it).into()], out),
+            (Kind::Int, Value::Int32(it)) => at.put(it.to_le_bytes(), out),
+            (Kind::Long, Value::Int64(it)) => at.put(it.to_le_bytes(), out),
+            (Kind::Double, Value::Float64(it)) => at.put(it.to_le_bytes(), out),
             (Kind::String, Value::String(it)) => {
                 let Ok(length) = i32::try_from(it.len()) else { return false };
-                put(&length.to_le_bytes());
+                at.put(length.to_le_bytes(), out);
                 out.extend_from_slice(it.as_bytes());
             }
             _ => return false,

@@ -107,6 +107,13 @@ impl Offsets {
         stored.ok_or_else(|| scope.damaged())
     }
 
+    /// Whether a rollback since our last commit has undone a replay. Each commit of a replay changes the token.
+    pub fn has_lost_replay(table: &Metadata, scope: &Scope) -> bool {
+        let token = |it: Result<Self, _>| Some(it.ok()?.get(&(TOKEN_TOPIC.into(), 0))?.next);
+        table.properties.get(&scope.key).is_some_and(|it| it.contains(TOKEN_TOPIC))
+            && token(Self::stored(table, scope)) != token(Self::of(table, scope))
+    }
+
     pub fn into_positions(self) -> BTreeMap<TopicPartition, Position> {
         let mut all = BTreeMap::new();
         for (topic, partitions) in self.topics.into_iter().filter(|it| it.0 != TOKEN_TOPIC) {

@@ -1,6 +1,6 @@
 //! The calls of Iceberg's REST catalog, and the meaning of their answers.
 
-use crate::catalog::Answer;
+use crate::catalog::{Answer, NewTable};
 use crate::login::{Reply, Session, encode};
 use crate::metadata::Metadata;
 use crate::settings::{BASE_LOCATION, WAREHOUSE, catalog_properties};
@@ -80,15 +80,10 @@ impl Rest {
     }
 
     /// Creates the table and its namespace. It is no error if another task was faster.
-    pub async fn create(
-        &self,
-        table: &str,
-        schema: Json,
-        spec: Json,
-        properties: Properties,
-    ) -> Result<(), Error> {
+    pub async fn create(&self, table: &str, new: NewTable) -> Result<(), Error> {
         let (namespace, name) = table.rsplit_once('.').unwrap_or_default();
         let path = format!("{}/tables", self.namespace_path(namespace));
+        let NewTable { schema, spec, properties } = new;
         let mut body = json!({"name": name, "schema": schema, "partition-spec": spec, "properties": properties, "stage-create": false});
         let levels = Vec::from_iter(namespace.split('.'));
         for count in 1..=levels.len() {

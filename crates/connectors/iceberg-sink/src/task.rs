@@ -202,9 +202,16 @@ impl Task {
             if let Err(reason) = outcome {
                 return rejected(name, reason);
             }
+            // The last table takes the row at once, which saves a second lookup.
+            if index + 1 == self.targets.len() {
+                if table.push() {
+                    Box::pin(table.settle(&self.shared)).await?;
+                }
+                break;
+            }
             index += 1;
         }
-        for name in &self.targets {
+        for name in self.targets.iter().take(index) {
             if let Some(Some(table)) = self.tables.get_mut(name)
                 && table.push()
             {
@@ -278,6 +285,7 @@ impl Task {
             let changes = changes(table, &self.partitions);
             if changes.is_empty() {
                 table.watch(&self.shared).await?;
+                replay::report_rollback(table, &self.context);
                 Counts::of(&mut self.counts, table);
                 Counts::show(&self.counts, &self.context);
                 if !maintains {
@@ -287,6 +295,7 @@ impl Task {
             } else {
                 let mut failures = 0;
                 let outcome = table.commit(&self.shared, changes, &mut failures).await;
+                replay::report_rollback(table, &self.context);
                 let counts = Counts::of(&mut self.counts, table);
                 counts.failed_commits += failures.max(outcome.is_err().into());
                 if let Ok(rows) = &outcome {

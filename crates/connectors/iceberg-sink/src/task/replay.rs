@@ -13,13 +13,15 @@ use crate::offsets::{Position, TOKEN_TOPIC};
 use crate::random;
 use crate::table::{Fit, Table};
 use headwater_connector::internal::{DeadLetter, Replay, Replayed};
-use headwater_connector::{Error, Record, SinkTask, TopicPartition};
+use headwater_connector::{Error, Record, SinkContext, SinkTask, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const NOT_REACHED: &str =
     "the sink has not committed this offset yet; try again after its next commit";
 const OTHER_ROW: &str = "the table has another record with this offset";
+const ROLLED_BACK: &str = "a rollback has undone a replay, so the table may lack rows; replay again if you kept \
+     the dead letters, or else rebuild the table";
 
 impl Task {
     pub(super) async fn replay_letters(&mut self, replay: &Replay) -> Result<Vec<Replayed>, Error> {
@@ -139,6 +141,16 @@ impl Task {
     }
 }
 
+/// Replayed rows lie below the table's offsets, so a task may not write them again after a rollback.
+pub(super) fn report_rollback(table: &mut Table, context: &SinkContext) {
+    if std::mem::take(&mut table.has_lost_replay)
+        && context.progress.all().get("warning").is_none_or(|it| it != ROLLED_BACK)
+    {
+        tracing::warn!(table = &*table.name, "{ROLLED_BACK}");
+        context.progress.set("warning", ROLLED_BACK);
+    }
+}
+
 fn loaded<'a>(
     tables: &'a mut BTreeMap<Arc<str>, Option<Table>>,
     name: &str,
@@ -160,7 +172,9 @@ fn is_only_skipped(replay: &Replay, letter: &DeadLetter, next: i64) -> bool {
 }
 
 fn row_id(letter: &DeadLetter) -> RowId {
-    ((letter.offset, letter.partition.1), letter.timestamp)
+    // The column is null if the timestamp overflows in microseconds.
+    let timestamp = letter.timestamp.filter(|it| it.checked_mul(1_000).is_some());
+    ((letter.offset, letter.partition.1), timestamp)
 }
 
 /// The record to append, or else the dead letter's outcome.

@@ -5,7 +5,7 @@ use super::document::{self, Change};
 use super::owner::Writer;
 use super::versions::Version;
 use crate::append::ATTEMPTS_MAX;
-use crate::catalog::{Answer, Catalog};
+use crate::catalog::{Answer, Catalog, NewTable};
 use crate::metadata::Metadata;
 use crate::store::READ_BYTES_MAX;
 use crate::table::{Shared, Table};
@@ -59,20 +59,12 @@ impl BuiltIn {
     }
 
     /// It is no error if another task was faster.
-    pub async fn create(
-        &self,
-        table: &str,
-        schema: Json,
-        spec: Json,
-        properties: Properties,
-    ) -> Result<(), Error> {
+    pub async fn create(&self, table: &str, new: NewTable) -> Result<(), Error> {
         if self.current(table).await?.is_some() {
             return Ok(());
         }
-        let spec = serde_json::from_value(spec).map_err(Error::fatal)?;
         let location = self.warehouse.location(table);
-        let mut first =
-            document::new_table(location, schema, spec, properties, random()?, now_ms());
+        let mut first = document::new_table(location, new, random()?, now_ms());
         self.writer.sign(&Metadata::default(), &mut first).map_err(Error::fatal)?;
         self.commit(table, None, &first).await.map(drop)
     }

@@ -2,7 +2,8 @@
 //!
 //! Such a table has one partition spec, no sort order and no rollback.
 
-use crate::metadata::{LogEntry, Metadata, Reference, Snapshot, Spec};
+use crate::catalog::NewTable;
+use crate::metadata::{LogEntry, Metadata, Reference, Snapshot};
 use crate::offsets::KEY_PREFIX;
 use headwater_connector::{Json, Properties, json};
 use serde::{Deserialize, Serialize};
@@ -159,14 +160,8 @@ fn last_field_id(part: &Json) -> i32 {
 }
 
 /// The first version of a table.
-pub(super) fn new_table(
-    location: String,
-    schema: Json,
-    spec: Spec,
-    mut properties: Properties,
-    random: u128,
-    now_ms: i64,
-) -> Metadata {
+pub(super) fn new_table(location: String, new: NewTable, random: u128, now_ms: i64) -> Metadata {
+    let NewTable { schema, spec, mut properties } = new;
     properties.remove("format-version");
     properties.insert(FORMAT.0.to_owned(), FORMAT.1.to_owned());
     // A random UUID has the version 4 and the variant 2.

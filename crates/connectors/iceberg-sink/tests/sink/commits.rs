@@ -227,7 +227,7 @@ async fn a_branch_starts_from_main_and_has_its_own_offsets() {
 }
 
 #[derive(Debug)]
-struct TopicId(&'static str);
+pub struct TopicId(pub &'static str);
 
 #[async_trait]
 impl Topics for TopicId {
@@ -238,7 +238,7 @@ impl Topics for TopicId {
 
 /// A log that has lost its records from offset 2 on.
 #[derive(Debug)]
-struct Truncated;
+pub struct Truncated;
 
 #[async_trait]
 impl Topics for Truncated {

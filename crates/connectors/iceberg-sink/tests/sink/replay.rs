@@ -1,10 +1,12 @@
 //! Replays of dead letters, beside a running task.
 
+use super::commits::{TopicId, Truncated};
 use super::{Mock, entries, from_json, get, settings, write};
 use apache_avro::types::Value as Avro;
 use headwater_connector::internal::{DeadLetter, Replay, Replayed};
-use headwater_connector::{Error, Record, Sink, SinkContext, SinkPosition, json};
+use headwater_connector::{Error, Record, Sink, SinkContext, SinkPosition, Topics, json};
 use headwater_types::SplitMix64;
+use std::sync::Arc;
 use std::task::Poll;
 
 const ENVELOPE: &str = "tables.record-layout=envelope";
@@ -29,9 +31,17 @@ fn letters(offsets: impl IntoIterator<Item = i64>) -> Replay {
 
 impl Mock {
     async fn replay(&self, replay: &Replay) -> Result<Vec<Replayed>, Error> {
-        let mut context = SinkContext::default();
+        self.replay_in(SinkContext::default(), ENVELOPE, replay).await
+    }
+
+    async fn replay_in(
+        &self,
+        mut context: SinkContext,
+        pairs: &str,
+        replay: &Replay,
+    ) -> Result<Vec<Replayed>, Error> {
         context.reader = "first".to_owned();
-        self.sink().start(&settings(self.port, ENVELOPE), context).await?.replay(replay).await
+        self.sink().start(&settings(self.port, pairs), context).await?.replay(replay).await
     }
 
     /// The offsets of the table's rows, sorted.
@@ -209,4 +219,61 @@ async fn a_damaged_file_is_named_and_nothing_is_written() {
         assert!(error.contains(path), "{error}");
     }
     assert_eq!(entries(&mock.table("db.t")).len(), 1);
+}
+
+#[tokio::test]
+async fn a_row_is_found_even_if_its_timestamp_does_not_fit_the_column() {
+    let (mock, pairs) = (Mock::start().await, format!("{ENVELOPE} tables.exact-values=true"));
+    write(&mut mock.open(&pairs).await.0, &[original(9)]).await.unwrap();
+    let mut replay = letters(0..3);
+    let last_ms = i64::MAX / 1000;
+    for (letter, time_ms) in replay.letters.iter_mut().zip([last_ms, last_ms + 1, i64::MAX]) {
+        letter.timestamp = Some(time_ms);
+        letter.record.as_mut().unwrap().timestamp = Some(time_ms);
+    }
+    for expected in [Replayed::Written, Replayed::Present] {
+        let outcomes = mock.replay_in(SinkContext::default(), &pairs, &replay).await.unwrap();
+        assert_eq!(outcomes, vec![expected; 3]);
+    }
+}
+
+#[tokio::test]
+async fn after_a_restore_a_replay_leaves_the_new_logs_records_to_the_task() {
+    let logs: [(Arc<dyn Topics>, &[i64]); 2] =
+        [(Arc::new(Truncated), &[1, 5]), (Arc::new(TopicId("new")), &[5])];
+    for (restored, rows) in logs {
+        let (mock, mut context) = (Mock::start().await, SinkContext::default());
+        context.topics = Some(Arc::new(TopicId("old")));
+        write(&mut mock.open_in(&context, ENVELOPE).await, &[original(5)]).await.unwrap();
+        context.topics = Some(restored);
+        let mut replay = letters([1, 3, 7]);
+        replay.skipped.insert(("t".into(), 0), (0, SinkPosition::new(8, None)));
+        let outcomes = mock.replay_in(context, ENVELOPE, &replay).await.unwrap();
+        assert!(matches!(outcomes[..], [_, Replayed::Failed(_), Replayed::Failed(_)]));
+        assert_eq!(mock.row_offsets(), rows);
+        assert_eq!(mock.open(ENVELOPE).await.1, Some(6));
+    }
+}
+
+#[tokio::test]
+async fn a_rollback_past_a_replay_gives_a_warning() {
+    // The snapshots are a row, the replay's token, the replayed row and another row.
+    for (kept, restarts) in (0..4).flat_map(|it| [(it, false), (it, true)]) {
+        let (mock, context) = (Mock::start().await, SinkContext::default());
+        let mut task = mock.open_in(&context, ENVELOPE).await;
+        write(&mut task, &[original(2)]).await.unwrap();
+        mock.replay(&letters([1])).await.unwrap();
+        if restarts || kept == 3 {
+            write(&mut task, &[original(3)]).await.unwrap();
+        }
+        for table in mock.state.lock().tables.values_mut() {
+            table["refs"]["main"]["snapshot-id"] = table["snapshots"][kept]["snapshot-id"].clone();
+        }
+        if restarts {
+            task = mock.open_in(&context, ENVELOPE).await;
+        }
+        write(&mut task, &[original(4)]).await.unwrap();
+        let warns = context.progress.all().contains_key("warning");
+        assert_eq!(warns, !mock.row_offsets().contains(&1), "{kept} {restarts}");
+    }
 }
