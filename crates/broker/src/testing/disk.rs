@@ -172,6 +172,10 @@ impl Disk for FaultyDisk {
         self.inner.handles_are_scarce()
     }
 
+    fn has_fast_commits(&self) -> bool {
+        self.inner.has_fast_commits()
+    }
+
     fn spare_handles(&self) -> usize {
         self.inner.spare_handles()
     }

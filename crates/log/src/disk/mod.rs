@@ -9,6 +9,7 @@
 mod aligned;
 mod blocks;
 mod bulk;
+mod commit_speed;
 mod locks;
 mod memory;
 mod queue;
@@ -98,6 +99,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Returns the unique number and file path of the oldest fsync in flight. This call never blocks on the device.
     fn oldest_sync(&self) -> Option<(u64, PathBuf)> {
         None
+    }
+
+    /// Whether a group commit takes about as little time as a request to another broker.
+    #[doc(hidden)]
+    fn has_fast_commits(&self) -> bool {
+        false
     }
 
     /// Free and total bytes of the file system that holds a path.

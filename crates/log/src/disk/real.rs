@@ -1,5 +1,6 @@
 //! The real file system, with a few I/O threads for slow tasks.
 
+use super::commit_speed::CommitSpeed;
 use super::queue::TaskQueue;
 use super::throttle::SyncTracker;
 use super::{
@@ -81,6 +82,7 @@ pub struct RealDisk {
     /// for connections and directory syncs.
     handles_hard_max: usize,
     common: Arc<SharedFileState>,
+    speed: Arc<CommitSpeed>,
 }
 
 /// The state that a disk's files share.
@@ -123,12 +125,13 @@ impl RealDisk {
             handles_max: options.handles_max,
             handles_hard_max: options.handles_max.max(allowed_files() / 8 * 5),
             common: Arc::default(),
+            speed: Arc::default(),
         };
         for index in 0..options.threads.max(1) {
             let (queue, shared) = (Arc::clone(&disk.queue), Arc::clone(&disk.shared));
-            let sink = Arc::clone(&options.sink);
+            let (speed, sink) = (Arc::clone(&disk.speed), Arc::clone(&options.sink));
             let thread = std::thread::Builder::new().name(format!("disk-{index}"));
-            disk.threads.push(thread.spawn(move || run_io_thread(&queue, &shared, &sink))?);
+            disk.threads.push(thread.spawn(move || run_io_thread(&queue, &shared, &speed, &sink))?);
         }
         Ok(disk)
     }
@@ -147,9 +150,14 @@ impl Drop for RealDisk {
     }
 }
 
-fn run_io_thread(queue: &TaskQueue, shared: &Mutex<SharedHandles>, sink: &CompletionSink) {
+fn run_io_thread(
+    queue: &TaskQueue,
+    shared: &Mutex<SharedHandles>,
+    speed: &CommitSpeed,
+    sink: &CompletionSink,
+) {
     while let Some((token, task)) = queue.pop() {
-        let result = run_freeing_handles(&task, shared);
+        let result = speed.measure(&task, || run_freeing_handles(&task, shared));
         drop(task);
         sink(Completion { token, result });
     }
@@ -292,7 +300,7 @@ impl Disk for RealDisk {
     }
 
     fn run(&self, task: &DiskTask) -> Result<(), DiskError> {
-        run_freeing_handles(task, &self.shared)
+        self.speed.measure(task, || run_freeing_handles(task, &self.shared))
     }
 
     fn submit(&self, token: u64, task: DiskTask) -> Result<(), QueueFull> {
@@ -309,6 +317,10 @@ impl Disk for RealDisk {
 
     fn oldest_sync(&self) -> Option<(u64, PathBuf)> {
         self.common.syncing.lock().first_key_value().map(|(number, path)| (*number, path.clone()))
+    }
+
+    fn has_fast_commits(&self) -> bool {
+        self.speed.is_fast()
     }
 
     fn space(&self, path: &Path) -> Result<Space, DiskError> {
@@ -601,14 +613,14 @@ mod platform {
         file: &File,
         run: impl FnOnce(&File) -> rustix::io::Result<usize>,
     ) -> usize {
-        use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
-        let Ok(flags) = fcntl_getfl(file) else { return 0 };
-        if fcntl_setfl(file, flags | OFlags::DIRECT).is_err() {
+        use rustix::fs::{OFlags, fcntl_setfl};
+        // Our files have no other status flag to keep.
+        if fcntl_setfl(file, OFlags::DIRECT).is_err() {
             return 0;
         }
         let bytes = run(file).unwrap_or(0);
-        // Restore the flags, because other I/O on this file is not block-aligned.
-        let _ = fcntl_setfl(file, flags);
+        // Clear the flag, because other I/O on this file is not block-aligned.
+        let _ = fcntl_setfl(file, OFlags::empty());
         bytes
     }
 

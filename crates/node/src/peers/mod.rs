@@ -96,6 +96,7 @@ impl Node {
         match id.connection {
             PeerConnection::Records | PeerConnection::Reports => {
                 self.handle_fetch_response(id, typed(response), now, out);
+                self.end_round(out);
             }
             PeerConnection::Verifications => {
                 self.transactions.verifications.handle_response(id, typed(response).ok(), now, out);

@@ -11,7 +11,9 @@
 use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::partition::Partition;
+use crate::shell::Timer;
 use crate::storage::commit_delay::CommitDelay;
+use crate::storage::sync_timers::SyncTimers;
 use headwater_log::internal::SpaceUse;
 use headwater_log::{
     Completion, Disk, DiskError, DiskTask, LogDir, LogDirError, LogIdentity, QueueFull, SyncPlan,
@@ -52,6 +54,7 @@ struct SyncState {
     delay: CommitDelay,
     /// Wakes the thread that is delaying the next group commit, once enough appends have arrived.
     delayed: Option<Waker>,
+    timers: SyncTimers,
 }
 
 type Plans = Vec<(Arc<Partition>, SyncPlan)>;
@@ -141,6 +144,13 @@ impl BrokerLogDir {
         self.pending.fetch_add(u32::try_from(count).unwrap_or(0), Ordering::Relaxed);
     }
 
+    /// Lets `timer` fire when the appends so far are synced. Returns false if they are synced already, or if the timer
+    /// is still waiting for an earlier sync.
+    pub(crate) fn schedule_after_sync(&self, timer: Timer) -> bool {
+        let state = &mut *self.sync.lock();
+        state.timers.add(timer, !state.dirty.is_empty())
+    }
+
     /// Drops the partitions that wait for a sync, to break their reference cycle with the log directory.
     pub(crate) fn clear_partitions(&self) {
         let forgotten = std::mem::take(&mut *self.sync.lock());
@@ -181,7 +191,7 @@ impl BrokerLogDir {
         let (mut plans, mut appends) = (std::mem::take(&mut self.sync.lock().plans), 0);
         while plans.is_empty() {
             let dirty;
-            (dirty, appends) = self.take_dirty()?;
+            (dirty, appends) = self.take_dirty(out)?;
             match self.failure() {
                 Some(failure) => dirty.iter().for_each(|one| one.fail(self, failure, out)),
                 None => {
@@ -200,13 +210,18 @@ impl BrokerLogDir {
 
     /// Takes the dirty partitions and their append count, or clears `running` if there are none. The caller builds
     /// their sync plans after the `sync` lock is released, because locking a partition while holding it could deadlock.
-    fn take_dirty(&self) -> Option<(Vec<Arc<Partition>>, u32)> {
+    fn take_dirty(&self, out: &mut Outbox) -> Option<(Vec<Arc<Partition>>, u32)> {
         let mut state = self.sync.lock();
+        // The partitions that were taken last may have needed no sync.
+        state.timers.end_sync(out);
         let appends = self.pending.swap(0, Ordering::Relaxed);
         state.delay.end_delay(appends);
         state.delayed = None;
         state.running = !state.dirty.is_empty();
-        state.running.then(|| (std::mem::take(&mut state.dirty), appends))
+        state.running.then(|| {
+            state.timers.begin_sync();
+            (std::mem::take(&mut state.dirty), appends)
+        })
     }
 
     /// Handles a completed sync: notifies the partitions, and begins the next sync if any partition is dirty.
@@ -242,6 +257,7 @@ impl BrokerLogDir {
         for (partition, plan) in plans {
             partition.complete_sync(plan, result.clone(), out);
         }
+        self.sync.lock().timers.end_sync(out);
     }
 
     /// How long the next sync may wait for more appends, if at all. `waker` is woken as soon as enough have arrived.

@@ -40,6 +40,8 @@ use std::sync::Arc;
 
 /// The interval of the node's tick, as in the real broker.
 const TICK_EVERY: Micros = 500 * MS;
+/// How many of a thousand brokers take their disk for a fast one.
+const FAST_DISK_PER_MILLE: u64 = 800;
 /// The controller's retry interval while the disk is full, as in the real broker.
 const FULL_RETRY: Micros = 500 * MS;
 /// The maximum number of commands that the controller processes between two metadata log writes, as in the real
@@ -157,6 +159,8 @@ impl Process {
         mut random: Random,
         step: &mut Step,
     ) -> Result<Self, String> {
+        // Followers report their syncs differently on fast disks.
+        disk.set_fast_commits(random.clone().per_mille(FAST_DISK_PER_MILLE));
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let server = Arc::clone(&config.server);
         let opened = start::open_log_dirs(&server, &shared, || LogDirOptions {

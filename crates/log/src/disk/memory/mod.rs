@@ -53,6 +53,12 @@ impl MemoryDisk {
         self.state.lock().syncs_file_system = true;
     }
 
+    /// Sets the answer of [`Disk::has_fast_commits`].
+    #[doc(hidden)]
+    pub fn set_fast_commits(&self, are_fast: bool) {
+        self.state.lock().has_fast_commits = are_fast;
+    }
+
     /// How many operations have run so far, which is also the index of the next one.
     pub fn operations(&self) -> u64 {
         self.state.lock().operations
@@ -243,6 +249,10 @@ impl Disk for MemoryDisk {
     fn submit(&self, token: u64, task: DiskTask) -> Result<(), QueueFull> {
         self.state.lock().submitted.push_back((token, task));
         Ok(())
+    }
+
+    fn has_fast_commits(&self) -> bool {
+        self.state.lock().has_fast_commits
     }
 
     fn space(&self, _path: &Path) -> Result<Space, DiskError> {

@@ -24,6 +24,7 @@ pub(super) struct State {
     pub writes: u64,
     /// Whether one sync can cover a whole log directory.
     pub syncs_file_system: bool,
+    pub has_fast_commits: bool,
     /// Whether an operation failed because of [`FailurePlan::all_from`].
     pub lost_power: bool,
     pub failures: FailurePlan,
@@ -49,6 +50,7 @@ impl Default for State {
             syncs: 0,
             writes: 0,
             syncs_file_system: false,
+            has_fast_commits: false,
             lost_power: false,
             failures: FailurePlan::default(),
             submitted: VecDeque::new(),

@@ -141,6 +141,8 @@ pub(crate) struct Fetcher {
     /// Partitions whose log position has changed for a reason other than a fetch response, usually because an fsync
     /// completed.
     changed: BTreeSet<TopicPartition>,
+    /// Partitions whose records are committed without a sync.
+    without_sync: BTreeSet<TopicPartition>,
     /// The backoff after the leader could not be reached.
     backoff: Backoff,
     reachability: Reachability,
@@ -184,6 +186,7 @@ impl Fetcher {
 
     pub fn remove(&mut self, id: &TopicPartition) {
         self.followed.remove(id);
+        self.without_sync.remove(id);
         self.session.forget(id);
     }
 
@@ -215,6 +218,11 @@ impl Fetcher {
 
     fn is_reachable(&self) -> bool {
         self.backoff.errors == 0
+    }
+
+    /// Whether all followed partitions had `durability=fsync` at their last fetch.
+    pub fn syncs_everything(&self) -> bool {
+        self.without_sync.is_empty()
     }
 
     pub fn mark_changed(&mut self, changed: &BTreeSet<TopicPartition>) {
@@ -305,6 +313,10 @@ impl Fetcher {
                         bytes_max = bytes_max.min(*left);
                         *left -= bytes_max;
                     }
+                    match next.fetch.log.syncs {
+                        true => self.without_sync.remove(id),
+                        false => self.without_sync.insert(*id),
+                    };
                     topics.push(*id, &next, bytes_max);
                     self.session.outstanding.insert(*id, next.fetch);
                     return false;

@@ -1,9 +1,14 @@
 //! Copies the records of partitions that other brokers lead.
 //!
 //! There is a [`Fetcher`] for each broker that leads a local partition. It has one fetch for records in flight, which
-//! the leader delays until it has some. If a local sync completes meanwhile, the fetcher reports the new position at
-//! once on another connection, because with `durability=fsync` a producer waits for it. Both requests are Kafka's
-//! Fetch, and the leader treats them alike.
+//! the leader delays until it has some. With `durability=fsync` a producer waits until the leader knows that this broker
+//! has synced them. There are two ways to tell it:
+//!
+//! - If the sync is short, the next fetch waits for it and carries the new position. A record then costs two messages.
+//! - Otherwise the next fetch leaves at once, so that the network and the disk work at the same time. When the sync
+//!   completes, the fetcher reports the new position on another connection. That costs two more messages.
+//!
+//! Both requests are Kafka's Fetch, and the leader treats them alike.
 //!
 //! Nothing here does I/O: requests leave through the outbox, and [`Node::handle_fetch_response`] receives the responses.
 
@@ -25,8 +30,12 @@ use headwater_protocol::messages::fetch::FetchResponse;
 use headwater_types::{BrokerId, ErrorCode, Now, TopicPartition};
 use parking_lot::Mutex;
 use request::LocalIdentity;
+use response::PartitionResponse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// The next fetch waits for the sync of at most this many fetched bytes. More would take long, and suggest a backlog.
+const SHORT_SYNC_BYTES_MAX: usize = 256 * 1024;
 
 /// All fetchers of a broker.
 #[derive(Default)]
@@ -152,7 +161,7 @@ impl Node {
         }
     }
 
-    /// Handles a fetch response, or the reason why the leader is unreachable.
+    /// Handles a fetch response, or the reason why the leader is unreachable. The caller must start the syncs.
     pub(crate) fn handle_fetch_response(
         &self,
         RequestId { broker: leader, connection, number }: RequestId,
@@ -177,10 +186,10 @@ impl Node {
             }
             fetcher.begin_response(connection, result.ok(), now)
         };
+        let bytes = partition_responses.iter().map(PartitionResponse::record_bytes).sum();
         // Apply the responses without the `by_leader` lock, because this writes to disk and takes the partitions'
         // locks.
         let outcomes = response::apply_responses(partition_responses, now, out);
-        self.end_round(out);
         let mut fetchers = self.replication.fetchers.by_leader.lock();
         let Some(fetcher) = fetchers.get_mut(&leader) else { return };
         for (partition, outcome) in outcomes {
@@ -195,6 +204,9 @@ impl Node {
             }
         }
         fetcher.end_response(connection);
+        if fetcher.syncs_everything() && self.delay_fetch_until_synced(leader, bytes) {
+            return;
+        }
         let view = self.view();
         let Some(me) = LocalIdentity::of(&view.image, self.me(), self.incarnation()) else {
             return;
@@ -203,6 +215,16 @@ impl Node {
             PeerConnection::Records => fetcher.fetch(leader, &me, &view.settings, now, out),
             _ => fetcher.report(leader, &me, Some(now), out),
         }
+    }
+
+    /// Schedules the next fetch for the end of the sync of `bytes` fetched bytes, if that sync should be short. If the
+    /// disk hangs after all, the next tick sends the fetch, and later ones do not wait.
+    fn delay_fetch_until_synced(&self, leader: BrokerId, bytes: usize) -> bool {
+        // A fetch serves all log directories, and none of them may wait for another one's disk.
+        let [log_dir] = self.log_dirs() else { return false };
+        (1..=SHORT_SYNC_BYTES_MAX).contains(&bytes)
+            && log_dir.disk().has_fast_commits()
+            && log_dir.schedule_after_sync(Timer::Replication(leader))
     }
 }
 

@@ -57,6 +57,10 @@ pub(super) fn apply_responses(
 }
 
 impl PartitionResponse {
+    pub fn record_bytes(&self) -> usize {
+        self.data.records.as_ref().map_or(0, Records::length)
+    }
+
     fn apply(self, now: Now, out: &mut Outbox) -> Result<Option<PendingTruncation>, FetchError> {
         let removed = replica_fetch::removed_markers(&self.data);
         let wants_sync = replica_fetch::wants_sync(&self.data);
