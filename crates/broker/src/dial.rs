@@ -61,6 +61,8 @@ pub(crate) fn client_id(me: BrokerId, connection: PeerConnection) -> String {
 pub(crate) enum PeerError {
     #[error("the metadata names no address of it")]
     NoAddress,
+    #[error("its address has changed")]
+    AddressChanged,
     #[error("it has not answered in time")]
     Timeout,
     #[error("{0}: {1}")]

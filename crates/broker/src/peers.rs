@@ -4,14 +4,17 @@
 //! other leaders, and records reach the log without a thread hop. One thread sends the requests of share groups,
 //! because their responses cause appends too. One more sends all other requests.
 
+mod idle;
+
 use crate::dial::{PeerError, Target, call};
 use crate::shared::Shared;
 use headwater_client::{Address, CallError, Connection};
 use headwater_node::Outbox;
 use headwater_node::internal::{
-    OutboundRequest, PeerConnection, PeerRequest, PeerResponse, RequestId,
+    ConnectionKey, OutboundRequest, PeerConnection, PeerRequest, PeerResponse, RequestId,
 };
 use headwater_types::BrokerId;
+use idle::{IdleConnection, PendingResponse};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -30,6 +33,7 @@ pub(crate) struct Peers(Mutex<Threads>);
 #[derive(Default)]
 struct Threads {
     running: BTreeMap<Traffic, Thread>,
+    connections: BTreeMap<ConnectionKey, Weak<IdleConnection>>,
     is_stopped: bool,
 }
 
@@ -47,6 +51,17 @@ enum Traffic {
 
 impl Peers {
     pub fn send(&self, shared: &Arc<Shared>, request: Box<OutboundRequest>) {
+        let idle = self.0.lock().connections.get(&request.id.key()).and_then(Weak::upgrade);
+        let sent = match idle.filter(|_| !shared.faults.is_paused()) {
+            Some(idle) => idle.try_send(request),
+            None => Err(request),
+        };
+        if let Err(request) = sent {
+            self.queue(shared, request);
+        }
+    }
+
+    fn queue(&self, shared: &Arc<Shared>, request: Box<OutboundRequest>) {
         let mut threads = self.0.lock();
         if threads.is_stopped {
             return;
@@ -73,7 +88,7 @@ impl Peers {
 
     /// Stops the threads. No response reaches the node afterwards.
     pub fn stop(&self) {
-        let stopped = Threads { running: BTreeMap::new(), is_stopped: true };
+        let stopped = Threads { is_stopped: true, ..Threads::default() };
         let threads = std::mem::replace(&mut *self.0.lock(), stopped);
         let handles: Vec<_> = threads.running.into_values().map(|(_, handle)| handle).collect();
         for handle in handles {
@@ -113,7 +128,7 @@ async fn serve(shared: &Weak<Shared>, mut requests: mpsc::UnboundedReceiver<Box<
     while let Some(request) = requests.recv().await {
         let queue = queues.entry(request.id.key()).or_insert_with(|| {
             let (queue, receiver) = mpsc::unbounded_channel();
-            tokio::spawn(run_connection(Weak::clone(shared), receiver));
+            tokio::spawn(run_connection(Weak::clone(shared), request.id.key(), receiver));
             queue
         });
         let _ = queue.send(request);
@@ -123,33 +138,36 @@ async fn serve(shared: &Weak<Shared>, mut requests: mpsc::UnboundedReceiver<Box<
 /// Sends the requests of one connection. A newer request replaces one that is still in flight.
 async fn run_connection(
     shared: Weak<Shared>,
+    key: ConnectionKey,
     mut requests: mpsc::UnboundedReceiver<Box<OutboundRequest>>,
 ) {
-    let (mut connection, mut last) = (None, 0);
-    let mut next = next_request(&mut requests, &mut last).await;
+    let (mut connection, mut last, idle) = (None, 0, Arc::new(IdleConnection::new()));
+    let mut next = next_request(&mut requests, &mut last).await.map(|request| (request, None));
     let Some(broker) = shared.upgrade() else { return };
     let faults = Arc::clone(&broker.faults);
+    broker.peers.0.lock().connections.insert(key, Arc::downgrade(&idle));
     drop(broker);
-    while let Some(request) = next.take() {
+    while let Some((request, sent)) = next.take() {
+        last = request.id.number;
         faults.until_resumed().await;
         let Some(target) = shared.upgrade().map(|shared| Target::of(&shared, request.id.broker))
         else {
             return;
         };
         let newer = next_request(&mut requests, &mut last);
+        let exchanging = exchange(&mut connection, target, &request, sent, newer);
         let outcome = if request.id.connection.is_for_share_groups() {
             // Include the time to connect in the timeout, because the callers of share group requests have deadlines.
             let timeout = Duration::from_millis(request.timeout_ms);
-            let exchanging = exchange(&mut connection, target, &request, newer);
             let outcome = tokio::time::timeout(timeout, exchanging).await;
             outcome.unwrap_or(Err(PeerError::Timeout)).inspect_err(|_| connection = None)
         } else {
-            exchange(&mut connection, target, &request, newer).await
+            exchanging.await
         };
         let answer = match outcome {
             Ok(Exchange::Response(response)) => Ok(response),
             Ok(Exchange::Replaced(newer)) => {
-                next = newer;
+                next = newer.map(|request| (request, None));
                 continue;
             }
             Err(error) => Err(error),
@@ -163,7 +181,8 @@ async fn run_connection(
         } else {
             handle();
         }
-        next = next_request(&mut requests, &mut last).await;
+        let open = connection.as_ref().map(|(_, open)| open);
+        next = idle.next_request(open, last, next_request(&mut requests, &mut last)).await;
     }
 }
 
@@ -237,25 +256,33 @@ enum Exchange {
     Replaced(Option<Box<OutboundRequest>>),
 }
 
-/// Sends a request, and waits for its response or for a `newer` request. Afterwards no request is in flight on `open`.
+/// Sends a request unless it was `sent` already, and waits for its response or for a `newer` request. Afterwards no
+/// request is in flight on `open`.
 async fn exchange(
     open: &mut Option<OpenConnection>,
     target: Option<Target>,
     request: &OutboundRequest,
+    sent: Option<PendingResponse>,
     newer: impl Future<Output = Option<Box<OutboundRequest>>>,
 ) -> Result<Exchange, PeerError> {
+    let known = open.take();
     let (target, mut newer) = (target.ok_or(PeerError::NoAddress)?, pin!(newer));
-    let dial = || target.dial(request.id.connection, request.response_bytes_max);
-    let connection = match open.take() {
-        Some((known, connection)) if known == target.address && !connection.is_closed() => {
-            connection
-        }
+    // Box this large future, or each request would copy it.
+    let dial = || Box::pin(target.dial(request.id.connection, request.response_bytes_max));
+    let connection = match known.filter(|(address, _)| *address == target.address) {
+        Some((_, connection)) if sent.is_some() || !connection.is_closed() => connection,
+        None if sent.is_some() => return Err(PeerError::AddressChanged),
         _ => tokio::select! {
             opened = dial() => opened?,
             newer = &mut newer => return Ok(Exchange::Replaced(newer)),
         },
     };
-    let mut response = pin!(send(&connection, request));
+    let mut response = pin!(async {
+        match sent {
+            Some(response) => response.await,
+            None => send(&connection, request).await,
+        }
+    });
     let (kept, outcome) = tokio::select! {
         response = &mut response => (connection.clone(), response.map(Exchange::Response)),
         // A newer request supersedes the one in flight, which the peer may keep parked. So race a new connection
@@ -406,7 +433,8 @@ mod tests {
         let mut open = None;
         let mut fetch = async |response_bytes_max| {
             let response =
-                exchange(&mut open, leader.clone(), &fetch(response_bytes_max), pending()).await;
+                exchange(&mut open, leader.clone(), &fetch(response_bytes_max), None, pending())
+                    .await;
             response
                 .map(|response| matches!(response, Exchange::Response(PeerResponse::Fetch(it)) if it.responses.len() == 1))
                 .map_err(|error| error.to_string())
@@ -428,12 +456,40 @@ mod tests {
         });
         let (mut open, request) = (None, fetch(1_000));
         for _ in 0..2 {
-            let answered = exchange(&mut open, leader.clone(), &request, pending()).await;
+            let answered = exchange(&mut open, leader.clone(), &request, None, pending()).await;
             assert!(matches!(answered, Ok(Exchange::Response(_))));
             let newer = async { Some(Box::new(fetch(1_000))) };
-            let replaced = exchange(&mut open, leader.clone(), &request, newer).await;
+            let replaced = exchange(&mut open, leader.clone(), &request, None, newer).await;
             assert!(matches!(replaced, Ok(Exchange::Replaced(Some(_)))));
         }
+    }
+
+    #[tokio::test]
+    async fn another_thread_sends_one_newer_fetch_on_an_idle_connection() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let leader = target(&listener.local_addr().unwrap().to_string());
+        tokio::spawn(async move {
+            fake_leader(listener.accept().await?.0, FetchResponse::default()).await
+        });
+        let connection = leader.dial(PeerConnection::Records, 1_000).await.unwrap();
+        let idle = IdleConnection::new();
+        let is_sent = |number| {
+            let mut request = Box::new(fetch(1_000));
+            request.id.number = number;
+            std::thread::scope(|scope| {
+                scope.spawn(|| idle.try_send(request).is_ok()).join().unwrap()
+            })
+        };
+        assert!(!is_sent(2), "the connection is not offered yet");
+        let (next, sent) = tokio::join!(
+            biased;
+            idle.next_request(Some(&connection), 1, pending()),
+            async { [1, 2, 3].map(is_sent) }
+        );
+        assert_eq!(sent, [false, true, false]);
+        let (request, response) = next.unwrap();
+        assert_eq!(request.id.number, 2);
+        assert!(matches!(response.unwrap().await, Ok(PeerResponse::Fetch(_))));
     }
 
     #[tokio::test]

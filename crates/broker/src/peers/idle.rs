@@ -1,0 +1,100 @@
+//! Lets any thread write a fetch to an idle connection.
+//!
+//! A follower's disk thread makes the fetch that follows a sync. It writes that fetch itself, so the connection's thread
+//! sleeps until the response arrives.
+
+use crate::dial::call;
+use headwater_client::{CallError, Connection};
+use headwater_node::internal::{OutboundRequest, PeerRequest, PeerResponse};
+use headwater_protocol::messages::fetch::FetchRequest;
+use parking_lot::Mutex;
+use std::future::{poll_fn, ready};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+/// The response to a request that another thread has begun to send.
+pub(super) type PendingResponse =
+    Pin<Box<dyn Future<Output = Result<PeerResponse, CallError>> + Send>>;
+
+/// A request for a connection's task. If it has a pending response, that owns its body.
+pub(super) type NextRequest = (Box<OutboundRequest>, Option<PendingResponse>);
+
+/// The place where a connection's task leaves its connection between two requests.
+pub(super) struct IdleConnection {
+    /// The task's runtime. A throttled connection needs its timers.
+    runtime: Handle,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    idle: Option<Idle>,
+    sent: Option<NextRequest>,
+}
+
+struct Idle {
+    connection: Connection,
+    task: Waker,
+    /// The number of the connection's last request.
+    last: u64,
+}
+
+impl IdleConnection {
+    /// Must be called by the connection's task.
+    pub fn new() -> Self {
+        Self { runtime: Handle::current(), state: Mutex::default() }
+    }
+
+    /// Sends a fetch without blocking.
+    ///
+    /// # Errors
+    /// Returns the request if it must go through the task's queue.
+    pub fn try_send(&self, mut request: Box<OutboundRequest>) -> Result<(), Box<OutboundRequest>> {
+        let (number, timeout) = (request.id.number, Duration::from_millis(request.timeout_ms));
+        let PeerRequest::Fetch(fetch) = &mut request.body else { return Err(request) };
+        let mut state = self.state.lock();
+        let is_usable = |idle: &mut Idle| idle.last < number && !idle.connection.is_closed();
+        let Some(Idle { connection, task, .. }) = state.idle.take_if(is_usable) else {
+            return Err(request);
+        };
+        let fetch: FetchRequest = std::mem::take(fetch);
+        let mut response: PendingResponse =
+            Box::pin(
+                async move { call(&connection, &fetch, timeout).await.map(PeerResponse::Fetch) },
+            );
+        let _runtime = self.runtime.enter();
+        // The first poll writes the request. Whatever it then waits for wakes the task, which continues to poll.
+        if let Poll::Ready(outcome) = response.as_mut().poll(&mut Context::from_waker(&task)) {
+            response = Box::pin(ready(outcome));
+            task.wake();
+        }
+        state.sent = Some((request, Some(response)));
+        Ok(())
+    }
+
+    /// Offers `connection` to other threads, until one of them has used it or a request is `queued`.
+    pub async fn next_request(
+        &self,
+        connection: Option<&Connection>,
+        last: u64,
+        queued: impl Future<Output = Option<Box<OutboundRequest>>>,
+    ) -> Option<NextRequest> {
+        let mut queued = pin!(queued);
+        poll_fn(|context| {
+            let mut state = self.state.lock();
+            if let Some(sent) = state.sent.take() {
+                return Poll::Ready(Some(sent));
+            }
+            let polled = queued.as_mut().poll(context);
+            state.idle = connection.filter(|_| polled.is_pending()).map(|connection| Idle {
+                connection: connection.clone(),
+                task: context.waker().clone(),
+                last,
+            });
+            polled.map(|request| Some((request?, None)))
+        })
+        .await
+    }
+}
