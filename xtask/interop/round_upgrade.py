@@ -5,6 +5,8 @@ EARLIER_BROKER names the program of that release; choose its case with --run. Wi
 import os
 import subprocess
 import threading
+from collections import defaultdict
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
@@ -18,6 +20,8 @@ from nodes import PORTS, member
 
 AT = ",".join(f"127.0.0.1:{port}" for port in PORTS.values())
 PARTITIONS = 6
+# The topic "wide" has so many, so that most partitions of a fetch session are idle at any time.
+WIDE_PARTITIONS = 300
 
 
 def earlier_broker(commit: str) -> Path:
@@ -31,12 +35,12 @@ def earlier_broker(commit: str) -> Path:
     return source / "target" / "debug" / "headwater-broker"
 
 
-def write_plainly(stop, written):
-    producer = Producer({"bootstrap.servers": AT, "enable.idempotence": True})
+def write_plainly(stop: threading.Event, written: list[int], name: str, partitions: int) -> None:
+    producer = Producer({"bootstrap.servers": AT, "enable.idempotence": True, "acks": "all"})
     while not stop.is_set():
         values, errors = range(len(written), len(written) + 60), []
         for value in values:
-            producer.produce("plain", str(value), partition=value % PARTITIONS,
+            producer.produce(name, str(value), partition=value % partitions,
                              on_delivery=lambda error, _, errors=errors: errors.append(error))
         producer.flush(PATIENCE_S)
         equal(errors, [None] * len(values))
@@ -66,24 +70,34 @@ def write_transactions(stop, written):
         producer.abort_transaction(PATIENCE_S)
 
 
-def read_in_a_group(stop, read):
-    consumer = Consumer({"bootstrap.servers": AT, "group.id": "readers", "auto.offset.reset": "earliest"})
-    consumer.subscribe(["plain"])
+def read_in_a_group(stop: threading.Event, read: list[int], name: str) -> None:
+    consumer = Consumer({"bootstrap.servers": AT, "group.id": name, "auto.offset.reset": "earliest"})
+    consumer.subscribe([name])
     while not stop.is_set():
         read.extend(int(record.value()) for record in consumer.consume(500, 0.2) if not record.error())
     consumer.close()
 
 
-def create(name):
-    eventually(lambda: run([CLI, "-b", AT, "topic", "create", name, "--if-not-exists", "-p", str(PARTITIONS),
-                            "--replication-factor", "3", "-c", "segment.ms=2000"]))
+def create(name: str, partitions: int = PARTITIONS, segment_ms: int = 2_000) -> None:
+    eventually(lambda: run([CLI, "-b", AT, "topic", "create", name, "--if-not-exists", "-p", str(partitions),
+                            "--replication-factor", "3", "-c", f"segment.ms={segment_ms}"]))
 
 
-def demand_stored(name, written):
-    for partition in range(PARTITIONS):
-        found = kcat(AT, "-C", "-t", name, "-p", str(partition), "-e", "-q", "-X", "isolation.level=read_committed")
-        wanted = [str(value) for value in written if value % PARTITIONS == partition]
-        assert found.split() == wanted, f"{name}-{partition} has {len(found.split())} records of {len(wanted)}"
+def demand_stored(name: str, written: Iterable[int], partitions: int = PARTITIONS) -> None:
+    found, wanted = defaultdict(list), defaultdict(list)
+    for line in kcat(AT, "-C", "-t", name, "-e", "-q", "-f", "%p %s\n", "-X", "isolation.level=read_committed").splitlines():
+        partition, value = map(int, line.split())
+        found[partition].append(value)
+    for value in written:
+        wanted[value % partitions].append(value)
+    for index in range(partitions):
+        assert found[index] == wanted[index], f"{name}-{index} has {len(found[index])} records of {len(wanted[index])}"
+
+
+def demand_equal_replicas(directories: list[Path], name: str, partitions: int) -> None:
+    for index in range(partitions):
+        logs = [b"".join(file.read_bytes() for file in sorted(data.glob(f"{name}-{index}/*.log"))) for data in directories]
+        assert all(logs) and len(set(logs)) == 1, f"the replicas of {name}-{index} differ, with {list(map(len, logs))} bytes"
 
 
 def upgrade_from(commit: str) -> None:
@@ -94,18 +108,23 @@ def upgrade_from(commit: str) -> None:
             broker.serving()
         for name in ["plain", "paid"]:
             create(name)
-        plain, paid, read = [], [], []
+        create("wide", WIDE_PARTITIONS, segment_ms=3_600_000)
+        plain, wide, paid, read, read_wide = [], [], [], [], []
         stop_writing, stop_reading = threading.Event(), threading.Event()
-        threads = running.enter_context(ThreadPoolExecutor(3))
+        threads = running.enter_context(ThreadPoolExecutor(5))
         running.callback(stop_writing.set)
         running.callback(stop_reading.set)
-        writers = [threads.submit(write_plainly, stop_writing, plain), threads.submit(write_transactions, stop_writing, paid)]
-        reader = threads.submit(read_in_a_group, stop_reading, read)
+        writers = [threads.submit(write_plainly, stop_writing, plain, "plain", PARTITIONS),
+                   threads.submit(write_plainly, stop_writing, wide, "wide", WIDE_PARTITIONS),
+                   threads.submit(write_transactions, stop_writing, paid)]
+        readers = [threads.submit(read_in_a_group, stop_reading, read, "plain"),
+                   threads.submit(read_in_a_group, stop_reading, read_wide, "wide")]
 
         def wait_for_progress():
             goals = [(records, len(records) + 120) for records in [plain, paid, read]]
-            eventually(lambda: equal([len(records) >= goal for records, goal in goals], [True] * 3,
-                                     str([client.exception() for client in [*writers, reader] if client.done()])))
+            goals += [(records, len(records) + 2 * WIDE_PARTITIONS) for records in [wide, read_wide]]
+            eventually(lambda: equal([len(records) >= goal for records, goal in goals], [True] * len(goals),
+                                     str([client.exception() for client in [*writers, *readers] if client.done()])))
 
         wait_for_progress()
         for node in PORTS:
@@ -125,16 +144,22 @@ def upgrade_from(commit: str) -> None:
         for writer in writers:
             writer.result()
         eventually(lambda: equal(len(set(plain) ^ set(read)), 0, "records that the group lacks"))
+        eventually(lambda: equal(len(set(wide) ^ set(read_wide)), 0, "records that the wide group lacks"))
         stop_reading.set()
-        reader.result()
+        for reader in readers:
+            reader.result()
+        demand_stored("wide", wide, WIDE_PARTITIONS)
         demand_stored("plain", plain)
         eventually(lambda: demand_stored("paid", paid))
         for node in PORTS:
             demand_stored(f"after-{node}", range(PARTITIONS))
         # This refusal comes only after the check that every node supports the level of mirrors.
         eventually(lambda: contains(run([CLI, "-b", AT, "mirror", "create", "m", "--source", AT], fails=True), "cannot mirror itself"))
+        eventually(lambda: run([CLI, "-b", AT, "cluster", "health"]))
         for broker in nodes.values():
             equal(broker.stop(), 0)
+        for name, partitions in [("plain", PARTITIONS), ("wide", WIDE_PARTITIONS)]:
+            demand_equal_replicas([broker.data for broker in nodes.values()], name, partitions)
 
 
 @case
