@@ -86,6 +86,7 @@ const PARTS: &[(&str, &str)] = &[
     ),
     ("fuzz", "cargo xtask fuzz --seconds 600"),
     ("bench", "cargo xtask bench"),
+    ("bench-latency", "cargo xtask bench --latency"),
     ("bench-production", "cargo xtask bench --production"),
     ("bench-power-cut", "cargo xtask bench --nodes 3 --power-cut 10"),
     ("bench-coordinator", "cargo xtask bench --nodes 3 --coordinator-kills 100"),

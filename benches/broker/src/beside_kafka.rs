@@ -52,15 +52,7 @@ pub struct Run {
 impl Run {
     /// Compares clusters of so many nodes.
     pub fn measure(&self, nodes: u16) -> Result<Vec<Section>> {
-        let replicas = nodes.min(3).to_string();
-        let common: &[Setting<'_>] = match nodes {
-            1 => &[("num.partitions", "4")],
-            _ => &[("default.replication.factor", &replicas), ("min.insync.replicas", "2")],
-        };
-        let start = |kind: Kind, place: u16, own: &[Setting<'_>]| {
-            let port = self.port.saturating_add(100 * place);
-            Broker::start_cluster(&kind, port, nodes, &[common, own].concat())
-        };
+        let start = |kind: Kind, place, own: &[Setting<'_>]| self.start(&kind, nodes, place, own);
         let start_ms = if nodes == 1 { Some(self.start_ms()?) } else { None };
         let ours = start(Kind::Headwater(self.binary.clone()), 0, &[])?;
         let replicated =
@@ -73,13 +65,9 @@ impl Run {
         let memory = |field| [&ours, &kafka].map(|cluster| cluster.first()?.memory_mb(field));
         let idle = memory("VmRSS");
 
-        let all = if nodes == 1 { CELLS_OF_ONE_NODE } else { CELLS_OF_A_CLUSTER };
         let brokers =
             [(OURS, &ours[..]), (REPLICATED, &replicated), (BASELINE, &baseline), (KAFKA, &kafka)];
-        // Each node of a cluster stores all the data.
-        let scale = self.scale / f64::from(nodes).sqrt();
-        // Each node of Kafka compiles its own code, and they share the cores.
-        let warm = self.warm.saturating_mul(nodes.into());
+        let (all, scale, warm) = self.amounts(nodes);
         let cpu = self.compare(&brokers, self.cells.as_deref().unwrap_or(all), scale, warm)?;
         let mut sections = vec![figures::cpu(nodes, &cpu)];
         sections.extend(start_ms.map(|ms| figures::footprint(idle, memory("VmHWM"), ms)));
@@ -104,6 +92,44 @@ impl Run {
         }
         sections.push(figures::flight(nodes, (&fast, bare), (&slow, slow_bare_loop()?)));
         Ok(sections)
+    }
+
+    /// Runs the cells on these brokers alone. `side-by-side` prints the figures, with ratios over the last broker.
+    pub fn measure_only(&self, nodes: u16, kinds: &[(&str, Kind)]) -> Result<()> {
+        let mut clusters = Vec::new();
+        for ((name, kind), place) in kinds.iter().zip(0..) {
+            clusters.push((*name, self.start(kind, nodes, place, &[])?));
+        }
+        let (all, scale, warm) = self.amounts(nodes);
+        let cells = self.cells.clone().unwrap_or_else(|| format!("{all},{FLIGHT_CELLS}"));
+        let warm = if kinds.iter().any(|(name, _)| *name == KAFKA) { warm } else { 0 };
+        let brokers: Vec<_> = clusters.iter().map(|(name, nodes)| (*name, &nodes[..])).collect();
+        self.compare(&brokers, &cells, scale, warm).map(drop)
+    }
+
+    fn start(
+        &self,
+        kind: &Kind,
+        nodes: u16,
+        place: u16,
+        own: &[Setting<'_>],
+    ) -> Result<Vec<Broker>> {
+        let replicas = nodes.min(3).to_string();
+        let common: &[Setting<'_>] = match nodes {
+            1 => &[("num.partitions", "4")],
+            _ => &[("default.replication.factor", &replicas), ("min.insync.replicas", "2")],
+        };
+        let port = self.port.saturating_add(100 * place);
+        Broker::start_cluster(kind, port, nodes, &[common, own].concat())
+    }
+
+    /// The default cells, the scale and the seconds of warm-up for so many nodes.
+    fn amounts(&self, nodes: u16) -> (&'static str, f64, u32) {
+        let cells = if nodes == 1 { CELLS_OF_ONE_NODE } else { CELLS_OF_A_CLUSTER };
+        // Each node of a cluster stores all the data.
+        let scale = self.scale / f64::from(nodes).sqrt();
+        // Each node of Kafka compiles its own code, and they share the cores.
+        (cells, scale, self.warm.saturating_mul(nodes.into()))
     }
 
     /// Runs cells on clusters, of which the last is the peer. A cluster without nodes is left out.

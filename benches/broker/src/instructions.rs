@@ -1,21 +1,26 @@
-//! `cargo xtask instructions`: counts what produce and fetch cost the broker's worker, under Callgrind.
+//! `cargo xtask instructions`: counts what produce, fetch and replication cost the broker, under Callgrind.
 //!
 //! Unlike times, these counts repeat on a busy machine. So the gate can refuse a change that makes requests dearer.
 
-use super::wire;
+use super::callgrind::Counted;
+use super::production::NODES;
+use super::production::connection::Connection;
+use super::production::consumer::Session;
+use super::production::topic::Topic;
+use super::wire::{self, Acks};
 use anyhow::{Context, Result, ensure};
 use headwater_harness::arguments::Arguments;
-use headwater_harness::brokers::{self, Broker, Kind};
 use headwater_harness::commands;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 const HELP: &str = "\
-cargo xtask instructions --broker PATH [--record]
+cargo xtask instructions --broker PATH [OPTIONS]
 
   --broker PATH   our broker, as the gate builds it: target/simulate/headwater-broker
   --record        writes the counts to xtask/instructions.txt, instead of comparing them with it
+  --port N        first port to try (default 19700)
 ";
 
 /// How far a count may exceed the recorded one. It leaves room for other compilers and processors.
@@ -27,6 +32,38 @@ const REQUESTS: u16 = 300;
 /// The batches: a name, the number of records, and the bytes of each value.
 const BATCHES: [(&str, u16, u16); 3] =
     [("1x100B", 1, 100), ("15x1KB", 15, 1024), ("500x100B", 500, 100)];
+
+/// The partitions of a fetch session that get no records.
+const IDLE_PARTITIONS: u16 = 1_000;
+
+/// Housekeeping or an election can disturb the session and the cluster. So their count is the lowest of these rounds.
+const ROUNDS: u16 = 2;
+const SESSION_FETCHES: u16 = 30;
+const REPLICATED_RECORDS: u16 = 100;
+
+/// The threads of ticks, heartbeats and the metadata quorum. Their work grows with the time, and not with the records.
+const PERIODIC_THREADS: [&str; 7] = [
+    "balancer-loads",
+    "headwater-timer",
+    "headwater-watch",
+    "headwater-probe",
+    "headwater-contr",
+    "headwater-quoru",
+    "headwater-metad",
+];
+
+/// Syncs would make the counts of one node depend on which thread is faster.
+const ONE_NODE: [(&str, &str); 3] =
+    [("durability", "replicated"), ("worker.threads", "1"), ("num.partitions", "1")];
+
+/// A slow node stays in the ISR, and a follower's fetch seldom expires.
+const CLUSTER: [(&str, &str); 5] = [
+    ("worker.threads", "1"),
+    ("min.insync.replicas", "3"),
+    ("broker.session.timeout.ms", "600000"),
+    ("replica.lag.time.max.ms", "600000"),
+    ("replica.fetch.wait.max.ms", "5000"),
+];
 
 const RECORDED: &str = "xtask/instructions.txt";
 
@@ -41,8 +78,12 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         return Ok(());
     }
     let (records, binary) = (arguments.flag("--record"), arguments.value("--broker")?);
+    let port = arguments.value("--port")?.map_or(Ok(19_700), |port| port.parse())?;
     arguments.finish()?;
-    let counts = count(&Path::new(&binary.context(HELP)?).canonicalize()?)?;
+    let binary = Path::new(&binary.context(HELP)?).canonicalize()?;
+    let mut counts = single_requests(&binary, port)?;
+    counts.push((format!("fetch-{IDLE_PARTITIONS}-idle"), idle_session(&binary, port)?));
+    counts.push(("replicated-1x1KB".to_owned(), replicated_record(&binary, port)?));
     let lines: String = counts.iter().map(|(name, count)| format!("{name} {count}\n")).collect();
     print!("{lines}");
     let path = commands::root()?.join(RECORDED);
@@ -66,36 +107,19 @@ fn compare(counts: &[(String, u64)], recorded: &str) -> Result<()> {
 }
 
 /// The instructions for one request of each kind.
-fn count(binary: &Path) -> Result<Vec<(String, u64)>> {
-    let folder = tempfile::tempdir()?;
-    let dumps = tempfile::tempdir()?;
-    let output = format!("--callgrind-out-file={}/counts", dumps.path().display());
-    let tool = [
-        "valgrind",
-        "-q",
-        "--tool=callgrind",
-        "--separate-threads=yes",
-        "--fair-sched=yes",
-        &output,
-    ];
-    let kind = Kind::Headwater(brokers::under(&tool, binary, folder.path())?);
-    // Syncs would make the counts depend on which thread is faster.
-    let settings = [("durability", "replicated"), ("worker.threads", "1"), ("num.partitions", "1")];
-    let broker = Broker::start(&kind, 19_700, &settings)?;
-    let pid = broker.pid().context("the broker runs")?;
-    let port = broker.bootstrap().parse::<std::net::SocketAddr>()?.port();
+fn single_requests(binary: &Path, port: u16) -> Result<Vec<(String, u64)>> {
+    let broker = Counted::start(binary, port, 1, &ONE_NODE)?;
+    let port = broker.bootstrap()?.parse::<SocketAddr>()?.port();
     let mut counts = Vec::new();
     for (topic, records, value_bytes) in BATCHES {
         let mut stream = wire::produce_one(port, topic, Duration::from_secs(120))?;
         let batch = wire::batch(records, value_bytes);
-        let produce = per_request(pid, dumps.path(), |_| {
-            let code = wire::produce(&mut stream, topic, &batch)?;
-            ensure!(code == 0, "produce was answered with error {code}");
-            Ok(())
+        let produce = broker.average(is_worker, REQUESTS, |_| {
+            produce(&mut stream, topic, 0, Acks::Leader, &batch)
         })?;
         // One batch and a half fit, so each answer has one.
         let bytes_max = i32::try_from(batch.len() * 3 / 2)?;
-        let fetch = per_request(pid, dumps.path(), |number| {
+        let fetch = broker.average(is_worker, REQUESTS, |number| {
             let offset = 1 + i64::from(number) * i64::from(records);
             let bytes = wire::fetch(&mut stream, topic, offset, bytes_max)?;
             ensure!(bytes > batch.len(), "a fetch at offset {offset} has brought no batch");
@@ -106,31 +130,64 @@ fn count(binary: &Path) -> Result<Vec<(String, u64)>> {
     Ok(counts)
 }
 
-/// The instructions of the busiest thread for each of [`REQUESTS`] requests.
-fn per_request(pid: u32, dumps: &Path, request: impl FnMut(u16) -> Result<()>) -> Result<u64> {
-    tell_callgrind(pid, "zero")?;
-    (0..REQUESTS).try_for_each(request)?;
-    tell_callgrind(pid, "dump")?;
-    let mut most = 0;
-    for file in std::fs::read_dir(dumps)? {
-        let path = file?.path();
-        let dump = std::fs::read_to_string(&path)?;
-        // Callgrind keeps an empty file for its last dump.
-        if let Some(total) = dump.lines().find_map(|line| line.strip_prefix("totals: ")) {
-            most = most.max(total.trim().parse()?);
-            std::fs::remove_file(path)?;
-        }
-    }
-    ensure!(most > 0, "Callgrind has counted nothing");
-    Ok(most / u64::from(REQUESTS))
+/// A fetch that waits in a session of idle partitions, and the produce to one more partition that wakes it.
+fn idle_session(binary: &Path, port: u16) -> Result<u64> {
+    let broker = Counted::start(binary, port, 1, &ONE_NODE)?;
+    let (address, batch) = (broker.bootstrap()?, wire::batch(1, 100));
+    let topic = Topic::create(&address, "idle", usize::from(IDLE_PARTITIONS) + 1, 1)?;
+    let mut producer = Connection::open(&address)?.stream;
+    let mut write = |partition| produce(&mut producer, topic.name, partition, Acks::Leader, &batch);
+    (0..=IDLE_PARTITIONS.into()).try_for_each(&mut write)?;
+    let mut session = Session::new(topic.name, (0..).zip(topic.end_offsets()?).collect());
+    let mut consumer = Connection::open(&address)?;
+    let first = consumer.call(&mut session.request())?;
+    session.handle(first, |_| Ok(()))?;
+    let mut batches = 0;
+    let count = lowest(|| {
+        broker.average(is_worker, SESSION_FETCHES, |_| {
+            consumer.send(&mut session.request())?;
+            write(0)?;
+            session.handle(consumer.wait()?, |_| {
+                batches += 1;
+                Ok(())
+            })
+        })
+    })?;
+    ensure!(batches > 0, "the session has brought no batch");
+    Ok(count)
 }
 
-/// Returns when Callgrind has done it.
-fn tell_callgrind(pid: u32, order: &str) -> Result<()> {
-    let mut vgdb = Command::new("vgdb");
-    let output = vgdb.args([&format!("--pid={pid}"), order]).stdin(Stdio::null()).output();
-    let output = output.context("running Valgrind's vgdb")?;
-    ensure!(output.status.success(), "vgdb: {}", String::from_utf8_lossy(&output.stderr));
+/// A record with acks=all and the default durability, on its leader and two followers.
+fn replicated_record(binary: &Path, port: u16) -> Result<u64> {
+    let cluster = Counted::start(binary, port, NODES, &CLUSTER)?;
+    let topic = Topic::create(&cluster.bootstrap()?, "replicated", 1, NODES)?;
+    let leader = topic.leaders.first().and_then(|leader| topic.brokers.get(*leader));
+    let mut producer = Connection::open(leader.context("a leader")?)?.stream;
+    let batch = wire::batch(1, 1024);
+    let mut write = |_| produce(&mut producer, topic.name, 0, Acks::All, &batch);
+    write(0)?;
+    lowest(|| {
+        cluster.average(|name| !PERIODIC_THREADS.contains(&name), REPLICATED_RECORDS, &mut write)
+    })
+}
+
+fn lowest(mut round: impl FnMut() -> Result<u64>) -> Result<u64> {
+    (0..ROUNDS).try_fold(u64::MAX, |lowest, _| Ok(lowest.min(round()?)))
+}
+
+fn is_worker(thread: &str) -> bool {
+    thread == "headwater-worke"
+}
+
+fn produce(
+    stream: &mut TcpStream,
+    topic: &str,
+    partition: i32,
+    acks: Acks,
+    batch: &[u8],
+) -> Result<()> {
+    let code = wire::produce(stream, topic, partition, acks, batch)?;
+    ensure!(code == 0, "produce was answered with error {code}");
     Ok(())
 }
 

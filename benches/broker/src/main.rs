@@ -8,10 +8,12 @@
 #![allow(clippy::print_stdout, reason = "it reports to a person")]
 
 mod beside_kafka;
+mod callgrind;
 mod cluster;
 mod coordinator_kills;
 mod figures;
 mod instructions;
+mod latency;
 mod page;
 mod plot;
 mod power_cut;
@@ -37,11 +39,15 @@ cargo xtask bench [OPTIONS]
   --scale F       multiplies the amount of data (default 0.5)
   --warm S        seconds of load on Apache Kafka before measuring, for each node (default 60)
   --baseline PATH also measures this earlier broker, and prints ours beside it
+  --only A,B      only these of `ours`, `baseline` and `kafka`, and no variants of durability or disk;
+                  --cells may then name flight-1 and flight-5
   --production    instead: the latency of 200 producers, 1,000 partitions and their consumers on three nodes
     --rate A,B    MB a second, one load for each (default 5,12,25,50)
     --seconds S   the measured time of each load (default 30)
     --batch N     records of 1,000 bytes in each request (default 16)
-    --only NAME   only `ours`, `baseline` or `kafka`
+  --latency       instead: the CPU time and latency of five steady loads of keyed records on three nodes; needs Go
+    --rows A,B    only these loads, from 1 to 5
+    --seconds S   the measured time of each run (default 30)
   --idle          only ours: what 10,000 idle partitions cost each node
   --power-cut GB  only ours: how soon nodes with so much data each serve after all were killed
   --coordinator-kills N
@@ -89,18 +95,15 @@ fn bench(arguments: &mut Arguments) -> Result<()> {
         None => brokers::built("headwater-broker")?,
     };
     let baseline = arguments.value("--baseline")?.map(std::fs::canonicalize).transpose()?;
+    let only = arguments.value("--only")?;
+    ensure!(!writes || only.is_none(), "--write needs all brokers");
+    let kinds = kinds(&binary, baseline.as_deref(), only.as_deref())?;
+    if arguments.flag("--latency") {
+        let run = latency::Run::parse(arguments, port, pairs, warm)?;
+        arguments.finish()?;
+        return run.measure(&kinds, |section| show(section, writes));
+    }
     if arguments.flag("--production") {
-        let kinds = [
-            Some((OURS, Kind::Headwater(binary))),
-            baseline.map(|binary| (BASELINE, Kind::Headwater(binary))),
-            Some((KAFKA, Kind::Kafka(brokers::suites()?.join("apache-kafka")))),
-        ];
-        let only = arguments.value("--only")?;
-        let is_chosen = |name| only.as_deref().is_none_or(|only| only == name);
-        let kinds: Vec<_> =
-            kinds.into_iter().flatten().filter(|(name, _)| is_chosen(*name)).collect();
-        ensure!(!kinds.is_empty(), "--only takes `ours`, `kafka`, or `baseline` with --baseline");
-        ensure!(!writes || only.is_none(), "--write needs all brokers");
         let run = production::Run::parse(arguments, port, warm)?;
         arguments.finish()?;
         return show(&run.measure(&kinds)?, writes);
@@ -123,11 +126,35 @@ fn bench(arguments: &mut Arguments) -> Result<()> {
     }
     let run = Run { binary, baseline, port, cells, pairs, scale, warm };
     for nodes in chosen.map_or(vec![1, 3], |nodes| vec![nodes]) {
+        if only.is_some() {
+            run.measure_only(nodes, &kinds)?;
+            continue;
+        }
         for section in run.measure(nodes)? {
             show(&section, writes)?;
         }
     }
     Ok(())
+}
+
+/// The brokers that `--only` names, or all. Kafka is the last.
+fn kinds(
+    ours: &Path,
+    baseline: Option<&Path>,
+    only: Option<&str>,
+) -> Result<Vec<(&'static str, Kind)>> {
+    let mut kinds = vec![(OURS, Kind::Headwater(ours.to_owned()))];
+    kinds.extend(baseline.map(|binary| (BASELINE, Kind::Headwater(binary.to_owned()))));
+    kinds.push((KAFKA, Kind::Kafka(brokers::suites()?.join("apache-kafka"))));
+    if let Some(only) = only {
+        let names: Vec<_> = only.split(',').collect();
+        kinds.retain(|(name, _)| names.contains(name));
+        ensure!(
+            kinds.len() == names.len(),
+            "--only takes `ours`, `kafka`, or `baseline` with --baseline"
+        );
+    }
+    Ok(kinds)
 }
 
 fn show(section: &Section, writes: bool) -> Result<()> {

@@ -40,7 +40,7 @@ pub fn produce_one(port: u16, topic: &str, patience: Duration) -> Result<TcpStre
         body.push(1);
         call(&mut stream, METADATA, &body)?;
 
-        match produce(&mut stream, topic, &batch(1, 5))? {
+        match produce(&mut stream, topic, 0, Acks::Leader, &batch(1, 5))? {
             0 => return Ok(stream),
             code if RETRY.contains(&code) && Instant::now() < deadline => {}
             code => bail!("produce was answered with error {code}"),
@@ -48,13 +48,26 @@ pub fn produce_one(port: u16, topic: &str, patience: Duration) -> Result<TcpStre
     }
 }
 
-/// Produces a batch with acks=1, and gives the error code.
-pub fn produce(stream: &mut TcpStream, topic: &str, batch: &[u8]) -> Result<i16> {
+/// The replicas that must have a batch before it is acknowledged.
+#[derive(Clone, Copy)]
+pub enum Acks {
+    Leader = 1,
+    All = -1,
+}
+
+/// Produces a batch, and gives the error code.
+pub fn produce(
+    stream: &mut TcpStream,
+    topic: &str,
+    partition: i32,
+    acks: Acks,
+    batch: &[u8],
+) -> Result<i16> {
     let mut body = Vec::new();
     body.extend((-1_i16).to_be_bytes()); // no transaction
-    body.extend(1_i16.to_be_bytes()); // acks
-    body.extend(10_000_i32.to_be_bytes()); // timeout
-    first_partition(&mut body, topic);
+    body.extend((acks as i16).to_be_bytes());
+    body.extend(60_000_i32.to_be_bytes()); // timeout
+    one_partition(&mut body, topic, partition);
     body.extend(u32::try_from(batch.len())?.to_be_bytes());
     body.extend(batch);
     let answer = call(stream, PRODUCE, &body)?;
@@ -68,18 +81,18 @@ pub fn fetch(stream: &mut TcpStream, topic: &str, offset: i64, bytes_max: i32) -
     // No replica, no wait, at least one byte, at most so many.
     let mut body: Vec<u8> = [-1, 0, 1, bytes_max].into_iter().flat_map(i32::to_be_bytes).collect();
     body.push(0); // read_uncommitted
-    first_partition(&mut body, topic);
+    one_partition(&mut body, topic, 0);
     body.extend(offset.to_be_bytes());
     body.extend(bytes_max.to_be_bytes());
     Ok(call(stream, FETCH, &body)?.len())
 }
 
-/// Begins a list of one topic with its partition 0.
-fn first_partition(out: &mut Vec<u8>, topic: &str) {
+/// Begins a list of one topic with one partition.
+fn one_partition(out: &mut Vec<u8>, topic: &str, partition: i32) {
     out.extend(1_i32.to_be_bytes());
     text(out, topic);
     out.extend(1_i32.to_be_bytes());
-    out.extend(0_i32.to_be_bytes());
+    out.extend(partition.to_be_bytes());
 }
 
 fn call(stream: &mut TcpStream, (key, version): (i16, i16), body: &[u8]) -> Result<Vec<u8>> {

@@ -139,6 +139,11 @@ impl Connection {
     /// Sends a request, and waits for its response.
     pub fn call(&mut self, request: &mut Request) -> Result<Fields<'_>> {
         self.send(request)?;
+        self.wait()
+    }
+
+    /// Waits for the next response.
+    pub fn wait(&mut self) -> Result<Fields<'_>> {
         while !self.has_response() {
             self.receive()?;
         }

@@ -6,14 +6,14 @@
 //! The generator shares the cores with the brokers. It therefore speaks the protocol itself, and only stamps one prebuilt
 //! batch. Start reading at [`load::run`].
 
-mod connection;
-mod consumer;
+pub mod connection;
+pub mod consumer;
 mod ledger;
 mod load;
 mod old_data;
 mod producer;
 mod report;
-mod topic;
+pub mod topic;
 
 use super::beside_kafka::stop;
 use super::cluster::cpu_ticks;
@@ -28,7 +28,7 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 use topic::Topic;
 
-const NODES: u16 = 3;
+pub const NODES: u16 = 3;
 const PARTITIONS: usize = 1_000;
 const VALUE_BYTES: u16 = 1_000;
 /// A broker rejects batches of more than 1 MiB.
@@ -88,7 +88,7 @@ impl Run {
         cluster: &[Broker],
     ) -> Result<Vec<Row>> {
         let bootstrap = cluster.first().context("a node")?.bootstrap();
-        let topic = Topic::create(&bootstrap, "live", PARTITIONS)?;
+        let topic = Topic::create(&bootstrap, "live", PARTITIONS, NODES)?;
         let directories = cluster.iter().flat_map(Broker::data_directories).collect();
         let old_data = OldData::write(&bootstrap, directories)?;
         let is_kafka = matches!(kind, Kind::Kafka(_));

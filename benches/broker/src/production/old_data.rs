@@ -27,7 +27,7 @@ pub struct OldData {
 
 impl OldData {
     pub fn write(bootstrap: &str, directories: Vec<PathBuf>) -> Result<Self> {
-        let topic = Topic::create(bootstrap, "old", PARTITIONS)?;
+        let topic = Topic::create(bootstrap, "old", PARTITIONS, super::NODES)?;
         let mut template = Template::new(BATCH_RECORDS, VALUE_BYTES);
         for (broker, address) in topic.brokers.iter().enumerate() {
             let mut connection = Connection::open(address)?;
