@@ -60,7 +60,7 @@ const WRAPPER: Setting =
     flag("wrapper.for.nullables", "An optional field is one of Google's wrappers.").or("false");
 const PRECISE: Setting = flag(
     "protobuf.precise.types",
-    "A sink gets Protobuf's times as `int64` of microseconds, and `google.protobuf.Struct` as JSON text.",
+    "A sink gets Protobuf's times as `int64` of microseconds, `google.protobuf.Struct` as JSON text, and extensions as fields.",
 )
 .or("false");
 const KEEPS_ALL: Setting = flag(

@@ -225,7 +225,41 @@ async fn a_worker_needs_only_the_documented_permissions() {
     let worker = worker.with(table.clone()).start().await.unwrap();
     until(async || table.0.lock().1 > 0, true).await;
     until_connectors(&worker, json!(["iceberg-orders"])).await;
+
+    let denial = Acl::deny("User:alice", Operation::DescribeConfigs, topic("orders")).unwrap();
+    assert!(admin.create_acls(vec![denial]).await.iter().all(Result::is_ok));
+    until_replay_says(&worker, "cannot read the topic's mode").await;
     worker.shutdown().await;
+}
+
+async fn replay(worker: &RunningWorker) -> String {
+    call(worker, "POST /connectors/iceberg-orders/replay", Json::Null).await.1.to_string()
+}
+
+async fn until_replay_says(worker: &RunningWorker, text: &str) {
+    until(async || Some(replay(worker).await).filter(|it| !it.contains(text)), None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_is_refused_while_the_connector_has_an_old_mode() {
+    let broker = broker();
+    let admin = admin(&broker);
+    create(&admin, "orders", "key_value").await;
+    let first = worker(&broker, CATALOG).with(Table::default()).start().await.unwrap();
+    until_replay_says(&first, "report").await;
+    first.shutdown().await;
+
+    // This worker reads the topics' settings at most once.
+    let settings = CATALOG.replace("interval.ms=20", "interval.ms=3600000");
+    let second = worker(&broker, &settings).with(Table::default()).start().await.unwrap();
+    let is_refused = async || {
+        let config = call(&second, "GET /connectors/iceberg-orders/config", Json::Null).await.1;
+        let has_json = config["value.converter"].to_string().contains("Json");
+        set_mode(&admin, "orders", if has_json { "key_value" } else { "value_json" }).await;
+        replay(&second).await.contains("lacks the topic's new mode")
+    };
+    until(is_refused, true).await;
+    second.shutdown().await;
 }
 
 #[test]

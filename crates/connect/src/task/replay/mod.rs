@@ -233,13 +233,17 @@ impl<'a> Run<'a> {
     }
 }
 
-/// The connector gets a topic's new mode only after some seconds. If the mode cannot be read, the connector's counts.
+/// The connector gets a topic's new mode only after some seconds. Rows in the old mode would stay for good.
 async fn check_mode(admin: &AdminClient, topic: &str, config: &Properties) -> Result<(), Error> {
     let used = config.get("value.converter").map(String::as_str);
     match iceberg::settings(admin, &[topic.to_owned()]).await.remove(topic) {
         Some(Ok(Some(settings))) if used != Some(converter(&settings.mode)) => {
             Err(Error::transient("the connector lacks the topic's new mode; wait a few seconds"))
         }
+        Some(Err(error)) => Err(Error::transient(format_args!(
+            "the worker cannot read the topic's mode: {}",
+            admin_error(&error)
+        ))),
         _ => Ok(()),
     }
 }
