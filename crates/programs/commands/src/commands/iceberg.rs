@@ -147,10 +147,13 @@ async fn status(
                 writeln!(out, "{line}")?;
             }
         }
-        let mut statements = rows.iter().filter_map(|it| Some((&it.topic, it.duckdb.as_ref()?)));
-        statements.try_for_each(|(topic, it)| {
-            writeln!(out, "\nRead the table of {topic} in DuckDB:\n  {it}")
-        })
+        for Row { topic, sink, duckdb, .. } in rows {
+            let Some(statement) = duckdb else { continue };
+            let has_rows = sink.rows.is_some_and(|it| it > 0);
+            let condition = if has_rows { "" } else { ", once its first record is committed" };
+            writeln!(out, "\nRead the table of {topic} in DuckDB{condition}:\n  {statement}")?;
+        }
+        Ok(())
     })
 }
 
