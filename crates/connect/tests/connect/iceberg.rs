@@ -227,7 +227,9 @@ async fn a_worker_needs_only_the_documented_permissions() {
     until_connectors(&worker, json!(["iceberg-orders"])).await;
 
     let denial = Acl::deny("User:alice", Operation::DescribeConfigs, topic("orders")).unwrap();
-    assert!(admin.create_acls(vec![denial]).await.iter().all(Result::is_ok));
+    let connector = Resource::literal(ResourceType::Group, "connect-iceberg-orders");
+    let caller = Acl::allow("User:*", Operation::AlterConfigs, connector).unwrap();
+    assert!(admin.create_acls(vec![denial, caller]).await.iter().all(Result::is_ok));
     until_replay_says(&worker, "cannot read the topic's mode").await;
     worker.shutdown().await;
 }
