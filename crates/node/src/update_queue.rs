@@ -4,13 +4,21 @@
 //! work this way.
 
 use crate::outbox::Outbox;
-use crate::replication::replica_session::Urgency;
 use headwater_types::Ticket;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 
 /// An empty queue keeps memory for this many partitions.
 const KEPT_CAPACITY_MAX: usize = 1_024;
+
+/// How soon a session needs an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Urgency {
+    /// The update can wait for the next fetch response.
+    Later,
+    /// The update must be sent at once, so it completes the waiting fetch.
+    Now,
+}
 
 /// A queue of partitions, each named by a `K`. Lock order: a partition's lock first, then this lock.
 #[derive(Debug)]
@@ -47,6 +55,21 @@ impl<K> UpdateQueue<K> {
         let updates = &mut *self.0.lock();
         updates.parked = (!updates.is_urgent).then_some(ticket);
         !updates.is_urgent
+    }
+
+    /// Removes and returns the partitions that are queued for the next fetch response.
+    pub fn take_updates(&self) -> VecDeque<K> {
+        let updates = &mut *self.0.lock();
+        (updates.is_urgent, updates.parked) = (false, None);
+        std::mem::take(&mut updates.partitions)
+    }
+
+    /// Returns partitions to the front of the queue, because the response did not include them.
+    pub fn requeue(&self, mut partitions: VecDeque<K>, urgency: Urgency) {
+        let updates = &mut *self.0.lock();
+        updates.is_urgent |= urgency == Urgency::Now && !partitions.is_empty();
+        partitions.append(&mut updates.partitions);
+        updates.partitions = partitions;
     }
 
     /// Passes each queued partition to `visit`, which must take no lock. Also unregisters the parked fetch.

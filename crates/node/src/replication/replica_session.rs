@@ -9,22 +9,15 @@
 //! meanwhile, and does not count as alive in that partition.
 
 use crate::clients::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, next_epoch};
-use crate::outbox::Outbox;
+use crate::update_queue::UpdateQueue;
+pub(crate) use crate::update_queue::Urgency;
 use headwater_replication::FollowerRun;
-use headwater_types::{BrokerId, ErrorCode, Now, Ticket, TopicPartition};
+use headwater_types::{BrokerId, ErrorCode, Now, TopicPartition};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-
-/// How soon a follower needs an update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Urgency {
-    /// The update can wait for the next fetch response.
-    Later,
-    /// The update must be sent at once, so it completes the follower's waiting fetch.
-    Now,
-}
 
 /// One follower's session.
 #[derive(Debug)]
@@ -35,15 +28,8 @@ pub(crate) struct ReplicaSession {
     pub run: FollowerRun,
     /// When the follower's last fetch arrived, on the monotonic clock.
     last_fetch_ms: AtomicU64,
-    /// The partitions with updates for the follower. Lock order: a partition's lock first, then this lock.
-    updates: Mutex<PendingUpdates>,
-}
-
-#[derive(Debug, Default)]
-struct PendingUpdates {
-    partitions: VecDeque<TopicPartition>,
-    is_urgent: bool,
-    parked: Option<Ticket>,
+    /// The partitions with updates for the follower.
+    updates: UpdateQueue<TopicPartition>,
 }
 
 impl ReplicaSession {
@@ -52,7 +38,7 @@ impl ReplicaSession {
             id,
             run,
             last_fetch_ms: now.monotonic_ms.into(),
-            updates: Mutex::default(),
+            updates: UpdateQueue::default(),
         })
     }
 
@@ -60,36 +46,13 @@ impl ReplicaSession {
     pub fn last_fetch_ms(&self) -> u64 {
         self.last_fetch_ms.load(Ordering::Relaxed)
     }
+}
 
-    /// Queues a partition that has an update, and wakes the parked fetch if the update is urgent. Pass `None` if the
-    /// partition is already queued.
-    pub fn notify(&self, partition: Option<TopicPartition>, urgency: Urgency, out: &mut Outbox) {
-        let updates = &mut *self.updates.lock();
-        updates.partitions.extend(partition);
-        updates.is_urgent |= urgency == Urgency::Now;
-        if let Some(ticket) = updates.parked.take_if(|_| updates.is_urgent) {
-            out.wake(ticket);
-        }
-    }
+impl Deref for ReplicaSession {
+    type Target = UpdateQueue<TopicPartition>;
 
-    /// Registers `ticket` to be woken by an urgent update. Returns false if an urgent update is already queued.
-    pub fn park(&self, ticket: Ticket) -> bool {
-        let updates = &mut *self.updates.lock();
-        updates.parked = (!updates.is_urgent).then_some(ticket);
-        !updates.is_urgent
-    }
-
-    /// Removes and returns the partitions that are queued for the next fetch response.
-    pub fn take_updates(&self) -> VecDeque<TopicPartition> {
-        std::mem::take(&mut *self.updates.lock()).partitions
-    }
-
-    /// Returns partitions to the front of the queue, because the response did not include them.
-    pub fn requeue(&self, mut partitions: VecDeque<TopicPartition>, urgency: Urgency) {
-        let updates = &mut *self.updates.lock();
-        updates.is_urgent |= urgency == Urgency::Now && !partitions.is_empty();
-        partitions.append(&mut updates.partitions);
-        updates.partitions = partitions;
+    fn deref(&self) -> &Self::Target {
+        &self.updates
     }
 }
 
