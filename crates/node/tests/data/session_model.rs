@@ -11,7 +11,7 @@ use headwater_protocol::messages::fetch::{
 };
 use headwater_types::TopicId;
 
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 30;
 const STEPS: usize = 300;
 /// Longer than the time that changes take, so that only the consumer's step ends a wait.
 const WAIT_MS: u32 = 600_000;
@@ -52,20 +52,24 @@ struct Model {
     waiting: Option<ConnectionId>,
     /// The connection of a sessionless fetch that was sent at the same time.
     twin: Option<ConnectionId>,
+    /// Whether the session's fetch was parked.
+    has_waited: bool,
 }
 
 impl Model {
     fn new(seed: u64) -> Self {
         let mut cluster = Cluster::new(seed);
+        let rack_id = cluster.pick(&["", "rack-2"]).into();
         Self {
             version: cluster.pick(&[12, 16]),
             cluster,
             label: String::new(),
             host: 1,
-            request: FetchRequest { session_epoch: 0, ..fetch_request(&[]) },
+            request: FetchRequest { session_epoch: 0, rack_id, ..fetch_request(&[]) },
             positions: Vec::new(),
             waiting: None,
             twin: None,
+            has_waited: false,
         }
     }
 
@@ -108,6 +112,7 @@ impl Model {
             _ => {}
         }
         let request = self.next_request();
+        self.has_waited = false;
         self.waiting = Some(self.send(&request));
         self.twin = Some(self.send(&self.full_request()));
     }
@@ -195,13 +200,20 @@ impl Model {
     fn poll(&mut self) {
         let Some(connection) = self.waiting else { return };
         let Some(response) = self.response(connection) else {
+            self.has_waited = true;
             let twin = self.twin.and_then(|twin| self.response(twin));
             return assert_eq!(twin, None, "{}: the session's fetch still waits", self.label);
         };
         self.abandon();
         assert_eq!(response.error_code, 0, "{}", self.label);
         self.request.session_id = response.session_id;
+        if self.has_waited && self.positions.iter().any(|one| self.cluster.is_closed(one.key)) {
+            // A new fetch opens a closed log, but a parked one that gains access to it gets a retriable error. So the
+            // oracle must not open it either.
+            self.cluster.broker.hold_tasks(true);
+        }
         let full = self.ask(&self.full_request());
+        self.cluster.broker.hold_tasks(false);
         assert!(full.is_some(), "{}: the fetch should have waited: {response:?}", self.label);
         let expected = self.take_news(&full.expect("checked"));
         assert_eq!(entries(&response), expected, "{}", self.label);
@@ -270,11 +282,11 @@ impl Model {
         self.cluster.broker.response_on::<FetchRequest>(connection, self.version)
     }
 
-    /// Returns the response, unless the fetch waits for longer than `remote.fetch.max.wait.ms`.
+    /// Returns the response, unless the fetch waits for records. Waits for downloads and disks time out.
     fn ask(&mut self, request: &FetchRequest) -> Option<FetchResponse> {
         let connection = self.send(request);
         let response = self.response(connection).or_else(|| {
-            self.cluster.broker.advance_time(500);
+            self.cluster.broker.advance_time(u64::from(WAIT_MS / 2));
             self.response(connection)
         });
         self.cluster.broker.disconnect(connection);

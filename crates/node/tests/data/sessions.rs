@@ -1,6 +1,9 @@
 //! End-to-end tests of incremental fetch sessions.
 
-use super::{batch, broker_with_topic, create, fetch_request, partitions, produce_request, values};
+use super::{
+    batch, broker_with_topic, create, fetch_request, leader, nearest, partitions, produce_request,
+    values,
+};
 use crate::support::{Broker, Options, produce};
 use headwater_node::authorizer::{Authorizer, Operation, Resource, Verdict};
 use headwater_node::{Outbox, Partition, RequestContext};
@@ -145,6 +148,20 @@ fn a_fetch_on_a_new_connection_takes_the_session_over() {
     produce(&mut broker, "t", 1, 1);
     let response = broker.response_on::<FetchRequest>(new, V).expect("woken");
     assert_eq!(values(partitions(&response)[0]).len(), 1);
+}
+
+#[test]
+fn an_idle_session_learns_that_a_follower_in_its_rack_can_serve_it() {
+    let mut broker = leader::leader_with(nearest::BY_RACK.to_vec(), &[]);
+    let mut damaged = FetchRequest { max_wait_ms: 0, ..leader::fetch(&broker, 2, leader::all(0)) };
+    headwater_node::replica_fetch::set_damaged(&mut damaged.topics[0].partitions[0]);
+    broker.request(18, &damaged);
+    let open = FetchRequest { session_epoch: 0, max_wait_ms: 0, ..nearest::request("rack-2", 0) };
+    let first = broker.request(V, &open);
+    assert_eq!(partitions(&first)[0].preferred_read_replica, -1);
+    leader::fetched(&mut broker, 2, leader::all(0));
+    let request = FetchRequest { rack_id: open.rack_id, ..next(first.session_id, 1) };
+    assert_eq!(partitions(&broker.request(V, &request))[0].preferred_read_replica, 2);
 }
 
 /// Appends to partition 0 in the middle of a fetch, as another thread may.

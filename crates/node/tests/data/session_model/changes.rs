@@ -276,6 +276,10 @@ impl Cluster {
         self.broker.disconnect(connection);
     }
 
+    pub fn is_closed(&self, key: Key) -> bool {
+        self.partition(key).is_some_and(|one| one.needs_opening())
+    }
+
     fn partition(&self, (topic, index): Key) -> Option<Arc<Partition>> {
         self.broker.node.view().partition(self.broker.image.topic_id(topic)?, index).cloned()
     }
