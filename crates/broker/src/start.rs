@@ -175,7 +175,8 @@ pub(crate) fn prepare(
             sink: crate::commits::completion_sink(Arc::clone(&completes_to)),
             ..DiskOptions::default()
         })
-        .map_err(StartError::Thread)?,
+        .map_err(StartError::Thread)?
+        .with_clock(std::time::Instant::now),
     );
     let disk = match &options.wrap_disk {
         Some(wrap) => wrap(disk),

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
-use std::time::UNIX_EPOCH;
+use std::time::{Instant, UNIX_EPOCH};
 
 /// The most buffers in one vectored write (`IOV_MAX` is 1024 on Linux).
 const WRITE_PIECES_MAX: usize = 512;
@@ -95,7 +95,7 @@ struct SharedFileState {
     /// How many file syncs have begun. It provides each sync's sequence number.
     syncs_begun: AtomicU64,
     /// The paths of the files being synced, keyed by each sync's sequence number, so that the oldest sync comes first.
-    syncing: Mutex<BTreeMap<u64, PathBuf>>,
+    syncing: Mutex<BTreeMap<u64, Arc<Path>>>,
 }
 
 impl SharedFileState {
@@ -134,6 +134,14 @@ impl RealDisk {
             disk.threads.push(thread.spawn(move || run_io_thread(&queue, &shared, &speed, &sink))?);
         }
         Ok(disk)
+    }
+
+    /// Gives the disk the clock that [`Disk::has_fast_commits`] needs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_clock(self, now: fn() -> Instant) -> Self {
+        self.speed.clock.get_or_init(|| now);
+        self
     }
 }
 
@@ -316,7 +324,11 @@ impl Disk for RealDisk {
     }
 
     fn oldest_sync(&self) -> Option<(u64, PathBuf)> {
-        self.common.syncing.lock().first_key_value().map(|(number, path)| (*number, path.clone()))
+        self.common
+            .syncing
+            .lock()
+            .first_key_value()
+            .map(|(number, path)| (*number, path.to_path_buf()))
     }
 
     fn has_fast_commits(&self) -> bool {
@@ -423,7 +435,7 @@ impl SharedHandles {
 #[derive(Debug)]
 struct RealFile {
     file: File,
-    path: PathBuf,
+    path: Arc<Path>,
     common: Arc<SharedFileState>,
     syncs: Arc<SyncTracker>,
     /// The error of the first failed sync. The mutex is held during each sync, because the kernel reports a write-back
@@ -461,7 +473,7 @@ impl RealFile {
             Ok(file) => {
                 common.handles.fetch_add(1, Ordering::Relaxed);
                 let (syncs, common) = (common.syncs_of(&file), Arc::clone(common));
-                let (path, failure) = (path.to_owned(), Mutex::default());
+                let (path, failure) = (Arc::from(path), Mutex::default());
                 Ok(Arc::new(Self { file, path, common, syncs, failure }))
             }
             Err(error) => Err(DiskError::new("open", path, error)),
@@ -471,7 +483,7 @@ impl RealFile {
     /// Runs a blocking disk call and tracks it meanwhile, so that [`Disk::oldest_sync`] can report a hung call.
     fn with_watchdog<T>(&self, call: impl FnOnce() -> T) -> T {
         let number = self.common.syncs_begun.fetch_add(1, Ordering::Relaxed);
-        self.common.syncing.lock().insert(number, self.path.clone());
+        self.common.syncing.lock().insert(number, Arc::clone(&self.path));
         let outcome = call();
         self.common.syncing.lock().remove(&number);
         outcome
