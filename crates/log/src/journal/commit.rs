@@ -215,7 +215,7 @@ impl Commit {
             return Ok(());
         }
         let mut writer = self.journal.writer.lock();
-        let mut entries = Vec::new();
+        let mut entries = Vec::with_capacity(plans.len());
         for plan in plans {
             let of = plan.journal_plan.as_deref();
             let Some((of, extents)) = of.and_then(|of| Some((of, of.extents.as_ref()?))) else {

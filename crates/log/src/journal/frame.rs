@@ -146,19 +146,21 @@ fn put_parts(
 ) {
     let data_bytes: usize = data.iter().map(Bytes::len).sum();
     let length = frame_bytes(identity, data_bytes) - PREFIX_BYTES;
-    let mut head = Vec::with_capacity(FIXED_BYTES + identity.topic.len());
-    head.push(kind);
-    head.extend(identity.partition.0.to_be_bytes());
-    head.extend(identity.topic_id.0);
-    head.extend((identity.topic.len() as u16).to_be_bytes());
-    head.extend(identity.topic.as_bytes());
-    head.extend(numbers.iter().flat_map(|number| number.to_be_bytes()));
-    let mut hasher = begin_checksum(seed);
-    hasher.update(&head);
-    data.iter().for_each(|piece| hasher.update(piece));
     out.extend((length as u32).to_be_bytes());
-    out.extend(hasher.finalize().to_be_bytes());
-    out.extend(head);
+    let checksum_at = out.len();
+    out.extend([0; 4]);
+    out.push(kind);
+    out.extend(identity.partition.0.to_be_bytes());
+    out.extend(identity.topic_id.0);
+    out.extend((identity.topic.len() as u16).to_be_bytes());
+    out.extend(identity.topic.as_bytes());
+    out.extend(numbers.map(i64::to_be_bytes).as_flattened());
+    if let Some((checksum, head)) = out.split_at_mut(checksum_at).1.split_first_chunk_mut() {
+        let mut hasher = begin_checksum(seed);
+        hasher.update(head);
+        data.iter().for_each(|piece| hasher.update(piece));
+        *checksum = hasher.finalize().to_be_bytes();
+    }
 }
 
 fn begin_checksum(seed: u64) -> Hasher {

@@ -43,6 +43,7 @@ use pacing::Pacing;
 use parking_lot::Mutex;
 use removed::RemovedPartitions;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -165,7 +166,9 @@ struct JournalState {
 /// last added.
 #[derive(Debug, Default)]
 struct CoveredFiles {
-    files: BTreeMap<PathBuf, (u64, Arc<dyn DiskFile>)>,
+    /// By path. Each commit looks up its files, and strings compare much faster than paths. All of them begin with the
+    /// same spelling of the log directory.
+    files: BTreeMap<OsString, (u64, Arc<dyn DiskFile>)>,
     dirs: BTreeMap<PathBuf, u64>,
     /// The segments whose data the frames hold.
     segments: BTreeSet<(Key, i64)>,
@@ -335,7 +338,7 @@ impl Journal {
         // Drop the file handles, because they would keep the removed files' space allocated.
         let dir = self.log_dir.join(identity.dir_name());
         for covered in self.state.lock().covered.iter_mut() {
-            covered.files.retain(|path, _| !path.starts_with(&dir));
+            covered.files.retain(|path, _| !Path::new(path).starts_with(&dir));
             covered.dirs.remove(&dir);
         }
         Ok(())
@@ -384,8 +387,9 @@ impl Journal {
         let state = self.state.lock();
         let mut pending = PendingSyncs { latest: state.additions, ..PendingSyncs::default() };
         for covered in state.covered.iter() {
-            let files = covered.files.range(dir.to_owned()..);
-            let within = files.take_while(|(path, _)| path.starts_with(dir));
+            // The final separator skips `t-1-0`, which sorts between `t-1` and its files.
+            let files = covered.files.range(dir.join("").into_os_string()..);
+            let within = files.take_while(|(path, _)| Path::new(path).starts_with(dir));
             pending.files.extend(within.map(|(_, (_, file))| Arc::clone(file)));
             if covered.dirs.contains_key(dir) {
                 pending.dirs.extend([dir.to_owned(), self.log_dir.clone()]);
@@ -401,9 +405,9 @@ impl Journal {
             for file in &pending.files {
                 // Compare the handle as well as the path, because a newer file with the same name may still need its
                 // sync.
-                let known = covered.files.get(file.path());
+                let known = covered.files.get(file.path().as_os_str());
                 if known.is_some_and(|(at, one)| *at <= pending.latest && Arc::ptr_eq(one, file)) {
-                    covered.files.remove(file.path());
+                    covered.files.remove(file.path().as_os_str());
                 }
             }
             for dir in &pending.dirs {
@@ -541,8 +545,9 @@ impl Journal {
         covered.logs.clear();
         state.current = next;
         // Do not spread the syncs over time if file handles are scarce, because each file stays open until it is
-        // synced.
-        let spread = if self.disk.handles_are_scarce() { 0 } else { state.syncs_left() };
+        // synced. Nor if space is low, because the next switch may then come early.
+        let is_urgent = self.disk.handles_are_scarce() || self.reserve.is_low();
+        let spread = if is_urgent { 0 } else { state.syncs_left() };
         state.pacing.begin_file(self.file_bytes, spread);
         writer.bytes_max = state.pacing.bytes_max();
         drop(state);
@@ -599,17 +604,22 @@ impl Journal {
         for (entry, deferred) in entries {
             for file in deferred.files {
                 let asked = (*additions, Arc::clone(file));
-                match covered.files.get_mut(file.path()) {
+                match covered.files.get_mut(file.path().as_os_str()) {
                     Some(known) => *known = asked,
-                    None => drop(covered.files.insert(file.path().to_owned(), asked)),
+                    None => drop(covered.files.insert(file.path().into(), asked)),
                 }
             }
             for dir in deferred.dirs {
                 covered.dirs.insert(dir.clone(), *additions);
             }
-            covered.logs.insert(key_of(entry.identity));
-            if let LogEvent::Appended { base, .. } = entry.event {
-                covered.segments.insert((key_of(entry.identity), base));
+            let key = key_of(entry.identity);
+            // The log of a known segment is known too.
+            let may_be_new = match entry.event {
+                LogEvent::Appended { base, .. } => covered.segments.insert((key, base)),
+                _ => true,
+            };
+            if may_be_new {
+                covered.logs.insert(key);
             }
         }
     }
@@ -720,6 +730,11 @@ impl MemoryReservation {
         let before = of.fetch_add(bytes, Ordering::Relaxed);
         let taken = Self { bytes, counter: Arc::clone(of) };
         (before.saturating_add(bytes) <= RETAINED_BYTES_MAX).then_some(taken)
+    }
+
+    /// Takes over another reservation on the same counter.
+    pub fn merge(&mut self, mut other: Self) {
+        self.bytes += std::mem::take(&mut other.bytes);
     }
 }
 

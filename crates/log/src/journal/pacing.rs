@@ -7,9 +7,11 @@
 
 /// The current journal file may grow to this multiple of its usual size while the other file cannot be reused yet.
 const GROWTH_MAX: u64 = 8;
-/// The current journal file may grow to `usual size * pending syncs / SYNCS_PER_GROWTH`. If at most this many syncs are
-/// pending, they run immediately instead of being spread over time.
+/// The current journal file may grow to `usual size * pending syncs / SYNCS_PER_GROWTH`.
 const SYNCS_PER_GROWTH: u64 = 128;
+/// If at most this many syncs are pending, they run immediately, one after the other. With so few segments, each is
+/// large and was mostly synced in the background.
+const IMMEDIATE_SYNCS_MAX: usize = 16;
 /// Unless syncs are overdue, one sync runs per this many journal writes.
 const WRITES_PER_SYNC: u32 = 4;
 
@@ -31,7 +33,7 @@ impl Pacing {
     /// Starts pacing for a new journal file whose normal size is `file_bytes`. `syncs` is the number of syncs needed
     /// before the inactive journal file can be reused.
     pub fn begin_file(&mut self, file_bytes: u64, syncs: usize) {
-        let syncs = if syncs as u64 > SYNCS_PER_GROWTH { syncs as u64 } else { 0 };
+        let syncs = if syncs > IMMEDIATE_SYNCS_MAX { syncs as u64 } else { 0 };
         let parts = syncs.clamp(SYNCS_PER_GROWTH, SYNCS_PER_GROWTH * GROWTH_MAX);
         let bytes_max = file_bytes.saturating_mul(parts) / SYNCS_PER_GROWTH;
         *self = Self { syncs, bytes_max, has_task: self.has_task, ..Self::default() };
@@ -105,6 +107,7 @@ mod tests {
     fn a_file_grows_only_under_a_high_load_on_many_logs() {
         assert_eq!(run(1_000, 1_000), (4_000_000, 1));
         assert_eq!(run(1_000, 16_000), (64_000_000, 1));
+        assert_eq!(run(100, 50_000), (20_000_000, 1));
         let (bytes, most) = run(1_000, 1_000_000);
         assert!(bytes > 6 * FILE_BYTES && most == 5, "{bytes}, {most}");
         assert!(run(100_000, 1_000_000).0 <= GROWTH_MAX * FILE_BYTES);
@@ -113,12 +116,15 @@ mod tests {
     #[test]
     fn few_syncs_are_not_spread() {
         let mut pacing = Pacing::default();
-        for (syncs, is_spread) in [(0, false), (128, false), (129, true)] {
+        for (syncs, is_spread, grows) in [
+            (0, false, false),
+            (16, false, false),
+            (17, true, false),
+            (128, true, false),
+            (129, true, true),
+        ] {
             pacing.begin_file(FILE_BYTES, syncs);
-            assert_eq!(
-                (pacing.is_spread(), pacing.bytes_max() > FILE_BYTES),
-                (is_spread, is_spread)
-            );
+            assert_eq!((pacing.is_spread(), pacing.bytes_max() > FILE_BYTES), (is_spread, grows));
         }
     }
 }

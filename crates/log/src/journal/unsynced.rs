@@ -26,7 +26,7 @@ pub(crate) struct Extent {
 #[derive(Debug, Default)]
 pub(crate) struct UnsyncedAppends {
     extents: Vec<Extent>,
-    reservations: Vec<MemoryReservation>,
+    reservation: Option<MemoryReservation>,
     bytes: usize,
     /// Whether some appended bytes were not buffered for the journal. If so, the log's own files must be fsynced.
     incomplete: bool,
@@ -49,7 +49,10 @@ impl UnsyncedAppends {
             return self.discard();
         };
         self.bytes += bytes;
-        self.reservations.push(retained);
+        match &mut self.reservation {
+            Some(reservation) => reservation.merge(retained),
+            None => self.reservation = Some(retained),
+        }
         match self.extents.last_mut() {
             Some(last) if last.base == segment => {
                 last.pieces.extend(pieces);
@@ -69,9 +72,9 @@ impl UnsyncedAppends {
     }
 
     /// Takes the data to journal; `None` if the log's own files must be synced.
-    pub fn take(&mut self) -> Option<(Vec<Extent>, Vec<MemoryReservation>)> {
+    pub fn take(&mut self) -> Option<(Vec<Extent>, Option<MemoryReservation>)> {
         let taken = std::mem::take(self);
-        (!taken.incomplete).then_some((taken.extents, taken.reservations))
+        (!taken.incomplete).then_some((taken.extents, taken.reservation))
     }
 }
 
@@ -88,6 +91,6 @@ pub(crate) struct JournalPlan {
     pub extents: Option<Vec<Extent>>,
     /// Whether the sync is complete only once the journal has also durably recorded the log's new durable end.
     pub must_journal_end: bool,
-    /// The memory reservations for `extents`.
-    pub _reservations: Vec<MemoryReservation>,
+    /// The memory reservation for `extents`.
+    pub _reservation: Option<MemoryReservation>,
 }

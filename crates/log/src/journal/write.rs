@@ -1,6 +1,6 @@
 //! Writes frames to the journal's current file.
 
-use super::frame::{mark, put_frame};
+use super::frame::{frame_bytes, mark, put_frame};
 use super::{DeferredSyncs, Entry, FILE_BYTES_MIN, Journal, SyncMode, Writer};
 use crate::disk::DiskError;
 use headwater_types::buggify;
@@ -42,12 +42,13 @@ impl Journal {
         }
         let is_marked = writer.is_synced && !began;
         let mut heads = if is_marked { mark(writer.seed, writer.position) } else { opening };
+        heads.reserve(entries.iter().map(|(entry, _)| frame_bytes(entry.identity, 0)).sum());
         let mut ends = Vec::with_capacity(entries.len());
         for (entry, _) in entries {
             put_frame(&mut heads, writer.seed, entry.identity, entry.event, entry.data);
             ends.push(heads.len());
         }
-        let mut pieces: Vec<&[u8]> = Vec::with_capacity(ends.len() * 2);
+        let mut pieces: Vec<&[u8]> = Vec::with_capacity(ends.len() * 2 + 1);
         let mut rest = heads.as_slice();
         let mut taken = 0;
         for (end, (entry, _)) in ends.into_iter().zip(entries) {

@@ -246,7 +246,7 @@ impl Log {
             truncations: Arc::clone(&self.sync.truncations),
             extents,
             must_journal_end: self.sync.has_other_replicas && self.config.journaled,
-            _reservations: retained.unwrap_or_default(),
+            _reservation: retained.flatten(),
         }))
     }
 
