@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 pub(super) type PendingResponse =
     Pin<Box<dyn Future<Output = Result<PeerResponse, CallError>> + Send>>;
 
-/// A request for a connection's task. If it has a pending response, that owns its body.
+/// A request for a connection's task. If it was sent already, its body has moved into the pending response.
 pub(super) type NextRequest = (Box<OutboundRequest>, Option<PendingResponse>);
 
 /// The place where a connection's task leaves its connection between two requests.

@@ -28,15 +28,16 @@ fn receive(broker: &mut Broker, offset: i64, bytes: usize) {
 fn begin_other_sync(broker: &mut Broker) {
     create_on(broker, "led", &[ME.0], &[]);
     let view = broker.node.view();
-    let led = view.partitions.values().find(|one| &**one.name() == "led").unwrap();
-    led.append(small(), None, broker.now, &mut Outbox::new()).unwrap();
+    let led = view.partitions.values().find(|one| &**one.name() == "led").expect("created");
+    led.append(small(), None, broker.now, &mut Outbox::new()).expect("it leads");
     broker.hold_disk(true);
 }
 
 /// The connection, log end and durable end of each unanswered request.
 fn requests(broker: &Broker) -> Vec<(PeerConnection, i64, i64)> {
     let all = broker.asks.iter().map(|ask| (ask.id.connection, requested_partition(ask)));
-    all.map(|(on, it)| (on, it.fetch_offset, replica_fetch::durable_end(it).unwrap().0)).collect()
+    all.map(|(on, it)| (on, it.fetch_offset, replica_fetch::durable_end(it).expect("tagged").0))
+        .collect()
 }
 
 #[test]
@@ -81,7 +82,8 @@ fn a_backlog_or_a_second_log_directory_delays_no_fetch() {
         let mut broker = follower(log_dirs, &[]);
         broker.hold_disk(true);
         receive(&mut broker, 0, bytes);
-        assert_eq!(requests(&broker), [(PeerConnection::Records, 1, 0)]);
+        receive(&mut broker, 1, 1);
+        assert_eq!(requests(&broker), [(PeerConnection::Records, 2, 0)]);
     }
 }
 

@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 /// The interval of the node's tick, as in the real broker.
 const TICK_EVERY: Micros = 500 * MS;
-/// How many of a thousand brokers take their disk for a fast one.
+/// The share of brokers with a fast disk, per thousand.
 const FAST_DISK_PER_MILLE: u64 = 800;
 /// The controller's retry interval while the disk is full, as in the real broker.
 const FULL_RETRY: Micros = 500 * MS;

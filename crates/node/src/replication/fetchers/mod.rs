@@ -222,9 +222,11 @@ impl Node {
     fn delay_fetch_until_synced(&self, leader: BrokerId, bytes: usize) -> bool {
         // A fetch serves all log directories, and none of them may wait for another one's disk.
         let [log_dir] = self.log_dirs() else { return false };
-        (1..=SHORT_SYNC_BYTES_MAX).contains(&bytes)
+        // Set the timer after a large response too. Until it fires no fetch waits, so the sync is reported at once.
+        bytes > 0
             && log_dir.disk().has_fast_commits()
             && log_dir.schedule_after_sync(Timer::Replication(leader))
+            && bytes <= SHORT_SYNC_BYTES_MAX
     }
 }
 
