@@ -8,6 +8,7 @@ use crate::parked::{Parked, ParkedReply, ParkedTable, Progress, ResumeOutcome};
 use crate::partition::Partition;
 use crate::reply::Reply;
 use crate::security::login::Login;
+use bytes::BytesMut;
 use headwater_log::FileSlice;
 use headwater_metadata::command::Command;
 use headwater_metadata::command::CommandError;
@@ -21,6 +22,9 @@ use headwater_protocol::{ApiKey, Request};
 use headwater_types::{ErrorCode, Now, PartitionIndex, Ticket};
 use std::marker::PhantomData;
 use std::sync::Arc;
+
+/// The initial capacity of a response's buffer.
+const RESPONSE_BYTES_MIN: usize = 256;
 
 /// A handler's result.
 pub enum HandlerResult<T> {
@@ -66,6 +70,8 @@ pub struct Call<'a> {
     pub(crate) waits_for_sync: bool,
     /// Name and version of the client software, if this request reports them.
     pub(crate) software: Option<(Str, Str)>,
+    /// The expected size of the response's buffer. Each time it has to grow, its records are copied again.
+    pub(crate) response_bytes: usize,
     files: Vec<FileSlice>,
 }
 
@@ -94,6 +100,7 @@ impl<'a> Call<'a> {
             pipelined_api: None,
             waits_for_sync: false,
             software: None,
+            response_bytes: RESPONSE_BYTES_MIN,
             files: Vec::new(),
         }
     }
@@ -199,7 +206,7 @@ impl<'a> Call<'a> {
     /// A field that the version lacks must keep its default value, unless Kafka's schema marks it as ignorable. So a
     /// handler must not set, for example, the leader epoch of ListOffsets before version 4.
     pub(crate) fn encode<R: Request>(&mut self, response: &R::Response) -> Option<Reply> {
-        let mut writer = Writer::new();
+        let mut writer = Writer::with_buffer(BytesMut::with_capacity(self.response_bytes));
         let encoded =
             encode_response::<R>(&mut writer, response, self.api_version, self.correlation_id);
         let files = std::mem::take(&mut self.files);

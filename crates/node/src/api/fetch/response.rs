@@ -10,13 +10,15 @@ use headwater_protocol::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
 };
-use headwater_protocol::wire::{Records, RecordsPart};
+use headwater_protocol::wire::{Records, RecordsPart, SEGMENT_BYTES_MIN};
 use headwater_types::{ErrorCode, Offset};
 
 /// First version whose clients know KAFKA_STORAGE_ERROR. Older ones get another error that they retry.
 const KNOWS_STORAGE_ERROR_FROM: i16 = 6;
 /// First version whose errors name the current leader (KIP-951).
 const LEADER_HINT_FROM: i16 = 16;
+/// About the encoded size of a partition without its records.
+const PARTITION_HEADER_BYTES: usize = 48;
 
 /// Why a partition cannot be read.
 #[derive(Clone, Copy, Debug)]
@@ -126,8 +128,12 @@ pub(super) fn partition_data(
             };
         }
     };
+    call.response_bytes += PARTITION_HEADER_BYTES;
     let parts = read.records.slices.into_iter().map(|slice| match slice {
-        ReadSlice::Memory(bytes) => RecordsPart::Memory(bytes),
+        ReadSlice::Memory(bytes) => {
+            call.response_bytes += if bytes.len() < SEGMENT_BYTES_MIN { bytes.len() } else { 0 };
+            RecordsPart::Memory(bytes)
+        }
         ReadSlice::File(slice) => call.file_part(slice),
     });
     let records = Records { parts: parts.collect() };
