@@ -340,7 +340,10 @@ const HELP: &[(&str, &str)] = &[
         "kafka_server_brokertopicmetrics_replicationbytesout_total",
         "Bytes that were sent to followers.",
     ),
-    ("kafka_server_brokertopicmetrics_totalfetchrequests_total", "Fetches."),
+    (
+        "kafka_server_brokertopicmetrics_totalfetchrequests_total",
+        "Partitions in fetch responses, which omit the idle partitions of a session.",
+    ),
     ("kafka_server_brokertopicmetrics_totalproducerequests_total", "Produce requests."),
     (
         "kafka_server_controllermutation_mutation_rate",

@@ -72,6 +72,10 @@ impl<K> UpdateQueue<K> {
         updates.partitions = partitions;
     }
 
+    pub fn take_parked(&self) -> Option<Ticket> {
+        self.0.lock().parked.take()
+    }
+
     /// Passes each queued partition to `visit`, which must take no lock. Also unregisters the parked fetch.
     pub fn drain(&self, visit: impl FnMut(K)) {
         let updates = &mut *self.0.lock();

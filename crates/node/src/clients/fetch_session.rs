@@ -9,7 +9,7 @@
 
 use super::consumer_session::SessionPartitions;
 use bytestring::ByteString;
-use headwater_types::{ErrorCode, LeaderEpoch, Offset, SplitMix64, TopicId};
+use headwater_types::{ErrorCode, LeaderEpoch, Offset, SplitMix64, Ticket, TopicId};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -110,6 +110,8 @@ impl SessionPlan {
 pub struct SessionFetch {
     /// The session's id.
     pub id: i32,
+    /// An earlier fetch of the session that still waits on another connection. The caller must wake it.
+    pub superseded: Option<Ticket>,
     /// The session's count of fetches when this one began.
     number: u64,
     partitions: Arc<Mutex<SessionPartitions>>,
@@ -132,6 +134,8 @@ struct State {
     sessions: BTreeMap<i32, Session>,
     /// The sum over all sessions.
     partitions_count: usize,
+    /// Removed sessions. Dropping one visits all its partitions, so that happens after the lock is released.
+    ended: Vec<Session>,
     /// Generates the session ids.
     random: SplitMix64,
 }
@@ -144,6 +148,7 @@ impl FetchSessions {
             state: Mutex::new(State {
                 sessions: BTreeMap::new(),
                 partitions_count: 0,
+                ended: Vec::new(),
                 random: SplitMix64::new(seed),
             }),
         }
@@ -164,22 +169,26 @@ impl FetchSessions {
         if (request.id, request.epoch) == (NO_SESSION, FINAL_EPOCH) {
             return Ok(SessionPlan::Full { requested: named });
         }
-        let mut state = self.state.lock();
-        if state.sessions.get(&request.id).is_some_and(|one| *one.principal != *request.principal) {
-            request.id = NO_SESSION;
-        }
-        let found = match request.epoch {
-            FINAL_EPOCH => {
-                state.remove(request.id);
-                None
+        let found = self.with_state(|state| {
+            if state
+                .sessions
+                .get(&request.id)
+                .is_some_and(|one| *one.principal != *request.principal)
+            {
+                request.id = NO_SESSION;
             }
-            INITIAL_EPOCH => {
-                state.remove(request.id);
-                state.create(self.slots_max, request, named.len(), now_ms)
-            }
-            _ => Some((request.id, state.advance(request, named.len(), now_ms)?)),
-        };
-        drop(state);
+            Ok::<_, ErrorCode>(match request.epoch {
+                FINAL_EPOCH => {
+                    state.remove(request.id);
+                    None
+                }
+                INITIAL_EPOCH => {
+                    state.remove(request.id);
+                    state.create(self.slots_max, request, named.len(), now_ms)
+                }
+                _ => Some((request.id, state.advance(request, named.len(), now_ms)?)),
+            })
+        })?;
         let Some((id, partitions)) = found else {
             return Ok(SessionPlan::Full { requested: named });
         };
@@ -187,14 +196,22 @@ impl FetchSessions {
         let count_before = session.count();
         session.update(named, forgotten);
         if session.count() != count_before {
-            self.state.lock().resize(id, session.count());
+            self.with_state(|state| state.resize(id, session.count()));
         }
         if session.count() == 0 {
             return Ok(SessionPlan::Full { requested: Vec::new() });
         }
-        let number = session.fetches_count;
+        let (number, superseded) = (session.fetches_count, session.updates.take_parked());
         drop(session);
-        Ok(SessionPlan::InSession(SessionFetch { id, number, partitions }))
+        Ok(SessionPlan::InSession(SessionFetch { id, superseded, number, partitions }))
+    }
+
+    fn with_state<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let outcome = change(&mut state);
+        let _ended = std::mem::take(&mut state.ended);
+        drop(state);
+        outcome
     }
 
     /// How many sessions there are, and how many partitions they hold together.
@@ -264,13 +281,15 @@ impl State {
         Ok(Arc::clone(&session.partitions))
     }
 
-    /// Records a session's number of partitions. A session without partitions ends.
+    /// Records a session's number of partitions. It ends if it has none, or if other sessions have taken the room.
     fn resize(&mut self, id: i32, count: usize) {
         let Some(session) = self.sessions.get_mut(&id) else { return };
         self.partitions_count -= std::mem::replace(&mut session.partitions_count, count);
         self.partitions_count += count;
         if count == 0 {
-            self.sessions.remove(&id);
+            self.ended.extend(self.sessions.remove(&id));
+        } else if self.partitions_count > CACHED_PARTITIONS_MAX {
+            self.remove(id);
         }
     }
 

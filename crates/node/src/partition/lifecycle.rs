@@ -173,7 +173,7 @@ impl Partition {
         drop(deferred);
         // Let the waiting DeleteRecords requests check again, because a replica that they wait for may have died.
         state.waiters.wake_deleters(out);
-        state.waiters.consumers.remove_ended();
+        state.waiters.consumers.prune();
         if self.log_dir.load().has_failed() {
             self.notify_fetcher();
         }

@@ -129,9 +129,11 @@ impl<I: Interest> Watches<I> {
         self.0.iter()
     }
 
-    /// Removes the sessions that have ended, and frees their memory.
-    pub fn remove_ended(&mut self) {
-        self.0.retain(|watch| watch.session.strong_count() > 0);
+    /// Removes the consumers' sessions that have ended or are already notified. The latter register again with their
+    /// next read, so an abandoned session does not slow down commits.
+    pub fn prune(&mut self) {
+        self.0
+            .retain(|watch| watch.session.strong_count() > 0 && watch.queued != Some(Urgency::Now));
         self.0.shrink_to_fit();
     }
 

@@ -125,6 +125,29 @@ fn an_evicted_session_leaves_no_registration() {
 }
 
 #[test]
+fn a_silent_session_leaves_a_busy_partition_and_still_gets_its_records() {
+    let mut broker = broker_with_topic(&[]);
+    let id = open(&mut broker, 2);
+    broker.request(9, &produce_request(-1, vec![(1, batch(&broker, &["a"], None))]));
+    broker.tick();
+    assert_eq!(registrations(&broker), 1);
+    let response = broker.request(V, &next(id, 1));
+    assert_eq!(values(partitions(&response)[0]), [(0, "a".to_owned())]);
+    assert_eq!(registrations(&broker), 2);
+}
+
+#[test]
+fn a_fetch_on_another_connection_ends_the_wait_of_the_last_one() {
+    let mut broker = broker_with_topic(&[]);
+    let id = open(&mut broker, 2);
+    broker.send(V, &FetchRequest { max_wait_ms: 60_000, min_bytes: 1, ..next(id, 1) });
+    assert!(broker.response::<FetchRequest>(V).is_none());
+    let other = broker.connect();
+    broker.request_on(other, V, &next(id, 2));
+    assert!(partitions(&broker.response::<FetchRequest>(V).unwrap()).is_empty());
+}
+
+#[test]
 fn closing_a_session_does_not_wait_for_a_locked_partition() {
     let mut broker = broker_with_topic(&[]);
     let (id, now) = (open(&mut broker, 2), broker.now);

@@ -18,7 +18,7 @@ mod sessionless;
 use super::opening::OPEN_WAIT_MAX_MS;
 use crate::call::{Call, HandlerResult};
 use crate::clients::fetch_session::{
-    FetchKey, NO_SESSION, PartitionFetch, SessionPlan, SessionRequest,
+    FetchKey, NO_SESSION, PartitionFetch, SessionFetch, SessionPlan, SessionRequest,
 };
 use crate::node::Node;
 use crate::outbox::Wake;
@@ -87,6 +87,9 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> HandlerResul
             });
         }
     };
+    if let SessionPlan::InSession(SessionFetch { superseded: Some(ticket), .. }) = plan {
+        call.out.wake(ticket);
+    }
     let Some(quota_bytes) = quota_bytes else {
         return HandlerResult::Now(FetchResponse {
             session_id: plan.session_id(),
