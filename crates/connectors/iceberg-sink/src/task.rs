@@ -310,9 +310,10 @@ impl Task {
             }
             if let Err(error) = table.expire(&self.shared).await {
                 tracing::warn!(table = &*table.name, %error, "old snapshots or their files stay");
-                self.context
-                    .progress
-                    .set("warning", format!("old snapshots or their files stay: {error}"));
+                if !replay::shows_rollback(&self.context) {
+                    let warning = format!("old snapshots or their files stay: {error}");
+                    self.context.progress.set("warning", warning);
+                }
             }
         }
         Ok(())

@@ -143,12 +143,15 @@ impl Task {
 
 /// Replayed rows lie below the table's offsets, so a task may not write them again after a rollback.
 pub(super) fn report_rollback(table: &mut Table, context: &SinkContext) {
-    if std::mem::take(&mut table.has_lost_replay)
-        && context.progress.all().get("warning").is_none_or(|it| it != ROLLED_BACK)
-    {
+    if std::mem::take(&mut table.has_lost_replay) && !shows_rollback(context) {
         tracing::warn!(table = &*table.name, "{ROLLED_BACK}");
         context.progress.set("warning", ROLLED_BACK);
     }
+}
+
+/// Whether the task's warning is about such a rollback. A less serious one must not replace it.
+pub(super) fn shows_rollback(context: &SinkContext) -> bool {
+    context.progress.all().get("warning").is_some_and(|it| it == ROLLED_BACK)
 }
 
 fn loaded<'a>(
