@@ -20,7 +20,7 @@ from nodes import PORTS, member
 
 AT = ",".join(f"127.0.0.1:{port}" for port in PORTS.values())
 PARTITIONS = 6
-# The topic "wide" has so many, so that most partitions of a fetch session are idle at any time.
+# The topic "wide" has enough partitions that most are idle at any time.
 WIDE_PARTITIONS = 300
 
 

@@ -123,7 +123,7 @@ impl Run {
         Broker::start_cluster(kind, port, nodes, &[common, own].concat())
     }
 
-    /// The default cells, the scale and the seconds of warm-up for so many nodes.
+    /// The default cells, the scale and the seconds of warm-up for this many nodes.
     fn amounts(&self, nodes: u16) -> (&'static str, f64, u32) {
         let cells = if nodes == 1 { CELLS_OF_ONE_NODE } else { CELLS_OF_A_CLUSTER };
         // Each node of a cluster stores all the data.

@@ -45,7 +45,7 @@ impl Counted {
     ) -> Result<u64> {
         let pids = || self.nodes.iter().filter_map(Broker::pid);
         for pid in pids() {
-            tell(pid, &["instrumentation on", "zero"])?;
+            monitor(pid, &["instrumentation on", "zero"])?;
         }
         (0..requests).try_for_each(request)?;
         let sum: Result<u64> = pids().map(|pid| self.dump(pid, is_counted)).sum();
@@ -53,7 +53,7 @@ impl Counted {
     }
 
     fn dump(&self, pid: u32, is_counted: fn(&str) -> bool) -> Result<u64> {
-        let threads = tell(pid, &["dump", "v.info scheduler"])?;
+        let threads = monitor(pid, &["dump", "v.info scheduler"])?;
         let mut sum = 0;
         for file in std::fs::read_dir(self.dumps.path())? {
             let path = file?.path();
@@ -79,7 +79,7 @@ fn thread_name(threads: &str, number: &str) -> Option<String> {
 }
 
 /// Runs monitor commands, and returns their output.
-fn tell(pid: u32, orders: &[&str]) -> Result<String> {
-    let orders = orders.iter().flat_map(|order| ["-c", order]);
-    commands::output(Command::new("vgdb").arg(format!("--pid={pid}")).args(orders))
+fn monitor(pid: u32, lines: &[&str]) -> Result<String> {
+    let lines = lines.iter().flat_map(|line| ["-c", line]);
+    commands::output(Command::new("vgdb").arg(format!("--pid={pid}")).args(lines))
 }

@@ -28,7 +28,7 @@ const LOADS: [Load; 5] = [
 /// Records a second in Kafka's warm-up.
 const WARM_RATE: u32 = 2_000;
 
-/// The brokers have settled when they use at most so many ticks of 10 ms in one pause.
+/// The brokers have settled when they use at most this many ticks of 10 ms in one pause.
 const SETTLED_TICKS_MAX: f64 = 4.0;
 const SETTLE_PAUSE: Duration = Duration::from_millis(200);
 const SETTLE_PAUSES_MAX: u32 = 15;
