@@ -21,7 +21,7 @@
 //! | tls | reloads changed key stores |
 //! | controller, and in a cluster quorum | the first decides the metadata; the second carries gRPC and Raft's heartbeats |
 //! | metadata | applies new metadata to the node |
-//! | a few I/O threads with bounded queues | sync, delete and measure |
+//! | a few I/O threads with bounded queues | sync, delete and measure; after a sync they also send the followers' next fetches |
 //! | open (up to 4, on demand) | open and recover logs, and read cold data ahead of fetches |
 //! | clean (up to 16, on demand; `log.cleaner.threads`) | compact logs |
 //! | move | takes turns at moves between log directories, discarded logs, the scrubber and evictions from the page cache |

@@ -74,8 +74,8 @@
 //!
 //! ## Replication
 //!
-//! Start at `replication/fetchers/mod.rs` and `replication/replica_session.rs`. A follower reports its position after a
-//! sync. If that report gets no response, its next fetch repeats the position. Reports and fetches carry the
+//! Start at `replication/fetchers/mod.rs` and `replication/replica_session.rs`. After a sync, a follower sends its
+//! position with its next fetch, or in a separate report. The next fetch repeats an unanswered report. Both carry the
 //! incarnation id of the follower's registration in a tagged field. No client learns that id, so no client can move a
 //! high watermark.
 //!
