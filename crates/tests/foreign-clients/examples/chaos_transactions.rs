@@ -130,9 +130,21 @@ async fn write(mut producer: TransactionalProducer, topic: &str, first: u64) -> 
     Ok(())
 }
 
-/// Counts the records of a transfer that have timed out.
+/// Counts the records of a transfer that have timed out. After the first, librdkafka purges the unsent ones.
 #[derive(Default)]
-struct Timeouts(AtomicUsize);
+struct Timeouts {
+    expired: AtomicUsize,
+    purged: AtomicUsize,
+}
+
+impl Timeouts {
+    /// The number of records that a timeout has cost since the last call.
+    fn take_count(&self) -> usize {
+        let [expired, purged] =
+            [&self.expired, &self.purged].map(|it| it.swap(0, Ordering::SeqCst));
+        if expired > 0 { expired + purged } else { 0 }
+    }
+}
 
 impl ClientContext for Timeouts {}
 
@@ -140,9 +152,13 @@ impl ProducerContext for Timeouts {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        if let Err((KafkaError::MessageProduction(RDKafkaErrorCode::MessageTimedOut), _)) = result {
-            self.0.fetch_add(1, Ordering::SeqCst);
-        }
+        let Err((KafkaError::MessageProduction(code), _)) = result else { return };
+        let count = match code {
+            RDKafkaErrorCode::MessageTimedOut => &self.expired,
+            RDKafkaErrorCode::PurgeQueue => &self.purged,
+            _ => return,
+        };
+        count.fetch_add(1, Ordering::SeqCst);
     }
 }
 
@@ -160,7 +176,7 @@ fn write_with_librdkafka(bootstrap: &str, id: &str, topic: &str, first: u64) -> 
                 .is_ok()
         });
         producer.flush(PATIENCE)?;
-        let all_timed_out = producer.context().0.swap(0, Ordering::SeqCst) == entries(number).len();
+        let all_timed_out = producer.context().take_count() == entries(number).len();
         match (sent && !number.is_multiple_of(ABORT_EVERY))
             .then(|| producer.commit_transaction(PATIENCE))
         {
