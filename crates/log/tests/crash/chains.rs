@@ -17,17 +17,22 @@ use std::path::Path;
 const CRASHES_MAX: usize = 10;
 /// The maximum number of workload steps between a startup and the next crash.
 const STEPS_MAX: usize = 12;
+/// One seed in this many begins with `BURST_COMMITS` small commits. Without them, a whole-block write of the journal
+/// would hardly ever follow another.
+const BURST_EVERY: u64 = 16;
+const BURST_COMMITS: usize = 100;
 
 /// Runs the sequence of crashes for a seed. If `is_shown`, prints each disk change.
 pub fn run(seed: u64, is_shown: bool) -> Result<(), String> {
     // Enable fault injection, because otherwise a log writes a checkpoint only after many megabytes.
     buggify::arm(seed);
-    let outcome = std::panic::catch_unwind(|| run_workload(Random::new(seed), is_shown));
+    let burst = if seed.is_multiple_of(BURST_EVERY) { BURST_COMMITS } else { 0 };
+    let outcome = std::panic::catch_unwind(|| run_workload(Random::new(seed), burst, is_shown));
     buggify::disarm();
     outcome.map_err(|panic| panic_text(&*panic))
 }
 
-fn run_workload(mut random: Random, is_shown: bool) {
+fn run_workload(mut random: Random, mut burst: usize, is_shown: bool) {
     let config = LogConfig {
         journaled: !random.once_in(3),
         cleanup_compact: random.once_in(3),
@@ -44,6 +49,11 @@ fn run_workload(mut random: Random, is_shown: bool) {
     world.marks[0].model = world.model.clone();
     for _ in 0..world.random.within(2, CRASHES_MAX) {
         start(&mut world);
+        for _ in 0..std::mem::take(&mut burst) {
+            let log = world.any_log();
+            world.append(&log, 1, 1);
+            world.sync_all();
+        }
         let most = world.random.within(0, STEPS_MAX);
         for _ in 0..world.random.within(0, most) {
             steps[world.random.below(steps.len())](&mut world);
