@@ -110,12 +110,12 @@ impl Client {
         self.send(&request, 9);
     }
 
-    /// Sends a fetch for an empty partition, without waiting for the response.
+    /// Sends a fetch that a few records cannot satisfy, without waiting for the response.
     fn begin_fetch(&mut self, topic: &str, max_wait_ms: i32) {
         let request = FetchRequest {
             replica_id: -1,
             max_wait_ms,
-            min_bytes: 1,
+            min_bytes: 1 << 20,
             max_bytes: 1 << 20,
             session_epoch: -1,
             topics: vec![FetchTopic {
@@ -132,7 +132,7 @@ impl Client {
     }
 }
 
-/// An authorizer that panics on the third READ check of topic `boom`. A fetch checks twice before it waits, and once
+/// An authorizer that panics on the second READ check of topic `boom`. A fetch checks once before it waits, and once
 /// more when it is resumed.
 #[derive(Default)]
 struct PanickingAuthorizer {
@@ -143,7 +143,7 @@ impl Authorizer for PanickingAuthorizer {
     fn authorize(&self, _: &RequestContext, operation: Operation, on: Resource<'_>) -> Verdict {
         if operation == Operation::Read && on == Resource::Topic("boom") {
             let before = self.asked.fetch_add(1, Ordering::Relaxed);
-            assert!(before < 2, "on purpose");
+            assert!(before < 1, "on purpose");
         }
         Verdict::Allowed
     }
@@ -162,7 +162,7 @@ async fn a_request_that_panics_when_resumed_closes_only_its_connection() {
     let (mut reader, mut other) = (Client::connect(&broker), Client::connect(&broker));
     assert_eq!(other.create_topic("boom"), 0);
     reader.begin_fetch("boom", 60_000);
-    while panics.asked.load(Ordering::Relaxed) < 2 {
+    while panics.asked.load(Ordering::Relaxed) < 1 {
         tokio::task::yield_now().await;
     }
     assert_eq!(other.produce("boom"), 0, "this wakes the fetch");

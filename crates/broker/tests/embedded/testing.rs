@@ -45,7 +45,12 @@ async fn advancing_the_clock_triggers_retention_and_expires_sessions() {
     /// sessions.
     const GROUPS: usize = 1_000;
     const STACK_BYTES: usize = 256 << 10;
-    let broker = TestBroker::start_with([("offsets.topic.num.partitions", "1")]);
+    // No session may end by itself while a slow machine adds the groups.
+    let broker = TestBroker::start_with([
+        ("offsets.topic.num.partitions", "1"),
+        ("group.consumer.session.timeout.ms", "3600000"),
+        ("group.consumer.max.session.timeout.ms", "3600000"),
+    ]);
     let producer = producer(&broker);
     assert_eq!(offset(send(&producer, "1").await).await, 0);
 
