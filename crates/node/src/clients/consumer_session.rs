@@ -16,18 +16,18 @@ use std::sync::{Arc, Weak};
 
 /// Names a partition within its session. It is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct EntryId(u64);
+pub(crate) struct EntryId(u64);
 
 /// The offsets that a response has reported for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReportedOffsets {
+pub(crate) struct ReportedOffsets {
     pub high_watermark: EndOffset,
     pub log_start: Offset,
 }
 
 /// The inputs of a read other than the metadata, the partition and the position in it.
 #[derive(PartialEq, Eq)]
-pub struct ReadConditions {
+pub(crate) struct ReadConditions {
     /// ACLs may name hosts. The principal of a session cannot change.
     pub peer: IpAddr,
     pub api_version: i16,
@@ -37,7 +37,7 @@ pub struct ReadConditions {
 }
 
 /// One partition of a session.
-pub struct Entry {
+pub(crate) struct Entry {
     pub requested: PartitionFetch,
     /// `None` before the first response, and after an error or a hint.
     pub reported: Option<ReportedOffsets>,
@@ -50,7 +50,7 @@ pub struct Entry {
 
 /// The state of a partition after a visit.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Visited {
+pub(crate) enum Visited {
     Idle,
     Due,
     /// The response has its records. It stays due, and moves to the end of the read order, so that none starves.
@@ -58,7 +58,7 @@ pub enum Visited {
 }
 
 #[derive(Default)]
-pub struct SessionPartitions {
+pub(crate) struct SessionPartitions {
     pub updates: Arc<UpdateQueue<EntryId>>,
     /// The number of fetches so far. Only the latest one may use the session.
     pub fetches_count: u64,

@@ -35,7 +35,7 @@ impl Interest for ReplicaRead {
     type Session = ReplicaSession;
 
     fn notify(&self, session: &ReplicaSession, is_new: bool, urgency: Urgency, out: &mut Outbox) {
-        session.notify(is_new.then_some(self.partition), urgency, out);
+        session.updates.notify(is_new.then_some(self.partition), urgency, out);
     }
 }
 

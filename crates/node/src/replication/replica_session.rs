@@ -15,7 +15,6 @@ use headwater_replication::FollowerRun;
 use headwater_types::{BrokerId, ErrorCode, Now, TopicPartition};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -29,7 +28,7 @@ pub(crate) struct ReplicaSession {
     /// When the follower's last fetch arrived, on the monotonic clock.
     last_fetch_ms: AtomicU64,
     /// The partitions with updates for the follower.
-    updates: UpdateQueue<TopicPartition>,
+    pub updates: UpdateQueue<TopicPartition>,
 }
 
 impl ReplicaSession {
@@ -45,14 +44,6 @@ impl ReplicaSession {
     /// When the last fetch came, on the monotonic clock.
     pub fn last_fetch_ms(&self) -> u64 {
         self.last_fetch_ms.load(Ordering::Relaxed)
-    }
-}
-
-impl Deref for ReplicaSession {
-    type Target = UpdateQueue<TopicPartition>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.updates
     }
 }
 

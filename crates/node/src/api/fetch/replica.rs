@@ -202,11 +202,11 @@ impl Fetch {
 
     /// Tries to park the fetch, and returns whether it is parked.
     fn park(&self, call: &mut Call<'_>) -> bool {
-        call.ticket().is_some_and(|ticket| self.session.park(ticket))
+        call.ticket().is_some_and(|ticket| self.session.updates.park(ticket))
     }
 
     fn respond(&mut self, call: &mut Call<'_>) -> FetchResponse {
-        let mut queue = self.session.take_updates();
+        let mut queue = self.session.updates.take_updates();
         let mut throttled = VecDeque::new();
         let (throttle, rate) = (
             &call.node.replication.leader_throttle,
@@ -254,8 +254,8 @@ impl Fetch {
                 Err(error) => self.add_to_response(id, data(call, Err(error.into()))),
             }
         }
-        self.session.requeue(throttled, Urgency::Later);
-        self.session.requeue(queue, Urgency::Now);
+        self.session.updates.requeue(throttled, Urgency::Later);
+        self.session.updates.requeue(queue, Urgency::Now);
         std::mem::take(&mut self.response)
     }
 }
