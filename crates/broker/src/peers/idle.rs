@@ -65,7 +65,7 @@ impl IdleConnection {
                 async move { call(&connection, &fetch, timeout).await.map(PeerResponse::Fetch) },
             );
         let _runtime = self.runtime.enter();
-        // The first poll writes the request. Whatever it then waits for wakes the task, which continues to poll.
+        // The first poll writes the request. It registers the waker of the task, which continues to poll.
         if let Poll::Ready(outcome) = response.as_mut().poll(&mut Context::from_waker(&task)) {
             response = Box::pin(ready(outcome));
             task.wake();

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// A commit is fast if it takes at most this long. Local SSDs need less, and network volumes usually more.
+/// A commit is fast if it takes at most this long.
 const FAST_COMMIT_MAX: Duration = Duration::from_millis(1);
 
 /// A disk is slow after this many slow commits in a row. Fewer may only mean large commits or busy processors.
