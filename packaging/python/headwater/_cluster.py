@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 LOG_TAIL_LINES = 30
 LOG_TAIL_BYTES = 16384
 # A report waits this long for an interrupted command to finish.
-REPORT_TIMEOUT_S = 30
+BUSY_TIMEOUT_S = 2
 
 
 class Fault(NamedTuple):
@@ -182,7 +182,8 @@ class Cluster:
         lines = [f"brokers: {len(self.brokers)}, fault seed: {'none' if self.seed is None else self.seed}"]
         try:
             if ask:
-                lines += [f"{at_ms:>7} ms  {kind}: {text}" for at_ms, kind, text in self._faults(REPORT_TIMEOUT_S)]
+                timeout_s = BUSY_TIMEOUT_S if self._process.busy else RESPONSE_TIMEOUT_S
+                lines += [f"{at_ms:>7} ms  {kind}: {text}" for at_ms, kind, text in self._faults(timeout_s)]
             else:
                 lines.append("the cluster did not finish its last command")
         except ClusterError as error:
