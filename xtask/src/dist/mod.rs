@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: the release archive. The same programs and commit give the same bytes.
+//! `cargo xtask dist`: the release archive and the Python wheel. The same programs and commit give the same bytes.
 
 mod licences;
 
@@ -16,10 +16,11 @@ cargo xtask dist --licences DIRECTORY
 
 Runs `cargo build --release --locked`, and packs headwater-VERSION-TARGET.tar.gz for this machine.
 It needs GNU tar, gzip, sha256sum and strip.
+It also packs optimised programs into a Python wheel. That needs Python 3.9, and readelf on Linux.
 
   --profile NAME        builds with another Cargo profile, such as dist
   --programs DIRECTORY  builds nothing, and takes programs that were built from this checkout
-  --out DIRECTORY       receives the archive and its checksum (default: target/archive)
+  --out DIRECTORY       receives the archive, the wheel and their checksums (default: target/archive)
   --licences DIRECTORY  builds and packs nothing, and writes only LICENSE and licenses/ there
 ";
 
@@ -78,9 +79,13 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let stage = tempfile::tempdir()?;
     let top = stage.path().join(&name);
     fill(&top, &programs)?;
-    let archive = pack(stage.path(), &name, &timestamp()?, &out)?;
+    let timestamp = timestamp()?;
+    let archive = pack(stage.path(), &name, &timestamp, &out)?;
+    // The archive is useful without the wheel, which needs more tools and optimised programs.
+    let wheel = pack_wheel(&top, &timestamp, &out)
+        .inspect_err(|reason| eprintln!("no wheel was made: {reason:#}"));
     let stripped = PROGRAMS.map(|program| top.join("bin").join(program));
-    for path in stripped.iter().chain([&archive]) {
+    for path in stripped.iter().chain(&wheel).chain([&archive]) {
         let size_mb = path.metadata()?.len() as f64 / 1e6;
         println!("{size_mb:>7.1} MB  {}", path.strip_prefix(&top).unwrap_or(path).display());
     }
@@ -191,6 +196,20 @@ fn pack(stage: &Path, name: &str, timestamp: &str, out: &Path) -> Result<PathBuf
     let sum = output(Command::new("sha256sum").arg(&file).current_dir(out))?;
     fs::write(out.join(file + ".sha256"), sum)?;
     Ok(archive)
+}
+
+/// Packs the programs and licences below `top` into a wheel in `out`, with a checksum beside it.
+fn pack_wheel(top: &Path, timestamp: &str, out: &Path) -> Result<PathBuf> {
+    let built = Command::new("python3")
+        .args(["-B", "-E"])
+        .arg(commands::root()?.join("packaging/python/build_wheel.py"))
+        .args(["--timestamp", timestamp])
+        .args([top, &std::path::absolute(out)?])
+        .output()
+        .context("starting `python3`")?;
+    let reason = String::from_utf8_lossy(&built.stderr);
+    ensure!(built.status.success(), "{} ({})", reason.trim(), built.status);
+    Ok(String::from_utf8_lossy(&built.stdout).trim_end().into())
 }
 
 /// The time of all files, in seconds since 1970.
