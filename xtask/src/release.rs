@@ -46,6 +46,10 @@ const PARTS: &[(&str, &str)] = &[
         "install-archive",
         "rm -rf target/archive && cargo xtask dist --out target/archive && xtask/tools/installed archive target/archive/*.tar.gz",
     ),
+    (
+        "install-wheel",
+        "xtask/interop/install && rm -rf target/wheel && cargo xtask dist --out target/wheel && packaging/check/wheel/run target/wheel/*.whl",
+    ),
     ("install-package", "xtask/tools/installed package release target/installed"),
     ("install-git", "xtask/tools/installed git release target/installed"),
     ("crash", "cargo xtask crash --seconds 3600 --flips 1000000 --operations 50000"),

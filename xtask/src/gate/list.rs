@@ -224,6 +224,14 @@ pub fn foreign() -> Result<Vec<Check>> {
         clients("packaging", prepared, packaging).reads(&[Built("platform")]).reads(&deployed),
     );
 
+    // A release build is too costly here, so this step packs the debug programs. `cargo xtask release` checks the real wheel.
+    let mut wheel = Command::new(root.join("packaging/check/wheel/run"));
+    wheel.arg(built.join("debug"));
+    let files = ["packaging/", "docs/clients/testing.md", "xtask/tools/installed"].map(Files);
+    checks.push(
+        clients("wheel", prepared, wheel).reads(&BROKER).reads(&[Built("platform")]).reads(&files),
+    );
+
     let mut others = chore(&["ignored-tests", "--no-build", "--except"])?;
     for (name, package, included) in IGNORED_TESTS {
         others.arg(package);
@@ -306,6 +314,7 @@ mod tests {
         let costly = |path| selected(path).difference(&always).copied().collect::<Vec<_>>();
         assert_eq!(costly("docs/getting-started/tutorial.md"), ["tutorial"]);
         assert_eq!(costly("docs/getting-started/demo.md"), ["tutorial"]);
+        assert_eq!(costly("docs/clients/testing.md"), ["wheel"]);
         assert_eq!(costly("crates/log/tests/crash/main.rs"), ["crash"]);
         assert_eq!(costly("crates/tests/chaos/src/main.rs"), ["chaos"]);
         assert_eq!(costly("benches/broker/src/main.rs"), ["instructions"]);
@@ -322,7 +331,8 @@ mod tests {
                 "packaging",
                 "pipelines",
                 "platform",
-                "tutorial"
+                "tutorial",
+                "wheel"
             ]
         );
         assert_eq!(
@@ -335,7 +345,8 @@ mod tests {
                 "pipelines",
                 "platform",
                 "sql",
-                "tutorial"
+                "tutorial",
+                "wheel"
             ]
         );
         let of_log = costly("crates/log/src/lib.rs");
