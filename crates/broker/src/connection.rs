@@ -3,6 +3,8 @@
 //! A single task handles both directions and blocks in neither. It sleeps until the socket is ready for the I/O it
 //! needs, or until a parked request of this connection completes.
 
+mod injected;
+
 use crate::frame_budget::{FrameClock, SMALL_FRAME_MAX};
 use crate::latency::RequestTimestamps;
 use crate::logins::LOGIN_TIME_MAX_MS;
@@ -12,7 +14,7 @@ use crate::shared::RefusalReason;
 use crate::socket::{Flushed, SendQueue};
 use crate::worker::WorkerShell;
 use bytes::Bytes;
-use headwater_node::{ConnectionId, FrameError};
+use headwater_node::{ConnectionId, FrameError, Reply};
 use headwater_protocol::frame;
 use headwater_security::tls::ListenerTls;
 use std::collections::VecDeque;
@@ -25,7 +27,6 @@ use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
-use tokio::time::{Instant, timeout_at};
 
 /// The maximum number of consecutive read rounds before the task yields to the worker's other connections.
 const ROUNDS_MAX: usize = 16;
@@ -362,27 +363,13 @@ impl Connection<'_> {
             return Ok(Next::Wait);
         }
         self.apply_injected_faults(self.shell.faults().delay()).await?;
-        self.handle_frames();
-        Ok(Next::Again)
-    }
-
-    /// Waits if a test has paused the broker or delays its requests. Otherwise returns at once.
-    async fn apply_injected_faults(&self, delay: Duration) -> Result<(), CloseReason> {
-        let faults = self.shell.faults();
-        let is_cut = || faults.disconnect_epoch() != self.disconnect_epoch;
-        if faults.is_paused() || !delay.is_zero() {
-            let until = Instant::now() + delay;
-            while !is_cut() && !self.shell.is_stopping() {
-                if faults.is_paused() {
-                    self.wakeup.notified().await;
-                } else if timeout_at(until, self.wakeup.notified()).await.is_err() {
-                    break;
-                }
-            }
-            // Notify again, because this wait may have consumed a notification meant for the main loop.
-            self.wakeup.notify_one();
+        if self.shell.faults().intercepts() {
+            // Box this future, so that it does not enlarge the task of every connection.
+            Box::pin(self.handle_intercepted_frames()).await?;
+        } else {
+            self.handle_frames();
         }
-        if is_cut() { Err(CloseReason::InjectedDisconnect) } else { Ok(()) }
+        Ok(Next::Again)
     }
 
     fn has_to_flush(&self) -> bool {
@@ -464,35 +451,40 @@ impl Connection<'_> {
         while self.may_handle()
             && let Some(frame) = self.frames.pop_front()
         {
-            let api_key = frame.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
-            let outcome = self.shell.handle(self.id, frame);
-            let handled_us = self.shell.elapsed_us();
-            match outcome {
-                Ok(()) => {
-                    let came_us = self.active_us;
-                    let ready_us = handled_us;
-                    let taken = RequestTimestamps {
-                        api_key,
-                        received_us: came_us,
-                        begun_us,
-                        handled_us,
-                        ready_us,
-                    };
-                    self.in_flight.push_back(taken);
-                    // The request counts as waiting until its response is collected, usually by `collect_responses` just
-                    // below.
-                    self.shell.begin_wait(api_key);
-                }
-                Err(error) => {
-                    tracing::debug!(connection = self.id.0, %error, "request refused");
-                    self.close_reason = Some(error.into());
-                    self.frames.clear();
-                }
-            }
-            self.collect_responses(|_| handled_us);
-            begun_us = handled_us;
+            begun_us = self.handle_frame(frame, None, begun_us);
         }
         self.shell.end_round();
+    }
+
+    /// Handles one request, unless a test has injected its response. Returns the time at the end.
+    fn handle_frame(&mut self, frame: Bytes, injected: Option<Reply>, begun_us: u64) -> u64 {
+        let api_key = frame.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
+        let outcome = self.shell.handle(self.id, frame, injected);
+        let handled_us = self.shell.elapsed_us();
+        match outcome {
+            Ok(()) => {
+                let came_us = self.active_us;
+                let ready_us = handled_us;
+                let taken = RequestTimestamps {
+                    api_key,
+                    received_us: came_us,
+                    begun_us,
+                    handled_us,
+                    ready_us,
+                };
+                self.in_flight.push_back(taken);
+                // The request counts as waiting until its response is collected, usually by `collect_responses` just
+                // below.
+                self.shell.begin_wait(api_key);
+            }
+            Err(error) => {
+                tracing::debug!(connection = self.id.0, %error, "request refused");
+                self.close_reason = Some(error.into());
+                self.frames.clear();
+            }
+        }
+        self.collect_responses(|_| handled_us);
+        handled_us
     }
 
     /// Copies small waiting requests out of the shared read buffer. They may wait a long time, and each would keep the

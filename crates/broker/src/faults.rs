@@ -1,13 +1,14 @@
 //! Fault injection into a running broker. Every broker has these hooks, but only [`crate::testing`] injects faults. A
 //! broker with a hung disk also uses them to drop its own connections.
 
+use crate::testing::intercept::{ClientRequest, Interception, Interceptor};
 use crate::testing::{Api, refuse};
 use bytes::Bytes;
-use headwater_node::Reply;
+use headwater_node::Node;
 use headwater_types::ErrorCode;
 use parking_lot::Mutex;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// How often a paused task checks whether it may resume.
@@ -29,16 +30,18 @@ pub(crate) struct InjectedFaults {
     delay_ms: AtomicU64,
     /// The number of times that all connections were dropped.
     disconnect_epoch: AtomicU64,
-    /// Whether `refusals` has entries. While it has none, requests need not take its lock.
-    has_refusals: AtomicBool,
-    refusals: Mutex<Vec<Refusal>>,
+    /// Whether the fields below may hold a fault. If not, requests skip them.
+    intercepts: AtomicBool,
+    queued: Mutex<Vec<RequestFault>>,
+    interceptor: OnceLock<Arc<dyn Interceptor>>,
 }
 
-/// An injected error for the next requests of an API.
+/// An injected fault for the next requests of an API.
 #[derive(Debug)]
-struct Refusal {
+struct RequestFault {
     api: Api,
-    code: ErrorCode,
+    /// The error of the response, or `None` if the response is lost.
+    code: Option<ErrorCode>,
     requests: usize,
 }
 
@@ -99,27 +102,44 @@ impl InjectedFaults {
         self.disconnect_epoch.load(Ordering::Acquire)
     }
 
-    pub fn refuse(&self, api: Api, code: ErrorCode, requests: usize) {
-        let mut refusals = self.refusals.lock();
-        refusals.push(Refusal { api, code, requests });
-        self.has_refusals.store(true, Ordering::Release);
+    /// Queues an error response, or without a code a lost response, for the next requests of an API.
+    pub fn queue(&self, api: Api, code: Option<ErrorCode>, requests: usize) {
+        self.queued.lock().push(RequestFault { api, code, requests });
+        self.intercepts.store(true, Ordering::Release);
     }
 
-    /// Returns the error response if a test has injected an error for this request.
-    pub fn refusal_of(&self, frame: &Bytes) -> Option<Reply> {
-        if !self.has_refusals.load(Ordering::Acquire) {
-            return None;
+    pub fn set_interceptor(&self, interceptor: Arc<dyn Interceptor>) {
+        self.interceptor.get_or_init(|| interceptor);
+        self.intercepts.store(true, Ordering::Release);
+    }
+
+    pub fn intercepts(&self) -> bool {
+        self.intercepts.load(Ordering::Acquire)
+    }
+
+    /// Returns the fault that a test has injected for this request.
+    pub fn intercept(&self, node: &Node, frame: &Bytes) -> Option<Interception> {
+        let ask = || self.interceptor.get()?.intercept(node, &ClientRequest::parse(frame)?);
+        self.take_queued(frame).or_else(ask)
+    }
+
+    fn take_queued(&self, frame: &Bytes) -> Option<Interception> {
+        let (api, mut queued) = (Api::of(frame)?, self.queued.lock());
+        queued.retain(|one| one.requests > 0);
+        self.intercepts
+            .store(!queued.is_empty() || self.interceptor.get().is_some(), Ordering::Release);
+        let fault = queued.iter_mut().find(|one| one.api == api)?;
+        let Some(code) = fault.code else {
+            ClientRequest::parse(frame).filter(ClientRequest::expects_response)?;
+            fault.requests -= 1;
+            return Some(Interception::LoseResponse(None));
+        };
+        if api == Api::LeaveGroup {
+            // Skip the request that `expel_member` sends.
+            ClientRequest::parse(frame)?;
         }
-        let mut refusals = self.refusals.lock();
-        let api = Api::of(frame)?;
-        let at = refusals.iter().position(|one| one.api == api && one.requests > 0)?;
-        let refusal = refusals.get_mut(at)?;
-        let refused = refuse(api, frame.clone(), refusal.code)?;
-        if refused.has_code {
-            refusal.requests -= 1;
-        }
-        refusals.retain(|one| one.requests > 0);
-        self.has_refusals.store(!refusals.is_empty(), Ordering::Release);
-        Some(refused.reply)
+        let refused = refuse(api, frame.clone(), code)?;
+        fault.requests -= usize::from(refused.has_code);
+        Some(Interception::Respond(refused.reply))
     }
 }

@@ -127,4 +127,9 @@ pub use self::check_log_dirs as check_log_folders;
 pub mod internal {
     pub use crate::schemas::EmbeddedRegistry;
     pub use crate::tier::check_store_settings;
+
+    /// The test broker's operations with errors instead of panics.
+    pub mod testing {
+        pub use crate::testing::fallible::*;
+    }
 }

@@ -11,6 +11,7 @@ use crate::mailbox::{Mailbox, Message};
 use crate::receive::{ReceiveError, Received, Receiver};
 use crate::security::{Session, handshake};
 use crate::shared::{RefusalReason, Shared};
+use crate::testing::intercept::Interception;
 use bytes::{Bytes, BytesMut};
 use headwater_node::internal::Wake;
 use headwater_node::{
@@ -238,11 +239,16 @@ impl WorkerShell {
         Some((stream, Box::new(Session::new(session))))
     }
 
-    /// Hands one frame to the node.
-    pub fn handle(&self, id: ConnectionId, frame: Bytes) -> Result<(), FrameError> {
+    /// Hands one frame to the node, unless a test has injected its response.
+    pub fn handle(
+        &self,
+        id: ConnectionId,
+        frame: Bytes,
+        injected: Option<Reply>,
+    ) -> Result<(), FrameError> {
         let now = self.shared.clock.now();
         let mut worker = self.worker.borrow_mut();
-        if let Some(refusal) = self.shared.faults.refusal_of(&frame) {
+        if let Some(refusal) = injected {
             return worker.respond(id, refusal);
         }
         let begun = worker.has_quotas().then(Instant::now);
@@ -413,6 +419,11 @@ impl WorkerShell {
 
     pub fn faults(&self) -> &InjectedFaults {
         &self.shared.faults
+    }
+
+    /// Returns the fault that a test has injected for this request.
+    pub fn intercept(&self, frame: &Bytes) -> Option<Interception> {
+        self.shared.faults.intercept(&self.shared.node, frame)
     }
 
     /// Logs why a connection was rejected or closed.

@@ -1,16 +1,14 @@
 //! A multi-broker cluster for tests.
 
+use super::fallible::healthy_image;
 use super::port::Port;
-use super::{TestBroker, must};
+use super::wait::poll_until;
+use super::{TestBroker, TestResult, WAIT_MAX, must};
 use headwater_metadata::image::Image;
 use headwater_types::{BrokerId, PartitionIndex};
-use std::time::{Duration, Instant};
-
-/// How often a wait polls the brokers' metadata.
-const POLL_EVERY: Duration = Duration::from_millis(5);
-
-/// A test fails after waiting this long for its cluster.
-const WAIT_MAX: Duration = Duration::from_secs(300);
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// A cluster whose brokers a test controls, each as a [`TestBroker`]. Dropping it stops the brokers and deletes their
 /// data.
@@ -56,8 +54,15 @@ impl TestCluster {
         settings: impl IntoIterator<Item = (&'s str, &'s str)>,
     ) -> Self {
         let settings: Vec<_> = settings.into_iter().collect();
+        let mut cluster = must("be created", Self::new(brokers, &settings));
+        cluster.start_stopped();
+        cluster
+    }
+
+    /// Creates the brokers without starting them.
+    fn new(brokers: usize, settings: &[(&str, &str)]) -> io::Result<Self> {
         let controllers: Vec<Port> =
-            (0..brokers).map(|_| must("get a port", Port::take())).collect();
+            (0..brokers).map(|_| Port::take()).collect::<Result<_, _>>()?;
         let voters =
             (1..).zip(&controllers).map(|(node, port)| format!("{node}@127.0.0.1:{}", port.number));
         let voters = voters.collect::<Vec<_>>().join(",");
@@ -74,9 +79,7 @@ impl TestCluster {
         });
         let settings =
             settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let mut cluster = Self { brokers: members.collect(), controllers, settings };
-        cluster.start_stopped();
-        cluster
+        Ok(Self { brokers: members.collect::<Result<_, _>>()?, controllers, settings })
     }
 
     /// Starts another broker-only node, and returns its `node.id`.
@@ -111,7 +114,8 @@ impl TestCluster {
             ("controller.listener.names", "CONTROLLER"),
         ];
         let common = self.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let mut broker = TestBroker::new(own.into_iter().chain(common), listener);
+        let mut broker =
+            must("be created", TestBroker::new(own.into_iter().chain(common), listener));
         broker.restart();
         self.brokers.push(broker);
         self.controllers.extend(controller);
@@ -202,15 +206,58 @@ impl TestCluster {
     /// Waits until the running brokers have the same metadata, and it satisfies `is_reached`.
     #[track_caller]
     fn wait_until(&self, goal: &str, is_reached: impl Fn(&Image) -> bool) {
-        let began = Instant::now();
-        loop {
-            let images: Vec<_> = self.brokers.iter().filter_map(TestBroker::image).collect();
-            let newest = images.iter().map(|image| image.position()).max();
-            if images.iter().all(|image| Some(image.position()) == newest && is_reached(image)) {
-                return;
-            }
-            assert!(began.elapsed() < WAIT_MAX, "the brokers do not {goal}; does a majority run?");
-            std::thread::park_timeout(POLL_EVERY);
-        }
+        let outcome = poll_until(WAIT_MAX, goal, || {
+            Ok(agree(self.brokers.iter().filter_map(TestBroker::image), &is_reached).then_some(()))
+        });
+        assert!(outcome.is_ok(), "the brokers do not {goal}; does a majority run?");
     }
+}
+
+/// Creates a cluster whose brokers are stopped, and whose waits end after `timeout`. A single broker gets no controller
+/// listener, because it starts faster without one.
+pub fn stopped_cluster(brokers: usize, timeout: Duration) -> io::Result<TestCluster> {
+    let mut cluster = if brokers == 1 {
+        let brokers = vec![TestBroker::new([], None)?];
+        TestCluster { brokers, controllers: Vec::new(), settings: Vec::new() }
+    } else {
+        TestCluster::new(brokers, &[])?
+    };
+    cluster.brokers.iter_mut().for_each(|broker| broker.timeout = timeout);
+    Ok(cluster)
+}
+
+/// All brokers with their ids.
+pub fn brokers(cluster: &mut TestCluster) -> impl Iterator<Item = (BrokerId, &mut TestBroker)> {
+    (1..).map(BrokerId).zip(&mut cluster.brokers)
+}
+
+/// The brokers that run, and are neither paused nor have a disk fault.
+pub fn healthy_ids(cluster: &TestCluster) -> Vec<BrokerId> {
+    let healthy = (1..).zip(&cluster.brokers).filter(|(_, it)| healthy_image(it).is_some());
+    healthy.map(|(id, _)| BrokerId(id)).collect()
+}
+
+/// The healthy broker with the newest metadata, and that metadata.
+pub fn healthy_broker(cluster: &TestCluster) -> TestResult<(&TestBroker, Arc<Image>)> {
+    let healthy = cluster.brokers.iter().filter_map(|it| Some((it, healthy_image(it)?)));
+    let newest = healthy.max_by_key(|(_, image)| image.position());
+    Ok(newest.ok_or("no broker is healthy: use start, resume or set_disk")?)
+}
+
+/// Waits until the healthy brokers have the same metadata, and it satisfies `is_reached`.
+pub fn wait_for_metadata(
+    cluster: &TestCluster,
+    goal: &str,
+    is_reached: impl Fn(&Image) -> bool,
+) -> TestResult<()> {
+    poll_until(cluster.brokers.first().map_or(WAIT_MAX, |it| it.timeout), goal, || {
+        Ok(agree(cluster.brokers.iter().filter_map(healthy_image), &is_reached).then_some(()))
+    })
+}
+
+/// Whether all images are at the same position, and satisfy `is_reached`.
+fn agree(images: impl Iterator<Item = Arc<Image>>, is_reached: impl Fn(&Image) -> bool) -> bool {
+    let images: Vec<_> = images.collect();
+    let newest = images.iter().map(|image| image.position()).max();
+    images.iter().all(|image| Some(image.position()) == newest && is_reached(image))
 }

@@ -59,6 +59,11 @@ impl DiskFaults {
         self.state.lock().hangs = true;
     }
 
+    pub fn has_fault(&self) -> bool {
+        let state = self.state.lock();
+        state.hangs || state.injected != DiskState::Working
+    }
+
     pub fn set_killed(&self, is_killed: bool) {
         self.state.lock().is_killed = is_killed;
         self.changed.notify_all();

@@ -1,6 +1,6 @@
 //! A test broker without the delays that Kafka's defaults add to groups.
 
-use super::TestBroker;
+use super::{TestBroker, must};
 use std::time::Instant;
 
 /// A member learns of a new topic or assignment with its next heartbeat.
@@ -58,7 +58,7 @@ impl TestBroker {
     #[track_caller]
     pub fn start_fast_with<'s>(settings: impl IntoIterator<Item = (&'s str, &'s str)>) -> Self {
         assert!(!is_tokio_paused(), "{PAUSED_CLOCK}");
-        let mut broker = Self::new(SETTINGS, None);
+        let mut broker = must("be created", Self::new(SETTINGS, None));
         for (name, value) in settings {
             broker.set(name, value);
         }

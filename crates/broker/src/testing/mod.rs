@@ -23,10 +23,15 @@
 //! and stopping, which block for a few milliseconds, also work on a runtime's thread. A method that fails panics, like
 //! a test assertion.
 
+mod calls;
 mod cluster;
 mod disk;
+pub(crate) mod fallible;
 mod fast;
 mod files;
+pub(crate) mod intercept;
+mod leaders;
+mod members;
 pub(crate) mod port;
 mod refusal;
 mod security;
@@ -44,8 +49,11 @@ pub use security::TestSecurity;
 use crate::faults::InjectedFaults;
 use crate::mailbox::Message;
 use crate::options::BrokerOptions;
+use crate::shared::Shared;
 use crate::{Broker, ServerConfig};
 use disk::{DiskFaults, FaultyDisk};
+use fallible::TestResult;
+use headwater_metadata::config::ServerConfigBuilder;
 use headwater_metadata::image::Image;
 use headwater_tier::internal::OpenStore;
 use port::Port;
@@ -57,6 +65,11 @@ use wait::wait_for;
 
 // Former names, kept for programs written against earlier releases.
 pub use self::verify_log_dir as demand_sound_files;
+
+const NOT_RUNNING: &str = "it is not running";
+
+/// A test fails after waiting this long for its brokers.
+const WAIT_MAX: Duration = Duration::from_secs(300);
 
 static OPEN_STORE: OnceLock<OpenStore> = OnceLock::new();
 
@@ -72,6 +85,8 @@ pub fn open_stores_with(open: OpenStore) {
 pub struct TestBroker {
     settings: Vec<(String, String)>,
     share_groups_start_earliest: bool,
+    /// The limit of each wait for this broker.
+    timeout: Duration,
     bootstrap: String,
     listeners: String,
     pub(crate) faults: Arc<InjectedFaults>,
@@ -106,26 +121,26 @@ impl TestBroker {
     /// The broker cannot be started.
     #[track_caller]
     pub fn start_with<'s>(settings: impl IntoIterator<Item = (&'s str, &'s str)>) -> Self {
-        let mut broker = Self::new(settings, None);
+        let mut broker = must("be created", Self::new(settings, None));
         broker.restart();
         broker
     }
 
     /// Creates a broker without starting it. `controller` is its controller listener, if any.
-    #[track_caller]
     fn new<'s>(
         settings: impl IntoIterator<Item = (&'s str, &'s str)>,
         controller: Option<String>,
-    ) -> Self {
+    ) -> std::io::Result<Self> {
         fast::warn_if_tokio_is_paused();
-        let log_dir = must("make a temporary folder", tempfile::tempdir());
-        let port = must("get a port", Port::take());
+        let log_dir = tempfile::tempdir()?;
+        let port = Port::take()?;
         let settings = settings.into_iter();
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let bootstrap = format!("127.0.0.1:{}", port.number);
         let listeners = std::iter::once(format!("PLAINTEXT://{bootstrap}")).chain(controller);
-        Self {
+        Ok(Self {
             settings: settings.collect(),
+            timeout: WAIT_MAX,
             share_groups_start_earliest: false,
             listeners: listeners.collect::<Vec<_>>().join(","),
             bootstrap,
@@ -134,7 +149,7 @@ impl TestBroker {
             running: None,
             log_dir,
             _port: port,
-        }
+        })
     }
 
     /// The `bootstrap.servers` value for clients. It stays the same across restarts.
@@ -164,11 +179,12 @@ impl TestBroker {
     /// calls the clocks run normally, so a test that never advances them is unaffected.
     ///
     /// Advancing the clocks does not close idle connections.
+    ///
+    /// # Panics
+    /// The work is not done after five minutes, as with a hung disk.
+    #[track_caller]
     pub fn advance(&self, by: Duration) {
-        self.faults.advance(by);
-        if let Some(running) = &self.running {
-            wait_for(running.catch_up());
-        }
+        must("advance its clocks", fallible::advance(self, by));
     }
 
     /// Makes the disk fail, run out of space or work again.
@@ -191,7 +207,13 @@ impl TestBroker {
     /// Rejects the next `requests` requests of an API with `code`, after any rejections that are already queued. A
     /// rejected request has no effect.
     pub fn refuse(&self, api: Api, code: ErrorCode, requests: usize) {
-        self.faults.refuse(api, code, requests);
+        self.faults.queue(api, Some(code), requests);
+    }
+
+    /// Loses the responses to the next `requests` client requests of an API. Each request takes effect, and then its
+    /// connection closes. So a producer that retries without idempotence writes its records twice.
+    pub fn lose_response(&self, api: Api, requests: usize) {
+        self.faults.queue(api, None, requests);
     }
 
     /// Drops all connections. Clients may reconnect.
@@ -225,8 +247,8 @@ impl TestBroker {
     /// The broker could not be stopped cleanly, or its files fail the check.
     #[track_caller]
     pub fn stop(&mut self) {
-        if let Some(running) = self.running.take() {
-            must("stop cleanly", wait_for(running.shutdown()));
+        if self.running.is_some() {
+            must("stop cleanly", fallible::stop(self));
             verify_log_dir(self.log_dir());
         }
     }
@@ -249,9 +271,7 @@ impl TestBroker {
     /// The directory cannot be recreated.
     #[track_caller]
     pub fn lose_disk(&mut self) {
-        self.kill();
-        must("remove its folder", std::fs::remove_dir_all(self.log_dir()));
-        must("make a new folder", std::fs::create_dir(self.log_dir()));
+        must("empty its log directory", fallible::lose_disk(self));
     }
 
     /// Changes a static setting, like an edit of `server.properties`. It takes effect at the broker's next start.
@@ -273,14 +293,18 @@ impl TestBroker {
         self.running = Some(must("start", wait_for(Broker::start(options))));
     }
 
-    fn options(&self) -> Result<BrokerOptions, crate::ServerConfigError> {
+    fn config(&self) -> ServerConfigBuilder {
         let mut server = ServerConfig::embedded()
             .set("log.dirs", &self.log_dir.path().display().to_string())
             .set("listeners", &self.listeners);
         for (name, value) in &self.settings {
             server = server.set(name, value);
         }
-        let mut server = server.build()?;
+        server
+    }
+
+    fn options(&self) -> Result<BrokerOptions, crate::ServerConfigError> {
+        let mut server = self.config().build()?;
         server.share_groups_start_earliest = self.share_groups_start_earliest;
         let faults = Arc::clone(&self.disk);
         let wrap = move |inner| Arc::new(FaultyDisk { inner, faults: Arc::clone(&faults) }) as _;
@@ -298,8 +322,12 @@ impl TestBroker {
     }
 
     #[cfg(test)]
-    pub(crate) fn shared(&self) -> Arc<crate::shared::Shared> {
-        self.running.as_ref().and_then(Broker::shared).expect("the broker runs")
+    pub(crate) fn shared(&self) -> Arc<Shared> {
+        self.running_state().expect("the broker runs")
+    }
+
+    fn running_state(&self) -> TestResult<Arc<Shared>> {
+        Ok(self.running.as_ref().and_then(Broker::shared).ok_or(NOT_RUNNING)?)
     }
 
     fn wake_workers(&self) {

@@ -9,7 +9,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 /// The socket is bound but not listening, so the OS does not assign the port to a bind of port 0. The broker can still
 /// listen on the port, because it binds it explicitly.
 #[derive(Debug)]
-pub(crate) struct Port {
+pub struct Port {
+    /// The port number.
     pub number: u16,
     /// The bound socket that reserves the port. Linux only, because on other systems it would also keep the broker from
     /// binding the port.
@@ -18,6 +19,7 @@ pub(crate) struct Port {
 }
 
 impl Port {
+    /// Reserves a free port.
     pub fn take() -> io::Result<Self> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;
         socket.set_reuse_address(true)?;

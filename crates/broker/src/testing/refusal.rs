@@ -23,7 +23,8 @@ use headwater_protocol::wire::{Reader, Writer};
 use headwater_protocol::{ApiKey, Refuse};
 use headwater_types::ErrorCode;
 
-/// The APIs whose requests [`TestBroker::refuse`](super::TestBroker::refuse) can reject.
+/// The APIs for [`TestBroker::refuse`](super::TestBroker::refuse) and
+/// [`TestBroker::lose_response`](super::TestBroker::lose_response).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "they are Kafka's names")]
@@ -50,26 +51,31 @@ impl Api {
     /// Returns the API of a request frame, or `None` if tests cannot inject errors for that API.
     pub(crate) fn of(frame: &Bytes) -> Option<Self> {
         let header = RequestHeader::decode(&mut Reader::new(frame.clone())).ok()?;
-        Some(match ApiKey::from_code(header.api_key)? {
-            ApiKey::Produce => Self::Produce,
-            ApiKey::Fetch => Self::Fetch,
-            ApiKey::ListOffsets => Self::ListOffsets,
-            ApiKey::OffsetCommit => Self::OffsetCommit,
-            ApiKey::OffsetFetch => Self::OffsetFetch,
-            ApiKey::FindCoordinator => Self::FindCoordinator,
-            ApiKey::JoinGroup => Self::JoinGroup,
-            ApiKey::Heartbeat => Self::Heartbeat,
-            ApiKey::LeaveGroup => Self::LeaveGroup,
-            ApiKey::SyncGroup => Self::SyncGroup,
-            ApiKey::CreateTopics => Self::CreateTopics,
-            ApiKey::DeleteTopics => Self::DeleteTopics,
-            ApiKey::InitProducerId => Self::InitProducerId,
-            ApiKey::ConsumerGroupHeartbeat => Self::ConsumerGroupHeartbeat,
-            ApiKey::EndTxn => Self::EndTxn,
-            ApiKey::AddOffsetsToTxn => Self::AddOffsetsToTxn,
-            _ => return None,
-        })
+        api_of(ApiKey::from_code(header.api_key)?)
     }
+}
+
+/// Returns `None` if tests cannot inject errors for the API.
+pub fn api_of(key: ApiKey) -> Option<Api> {
+    Some(match key {
+        ApiKey::Produce => Api::Produce,
+        ApiKey::Fetch => Api::Fetch,
+        ApiKey::ListOffsets => Api::ListOffsets,
+        ApiKey::OffsetCommit => Api::OffsetCommit,
+        ApiKey::OffsetFetch => Api::OffsetFetch,
+        ApiKey::FindCoordinator => Api::FindCoordinator,
+        ApiKey::JoinGroup => Api::JoinGroup,
+        ApiKey::Heartbeat => Api::Heartbeat,
+        ApiKey::LeaveGroup => Api::LeaveGroup,
+        ApiKey::SyncGroup => Api::SyncGroup,
+        ApiKey::CreateTopics => Api::CreateTopics,
+        ApiKey::DeleteTopics => Api::DeleteTopics,
+        ApiKey::InitProducerId => Api::InitProducerId,
+        ApiKey::ConsumerGroupHeartbeat => Api::ConsumerGroupHeartbeat,
+        ApiKey::EndTxn => Api::EndTxn,
+        ApiKey::AddOffsetsToTxn => Api::AddOffsetsToTxn,
+        _ => return None,
+    })
 }
 
 /// An injected error response.
@@ -140,5 +146,10 @@ fn fetch(request: &FetchRequest, code: ErrorCode) -> (FetchResponse, bool) {
         let error_code = ErrorCode::FetchSessionIdNotFound.code();
         return (FetchResponse { error_code, ..Default::default() }, false);
     }
-    (request.refused(code, None), true)
+    let mut response = request.refused(code, None);
+    // librdkafka cannot parse null records.
+    for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        partition.records.get_or_insert_default();
+    }
+    (response, true)
 }

@@ -2,20 +2,17 @@
 //!
 //! The commands go straight to the controller. So they need no credentials, and use up no injected fault.
 
-use super::wait::wait_for;
-use super::{TestBroker, must};
-use crate::Broker;
+use super::wait::wait_within;
+use super::{NOT_RUNNING, TestBroker, TestResult, must};
 use headwater_metadata::command::{
     Command, CommandReply, ConfigChange, ConfigOp, CreateTopics, IncrementalAlterConfigs, NewTopic,
     ResourceChanges,
 };
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
 use headwater_metadata::internal::{OpenCommand, OpenReply};
-use std::error::Error;
+use headwater_types::ErrorCode;
 use std::sync::Arc;
 use tokio::sync::oneshot;
-
-const NOT_RUNNING: &str = "it is not running";
 
 impl TestBroker {
     /// Creates a topic with the default replication factor.
@@ -38,11 +35,7 @@ impl TestBroker {
         partitions: i32,
         configs: impl IntoIterator<Item = (&'s str, &'s str)>,
     ) {
-        let config = |(name, value): (&str, &str)| (name.to_owned(), Some(value.to_owned()));
-        let configs = configs.into_iter().map(config).collect();
-        let topic = NewTopic { name: name.to_owned(), partitions, configs, ..NewTopic::default() };
-        let create = CreateTopics { topics: vec![topic], validate_only: false };
-        must(&format!("create topic {name}"), self.submit(Command::CreateTopics(create)));
+        must(&format!("create topic {name}"), create_topic(self, name, partitions, configs));
     }
 
     /// Sets one config of a group, such as `share.delivery.count.limit`. The group need not exist yet.
@@ -51,34 +44,62 @@ impl TestBroker {
     /// The name or the value is invalid, or the broker is stopped.
     #[track_caller]
     pub fn set_group_config(&self, group: &str, name: &str, value: &str) {
-        let resource = ConfigResource { kind: ConfigResourceKind::Group, name: group.into() };
-        let change = ConfigChange {
-            name: name.to_owned(),
-            op: ConfigOp::Set,
-            value: Some(value.to_owned()),
-        };
-        let resources = vec![ResourceChanges { resource, changes: vec![change] }];
-        let alter = IncrementalAlterConfigs { resources, validate_only: false };
-        let outcome = self.submit(Command::IncrementalAlterConfigs(alter));
+        let outcome = set_group_config(self, group, name, value);
         must(&format!("configure group {group}"), outcome);
     }
 
     /// Runs a command, and waits until this broker has applied it.
-    fn submit(&self, command: Command) -> Result<(), Box<dyn Error>> {
-        let shared = self.running.as_ref().and_then(Broker::shared).ok_or(NOT_RUNNING)?;
+    pub(super) fn submit(&self, command: Command) -> TestResult<()> {
+        let shared = self.running_state()?;
         let controller = shared.controller.get().ok_or(NOT_RUNNING)?;
         let (sender, receiver) = oneshot::channel();
         let own = Arc::clone(&shared);
         let reply = move |outcome| own.applier.then(move || drop(sender.send(outcome)));
         controller.submit_open_to_leader(OpenCommand::Plain(command), Box::new(reply));
-        match wait_for(receiver)?? {
+        match wait_within(self.timeout, "the controller", receiver)??? {
             OpenReply::Plain(CommandReply::TopicsCreated(results)) => {
                 Ok(results.into_iter().try_for_each(|result| result.map(drop))?)
             }
             OpenReply::Plain(CommandReply::ConfigsAltered(results)) => {
                 Ok(results.into_iter().try_for_each(|(_, result)| result)?)
             }
+            OpenReply::Plain(CommandReply::PartitionsReassigned(results)) => {
+                Ok(results.into_iter().try_for_each(|result| result)?)
+            }
+            OpenReply::Plain(CommandReply::LeadersElected(results)) => {
+                let mut errors = results.into_iter().filter_map(|(_, result)| result.err());
+                Ok(errors.find(|it| it.code != ErrorCode::ElectionNotNeeded).map_or(Ok(()), Err)?)
+            }
             other => Err(format!("unexpected reply {other:?}").into()),
         }
     }
+}
+
+/// Creates a topic. With -1 partitions it gets `num.partitions`.
+pub fn create_topic<'s>(
+    broker: &TestBroker,
+    name: &str,
+    partitions: i32,
+    configs: impl IntoIterator<Item = (&'s str, &'s str)>,
+) -> TestResult<()> {
+    let config = |(name, value): (&str, &str)| (name.to_owned(), Some(value.to_owned()));
+    let configs = configs.into_iter().map(config).collect();
+    let topic = NewTopic { name: name.to_owned(), partitions, configs, ..NewTopic::default() };
+    let create = CreateTopics { topics: vec![topic], validate_only: false };
+    broker.submit(Command::CreateTopics(create))
+}
+
+/// Sets one config of a group.
+pub fn set_group_config(
+    broker: &TestBroker,
+    group: &str,
+    name: &str,
+    value: &str,
+) -> TestResult<()> {
+    let resource = ConfigResource { kind: ConfigResourceKind::Group, name: group.into() };
+    let change =
+        ConfigChange { name: name.to_owned(), op: ConfigOp::Set, value: Some(value.to_owned()) };
+    let resources = vec![ResourceChanges { resource, changes: vec![change] }];
+    let alter = IncrementalAlterConfigs { resources, validate_only: false };
+    broker.submit(Command::IncrementalAlterConfigs(alter))
 }

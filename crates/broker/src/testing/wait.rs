@@ -1,10 +1,15 @@
-//! Blocks on a future from any thread, including a runtime's.
+//! Blocks on a future or a condition from any thread, including a runtime's.
 
+use super::TestResult;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
+use std::time::{Duration, Instant};
 use tokio::task::unconstrained;
+
+/// How often a wait checks its condition.
+const POLL_EVERY: Duration = Duration::from_millis(2);
 
 struct Unpark(Thread);
 
@@ -26,6 +31,38 @@ pub(super) fn wait_for<F: Future>(future: F) -> F::Output {
             Poll::Ready(output) => return output,
             Poll::Pending => std::thread::park(),
         }
+    }
+}
+
+/// Like `wait_for`, but drops the future after `timeout`.
+pub(super) fn wait_within<F: Future>(
+    timeout: Duration,
+    goal: &str,
+    future: F,
+) -> TestResult<F::Output> {
+    let mut future = pin!(unconstrained(future));
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    poll_until(timeout, goal, || match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+        Poll::Ready(output) => Ok(Some(output)),
+        Poll::Pending => Ok(None),
+    })
+}
+
+/// Calls `check` until it returns a value or an error, or the time is over.
+pub fn poll_until<T>(
+    timeout: Duration,
+    goal: &str,
+    mut check: impl FnMut() -> TestResult<Option<T>>,
+) -> TestResult<T> {
+    let began = Instant::now();
+    loop {
+        if let Some(value) = check()? {
+            return Ok(value);
+        }
+        if began.elapsed() > timeout {
+            return Err(format!("timed out after {timeout:?} waiting for {goal}").into());
+        }
+        std::thread::park_timeout(POLL_EVERY);
     }
 }
 

@@ -9,6 +9,7 @@ mod clients;
 mod cluster;
 mod ends;
 mod examples;
+mod faults;
 mod full_disks;
 mod latencies;
 mod setup;
