@@ -45,8 +45,6 @@ def invoice(servers):
             producer.begin_transaction()
             try:
                 producer.produce("invoices", order)
-                # If a Produce request fails during an abort, librdkafka waits for the transaction's timeout.
-                producer.flush(TIMEOUT_S)
                 offsets = consumer.position(consumer.assignment())
                 producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
                 producer.commit_transaction()

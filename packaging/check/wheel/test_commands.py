@@ -64,11 +64,15 @@ def test_a_stopped_broker_starts_with_its_records(kafka, method):
     assert produce(kafka) == 1
 
 
-def test_a_lost_disk_has_no_records(kafka):
+@pytest.mark.kafka(brokers=3)
+def test_a_lost_disk_is_refilled_from_the_other_brokers(kafka):
     produce(kafka)
     kafka.lose_disk(1)
+    with pytest.raises(ConnectionRefusedError):
+        connect(kafka.brokers[1])
     kafka.start()
-    assert produce(kafka) == 0
+    assert kafka.move_leader(TOPIC, 0, 1) == 1
+    assert produce(kafka) == 1
 
 
 @pytest.mark.kafka(brokers=3)

@@ -6,8 +6,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 async def round_trip(servers, order):
     async with AIOKafkaProducer(bootstrap_servers=servers, enable_idempotence=True) as producer:
         await producer.send_and_wait("orders", order)
-    group = {"group_id": "billing", "auto_offset_reset": "earliest", "enable_auto_commit": False}
-    async with AIOKafkaConsumer("orders", bootstrap_servers=servers, **group) as consumer:
+    async with AIOKafkaConsumer("orders", bootstrap_servers=servers, group_id="billing", auto_offset_reset="earliest") as consumer:
         return (await consumer.getone()).value
 
 

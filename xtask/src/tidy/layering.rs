@@ -89,6 +89,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("headwater-released", &[]),
     ("headwater-client-tests", &["broker", "client", "consumer", "producer", "protocol"]),
     ("headwater-launch", &["broker", "metadata", "tier-cloud"]),
+    ("headwater-test-cluster", &["broker", "node", "protocol", "registry", "service", "types"]),
     ("headwater-server", &["broker", "launch", "service"]),
     ("headwater-service", &[]),
     (
@@ -144,6 +145,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "settings",
             "sql",
             "sql-test",
+            "test-cluster",
             "types",
         ],
     ),

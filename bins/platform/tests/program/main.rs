@@ -22,5 +22,6 @@ mod running;
 mod settings;
 mod sql;
 mod support;
+mod test_cluster;
 mod validation;
 mod verify;

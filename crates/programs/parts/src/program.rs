@@ -39,6 +39,7 @@ Examples:
   headwater-platform sql test orders-test.json
   headwater-platform rest kafka-rest.properties
   headwater-platform console --bootstrap-server kafka:9092
+  headwater-platform test-cluster --brokers 3 --faults 7
 
 Exit codes: 0 stopped cleanly; 1 stopped, but not cleanly; 2 wrong command line or configuration;
 3 could not start; 130 stopped at once on a second signal.";
@@ -62,6 +63,10 @@ pub fn main() -> ExitCode {
     let all = command().get_matches();
     #[cfg(feature = "sql")]
     if let Some(code) = crate::sql::test(&all) {
+        return code;
+    }
+    #[cfg(feature = "broker")]
+    if let Some(code) = headwater_test_cluster::internal::run(&all) {
         return code;
     }
     match run(&all) {
@@ -107,6 +112,8 @@ fn command() -> Command {
         command = (kind.options)(command.next_help_heading(kind.name), Mode::Together)
             .subcommand(alone.args([&check, &log_level]));
     }
+    #[cfg(feature = "broker")]
+    let command = command.subcommand(headwater_test_cluster::internal::command().arg(log_level));
     // The options of a part may have replaced an earlier text.
     command.about("A Kafka-compatible broker and the services around it, in one program")
 }

@@ -1,0 +1,180 @@
+//! Decides from a seed which requests get which fault. It does no I/O.
+//!
+//! Faults follow request counts and not time, so a test of a few milliseconds meets them too. Each API has its own
+//! sequence, so the order of requests across APIs changes nothing. The gaps grow, so a long test still makes progress.
+
+use Change::{ExpelMember, MoveLeader, Restart};
+use Fault::{Before, LoseResponse, LoseResponseAnd, Refuse};
+use headwater_protocol::ApiKey;
+use headwater_types::{ErrorCode, SplitMix64};
+
+/// The first fault of an API hits one of its first two requests.
+const FIRST_SPREAD: u64 = 2;
+
+/// The gap after a fault is at least this long, so that the client's retry gets through.
+const GAP_MIN: u64 = 3;
+
+/// The range of a gap's random part grows by half with each fault, up to this.
+const SPREAD_MAX: u64 = 1000;
+
+/// The faults of each API. The first one always comes first, because it exposes the most common mistake.
+///
+/// No Produce request is refused, because the broker would then accept the later batches that are already in flight.
+/// No member is expelled within a transaction, because a further fault during the abort stalls librdkafka for a minute.
+/// Admin requests get no faults, because their retries fail by design.
+const FAULTS: [(ApiKey, &[Fault]); 5] = [
+    (
+        ApiKey::Produce,
+        &[LoseResponse, Before(MoveLeader), LoseResponseAnd(MoveLeader), LoseResponseAnd(Restart)],
+    ),
+    (ApiKey::Fetch, &[Before(MoveLeader), LoseResponse, Refuse(ErrorCode::NotLeaderOrFollower)]),
+    (
+        ApiKey::OffsetCommit,
+        &[
+            LoseResponseAnd(ExpelMember),
+            Before(ExpelMember),
+            LoseResponse,
+            Before(MoveLeader),
+            Refuse(ErrorCode::CoordinatorLoadInProgress),
+        ],
+    ),
+    (ApiKey::TxnOffsetCommit, &[LoseResponse]),
+    (
+        ApiKey::EndTxn,
+        &[LoseResponse, Before(MoveLeader), Refuse(ErrorCode::CoordinatorLoadInProgress)],
+    ),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Refuse(ErrorCode),
+    /// The cluster changes before the broker handles the request.
+    Before(Change),
+    LoseResponse,
+    /// The cluster changes after the request has taken effect, and before the client can retry.
+    LoseResponseAnd(Change),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// The leader of a partition in the request moves, or the request's coordinator.
+    MoveLeader,
+    /// The sender is removed from its group.
+    ExpelMember,
+    /// The broker that got the request crashes and starts again.
+    Restart,
+}
+
+impl Fault {
+    /// Replaces a fault that a client cannot survive. While aiokafka 0.14 closes, it never looks for its coordinator
+    /// again. So it would retry its last commit forever.
+    pub fn for_client(self, api: ApiKey, client_id: &str) -> Self {
+        let is_affected = api == ApiKey::OffsetCommit && client_id.starts_with("aiokafka");
+        match self {
+            LoseResponseAnd(ExpelMember) | Before(ExpelMember) if is_affected => {
+                Before(ExpelMember)
+            }
+            _ if is_affected => Refuse(ErrorCode::CoordinatorLoadInProgress),
+            _ => self,
+        }
+    }
+
+    fn brokers_min(self) -> u8 {
+        match self {
+            Before(MoveLeader) | LoseResponseAnd(MoveLeader) => 2,
+            // The others must keep a majority.
+            Before(Restart) | LoseResponseAnd(Restart) => 3,
+            _ => 1,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Schedule([Sequence; FAULTS.len()]);
+
+/// The faults of one API.
+#[derive(Debug)]
+struct Sequence {
+    api: ApiKey,
+    random: SplitMix64,
+    all: Vec<Fault>,
+    /// No fault repeats before all have occurred.
+    remaining: Vec<Fault>,
+    requests: u64,
+    /// The number of the request that gets the next fault.
+    due: u64,
+    spread: u64,
+}
+
+impl Schedule {
+    pub fn new(seed: u64, brokers: u8) -> Self {
+        let mut seeds = SplitMix64::new(seed);
+        Self(FAULTS.map(|(api, all)| {
+            let mut random = SplitMix64::new(seeds.draw());
+            let all = all.iter().copied().filter(|it| it.brokers_min() <= brokers).collect();
+            let due = 1 + random.draw() % FIRST_SPREAD;
+            Sequence {
+                api,
+                random,
+                all,
+                remaining: Vec::new(),
+                requests: 0,
+                due,
+                spread: FIRST_SPREAD,
+            }
+        }))
+    }
+
+    /// Counts a request. If it gets a fault, returns its number and the fault.
+    pub fn step(&mut self, api: ApiKey) -> Option<(u64, Fault)> {
+        let sequence = self.0.iter_mut().find(|it| it.api == api)?;
+        sequence.requests += 1;
+        (sequence.requests == sequence.due).then(|| (sequence.requests, sequence.draw()))
+    }
+}
+
+impl Sequence {
+    fn draw(&mut self) -> Fault {
+        if self.remaining.is_empty() {
+            self.remaining.clone_from(&self.all);
+        }
+        let choices = if self.spread == FIRST_SPREAD { 1 } else { self.remaining.len() as u64 };
+        self.spread = (self.spread * 3 / 2).min(SPREAD_MAX);
+        self.due += GAP_MIN + self.random.draw() % self.spread;
+        self.remaining.remove((self.random.draw() % choices) as usize)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn faults_of(schedule: &mut Schedule, api: ApiKey, requests: usize) -> Vec<(u64, Fault)> {
+        (0..requests).filter_map(|_| schedule.step(api)).collect()
+    }
+
+    #[test]
+    fn a_seed_fixes_the_faults_in_any_order_of_apis() {
+        let [mut first, mut same, mut other] = [7, 7, 8].map(|seed| Schedule::new(seed, 3));
+        faults_of(&mut same, ApiKey::Fetch, 100);
+        let expected = faults_of(&mut first, ApiKey::Produce, 100);
+        assert_eq!(faults_of(&mut same, ApiKey::Produce, 100), expected);
+        assert_ne!(faults_of(&mut other, ApiKey::Produce, 100), expected);
+        assert_eq!(faults_of(&mut first, ApiKey::CreateTopics, 100), []);
+    }
+
+    #[test]
+    fn a_short_test_meets_all_possible_faults_and_a_long_one_makes_progress() {
+        for (seed, brokers) in (0..30).zip([1, 2, 3].into_iter().cycle()) {
+            for (api, all) in FAULTS {
+                let faults = faults_of(&mut Schedule::new(seed, brokers), api, 10_000);
+                assert!(faults[0].0 <= 2 && faults.len() < 60, "{faults:?}");
+                assert!(faults.windows(2).all(|pair| pair[1].0 - pair[0].0 >= GAP_MIN));
+                for fault in all {
+                    let first = faults.iter().find(|(_, it)| it == fault).map(|(at, _)| *at <= 32);
+                    assert_eq!(first, (fault.brokers_min() <= brokers).then_some(true));
+                }
+            }
+        }
+    }
+}
