@@ -48,7 +48,7 @@ const PARTS: &[(&str, &str)] = &[
     ),
     (
         "install-wheel",
-        "xtask/interop/install && rm -rf target/wheel && cargo xtask dist --out target/wheel && packaging/check/wheel/run target/wheel/*.whl",
+        "xtask/interop/install && rm -rf target/wheel && cargo xtask dist --out target/wheel && FAULT_SEEDS=20 packaging/check/wheel/run target/wheel/*.whl",
     ),
     ("install-package", "xtask/tools/installed package release target/installed"),
     ("install-git", "xtask/tools/installed git release target/installed"),
@@ -77,6 +77,10 @@ const PARTS: &[(&str, &str)] = &[
     ("simulate-mirrors", "cargo xtask simulate --seeds 2000 --mirrors"),
     ("simulate-shares", "cargo xtask simulate --seeds 200 --shares"),
     ("simulate-sql", "REPLAY_SEEDS=0..200 cargo test --workspace --test server replay::"),
+    (
+        "test-cluster",
+        "TEST_CLUSTER_SEEDS=0..100 cargo test --workspace --test program test_cluster::",
+    ),
     ("cdc-postgres", "POSTGRES_SEEDS=0..200 cargo xtask ignored-tests postgres-source"),
     ("cdc-mysql", "CDC_SEEDS=0..100 cargo xtask ignored-tests mysql-source"),
     (
