@@ -87,9 +87,9 @@ class Cluster:
         """Restarts a broker with the same address and data."""
         self._process.call("restart", broker=broker)
 
-    def start(self) -> None:
-        """Starts all stopped brokers."""
-        self._process.call("start")
+    def start(self, broker: int | None = None) -> None:
+        """Starts a broker if it is stopped."""
+        self._process.call("start", broker=broker)
 
     def pause(self, broker: int | None = None) -> None:
         """Makes a broker stop responding until `resume`. Its connections stay open."""
@@ -104,7 +104,7 @@ class Cluster:
         self._process.call("cut_connections", broker=broker)
 
     def lose_disk(self, broker: int) -> None:
-        """Kills a broker, and deletes its data."""
+        """Kills a broker, and deletes its data. It needs three brokers."""
         self._process.call("lose_disk", broker=broker)
 
     def wait_until_in_sync(self) -> None:
@@ -205,5 +205,5 @@ def as_text(value: object) -> str:
 
 def as_texts(settings: Mapping[str, object] | None) -> dict[str, str]:
     if settings is not None and not isinstance(settings, Mapping):
-        raise ClusterError(f"settings must be a dict, not {settings!r}")
+        raise ClusterError(f"configs and settings must be a dict, not {settings!r}")
     return {name: as_text(value) for name, value in (settings or {}).items()}

@@ -21,7 +21,7 @@ pub(crate) fn execute(cluster: &mut Cluster, command: Command) -> TestResult<Val
         Command::Kill { broker } => cluster.kill(broker)?,
         Command::Stop { broker } => cluster.stop(broker)?,
         Command::Restart { broker } => cluster.restart(broker)?,
-        Command::Start {} => cluster.start(None)?,
+        Command::Start { broker } => cluster.start(broker)?,
         Command::Pause { broker } => cluster.select(broker)?.for_each(|it| it.pause()),
         Command::Resume { broker } => cluster.select(broker)?.for_each(|it| it.resume()),
         Command::CutConnections { broker } => {

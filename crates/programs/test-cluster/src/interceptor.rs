@@ -8,10 +8,12 @@ use headwater_broker::internal::testing::{
 use headwater_broker::testing::Api;
 use headwater_node::Node;
 use headwater_protocol::ApiKey;
+use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::{BrokerId, ErrorCode};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::Sender;
 use std::time::Instant;
 use tokio::sync::oneshot;
@@ -31,6 +33,8 @@ pub(crate) struct Faults {
     seed: Option<u64>,
     began: Instant,
     schedule: Mutex<Option<Schedule>>,
+    /// Whether aiokafka has connected. Faults of other clients could hit it too, so all get its milder ones.
+    has_aiokafka: AtomicBool,
     queued: Mutex<Vec<Queued>>,
     listed: Mutex<VecDeque<Value>>,
     /// It needs no bound, because each connection waits for its task.
@@ -53,6 +57,7 @@ impl Interceptor for Faults {
         if client.starts_with(REGISTRY_CLIENT_ID) || !request.expects_response() {
             return None;
         }
+        self.has_aiokafka.fetch_or(client.starts_with("aiokafka"), Relaxed);
         if let Some(task) = Task::for_new_topics(node, request) {
             return Some(Interception::Hold(self.action(task, String::new())));
         }
@@ -67,6 +72,7 @@ impl Faults {
             seed,
             began: Instant::now(),
             schedule,
+            has_aiokafka: AtomicBool::new(false),
             queued: Mutex::default(),
             listed: Mutex::default(),
             tasks,
@@ -123,14 +129,16 @@ impl Faults {
 
     fn take_seeded(&self, node: &Node, request: &ClientRequest) -> Option<Interception> {
         let api = ApiKey::from_code(request.header.api_key)?;
-        let (number, fault) = self.schedule.lock().as_mut()?.step(api)?;
+        let (number, mut fault) = self.schedule.lock().as_mut()?.step(api)?;
         let (broker, name) = (node.me(), format!("{} request {number}", api.name()));
         let action = |change, when| {
             Some(self.action(Task::for_change(change, node, request)?, format!("{when} {name}")))
         };
-        let then = match fault
-            .for_client(api, request.header.client_id.as_deref().unwrap_or_default())
-        {
+        if self.has_aiokafka.load(Relaxed) {
+            let transaction = request.decode().and_then(|it: ProduceRequest| it.transactional_id);
+            fault = fault.for_aiokafka(api, transaction.is_some());
+        }
+        let then = match fault {
             Fault::Refuse(code) => {
                 let (response, has_code) = request.refusal(code)?;
                 let error = if has_code { code } else { ErrorCode::FetchSessionIdNotFound }.name();

@@ -11,6 +11,14 @@ pub(crate) const VERSION: u64 = 1;
 
 const LINE_BYTES_MAX: u64 = 1 << 20;
 
+/// Serde's terms in error messages, and ours.
+const TERMS: [(&str, &str); 4] = [
+    ("unknown variant", "unknown name"),
+    ("expected i32", "expected a 32-bit integer"),
+    ("expected u32", "expected a non-negative 32-bit integer"),
+    ("expected u64", "expected a non-negative integer"),
+];
+
 /// Without `broker`, a command is for all brokers. Variants without fields have braces, or serde would ignore their
 /// unknown fields.
 #[derive(Deserialize)]
@@ -25,7 +33,9 @@ pub(crate) enum Command {
     Restart {
         broker: Option<i32>,
     },
-    Start {},
+    Start {
+        broker: Option<i32>,
+    },
     Pause {
         broker: Option<i32>,
     },
@@ -142,8 +152,15 @@ fn command_of(mut fields: Map<String, Value>) -> TestResult<Command> {
         return Err(format!("this program supports version {VERSION}, not {version}").into());
     }
     fields.get("command").and_then(Value::as_str).ok_or("the field `command` must be a string")?;
-    let explain =
-        |error: serde_json::Error| error.to_string().replacen("unknown variant", "unknown name", 1);
+    // Many languages write a computed duration as `1000.0`.
+    for value in fields.values_mut().filter(|it| it.is_f64()) {
+        if let Ok(whole) = value.to_string().trim_end_matches(".0").parse::<i64>() {
+            *value = whole.into();
+        }
+    }
+    let explain = |error: serde_json::Error| {
+        TERMS.iter().fold(error.to_string(), |text, (from, to)| text.replacen(from, to, 1))
+    };
     Ok(serde_json::from_value(fields.into()).map_err(explain)?)
 }
 

@@ -66,15 +66,16 @@ pub(crate) enum Change {
 }
 
 impl Fault {
-    /// Replaces a fault that a client cannot survive. While aiokafka 0.14 closes, it never looks for its coordinator
-    /// again. So it would retry its last commit forever.
-    pub fn for_client(self, api: ApiKey, client_id: &str) -> Self {
-        let is_affected = api == ApiKey::OffsetCommit && client_id.starts_with("aiokafka");
+    /// Replaces a fault that aiokafka 0.14 cannot survive.
+    ///
+    /// A closing consumer never looks for its coordinator again, so it would retry its last commit forever. A
+    /// transactional producer fails for good if a connection closes while it looks for a coordinator.
+    pub fn for_aiokafka(self, api: ApiKey, is_transactional_produce: bool) -> Self {
         match self {
-            LoseResponseAnd(ExpelMember) | Before(ExpelMember) if is_affected => {
-                Before(ExpelMember)
-            }
-            _ if is_affected => Refuse(ErrorCode::CoordinatorLoadInProgress),
+            LoseResponseAnd(ExpelMember) | Before(ExpelMember) => Before(ExpelMember),
+            _ if api == ApiKey::OffsetCommit => Refuse(ErrorCode::CoordinatorLoadInProgress),
+            _ if is_transactional_produce => Before(MoveLeader),
+            LoseResponseAnd(Restart) => LoseResponseAnd(MoveLeader),
             _ => self,
         }
     }
@@ -161,6 +162,20 @@ mod tests {
         assert_eq!(faults_of(&mut same, ApiKey::Produce, 100), expected);
         assert_ne!(faults_of(&mut other, ApiKey::Produce, 100), expected);
         assert_eq!(faults_of(&mut first, ApiKey::CreateTopics, 100), []);
+    }
+
+    #[test]
+    fn aiokafka_keeps_its_coordinator_and_the_connections_of_a_transaction() {
+        for (api, all) in FAULTS {
+            for fault in all.iter().map(|it| it.for_aiokafka(api, false)) {
+                assert_ne!(fault, LoseResponseAnd(Restart));
+                assert!(
+                    api != ApiKey::OffsetCommit || matches!(fault, Refuse(_) | Before(ExpelMember))
+                );
+            }
+        }
+        assert_eq!(LoseResponse.for_aiokafka(ApiKey::Produce, false), LoseResponse);
+        assert_eq!(LoseResponse.for_aiokafka(ApiKey::Produce, true), Before(MoveLeader));
     }
 
     #[test]

@@ -59,10 +59,11 @@ impl Task {
             .then(|| Self::CreateTopics { names, partitions: view.settings.num_partitions })
     }
 
-    /// Returns `None` if the request names nothing that the change could apply to.
+    /// Returns `None` if the change cannot apply to this request.
     pub fn for_change(change: Change, node: &Node, request: &ClientRequest) -> Option<Self> {
         match change {
             Change::Restart => Some(Self::Restart(node.me())),
+            Change::MoveLeader if node.view().image.broker_count() == 1 => None,
             Change::MoveLeader => partition_of(node, request)
                 .map(|(topic, partition)| Self::MoveLeader { topic, partition }),
             Change::ExpelMember => {

@@ -89,7 +89,7 @@ fn entries(directory: &TempDir) -> usize {
 async fn a_wrong_command_gets_an_error_and_the_cluster_stays_usable() {
     let temporary = TempDir::new().unwrap();
     let mut cluster = Cluster::start(&temporary, "");
-    cluster.run("create_topic", json!({ "topic": "t", "partitions": null }));
+    cluster.run("create_topic", json!({ "topic": "t", "partitions": 1.0, "configs": null }));
     for (line, expected) in [
         (b"kill".to_vec(), "expected a JSON object"),
         (b"{\"command\":\"\xff\"}".to_vec(), "expected a JSON object"),
@@ -108,7 +108,9 @@ async fn a_wrong_command_gets_an_error_and_the_cluster_stays_usable() {
         ("kill", json!({ "broker": 0 }), "no broker 0"),
         ("restart", json!({ "broker": 2 }), "no broker 2"),
         ("advance", json!({ "ms": u64::MAX }), "at most 100 years"),
-        ("delay", json!({ "ms": -1 }), "invalid value"),
+        ("delay", json!({ "ms": -1 }), "expected a non-negative"),
+        ("advance", json!({ "ms": 1.5 }), "expected a non-negative integer"),
+        ("lose_disk", json!({ "broker": 1 }), "three or more brokers"),
         ("refuse", json!({ "api": "Produce", "error": "NONE" }), "unknown error NONE"),
         ("lose_response", json!({ "api": "Metadata" }), "choose one of Produce, Fetch"),
         ("set", json!({ "name": "num.partitons", "value": "1" }), "did you mean num.partitions"),

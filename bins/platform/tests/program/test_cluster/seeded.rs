@@ -25,10 +25,11 @@ impl Random {
         let ids = Vec::from_iter((1..=brokers).map(Some).chain([None]));
         let (broker, topic) = (self.pick(&ids), self.pick(&["t", "u", "__consumer_offsets"]));
         let state = self.pick(&["working", "full", "broken", "hung"]);
-        let plain = ["kill", "stop", "restart", "pause", "resume", "cut_connections", "lose_disk"];
+        let plain =
+            ["kill", "stop", "start", "restart", "pause", "resume", "cut_connections", "lose_disk"];
         let mut all = plain.map(|name| (name, json!({ "broker": broker }))).to_vec();
-        all.extend(["start", "wait_until_in_sync"].map(|name| (name, json!({}))));
         all.extend([
+            ("wait_until_in_sync", json!({})),
             ("set_disk", json!({ "state": state, "broker": broker })),
             ("delay", json!({ "ms": 20, "broker": broker })),
             ("set", json!({ "name": "log.retention.hours", "value": "200", "broker": broker })),
