@@ -25,7 +25,7 @@ def new_producer(cluster, settings=None):
 
 
 def new_consumer(cluster):
-    settings = {"group.id": "billing", "auto.offset.reset": "earliest", "heartbeat.interval.ms": 200, "fetch.wait.max.ms": 50}
+    settings = {"group.id": "billing", "auto.offset.reset": "earliest", "heartbeat.interval.ms": 30000, "fetch.wait.max.ms": 50}
     return closing(Consumer({"bootstrap.servers": cluster.bootstrap_servers, **settings}))
 
 

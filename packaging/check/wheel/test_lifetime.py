@@ -160,8 +160,8 @@ def test_a_log_that_is_larger_than_a_pipe_blocks_nothing(kafka, tmp_path):
     for number in range(250):
         kafka.create_topic(topic := f"{number:x>249}")
     assert log.stat().st_size > PIPE_BYTES
-    assert produce(kafka) == 0
     assert topic in kafka.report()
+    assert produce(kafka) == 0
     assert len(kafka.report()) < PIPE_BYTES / 2
 
 

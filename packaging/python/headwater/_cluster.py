@@ -104,7 +104,7 @@ class Cluster:
         self._process.call("cut_connections", broker=broker)
 
     def lose_disk(self, broker: int) -> None:
-        """Kills a broker, and deletes its data. It needs three brokers."""
+        """Kills a broker, and deletes its data. It needs three or more brokers."""
         self._process.call("lose_disk", broker=broker)
 
     def wait_until_in_sync(self) -> None:

@@ -141,11 +141,11 @@ impl Cluster {
             return Err(DISK_FAULT.into());
         }
         let stopped = self.ids_where(|_, it| !is_running(it));
-        in_parallel(self.select(broker)?.filter(|it| !is_running(it)), |broker| {
+        let outcome = in_parallel(self.select(broker)?.filter(|it| !is_running(it)), |broker| {
             // A new process would not be paused either.
             broker.resume();
             testing::start(broker)
-        })?;
+        });
         let mut started = testing::healthy_ids(&self.brokers);
         started.retain(|id| stopped.contains(id));
         self.reconfigured.retain(|id| !started.contains(id));
@@ -156,6 +156,7 @@ impl Cluster {
                 Ok(usable.all(|it| testing::voters_count(it).unwrap_or(size) == size).then_some(()))
             })?;
         }
+        outcome?;
         testing::wait_for_metadata(&self.brokers, "the brokers to become active", |image| {
             started.iter().all(|id| image.is_active(*id))
         })

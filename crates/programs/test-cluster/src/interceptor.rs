@@ -82,7 +82,7 @@ impl Faults {
     pub fn queue(&self, fault: Queued) -> TestResult<()> {
         let mut queued = self.queued.lock();
         if queued.len() == QUEUED_MAX {
-            return Err(format!("{QUEUED_MAX} faults already wait for their requests").into());
+            return Err(format!("{QUEUED_MAX} faults are already queued").into());
         }
         queued.push(fault);
         Ok(())

@@ -84,7 +84,7 @@ impl Fault {
         match self {
             Before(MoveLeader) | LoseResponseAnd(MoveLeader) => 2,
             // The others must keep a majority.
-            Before(Restart) | LoseResponseAnd(Restart) => 3,
+            LoseResponseAnd(Restart) => 3,
             _ => 1,
         }
     }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn aiokafka_keeps_its_coordinator_and_the_connections_of_a_transaction() {
+    fn aiokafka_keeps_its_coordinator_and_its_transactional_produce_responses() {
         for (api, all) in FAULTS {
             for fault in all.iter().map(|it| it.for_aiokafka(api, false)) {
                 assert_ne!(fault, LoseResponseAnd(Restart));

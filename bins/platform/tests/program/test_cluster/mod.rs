@@ -2,7 +2,7 @@
 
 mod seeded;
 
-use crate::child::{Process, TimeLimited};
+use crate::child::{Process, RUN_TIME_MAX, TimeLimited};
 use crate::support::{PATIENCE, ask, finish, program};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{ConfigResource, ConfigResourceKind, DescribeConfigs};
@@ -51,7 +51,8 @@ impl Cluster {
     }
 
     fn producer(&self) -> Producer {
-        Producer::new(ProducerConfig::new(self.text("bootstrap_servers"))).unwrap()
+        let config = ProducerConfig::new(self.text("bootstrap_servers"));
+        Producer::new(config.delivery_timeout(RUN_TIME_MAX)).unwrap()
     }
 
     /// The values in the topic `t`. It appends a record to find the end.

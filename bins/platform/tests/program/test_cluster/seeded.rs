@@ -86,6 +86,7 @@ async fn commands_in_any_order_leave_the_cluster_usable_and_its_records_intact()
                 }
             }
             cluster.run("set_disk", json!({ "state": "working" }));
+            cluster.run("delay", json!({ "ms": 0 }));
             for command in ["resume", "start", "wait_until_in_sync"] {
                 cluster.run(command, json!({}));
             }
