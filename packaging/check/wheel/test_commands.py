@@ -165,7 +165,7 @@ def test_seeded_faults_are_listed_and_can_be_stopped(kafka):
         send(producer)
     kafka.stop_faults()
     faults = kafka.faults()
-    assert faults[0].kind in ("refuse", "lose_response")
+    assert faults[0].kind == "lose_response"
     producer = new_producer(kafka, NO_RETRY)
     assert [send(producer) for _ in range(30)] == list(range(3, 33))
     assert kafka.faults() == faults
