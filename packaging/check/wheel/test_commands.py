@@ -64,6 +64,16 @@ def test_a_stopped_broker_starts_with_its_records(kafka, method):
     assert produce(kafka) == 1
 
 
+@pytest.mark.kafka(brokers=3, settings={"default.replication.factor": 1})
+@pytest.mark.parametrize(("fault", "leader"), [("kill", 1), ("lose_disk", None)])
+def test_a_single_replica_survives_a_crash_but_not_a_lost_disk(kafka, fault, leader):
+    produce(kafka)
+    kafka.move_leader(TOPIC, 0, 1)
+    getattr(kafka, fault)(1)
+    kafka.start()
+    assert kafka.leader(TOPIC) == leader
+
+
 @pytest.mark.kafka(brokers=3)
 def test_a_lost_disk_is_refilled_from_the_other_brokers(kafka):
     produce(kafka)
