@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 const USUAL_FACTOR: usize = 3;
 
 const SCHEMAS: &str = "_schemas";
-const SQL_PREFIX: &str = "_headwater-sql-";
+pub(super) const SQL_PREFIX: &str = "_headwater-sql-";
+pub(super) const KSQLDB_PREFIX: &str = "_confluent-ksql-";
 const SQL_CATALOG_ENDING: &str = "_catalog";
 const SQL_LOG_ENDING: &str = "ksql_processing_log";
 
@@ -46,6 +47,15 @@ impl TopicKind {
             Self::Schemas => "the schema registry",
             Self::ConnectConfigs | Self::ConnectOffsets | Self::ConnectStatus => "Connect",
             Self::SqlCatalog | Self::SqlQuery | Self::SqlLog | Self::Ksqldb => "SQL",
+        }
+    }
+
+    /// The service's name in JSON and in tables: `registry`, `connect` or `sql`.
+    pub fn service_id(self) -> &'static str {
+        match self {
+            Self::Schemas => "registry",
+            Self::ConnectConfigs | Self::ConnectOffsets | Self::ConnectStatus => "connect",
+            Self::SqlCatalog | Self::SqlQuery | Self::SqlLog | Self::Ksqldb => "sql",
         }
     }
 }
@@ -161,7 +171,7 @@ fn usual_kind(topic: &str) -> Option<TopicKind> {
         SCHEMAS => Some(TopicKind::Schemas),
         _ if is_of_sql && topic.ends_with(SQL_CATALOG_ENDING) => Some(TopicKind::SqlCatalog),
         _ if is_of_sql => Some(TopicKind::SqlQuery),
-        _ if topic.starts_with("_confluent-ksql-") => Some(TopicKind::Ksqldb),
+        _ if topic.starts_with(KSQLDB_PREFIX) => Some(TopicKind::Ksqldb),
         _ if topic.ends_with(SQL_LOG_ENDING) => Some(TopicKind::SqlLog),
         _ => OF_CONNECT.into_iter().find(|one| Some(one.1) == ending).map(|(.., kind)| kind),
     }

@@ -9,7 +9,7 @@ mod rules;
 pub use probe::not_ready;
 
 use crate::groups::places::logs;
-use crate::internal::{ServiceTopics, TopicKind, iceberg};
+use crate::internal::{CONNECT_PROTOCOL, REGISTRY_PROTOCOL, ServiceTopics, TopicKind, iceberg};
 use crate::layout::Layout;
 use futures_util::future::join_all;
 use headwater_client::AdminClient;
@@ -21,10 +21,6 @@ use tokio::time::timeout;
 
 /// The time for the list of groups, and for one topic.
 const READ_TIME_MAX: Duration = Duration::from_secs(3);
-
-/// The protocol types of the services' groups.
-const REGISTRY_PROTOCOL: &str = "sr";
-const CONNECT_PROTOCOL: &str = "connect";
 
 /// All that the cluster knows about its services.
 #[derive(Debug, Default)]
