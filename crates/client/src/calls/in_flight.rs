@@ -4,10 +4,16 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+/// A future on the heap.
+///
+/// Rust compiles an `async fn`, with all that it awaits, again in each crate that awaits it. To compile a large one only
+/// once, box it in a function that is not generic and is `#[inline(never)]`.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
 /// A set of futures that yields their results as they complete. Dropping it cancels them all.
 #[doc(alias = "UnderWay")]
 pub struct InFlightCalls<T> {
-    futures: Vec<Pin<Box<dyn Future<Output = T> + Send>>>,
+    futures: Vec<BoxFuture<'static, T>>,
 }
 
 impl<T> InFlightCalls<T> {

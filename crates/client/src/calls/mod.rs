@@ -6,15 +6,19 @@
 //! metadata from responses. It awaits only [`Brokers`] and [`Link`], and uses no runtime, socket or clock directly, so
 //! it runs both on tokio and in the simulation.
 
-mod in_flight;
+pub(crate) mod erased;
+pub(crate) mod in_flight;
 mod routing;
 mod run;
 
+pub(crate) use in_flight::BoxFuture;
 pub use in_flight::InFlightCalls;
 pub use routing::{call, connection, connection_to, find_coordinators, refresh};
 #[doc(hidden)]
 pub use routing::{mark_suspect, mark_suspect_after};
 pub use run::run;
+#[cfg(feature = "net")]
+pub(crate) use run::run_erased;
 
 use crate::core::{
     Address, Broker, BrokerVersions, CallError, ClientConfig, Cluster, Repeats, SendError,

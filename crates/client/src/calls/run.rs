@@ -1,12 +1,10 @@
-//! Drives a [`Run`], the retry state machine of one operation: sends the requests and sleeps for the delays that it
+//! Drives the retry state machine of one operation: sends the requests and sleeps for the delays that it
 //! asks for. Dropping the future drops the in-flight requests.
 
+use super::erased::{AnyValue, Erased, ErasedResults, Indexed};
 use super::{Brokers, InFlightCalls, Link, connection, find_coordinators, mark_suspect, refresh};
-use crate::core::{
-    Action, AdminError, Broker, CallError, CallId, ConnectionError, Operation, Route, Run,
-    RunPolicy,
-};
-use headwater_protocol::{ApiKey, Request};
+use crate::core::progress::{Progress, Reply};
+use crate::core::{Action, AdminError, CallError, CallId, Operation, Route, RunPolicy};
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -14,13 +12,12 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-type RequestResult<O> =
-    Result<(Broker, i16, <<O as Operation>::Request as Request>::Response), CallError>;
+type RequestResult = Result<Reply<usize, AnyValue>, CallError>;
 
 /// The result of a completed refresh or request.
-enum Completed<O: Operation> {
+enum Completed {
     Refreshed(Result<(), CallError>),
-    Response(CallId, RequestResult<O>),
+    Response(CallId, RequestResult),
 }
 
 /// Runs an operation, with retries, until each of its keys has a result or the client's call timeout expires.
@@ -30,6 +27,14 @@ pub async fn run<B: Brokers, O: Operation>(
     brokers: &B,
     operation: O,
 ) -> BTreeMap<O::Key, Result<O::Value, AdminError>> {
+    let operation = Arc::new(Indexed::new(operation));
+    operation.typed(run_erased(brokers, operation.clone()).await)
+}
+
+pub(crate) async fn run_erased<B: Brokers>(
+    brokers: &B,
+    operation: Arc<dyn Erased<B::Link>>,
+) -> ErasedResults {
     let config = brokers.config();
     let now_ms = brokers.now_ms();
     let call_ms = u64::try_from(config.call_timeout.as_millis()).unwrap_or(u64::MAX);
@@ -41,11 +46,11 @@ pub async fn run<B: Brokers, O: Operation>(
         backoff: config.backoff,
         seed: brokers.seed(),
     };
-    let operation = Arc::new(operation);
-    let mut run = Run::new(Arc::clone(&operation), policy, now_ms);
-    let mut in_flight: InFlightCalls<Completed<O>> = InFlightCalls::default();
+    let keys = (0..operation.key_count()).collect();
+    let mut run = Progress::new(&*operation, keys, policy, now_ms);
+    let mut in_flight: InFlightCalls<Completed> = InFlightCalls::default();
     loop {
-        let until_ms = match run.poll(brokers.now_ms(), &brokers.cluster()) {
+        let until_ms = match run.poll(&*operation, brokers.now_ms(), &brokers.cluster()) {
             Action::Done => return run.finish(),
             Action::Refresh(topics) => {
                 let brokers = brokers.clone();
@@ -78,7 +83,7 @@ pub async fn run<B: Brokers, O: Operation>(
         match ended.await {
             Some(Completed::Refreshed(outcome)) => run.refreshed(brokers.now_ms(), outcome),
             Some(Completed::Response(call, outcome)) => {
-                run.handle_response(brokers.now_ms(), call, outcome)
+                run.handle_reply(&*operation, brokers.now_ms(), call, outcome)
             }
             None => {}
         }
@@ -91,35 +96,16 @@ pub async fn run<B: Brokers, O: Operation>(
     }
 }
 
-async fn exchange<B: Brokers, O: Operation>(
+async fn exchange<B: Brokers>(
     brokers: &B,
-    operation: &O,
+    operation: &dyn Erased<B::Link>,
     route: Route,
-    keys: &[O::Key],
-) -> RequestResult<O> {
-    let api: ApiKey = O::Request::KEY;
+    keys: &[usize],
+) -> RequestResult {
     let connection = connection(brokers, route).await?;
-    let version = connection.version::<O::Request>()?.min(operation.version_max());
-    let request = operation.request(keys, version).map_err(|reason| CallError::Inexpressible {
-        api,
-        version,
-        reason,
-    })?;
-    let answer = connection.call(&request, version, brokers.config().request_timeout).await;
-    let broker = connection.broker().clone();
-    match answer {
-        Ok(response) => {
-            let throttle = u64::try_from(operation.throttle_ms(&response)).unwrap_or(0);
-            if throttle > 0 {
-                connection.throttled(Duration::from_millis(throttle));
-            }
-            Ok((broker, version, response))
-        }
-        // This side closed the connection because the runtime is shutting down. Report it as `ClosedByPeer`, so that
-        // the caller sees an unreachable broker.
-        Err(CallError::Connection { cause: ConnectionError::Closed, .. }) => {
-            Err(CallError::Connection { broker, api, cause: ConnectionError::ClosedByPeer })
-        }
-        Err(error) => Err(error),
+    let reply = operation.exchange(&connection, keys, brokers.config().request_timeout).await?;
+    if let Ok(throttle_ms @ 1..) = u64::try_from(reply.throttle_ms) {
+        connection.throttled(Duration::from_millis(throttle_ms));
     }
+    Ok(reply)
 }

@@ -24,6 +24,7 @@ mod metadata;
 pub(crate) mod mirror;
 mod negotiation;
 mod operation;
+pub(crate) mod progress;
 mod properties;
 mod repeats;
 mod retry;

@@ -1,11 +1,11 @@
 //! Tests of the actions that a `Run` requests, and of how it handles their outcomes.
 
 use super::*;
-use crate::core::ConnectionError;
 use crate::core::admin::{
     CreateTopics, ListGroupOffsets, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
 };
 use crate::core::{BrokerAddress, FoundCoordinator};
+use crate::core::{ConnectionError, Unroutable};
 use headwater_protocol::messages::create_topics::{CreatableTopicResult, CreateTopicsResponse};
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,

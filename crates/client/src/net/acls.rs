@@ -13,7 +13,7 @@ impl AdminClient {
     /// # Errors
     /// The cluster has no authorizer, or the caller lacks DESCRIBE on the cluster.
     pub async fn describe_acls(&self, filter: AclFilter) -> Result<Vec<Acl>, AdminError> {
-        single_result(self.client().run(DescribeAcls::from(filter)).await)
+        single_result(self.run_built_in(DescribeAcls::from(filter)).await)
     }
 
     /// Creates ACLs, and returns a result for each, in order. An ACL that already exists is not an error.
@@ -32,13 +32,13 @@ impl AdminClient {
     /// # }
     /// ```
     pub async fn create_acls(&self, acls: Vec<Acl>) -> Vec<Result<(), AdminError>> {
-        self.client().run(CreateAcls::from(acls)).await.into_values().collect()
+        self.run_built_in(CreateAcls::from(acls)).await.into_values().collect()
     }
 
     /// Deletes the ACLs that the filters match. Returns each filter's deleted ACLs, in the filters' order.
     ///
     /// If the future is dropped, the change may still take effect.
     pub async fn delete_acls(&self, filters: Vec<AclFilter>) -> Vec<Result<Vec<Acl>, AdminError>> {
-        self.client().run(DeleteAcls::from(filters)).await.into_values().collect()
+        self.run_built_in(DeleteAcls::from(filters)).await.into_values().collect()
     }
 }

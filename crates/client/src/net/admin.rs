@@ -1,5 +1,6 @@
 //! The admin client: a method for each admin call.
 
+pub(super) mod built_in;
 mod epochs;
 mod mirror;
 mod security;
@@ -99,7 +100,7 @@ impl AdminClient {
     /// If the future is dropped, the cluster may still create some or all of the topics.
     pub async fn create_topics(&self, mut call: CreateTopics) -> Outcomes<String, CreatedTopic> {
         self.fill_timeout(&mut call.timeout_ms);
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Deletes topics with all their records.
@@ -107,7 +108,7 @@ impl AdminClient {
     /// If the future is dropped, some or all of the topics may still be deleted.
     pub async fn delete_topics(&self, mut call: DeleteTopics) -> Outcomes<TopicKey, ()> {
         self.fill_timeout(&mut call.timeout_ms);
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Adds partitions to topics.
@@ -115,7 +116,7 @@ impl AdminClient {
     /// If the future is dropped, some or all of the partitions may still be added.
     pub async fn create_partitions(&self, mut call: CreatePartitions) -> Outcomes<String, ()> {
         self.fill_timeout(&mut call.timeout_ms);
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Lists every topic, internal ones included.
@@ -125,7 +126,7 @@ impl AdminClient {
     /// # Errors
     /// When no broker answers.
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, AdminError> {
-        single_result(self.client.run(ListTopics).await)
+        single_result(self.run_built_in(ListTopics).await)
     }
 
     /// Describes topics with their partitions, page by page. For brokers before Kafka 3.8 it falls back to Metadata,
@@ -139,10 +140,10 @@ impl AdminClient {
         let topics: Vec<String> = topics.into_iter().collect();
         let mut pages = TopicPages::new(topics.iter().cloned());
         while let Some(page) = pages.next() {
-            match single_result(self.client.run(page.clone()).await) {
+            match single_result(self.run_built_in(page.clone()).await) {
                 Ok(page) => pages.handle_response(page),
                 Err(error) if is_unsupported(&error) => {
-                    return self.client.run(DescribeTopicsByMetadata { topics }).await;
+                    return self.run_built_in(DescribeTopicsByMetadata { topics }).await;
                 }
                 Err(error) => {
                     return topics.into_iter().map(|topic| (topic, Err(error.clone()))).collect();
@@ -159,14 +160,14 @@ impl AdminClient {
         &self,
         call: DescribeConfigs,
     ) -> Outcomes<ConfigResource, Vec<ConfigEntry>> {
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Changes only the given configs. All others keep their values.
     ///
     /// If the future is dropped, some or all of the changes may still take effect.
     pub async fn alter_configs(&self, call: AlterConfigs) -> Outcomes<ConfigResource, ()> {
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Describes the cluster's brokers. For brokers before Kafka 2.8 it falls back to Metadata.
@@ -179,9 +180,9 @@ impl AdminClient {
         &self,
         call: DescribeCluster,
     ) -> Result<ClusterDescription, AdminError> {
-        match single_result(self.client.run(call).await) {
+        match single_result(self.run_built_in(call).await) {
             Err(error) if is_unsupported(&error) => {
-                single_result(self.client.run(DescribeClusterByMetadata).await)
+                single_result(self.run_built_in(DescribeClusterByMetadata).await)
             }
             outcome => outcome,
         }
@@ -195,7 +196,7 @@ impl AdminClient {
         mut call: ListOffsets,
     ) -> Outcomes<PartitionKey, ListedOffset> {
         self.fill_timeout(&mut call.timeout_ms);
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Deletes the records at the start of partitions. Returns each new log start offset.
@@ -203,7 +204,7 @@ impl AdminClient {
     /// If the future is dropped, records may still be deleted in some or all of the partitions.
     pub async fn delete_records(&self, mut call: DeleteRecords) -> Outcomes<PartitionKey, Offset> {
         self.fill_timeout(&mut call.timeout_ms);
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Describes the log directories of brokers.
@@ -213,7 +214,7 @@ impl AdminClient {
         &self,
         call: DescribeLogDirs,
     ) -> Outcomes<BrokerId, Vec<LogDirDescription>> {
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Starts moving replicas to other log directories of their brokers.
@@ -223,7 +224,7 @@ impl AdminClient {
         &self,
         call: AlterReplicaLogDirs,
     ) -> Outcomes<(BrokerId, PartitionKey), ()> {
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Starts or cancels partition reassignments.
@@ -234,7 +235,7 @@ impl AdminClient {
         mut call: AlterPartitionReassignments,
     ) -> Outcomes<PartitionKey, ()> {
         self.fill_timeout(&mut call.timeout_ms);
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Lists the partition reassignments in progress.
@@ -248,7 +249,7 @@ impl AdminClient {
         mut call: ListPartitionReassignments,
     ) -> Result<BTreeMap<PartitionKey, Reassignment>, AdminError> {
         self.fill_timeout(&mut call.timeout_ms);
-        single_result(self.client.run(call).await)
+        single_result(self.run_built_in(call).await)
     }
 
     /// Elects the preferred leaders of partitions, or any leader for those that have none.
@@ -256,7 +257,7 @@ impl AdminClient {
     /// If the future is dropped, some or all of the leaders may still be elected.
     pub async fn elect_leaders(&self, mut call: ElectLeaders) -> Outcomes<PartitionKey, ()> {
         self.fill_timeout(&mut call.timeout_ms);
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Describes the metadata quorum's members and their progress.
@@ -266,7 +267,7 @@ impl AdminClient {
     /// # Errors
     /// When no broker answers, or there is no leader.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, AdminError> {
-        single_result(self.client.run(DescribeQuorum).await)
+        single_result(self.run_built_in(DescribeQuorum).await)
     }
 
     /// Promotes a controller from observer to voter in the metadata quorum.
@@ -276,7 +277,7 @@ impl AdminClient {
     /// # Errors
     /// The controller is already a voter, or has not caught up with the metadata log.
     pub async fn add_raft_voter(&self, call: AddRaftVoter) -> Result<(), AdminError> {
-        single_result(self.client.run(call).await)
+        single_result(self.run_built_in(call).await)
     }
 
     /// Makes a voter of the metadata quorum an observer.
@@ -286,7 +287,7 @@ impl AdminClient {
     /// # Errors
     /// The node is not a voter, or the quorum cannot work without it.
     pub async fn remove_raft_voter(&self, call: RemoveRaftVoter) -> Result<(), AdminError> {
-        single_result(self.client.run(call).await)
+        single_result(self.run_built_in(call).await)
     }
 
     /// Removes a broker's registration. Its replicas stay assigned to it.
@@ -296,7 +297,7 @@ impl AdminClient {
     /// # Errors
     /// The broker is not registered.
     pub async fn unregister_broker(&self, broker: BrokerId) -> Result<(), AdminError> {
-        single_result(self.client.run(UnregisterBroker(broker)).await)
+        single_result(self.run_built_in(UnregisterBroker(broker)).await)
     }
 
     /// Changes the finalised levels of features.
@@ -306,7 +307,7 @@ impl AdminClient {
     /// # Errors
     /// A node does not support a requested feature level.
     pub async fn update_features(&self, call: UpdateFeatures) -> Result<(), AdminError> {
-        single_result(self.client.run(call).await)
+        single_result(self.run_built_in(call).await)
     }
 
     /// Describes the producers that have written to partitions lately.
@@ -317,7 +318,7 @@ impl AdminClient {
         partitions: impl IntoIterator<Item = PartitionKey>,
     ) -> Outcomes<PartitionKey, Vec<ActiveProducer>> {
         let partitions = partitions.into_iter().collect();
-        self.client.run(DescribeProducers { partitions }).await
+        self.run_built_in(DescribeProducers { partitions }).await
     }
 
     /// Lists transactional ids, by the broker that coordinates them. If the call names no brokers, all are asked.
@@ -333,7 +334,7 @@ impl AdminClient {
         if call.brokers.is_empty() {
             call.brokers = self.broker_ids().await?;
         }
-        Ok(self.client.run(call).await)
+        Ok(self.run_built_in(call).await)
     }
 
     /// Describes transactional ids.
@@ -347,14 +348,15 @@ impl AdminClient {
         let (began, config) = (tokio::time::Instant::now(), self.client.config());
         loop {
             let mut coordinators = BTreeMap::new();
-            for (id, found) in self.client.run(FindTransactionCoordinators { ids }).await {
+            for (id, found) in self.run_built_in(FindTransactionCoordinators { ids }).await {
                 match found {
                     Ok(broker) => drop(coordinators.insert(id, broker)),
                     Err(error) => drop(outcomes.insert(id, Err(error))),
                 }
             }
             ids = Vec::new();
-            for ((id, _), outcome) in self.client.run(DescribeTransactions { coordinators }).await {
+            for ((id, _), outcome) in self.run_built_in(DescribeTransactions { coordinators }).await
+            {
                 let has_moved = |error: &AdminError| {
                     error.is_unreachable() || error.error_code() == Some(ErrorCode::NotCoordinator)
                 };
@@ -375,7 +377,7 @@ impl AdminClient {
     /// # Errors
     /// The producer or its coordinator has a newer epoch.
     pub async fn abort_transaction(&self, call: AbortTransaction) -> Result<(), AdminError> {
-        single_result(self.client.run(call).await)
+        single_result(self.run_built_in(call).await)
     }
 
     /// Lists the config resources of these kinds, or all of them if `kinds` is empty.
@@ -389,7 +391,7 @@ impl AdminClient {
         kinds: impl IntoIterator<Item = ConfigResourceKind>,
     ) -> Result<Vec<ConfigResource>, AdminError> {
         let kinds = kinds.into_iter().collect();
-        single_result(self.client.run(ListConfigResources { kinds }).await)
+        single_result(self.run_built_in(ListConfigResources { kinds }).await)
     }
 
     /// Lists the groups of the whole cluster, by coordinator. `states` and `types` filter the groups unless they are
@@ -405,7 +407,7 @@ impl AdminClient {
         types: Vec<GroupType>,
     ) -> Result<Outcomes<BrokerId, Vec<GroupListing>>, AdminError> {
         let brokers = self.broker_ids().await?;
-        Ok(self.client.run(ListGroups { brokers, states, types }).await)
+        Ok(self.run_built_in(ListGroups { brokers, states, types }).await)
     }
 
     /// Describes groups of all types: classic, consumer, streams and share groups.
@@ -416,7 +418,7 @@ impl AdminClient {
         groups: impl IntoIterator<Item = String>,
     ) -> Outcomes<String, GroupDescription> {
         let groups: Vec<String> = groups.into_iter().collect();
-        let mut outcomes = self.client.run(DescribeConsumerGroups { groups }).await;
+        let mut outcomes = self.run_built_in(DescribeConsumerGroups { groups }).await;
         let classic = outcomes.iter().filter_map(|(group, outcome)| match outcome {
             Err(error) if is_unsupported(error) => Some(group.clone()),
             Err(error) if error.error_code() == Some(ErrorCode::GroupIdNotFound) => {
@@ -426,16 +428,16 @@ impl AdminClient {
         });
         let groups: Vec<String> = classic.collect();
         if !groups.is_empty() {
-            outcomes.extend(self.client.run(DescribeClassicGroups { groups }).await);
+            outcomes.extend(self.run_built_in(DescribeClassicGroups { groups }).await);
         }
         let groups = not_found(&outcomes);
-        let streams = self.client.run(DescribeStreamsGroups { groups }).await;
+        let streams = self.run_built_in(DescribeStreamsGroups { groups }).await;
         outcomes.extend(
             streams
                 .into_iter()
                 .filter_map(|(group, outcome)| Some((group, Ok(outcome.ok()?.into())))),
         );
-        let shares = self.client.run(DescribeShareGroups::new(not_found(&outcomes))).await;
+        let shares = self.run_built_in(DescribeShareGroups::new(not_found(&outcomes))).await;
         outcomes.extend(shares.into_iter().filter(|(_, outcome)| match outcome {
             Ok(_) => true,
             Err(error) => error.error_code() == Some(ErrorCode::TopicAuthorizationFailed),
@@ -450,14 +452,14 @@ impl AdminClient {
         &self,
         call: ListGroupOffsets,
     ) -> Outcomes<String, GroupOffsets> {
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Sets a group's committed offsets. The group must have no members.
     ///
     /// If the future is dropped, some or all of the offsets may still be set.
     pub async fn alter_group_offsets(&self, call: AlterGroupOffsets) -> Outcomes<PartitionKey, ()> {
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Deletes offsets of a group.
@@ -467,14 +469,14 @@ impl AdminClient {
         &self,
         call: DeleteGroupOffsets,
     ) -> Outcomes<PartitionKey, ()> {
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Deletes groups. A group can be deleted only if it has no members.
     ///
     /// If the future is dropped, some or all of the groups may still be deleted.
     pub async fn delete_groups(&self, call: DeleteGroups) -> Outcomes<String, ()> {
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// Removes members from a group.
@@ -484,7 +486,7 @@ impl AdminClient {
         &self,
         call: RemoveGroupMembers,
     ) -> Outcomes<MemberToRemove, ()> {
-        self.client.run(call).await
+        self.run_built_in(call).await
     }
 
     /// The API versions and features that an arbitrary broker supports.

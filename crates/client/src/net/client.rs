@@ -4,12 +4,13 @@
 //! It prefers the brokers listed in Metadata, and uses the bootstrap addresses at the start and when none of those
 //! brokers is reachable.
 
-use super::connection::{Connection, Owner, Siblings};
+use super::connection::{Connecting, Connection, Owner, Siblings};
 use super::environment;
 use super::meter::BrokerMeter;
 use super::security::Security;
 use super::transport::{TcpTransport, Transport};
-use crate::calls::{self, Brokers, Peer};
+use crate::calls::erased::{Erased, ErasedResults, Indexed};
+use crate::calls::{self, BoxFuture, Brokers, Peer};
 use crate::core::{
     Address, AdminError, Backoff, Broker, CallError, ClientConfig, Cluster, Destination,
     MetadataRequestFor, Operation, Repeats, Route,
@@ -149,7 +150,7 @@ impl Client {
     /// # Errors
     /// When no broker can be reached, or none answers.
     pub async fn refresh(&self, topics: &MetadataRequestFor) -> Result<(), CallError> {
-        calls::refresh(self, topics).await
+        self.boxed_refresh(topics).await
     }
 
     /// Asks any broker for the coordinators of `groups`, and caches them.
@@ -160,7 +161,7 @@ impl Client {
     /// When no broker can be reached, or none answers. A group without a coordinator is not an error here; the cached
     /// metadata shows that it has none.
     pub async fn find_coordinators(&self, groups: &[String]) -> Result<(), CallError> {
-        calls::find_coordinators(self, groups).await
+        self.boxed_find_coordinators(groups).await
     }
 
     /// A connection to the broker for `destination`. Fetches metadata if the cache does not identify that broker.
@@ -170,7 +171,7 @@ impl Client {
     /// # Errors
     /// When there is no such broker, or connecting fails.
     pub async fn connection_to(&self, destination: &Destination) -> Result<Connection, CallError> {
-        calls::connection_to(self, destination).await
+        self.boxed_connection_to(destination).await
     }
 
     /// Sends one request in the highest version that both sides support, and waits for its response. Does not retry.
@@ -185,7 +186,9 @@ impl Client {
         destination: &Destination,
         request: &R,
     ) -> Result<R::Response, CallError> {
-        calls::call(self, destination, request).await
+        let connection = self.connection_to(destination).await?;
+        let version = connection.version::<R>()?;
+        connection.call(request, version, self.config().request_timeout).await
     }
 
     /// A connection to the broker that `route` selects.
@@ -195,7 +198,7 @@ impl Client {
     /// # Errors
     /// When connecting fails.
     pub async fn connection(&self, route: Route) -> Result<Connection, CallError> {
-        calls::connection(self, route).await
+        self.boxed_connection(route).await
     }
 
     /// Runs an operation with retries, until each of its keys has a result or the client's call timeout expires.
@@ -205,7 +208,8 @@ impl Client {
         &self,
         operation: O,
     ) -> BTreeMap<O::Key, Result<O::Value, AdminError>> {
-        calls::run(self, operation).await
+        let operation = Arc::new(Indexed::new(operation));
+        operation.typed(self.boxed_run(operation.clone()).await)
     }
 
     /// Milliseconds since the client was created. The client passes this time to its state machines.
@@ -223,11 +227,12 @@ impl Client {
         &self.inner.common.meter
     }
 
-    async fn open_slot(&self, peer: Peer, address: &Address) -> Result<Connection, CallError> {
-        let slot = self.slot(peer);
-        if let Some(connection) = slot.live_at(address) {
-            return Ok(connection);
-        }
+    async fn open_slot(
+        &self,
+        slot: &Slot,
+        peer: Peer,
+        address: &Address,
+    ) -> Result<Connection, CallError> {
         let failures_before = slot.state.lock().failures;
         let mut opening = slot.connecting.lock().await;
         if let Some(connection) = slot.live_at(address) {
@@ -298,6 +303,50 @@ impl Client {
     }
 }
 
+/// These functions keep the futures of a client out of the crates that await them. See [`BoxFuture`].
+impl Client {
+    #[inline(never)]
+    fn boxed_refresh<'a>(
+        &'a self,
+        topics: &'a MetadataRequestFor,
+    ) -> BoxFuture<'a, Result<(), CallError>> {
+        Box::pin(calls::refresh(self, topics))
+    }
+
+    #[inline(never)]
+    fn boxed_find_coordinators<'a>(
+        &'a self,
+        groups: &'a [String],
+    ) -> BoxFuture<'a, Result<(), CallError>> {
+        Box::pin(calls::find_coordinators(self, groups))
+    }
+
+    #[inline(never)]
+    fn boxed_connection_to<'a>(&'a self, destination: &'a Destination) -> Connecting<'a> {
+        Box::pin(calls::connection_to(self, destination))
+    }
+
+    #[inline(never)]
+    fn boxed_connection(&self, route: Route) -> Connecting<'_> {
+        Box::pin(calls::connection(self, route))
+    }
+
+    #[inline(never)]
+    fn boxed_open<'a>(
+        &'a self,
+        slot: &'a Slot,
+        peer: Peer,
+        address: &'a Address,
+    ) -> Connecting<'a> {
+        Box::pin(self.open_slot(slot, peer, address))
+    }
+
+    #[inline(never)]
+    fn boxed_run(&self, operation: Arc<dyn Erased<Connection>>) -> BoxFuture<'_, ErasedResults> {
+        Box::pin(calls::run_erased(self, operation))
+    }
+}
+
 impl Brokers for Client {
     type Link = Connection;
 
@@ -345,7 +394,11 @@ impl Brokers for Client {
     }
 
     async fn open(&self, peer: Peer, address: &Address) -> Result<Connection, CallError> {
-        self.open_slot(peer, address).await
+        let slot = self.slot(peer);
+        match slot.live_at(address) {
+            Some(connection) => Ok(connection),
+            None => self.boxed_open(&slot, peer, address).await,
+        }
     }
 
     fn now_ms(&self) -> u64 {

@@ -15,7 +15,7 @@ pub(super) use probe::Siblings;
 use super::meter::BrokerStats;
 use super::security;
 use super::transport::{Streams, Transport};
-use crate::calls::Link;
+use crate::calls::{BoxFuture, Link};
 use crate::core::limits::OUTBOX_BYTES_MAX;
 use crate::core::{
     self, Address, Broker, BrokerVersions, CallError, ConnectionConfig, ConnectionError,
@@ -42,6 +42,8 @@ use tokio::time::Instant;
 /// Up to this many bytes, the calling task writes to the socket directly. Larger output is written by the connection's
 /// background task.
 const INLINE_WRITE_BYTES_MAX: usize = 64 << 10;
+
+pub(super) type Connecting<'a> = BoxFuture<'a, Result<Connection, CallError>>;
 
 type Reply = oneshot::Sender<Result<RawResponse, ConnectionError>>;
 
@@ -147,7 +149,19 @@ impl Connection {
         Self::open_for(owner, transport, address, id, config, connect_timeout).await
     }
 
-    pub(super) async fn open_for(
+    #[inline(never)]
+    pub(super) fn open_for<'a>(
+        owner: Owner,
+        transport: &'a dyn Transport,
+        address: &'a Address,
+        id: Option<BrokerId>,
+        config: ConnectionConfig,
+        connect_timeout: Duration,
+    ) -> Connecting<'a> {
+        Box::pin(Self::connect(owner, transport, address, id, config, connect_timeout))
+    }
+
+    async fn connect(
         owner: Owner,
         transport: &dyn Transport,
         address: &Address,

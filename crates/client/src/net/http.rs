@@ -12,6 +12,7 @@ pub use service::{Authorization, ServiceClient, ServiceUrl};
 
 use super::security::Security;
 use super::transport::timeout_error;
+use crate::calls::BoxFuture;
 use crate::core::Address;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -23,6 +24,8 @@ use std::{io, iter, mem};
 
 type Request = hyper::Request<Full<Bytes>>;
 type RawResponse = hyper::Response<Incoming>;
+/// A request on its way. The box keeps hyper's client out of the crates that await it.
+type Sending<'a> = BoxFuture<'a, io::Result<RawResponse>>;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -112,23 +115,18 @@ impl<'a> Call<'a> {
         request.body(Full::new(body)).map_err(io::Error::other)
     }
 
-    async fn read_response(
-        &self,
-        sent: impl Future<Output = io::Result<RawResponse>>,
-    ) -> io::Result<Response> {
+    #[inline(never)]
+    fn read_response<'s>(&'s self, sent: Sending<'s>) -> BoxFuture<'s, io::Result<Response>> {
         let whole = async {
             let (head, body) = sent.await?.into_parts();
             let body = Limited::new(body, self.bytes_max).collect().await;
             let body = body.map_err(|error| with_causes(&*error))?.to_bytes();
             Ok(Response { status: head.status.as_u16(), body })
         };
-        self.run_with_timeout(whole).await
+        Box::pin(self.run_with_timeout(whole))
     }
 
-    async fn read_headers(
-        &self,
-        sent: impl Future<Output = io::Result<RawResponse>>,
-    ) -> io::Result<StreamingResponse> {
+    async fn read_headers(&self, sent: Sending<'_>) -> io::Result<StreamingResponse> {
         let (head, body) = self.run_with_timeout(sent).await?.into_parts();
         Ok(StreamingResponse { status: head.status.as_u16(), body })
     }

@@ -1,5 +1,6 @@
 //! Asks where leader epochs end (KIP-320).
 
+use super::built_in::built_in;
 use super::{AdminClient, Outcomes};
 use crate::core::admin::PartitionKey;
 use crate::core::{Answers, Destination, Operation, Subject, key_result};
@@ -17,11 +18,13 @@ impl AdminClient {
         &self,
         epochs: BTreeMap<PartitionKey, i32>,
     ) -> Outcomes<PartitionKey, Option<i64>> {
-        self.client.run(EpochEnds(epochs)).await
+        self.run_built_in(EpochEnds(epochs)).await
     }
 }
 
 struct EpochEnds(BTreeMap<PartitionKey, i32>);
+
+built_in!(EpochEnds);
 
 impl Operation for EpochEnds {
     type Key = PartitionKey;

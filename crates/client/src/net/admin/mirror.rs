@@ -1,6 +1,7 @@
 //! Sends requests of the `Mirror` API, which only Headwater offers. Applications use it through
 //! `headwater_operations::mirror`.
 
+use super::built_in::built_in;
 use super::{AdminClient, single_result};
 use crate::core::mirror::MirrorOrigin;
 use crate::core::{
@@ -31,7 +32,7 @@ impl AdminClient {
         let mut patience_ms = 0;
         self.fill_timeout(&mut patience_ms);
         request.timeout_ms = request.timeout_ms.min(patience_ms - patience_ms / 10);
-        single_result(self.client.run(MirrorCall { broker, request }).await)
+        single_result(self.run_built_in(MirrorCall { broker, request }).await)
     }
 
     /// The origins of those `topics` that are or were mirrored. Empty if the broker does not know the API.
@@ -76,6 +77,8 @@ struct MirrorCall {
     broker: Option<BrokerId>,
     request: MirrorRequest,
 }
+
+built_in!(MirrorCall);
 
 impl Operation for MirrorCall {
     type Key = ();

@@ -2,6 +2,7 @@
 //!
 //! If a call's future is dropped before it completes, its change may still take effect.
 
+use super::built_in::{BuiltIn, built_in};
 use super::{AdminClient, single_result};
 use crate::core::admin::{DelegationToken, NewDelegationToken, QuotaEntity};
 use crate::core::{
@@ -329,8 +330,9 @@ impl AdminClient {
     ) -> Result<R::Response, AdminError>
     where
         R: Request<Response: Send> + Clone + Send + Sync + 'static,
+        SingleRequest<R>: BuiltIn<Key = (), Value = R::Response>,
     {
-        single_result(self.client.run(SingleRequest { request, subject, error }).await)
+        single_result(self.run_built_in(SingleRequest { request, subject, error }).await)
     }
 }
 
@@ -344,6 +346,17 @@ struct SingleRequest<R: Request> {
     subject: Subject,
     error: ErrorOf<R::Response>,
 }
+
+built_in!(
+    SingleRequest<AlterClientQuotasRequest>,
+    SingleRequest<AlterUserScramCredentialsRequest>,
+    SingleRequest<CreateDelegationTokenRequest>,
+    SingleRequest<DescribeClientQuotasRequest>,
+    SingleRequest<DescribeDelegationTokenRequest>,
+    SingleRequest<DescribeUserScramCredentialsRequest>,
+    SingleRequest<ExpireDelegationTokenRequest>,
+    SingleRequest<RenewDelegationTokenRequest>
+);
 
 impl<R: Request<Response: Send> + Clone + Send + Sync + 'static> Operation for SingleRequest<R> {
     type Value = R::Response;

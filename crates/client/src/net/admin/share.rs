@@ -13,7 +13,7 @@ impl AdminClient {
         &self,
         groups: impl IntoIterator<Item = String>,
     ) -> Outcomes<String, ShareOffsets> {
-        self.client.run(ListShareOffsets::new(groups)).await
+        self.run_built_in(ListShareOffsets::new(groups)).await
     }
 
     /// Sets the start offsets of a share group, which must have no members. Creates the group if it is missing. All
@@ -25,7 +25,7 @@ impl AdminClient {
         group: &str,
         offsets: impl IntoIterator<Item = (PartitionKey, i64)>,
     ) -> Outcomes<PartitionKey, ()> {
-        self.client.run(AlterShareOffsets::new(group, offsets)).await
+        self.run_built_in(AlterShareOffsets::new(group, offsets)).await
     }
 
     /// Deletes a share group's state for these topics. The group must have no members.
@@ -36,6 +36,6 @@ impl AdminClient {
         group: &str,
         topics: impl IntoIterator<Item = String>,
     ) -> Outcomes<String, ()> {
-        self.client.run(DeleteShareOffsets::new(group, topics)).await
+        self.run_built_in(DeleteShareOffsets::new(group, topics)).await
     }
 }

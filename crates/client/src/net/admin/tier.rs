@@ -1,6 +1,7 @@
 //! Sends requests of the `Tier` API, which only Headwater offers. Applications use it through
 //! `headwater_operations::tier`.
 
+use super::built_in::built_in;
 use super::{AdminClient, single_result};
 use crate::core::{
     AdminError, Advice, Answers, Destination, Operation, Refusal, Subject, controller_advice,
@@ -28,7 +29,7 @@ impl AdminClient {
         let mut patience_ms = 0;
         self.fill_timeout(&mut patience_ms);
         request.timeout_ms = patience_ms - patience_ms / 10;
-        single_result(self.client.run(TierCall { broker, request }).await)
+        single_result(self.run_built_in(TierCall { broker, request }).await)
     }
 }
 
@@ -36,6 +37,8 @@ struct TierCall {
     broker: BrokerId,
     request: TierRequest,
 }
+
+built_in!(TierCall);
 
 impl Operation for TierCall {
     type Key = ();

@@ -3,7 +3,7 @@
 //! A connection is a task of the runtime that opened it, and it stalls while that runtime does not run. So each runtime
 //! has its own connections.
 
-use super::{RawResponse, Request, Target, with_causes};
+use super::{RawResponse, Request, Sending, Target, with_causes};
 use crate::net::security::Security;
 use crate::net::transport::{Streams, TcpTransport, Transport, timeout_error};
 use bytes::Bytes;
@@ -61,7 +61,12 @@ impl Pool {
 
     /// Sends a request on a pooled connection. The request must be safe to repeat, because a server can close an idle
     /// connection at any moment.
-    pub async fn send(&self, request: Request) -> io::Result<RawResponse> {
+    #[inline(never)]
+    pub fn send(&self, request: Request) -> Sending<'_> {
+        Box::pin(self.send_or_reconnect(request))
+    }
+
+    async fn send_or_reconnect(&self, request: Request) -> io::Result<RawResponse> {
         let (runtime, tls) = (Handle::current().id(), self.tls.tls_config());
         let server = request.uri().authority().cloned();
         let is_current = |entry: &&Entry| {
@@ -100,11 +105,12 @@ impl Pool {
 }
 
 /// Sends a request once, on a new connection that is closed after the response.
-pub(super) async fn send_once(tls: Option<&Security>, request: Request) -> io::Result<RawResponse> {
+#[inline(never)]
+pub(super) fn send_once(tls: Option<&Security>, request: Request) -> Sending<'static> {
     let client = Client::builder(TokioExecutor::new())
         .pool_max_idle_per_host(0)
         .build(Connector(tls.cloned().unwrap_or_default()));
-    client.request(request).await.map_err(io_error)
+    Box::pin(async move { client.request(request).await.map_err(io_error) })
 }
 
 /// Converts hyper's error to an I/O error. Keeps the error kind and any TLS error, because callers use them to suggest

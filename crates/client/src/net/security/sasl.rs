@@ -2,6 +2,7 @@
 
 use super::token::{Source, Tokens};
 use super::{Lookup, files, unusable};
+use crate::calls::BoxFuture;
 use crate::core::{ConfigError, ConnectionError};
 use headwater_security::jaas::{self, Module};
 use headwater_security::sasl::{self, ClientLogin, Credentials, Mechanism, Random};
@@ -43,7 +44,12 @@ impl Sasl {
         credentials.map(Self::Password).map_err(unusable)
     }
 
-    pub async fn begin(&self) -> Result<ClientLogin, ConnectionError> {
+    #[inline(never)]
+    pub fn begin(&self) -> BoxFuture<'_, Result<ClientLogin, ConnectionError>> {
+        Box::pin(self.new_login())
+    }
+
+    async fn new_login(&self) -> Result<ClientLogin, ConnectionError> {
         let mut random = Random::default();
         getrandom::fill(&mut random).map_err(|error| ConnectionError::Io {
             message: format!("the system gives no random bytes: {error}"),
