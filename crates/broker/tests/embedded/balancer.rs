@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
-use crate::cluster::wait_until;
+use crate::embedded::cluster::wait_until;
 use headwater_broker::testing::{TestCluster, TestSecurity};
 use headwater_client::AdminClient;
 use headwater_client::core::Destination;

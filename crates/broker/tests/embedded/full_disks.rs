@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::print_stdout, reason = "tests")]
 
-use crate::clients::{COMMITTED, Pair, Side, broker, poll, same, three_brokers};
+use crate::mirror::support::{COMMITTED, Pair, Side, broker, poll, same, three_brokers};
 use headwater_broker::testing::{ErrorCode, TestCluster};
 use headwater_client::admin::{
     CommittedOffset, ConfigOperation, DeleteRecords, DeleteTopics, PartitionKey, TopicKey,

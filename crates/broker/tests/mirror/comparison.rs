@@ -1,6 +1,6 @@
 //! Tests that a cut-over reports success only if the clusters agree, and that `verify` finds where they differ.
 
-use crate::support::{COMMITTED, MIRROR, Pair, Side, UNCOMMITTED, same, start};
+use crate::mirror::support::{COMMITTED, MIRROR, Pair, Side, UNCOMMITTED, same, start};
 use headwater_client::admin::{DeleteTopics, TopicKey};
 use headwater_operations::mirror::{self, Finding, State, VerifyOptions, VerifyReport};
 use headwater_producer::Record;

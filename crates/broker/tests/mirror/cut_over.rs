@@ -1,6 +1,6 @@
 //! Tests stopping a mirror, with the source cluster up or down, and failing back to the source.
 
-use crate::support::{
+use crate::mirror::support::{
     COMMITTED, CheckResult, MIRROR, Pair, Side, broker, same, start, three_brokers, write,
 };
 use headwater_client::admin::{DeleteTopics, PartitionKey, TopicKey};

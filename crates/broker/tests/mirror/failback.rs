@@ -1,6 +1,6 @@
 //! Tests that a failback saves and cuts off only the diverged tail.
 
-use crate::support::{
+use crate::mirror::support::{
     COMMITTED, CheckResult, MIRROR, Pair, Side, UNCOMMITTED, broker, same, start, start_with,
     three_brokers,
 };

@@ -1,6 +1,6 @@
 //! Tests that mirroring stops when the source loses records, and that the target keeps the records it has copied.
 
-use crate::support::{MIRROR, Pair, Settings, UNCOMMITTED, same, start};
+use crate::mirror::support::{MIRROR, Pair, Settings, UNCOMMITTED, same, start};
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{DeleteTopics, TopicKey};
 use headwater_operations::mirror::{self, State};

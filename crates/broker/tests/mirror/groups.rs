@@ -1,6 +1,6 @@
 //! Tests which groups hold up a cut-over, and that the others continue at their next record.
 
-use crate::support::{Pair, Side, start};
+use crate::mirror::support::{Pair, Side, start};
 use headwater_client::admin::{CommittedOffset, PartitionKey};
 use headwater_consumer::{Consumer, GroupMember};
 use headwater_operations::mirror::State;

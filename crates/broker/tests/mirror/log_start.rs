@@ -1,6 +1,8 @@
 //! Tests that a mirror continues when the source deletes records that were not copied yet, and reports them.
 
-use crate::support::{MIRROR, Pair, UNCOMMITTED, broker, same, start, start_with, three_brokers};
+use crate::mirror::support::{
+    MIRROR, Pair, UNCOMMITTED, broker, same, start, start_with, three_brokers,
+};
 use headwater_client::EndOffset;
 use headwater_client::admin::{DeleteRecords, ListOffsets, OffsetSpec, PartitionKey};
 use headwater_operations::mirror::{self, State};

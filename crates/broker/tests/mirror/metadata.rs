@@ -1,6 +1,6 @@
 //! Tests that a mirror copies configs, group offsets, ACLs and quotas from the source.
 
-use crate::support::{MIRROR, Pair, same, start, start_with};
+use crate::mirror::support::{MIRROR, Pair, same, start, start_with};
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_client::admin::{CommittedOffset, ConfigOperation, QuotaEntity, ScramHash};
 use headwater_operations::mirror::{self, State};

@@ -1,6 +1,6 @@
 //! Tests that a copy is as well protected as its source, also after a failback.
 
-use crate::support::{Pair, same, start, start_with};
+use crate::mirror::support::{Pair, same, start, start_with};
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_client::admin::ConfigOperation;
 use headwater_protocol::extension::mirror::finding;

@@ -1,6 +1,6 @@
 //! Tests that a mirror copies records and preserves their offsets.
 
-use crate::support::{
+use crate::mirror::support::{
     COMMITTED, CheckResult, MIRROR, Pair, UNCOMMITTED, broker, same, start, start_with,
     three_brokers, write,
 };

@@ -1,6 +1,6 @@
 //! Tests mirroring from clusters that require TLS or SASL, and the authorization of requests that manage mirrors.
 
-use crate::support::{MIRROR, Pair, Side, broker};
+use crate::mirror::support::{MIRROR, Pair, Side, broker};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_broker::{Broker, ServerConfig};
 use headwater_client::ErrorCode;

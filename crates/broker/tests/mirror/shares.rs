@@ -1,6 +1,6 @@
 //! Tests that a mirror copies the start offsets of share groups from the source.
 
-use crate::support::{CheckResult, Pair, Side, same, start};
+use crate::mirror::support::{CheckResult, Pair, Side, same, start};
 use headwater_client::admin::{CommittedOffset, PartitionKey, UpdateFeatures, UpgradeType};
 use headwater_consumer::ShareConsumer;
 use headwater_protocol::extension::mirror::finding;

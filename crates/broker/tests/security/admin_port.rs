@@ -1,6 +1,6 @@
 //! Tests HTTPS on the admin port, and the credentials required for requests that change the broker's state.
 
-use crate::tls::{METRICS, PATIENCE};
+use crate::security::tls::{METRICS, PATIENCE};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_broker::{ServerConfig, check_certificates};
 use headwater_client::Security;

@@ -1,6 +1,6 @@
 //! Tests that a running broker reloads its TLS certificates.
 
-use crate::tls::{METRICS, PATIENCE, Stream, connect, metric, round_trip};
+use crate::security::tls::{METRICS, PATIENCE, Stream, connect, metric, round_trip};
 use headwater_broker::testing::TestBroker;
 use headwater_client::core::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
 use headwater_client::{AdminClient, BrokerId};

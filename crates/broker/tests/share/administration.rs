@@ -1,7 +1,7 @@
 //! Tests of share group administration: offset resets, deletions, the `share.version` feature level and lag metrics.
 
-use crate::member::{ACCEPT, Member};
-use crate::support::{
+use crate::share::member::{ACCEPT, Member};
+use crate::share::support::{
     Fixture, GROUP, OFFSETS_TOPIC, STATE_TOPIC, TIMEOUT_MS, TOPIC, metric, until,
 };
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;

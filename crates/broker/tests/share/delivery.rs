@@ -1,7 +1,7 @@
 //! Tests that a share group delivers records to its members, and redelivers them until they are completed.
 
-use crate::member::{ACCEPT, REJECT, RELEASE, RENEW, VERSION};
-use crate::support::{Fixture, TIMEOUT_MS, TOPIC, WAIT_MAX, metric, until};
+use crate::share::member::{ACCEPT, REJECT, RELEASE, RENEW, VERSION};
+use crate::share::support::{Fixture, TIMEOUT_MS, TOPIC, WAIT_MAX, metric, until};
 use headwater_client::http::Call;
 use headwater_producer::{Record, TransactionalProducer};
 use headwater_protocol::messages::delete_records::{

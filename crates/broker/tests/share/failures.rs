@@ -1,7 +1,7 @@
 //! Tests that a share acknowledgement survives a broker failure once the broker has confirmed it.
 
-use crate::member::{ACCEPT, Member, RELEASE};
-use crate::support::{Fixture, STATE_TOPIC, TOPIC, until};
+use crate::share::member::{ACCEPT, Member, RELEASE};
+use crate::share::support::{Fixture, STATE_TOPIC, TOPIC, until};
 use headwater_types::ErrorCode;
 use std::time::Duration;
 

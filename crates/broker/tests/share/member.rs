@@ -1,6 +1,6 @@
 //! A share group member for tests, which tracks its share session and sends raw requests.
 
-use crate::support::{GROUP, WAIT_MAX, error_in, records_in};
+use crate::share::support::{GROUP, WAIT_MAX, error_in, records_in};
 use headwater_client::Connection;
 use headwater_protocol::messages::share_acknowledge::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch, ShareAcknowledgeRequest,

@@ -1,6 +1,6 @@
 //! A test fixture: a cluster with the single-partition topic `jobs` and the share group `workers`.
 
-use crate::member::Member;
+use crate::share::member::Member;
 use bytes::Bytes;
 use headwater_broker::testing::TestCluster;
 use headwater_client::http::Call;

@@ -1,8 +1,8 @@
 //! Tests that the store loses no record to a backup, to a wrong URL, or to being full.
 
-use crate::bucket::{Bucket, State};
-use crate::clients::{Side, UNCOMMITTED, same};
-use crate::support::{TIERED, TOPIC, metric, numbered, start, until};
+use crate::mirror::support::{Side, UNCOMMITTED, same};
+use crate::tier::bucket::{Bucket, State};
+use crate::tier::support::{TIERED, TOPIC, metric, numbered, start, until};
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{
     CreatePartitions, DeleteTopics, MorePartitions, OffsetSpec, TopicKey,

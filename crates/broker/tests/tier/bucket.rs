@@ -1,6 +1,6 @@
 //! An object store for tests, backed by a local directory. A test can make its calls fail or block.
 
-use crate::clients;
+use crate::mirror::support;
 use bytes::Bytes;
 use headwater_broker::testing::{TestBroker, TestCluster, open_stores_with};
 use headwater_tier::internal::{
@@ -72,11 +72,11 @@ impl Bucket {
     }
 
     pub fn broker(&self, cluster_id: &str) -> TestBroker {
-        clients::broker(cluster_id, &self.settings())
+        support::broker(cluster_id, &self.settings())
     }
 
     pub fn broker_with(&self, cluster_id: &str, more: &[(&str, &str)]) -> TestBroker {
-        clients::broker(cluster_id, &[&self.settings()[..], more].concat())
+        support::broker(cluster_id, &[&self.settings()[..], more].concat())
     }
 
     pub fn url(&self) -> &str {
@@ -84,7 +84,7 @@ impl Bucket {
     }
 
     pub fn three_brokers(&self) -> TestCluster {
-        clients::three_brokers(&self.settings())
+        support::three_brokers(&self.settings())
     }
 
     pub fn set(&self, state: State) {

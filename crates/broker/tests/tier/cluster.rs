@@ -1,8 +1,8 @@
 //! Tests of leader changes and replica reassignments for a tiered partition.
 
-use crate::bucket::{Bucket, State};
-use crate::clients::{Settings, Side, UNCOMMITTED, same, write};
-use crate::support::{TOPIC, numbered, until, until_positive};
+use crate::mirror::support::{Settings, Side, UNCOMMITTED, same, write};
+use crate::tier::bucket::{Bucket, State};
+use crate::tier::support::{TOPIC, numbered, until, until_positive};
 use headwater_broker::testing::TestCluster;
 use headwater_client::admin::{AlterPartitionReassignments, OffsetSpec, PartitionKey};
 use headwater_consumer::StartAt;

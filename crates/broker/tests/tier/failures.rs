@@ -1,8 +1,8 @@
 //! Tests tiered storage when the object store fails, loses objects, or belongs to another cluster.
 
-use crate::bucket::State;
-use crate::clients::{Side, UNCOMMITTED, same, write};
-use crate::support::{TIERED, TOPIC, metric, numbered, start, until, until_positive};
+use crate::mirror::support::{Side, UNCOMMITTED, same, write};
+use crate::tier::bucket::State;
+use crate::tier::support::{TIERED, TOPIC, metric, numbered, start, until, until_positive};
 use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, CreateTopics, NewTopic, OffsetSpec,
 };

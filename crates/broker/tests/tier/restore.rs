@@ -1,9 +1,9 @@
 //! A restore brings back topic ids, schemas, committed offsets and the definitions of the other topics.
 
-use crate::backups;
-use crate::bucket::Bucket;
-use crate::clients::{Side, same};
-use crate::support::{TOPIC, start, until};
+use crate::mirror::support::{Side, same};
+use crate::tier::backups;
+use crate::tier::bucket::Bucket;
+use crate::tier::support::{TOPIC, start, until};
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_client::admin::{
     AlterGroupOffsets, CommittedOffset, DeleteGroups, ListGroupOffsets, PartitionKey,

@@ -1,7 +1,7 @@
 //! Test helpers that write to, read from and administer one tiered topic.
 
-use crate::bucket::Bucket;
-use crate::clients::{CheckResult, Settings, Side, UNCOMMITTED, poll, same};
+use crate::mirror::support::{CheckResult, Settings, Side, UNCOMMITTED, poll, same};
+use crate::tier::bucket::Bucket;
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{
     ConfigOperation, CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey,

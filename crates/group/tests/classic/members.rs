@@ -1,8 +1,8 @@
 //! Tests the classic group protocol with fixed request sequences.
 
 use super::admin::list;
+use crate::classic::single_broker;
 use crate::harness::Coordinator;
-use crate::single_broker;
 use bytes::Bytes;
 use headwater_group::internal::{Api, Response};
 use headwater_group::{Cause, Event, Removal};

@@ -1,7 +1,7 @@
 //! Tests the coordinator with random requests that use existing group and member ids. It must not panic, and must
 //! respond to each request exactly once.
 
-use crate::Random;
+use crate::classic::Random;
 use crate::harness::{Cluster, Coordinator};
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::Message;

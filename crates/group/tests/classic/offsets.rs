@@ -1,8 +1,8 @@
 //! Tests the validation, fetching and expiry of committed offsets.
 
 use super::admin::list;
+use crate::classic::single_broker;
 use crate::harness::Coordinator;
-use crate::single_broker;
 use headwater_group::internal::{Api, Notification, Response};
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,

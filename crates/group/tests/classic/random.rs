@@ -2,8 +2,8 @@
 //! and coordinator failovers lose uncommitted records. The same seed always produces the same history.
 
 use super::offsets::{committing, fetching, offset_of};
+use crate::classic::{Random, single_broker};
 use crate::harness::Coordinator;
-use crate::{Random, single_broker};
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse};

@@ -2,7 +2,7 @@
 
 use super::admin::list;
 use super::offsets::{committing, fetching, offset_of};
-use crate::Random;
+use crate::classic::Random;
 use crate::harness::{Cluster, Coordinator, to_batch};
 
 use bytes::Bytes;

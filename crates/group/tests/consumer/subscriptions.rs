@@ -139,7 +139,8 @@ fn the_number_of_expressions_per_group_is_limited() {
 
 #[test]
 fn members_with_the_same_subscription_join_and_leave_without_a_pass_over_the_partitions() {
-    let mut coordinator = crate::Coordinator::new(crate::Cluster::with(&[("orders", 100)]));
+    let mut coordinator =
+        crate::consumer::Coordinator::new(crate::consumer::Cluster::with(&[("orders", 100)]));
     for member in 0..50 {
         coordinator.beat(joining(&member.to_string(), &["orders"]));
     }

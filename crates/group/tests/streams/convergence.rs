@@ -2,7 +2,7 @@
 //! task may be active on two members at once, and the group must converge.
 
 use crate::harness::Coordinator;
-use crate::{alive, coordinator, having, joining, numbers};
+use crate::streams::{alive, coordinator, having, joining, numbers};
 use headwater_types::ErrorCode;
 use proptest::prelude::*;
 

@@ -1,7 +1,7 @@
 //! Tests how members of a streams group join, leave and commit offsets.
 
 use crate::harness::Coordinator;
-use crate::{Beat, alive, coordinator, having, joining};
+use crate::streams::{Beat, alive, coordinator, having, joining};
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::offset_commit::{

@@ -1,6 +1,6 @@
 //! Tests how streams topologies are resolved against the cluster's topics.
 
-use crate::{Beat, alive, coordinator, counting, internal, joining, topology};
+use crate::streams::{Beat, alive, coordinator, counting, internal, joining, topology};
 use headwater_protocol::messages::streams_group_heartbeat::{CopartitionGroup, Subtopology};
 use headwater_types::ErrorCode;
 

@@ -11,8 +11,8 @@ use headwater_protocol::records::{
 };
 use headwater_types::{Offset, ProducerId};
 
-const BATCHES: &str = include_str!("golden/batches-of-clients.txt");
-const OLD: &str = include_str!("golden/messages-of-old-formats.txt");
+const BATCHES: &str = include_str!("../golden/batches-of-clients.txt");
+const OLD: &str = include_str!("../golden/messages-of-old-formats.txt");
 const LIMIT: usize = 1 << 20;
 
 /// The batches of one producer, by its name and that of its codec.

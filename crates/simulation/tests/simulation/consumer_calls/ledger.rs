@@ -1,6 +1,6 @@
 //! The oracle. It knows only what the handlers did, and nothing of the consumer's state.
 
-use crate::member::Mode;
+use crate::consumer_calls::member::Mode;
 use headwater_consumer::client::environment;
 use headwater_consumer::{CommittedOffset, ConsumerInterceptor, Meter, TopicPartition};
 use parking_lot::Mutex;

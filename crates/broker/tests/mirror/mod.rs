@@ -19,4 +19,4 @@ mod protection;
 mod records;
 mod security;
 mod shares;
-mod support;
+pub mod support;

@@ -1,21 +1,10 @@
 //! Tests share groups from the point of view of members, admin clients and the share coordinator.
 
-#![allow(
-    clippy::expect_used,
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "helpers of tests"
-)]
-
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod kinds;
 mod members;
 mod offsets;
 
-use harness::{Cluster, to_batch};
+use crate::harness::{Cluster, to_batch};
 use headwater_coordinator::{Loader, LogRecord, Output, Shard};
 use headwater_group::internal::{
     Api, CoordinatorEvent, Failures, GroupCoordinator, Notification, Request, Response,

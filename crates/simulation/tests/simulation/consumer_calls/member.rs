@@ -1,7 +1,7 @@
 //! The generator: one consumer, from its start to its end, with randomly drawn calls.
 
-use crate::ledger::Ledger;
-use crate::{NAME, PARTITIONS};
+use crate::consumer_calls::ledger::Ledger;
+use crate::consumer_calls::{NAME, PARTITIONS};
 use futures_util::StreamExt;
 use headwater_consumer::client::environment;
 use headwater_consumer::{

@@ -10,9 +10,6 @@
 
 mod backups;
 mod bucket;
-#[allow(dead_code, reason = "the tests of mirrors use the rest")]
-#[path = "../mirror/support.rs"]
-mod clients;
 mod cluster;
 mod failures;
 mod lifecycle;

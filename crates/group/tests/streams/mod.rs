@@ -1,21 +1,10 @@
 //! Tests streams groups through the requests and responses of their members.
 
-#![allow(
-    clippy::expect_used,
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "helpers of tests"
-)]
-
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod convergence;
 mod members;
 mod topologies;
 
-use harness::{Cluster, Coordinator};
+use crate::harness::{Cluster, Coordinator};
 use headwater_group::StreamsHeartbeatAnswer;
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::streams_group_describe::{

@@ -4,22 +4,11 @@
 //! partitions and some committed offset (so that the offsets topic exists):
 //!
 //! ```text
-//! HEADWATER_ORACLE=127.0.0.1:9092 cargo test -p headwater-group --test oracle -- --ignored
+//! HEADWATER_ORACLE=127.0.0.1:9092 cargo test --workspace --test group -- --ignored oracle::
 //! ```
 
-#![allow(
-    clippy::expect_used,
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "helpers of tests"
-)]
-
-#[path = "harness/mod.rs"]
-mod harness;
-
+use crate::harness::{Cluster, Coordinator};
 use bytes::Bytes;
-use harness::{Cluster, Coordinator};
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::Request;
 use headwater_protocol::header::{decode_response, encode_request};

@@ -8,7 +8,7 @@ use headwater_protocol::wire::{Reader, Writer};
 use headwater_protocol::{ApiKey, Message, for_each_api, messages};
 use std::collections::BTreeSet;
 
-const FRAMES: &str = include_str!("golden/messages-kafka-4.3.1.txt");
+const FRAMES: &str = include_str!("../golden/messages-kafka-4.3.1.txt");
 
 fn survives<T: Message>(bytes: &Bytes, version: i16) {
     let mut reader = Reader::new(bytes.clone());

@@ -1,7 +1,7 @@
 //! A member that runs the worker loop, with slow and failing handlers.
 
-use crate::KEYS;
-use crate::member::{Member, below, panic_quietly, up_to_ms};
+use crate::consumer_calls::KEYS;
+use crate::consumer_calls::member::{Member, below, panic_quietly, up_to_ms};
 use headwater_client::internal::RecordWriter;
 use headwater_consumer::{Consumer, JobError, Record, RecordHeader, WorkOptions};
 use headwater_producer::{Producer, ProducerConfig};

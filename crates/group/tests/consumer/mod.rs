@@ -1,23 +1,12 @@
 //! Tests consumer groups (KIP-848) from their members' point of view.
 
-#![allow(
-    clippy::expect_used,
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "helpers of tests"
-)]
-
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod classic_members;
 mod convergence;
 mod heartbeat;
 mod migration;
 mod subscriptions;
 
-use harness::{Cluster, Coordinator};
+use crate::harness::{Cluster, Coordinator};
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::consumer_group_describe::{
     ConsumerGroupDescribeRequest, DescribedGroup,

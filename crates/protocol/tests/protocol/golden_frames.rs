@@ -9,7 +9,7 @@ use headwater_protocol::wire::{Reader, Writer};
 use headwater_protocol::{ApiKey, Message, Request, for_each_api, messages};
 use std::collections::BTreeSet;
 
-const FRAMES: &str = include_str!("golden/frames-of-clients.txt");
+const FRAMES: &str = include_str!("../golden/frames-of-clients.txt");
 
 fn request<T: Request>(mut reader: Reader, header: &RequestHeader) -> Bytes {
     let message = T::decode(&mut reader, header.api_version).unwrap();

@@ -1,16 +1,5 @@
 //! Scripted and randomized tests of classic groups and committed offsets.
 
-#![allow(
-    clippy::expect_used,
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "helpers of tests"
-)]
-
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod admin;
 mod compat;
 mod failures;
@@ -20,7 +9,7 @@ mod offsets;
 mod random;
 mod records;
 
-use harness::{Cluster, Coordinator};
+use crate::harness::{Cluster, Coordinator};
 use headwater_types::SplitMix64;
 
 /// The coordinator of a single broker. Its writes commit at once, and new groups have no initial rebalance delay.

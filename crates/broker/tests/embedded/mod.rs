@@ -1,0 +1,13 @@
+//! Tests of embedding: a broker in an application, and the test cluster.
+
+mod application;
+mod balancer;
+mod cluster;
+mod ends;
+mod examples;
+mod faults;
+mod full_disks;
+mod latencies;
+mod setup;
+mod slow_reader;
+mod testing;
