@@ -108,7 +108,7 @@ class Cluster:
         self._process.call("lose_disk", broker=broker)
 
     def wait_until_in_sync(self) -> None:
-        """Waits until the replicas on healthy brokers are in sync. It ignores partitions without a healthy leader."""
+        """Waits until the replicas on healthy brokers are in sync. It fails if a partition has no leader."""
         self._process.call("wait_until_in_sync")
 
     def delay(self, ms: int, broker: int | None = None) -> None:

@@ -69,5 +69,6 @@ pub fn move_leader(
         partitions: Some(vec![TopicPartition { topic: found.id, partition: index }]),
     }))?;
     wait("the new leader", &|it| it.leader == Some(new))?;
+    healthy_broker(cluster)?.1.topic(found.id).ok_or_else(missing)?;
     Ok(new)
 }

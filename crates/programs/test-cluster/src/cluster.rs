@@ -12,6 +12,12 @@ use std::time::Duration;
 /// The limit of each wait within a command.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
 
+/// A partition with a healthy replica gets this long to elect a leader. It never does if that replica has lost its disk.
+const ELECTION_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// An error names at most this many partitions.
+const PARTITIONS_NAMED_MAX: usize = 10;
+
 pub(crate) struct Cluster {
     pub brokers: TestCluster,
     pub faults: Arc<Faults>,
@@ -111,7 +117,7 @@ impl Cluster {
                 "lose_disk needs three or more brokers, and the others must be healthy".into()
             );
         }
-        self.wait_until_in_sync()?;
+        self.wait_for_followers()?;
         let (_, image) = testing::healthy_broker(&self.brokers)?;
         let mut partitions = image.topics().flat_map(|topic| topic.partitions());
         if partitions.any(|(_, it)| it.replicas.len() > 1 && it.isr.iter().all(|one| *one == id)) {
@@ -174,8 +180,32 @@ impl Cluster {
         })
     }
 
-    /// Waits until the healthy brokers are active, and have caught up with their healthy leaders.
+    /// Like `wait_for_followers`, but fails if a partition has no leader.
     pub fn wait_until_in_sync(&mut self) -> TestResult<()> {
+        self.wait_for_followers()?;
+        let (healthy, mut leaderless) = (testing::healthy_ids(&self.brokers), Vec::new());
+        let waited = testing::poll_until(ELECTION_WAIT_MAX, "elections", || {
+            let (_, image) = testing::healthy_broker(&self.brokers)?;
+            let mut may_elect = false;
+            leaderless.clear();
+            for topic in image.topics() {
+                for (index, partition) in topic.partitions().filter(|(_, it)| it.leader.is_none()) {
+                    may_elect |= partition.replicas.iter().any(|id| healthy.contains(id));
+                    leaderless.push(format!("{}-{}", topic.name, index.0));
+                }
+            }
+            Ok((!may_elect).then_some(()))
+        });
+        if leaderless.is_empty() {
+            return waited.and_then(|()| self.wait_for_followers());
+        }
+        let more = if leaderless.len() > PARTITIONS_NAMED_MAX { " and more" } else { "" };
+        leaderless.truncate(PARTITIONS_NAMED_MAX);
+        Err(format!("these partitions have no leader: {}{more}", leaderless.join(", ")).into())
+    }
+
+    /// Waits until the healthy brokers are active, and have caught up with their healthy leaders.
+    pub fn wait_for_followers(&mut self) -> TestResult<()> {
         self.wait_for_failover()?;
         let healthy = testing::healthy_ids(&self.brokers);
         testing::wait_for_metadata(&self.brokers, "the replicas to catch up", |image| {

@@ -141,7 +141,7 @@ fn run(cluster: &mut Cluster, Job { task, occasion, waiting }: &Job) -> TestResu
         Task::Restart(id) if cluster.is_reconfigured(*id) => {}
         Task::Restart(id) => {
             // The previous crash must be over, or this one could hit the only replica in sync.
-            cluster.wait_until_in_sync()?;
+            cluster.wait_for_followers()?;
             cluster.kill(Some(id.0))?;
             record("restart", format!("broker {id} crashed"));
             cluster.start(Some(id.0))?;

@@ -235,3 +235,16 @@ fn the_registry_gets_no_request_faults_and_survives_the_others() {
     }
     assert_eq!(cluster.run("faults", json!({}))["faults"], json!([]));
 }
+
+#[test]
+fn waiting_for_replicas_names_the_partitions_without_a_leader() {
+    let temporary = TempDir::new().unwrap();
+    let mut cluster = Cluster::start(&temporary, "--brokers 3 --set default.replication.factor=1");
+    cluster.run("create_topic", json!({ "topic": "t", "partitions": 1 }));
+    let leader = cluster.run("leader", json!({ "topic": "t" }))["broker"].clone();
+    cluster.run("kill", json!({ "broker": leader }));
+    let response = cluster.try_run("wait_until_in_sync", json!({}));
+    assert_eq!(response["error"], "these partitions have no leader: t-0");
+    cluster.run("start", json!({}));
+    cluster.run("wait_until_in_sync", json!({}));
+}
