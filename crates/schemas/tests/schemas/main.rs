@@ -17,8 +17,9 @@ mod protobuf;
 /// Their licence keeps them outside the project.
 #[allow(dead_code, reason = "a build may lack the schema types that have such cases")]
 fn shared_cases(file: &str) -> Vec<headwater_schemas::json::Json> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/cases/schemas");
-    assert!(folder.is_dir(), "{} is missing", folder.display());
+    let folder = std::env::var("HEADWATER_CASES").unwrap_or("../../../shared/cases".to_owned());
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join("schemas");
+    assert!(folder.is_dir(), "{} is missing: see docs/contributing/gate.md", folder.display());
     let text = std::fs::read_to_string(folder.join(file)).unwrap();
     let document = headwater_schemas::json::Json::parse(&text).unwrap();
     document.get("tests").unwrap().as_array().unwrap().to_vec()

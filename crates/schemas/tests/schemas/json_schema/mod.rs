@@ -58,7 +58,7 @@ fn the_lenient_policy_lets_optional_properties_come_and_go() {
 }
 
 #[test]
-#[ignore = "needs Confluent's examples in ../shared/cases/schemas"]
+#[ignore = "needs Confluent's examples"]
 fn the_shared_cases_pass() {
     for file in ["schema", "combined-schema"] {
         for draft in ["", "-2020-12"] {

@@ -85,7 +85,7 @@ fn a_change_at_the_end_of_a_long_chain_of_imported_types_breaks_the_field() {
 }
 
 #[test]
-#[ignore = "needs Confluent's examples in ../shared/cases/schemas"]
+#[ignore = "needs Confluent's examples"]
 fn confluents_examples_agree() {
     let cases = crate::shared_cases("protobuf/diff-schema-examples.json");
     assert!(!cases.is_empty());

@@ -9,10 +9,15 @@ use std::path::Path;
 const CASES_COUNT: usize = 2_220;
 
 #[test]
-#[ignore = "needs ksqlDB's cases in ../shared/cases/ksql"]
+#[ignore = "needs ksqlDB's cases"]
 fn only_the_listed_cases_fail_or_are_skipped() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../shared/cases/ksql");
-    assert!(directory.is_dir(), "{} is missing", directory.display());
+    let all = std::env::var("HEADWATER_CASES").unwrap_or("../../../../shared/cases".to_owned());
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(all).join("ksql");
+    assert!(
+        directory.is_dir(),
+        "{} is missing: see docs/contributing/gate.md",
+        directory.display()
+    );
     let listed = include_str!("ksqldb.txt").lines().filter(|line| !line.starts_with('#'));
     let mut listed: BTreeSet<_> = listed.collect();
     let (mut total, mut faults) = (0, String::new());
