@@ -88,16 +88,20 @@ pub use net::*;
 #[cfg(doctest)]
 struct Named;
 
-/// Compiles the guide's examples as doctests. They need both the consumer and the producer, and this crate's tests can
-/// use both.
-#[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../manual/from-rdkafka.md")]
-struct FromRdkafka;
+/// Guides to consumer groups, job queues and the migration from `rdkafka`. These modules hold only documentation.
+#[cfg(feature = "net")]
+pub mod guide {
+    #[doc = include_str!("../manual/consumers.md")]
+    pub mod consumers {}
 
-#[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../manual/job-queues.md")]
-struct JobQueues;
+    #[doc = include_str!("../manual/from-rdkafka.md")]
+    pub mod from_rdkafka {}
 
+    #[doc = include_str!("../manual/job-queues.md")]
+    pub mod job_queues {}
+}
+
+/// Compiles the examples of `docs/rust/clients.md`. They need the producer too, which is a dev-dependency of this crate.
 #[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../manual/consumers.md")]
-struct Consumers;
+#[doc = include_str!("../manual/page.md")]
+struct Page;

@@ -2,7 +2,7 @@
 //!
 //! It works with every registry that has Confluent's API. [`RegistryClient`] has the calls, and
 //! [`RecordReader`] and [`RecordWriter`] convert records of any schema. `Avro<T>` and `Proto<T>` serve
-//! Rust types in producers, consumers and streams.
+//! Rust types in producers, consumers and streams. The module `guide` has examples and the settings.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -65,7 +65,6 @@ pub use typed::Proto;
 #[cfg(any(feature = "avro", feature = "protobuf"))]
 pub use typed::{Installed, SchemaCodec};
 
-/// The examples of the manual are tests.
-#[cfg(all(doctest, feature = "avro"))]
+#[cfg(feature = "avro")]
 #[doc = include_str!("../manual/schemas-in-rust.md")]
-struct Manual;
+pub mod guide {}

@@ -45,6 +45,9 @@ mod watch;
 pub use config::{ConfigError, RegistryConfig};
 pub use registry::{Registry, StartError};
 
+#[doc = include_str!("../manual/details.md")]
+pub mod guide {}
+
 /// For the generator of the docs. Any release may change it.
 #[doc(hidden)]
 pub mod internal {

@@ -51,6 +51,9 @@ mod v3;
 pub use config::{ConfigError, RestConfig};
 pub use server::{RestProxy, StartError};
 
+#[doc = include_str!("../manual/api.md")]
+pub mod guide {}
+
 /// For the tools of Headwater. Any release may change it.
 #[doc(hidden)]
 pub mod internal {

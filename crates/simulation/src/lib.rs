@@ -1,6 +1,6 @@
 //! Whole brokers and their clients on virtual time, in one thread, from one seed.
 //!
-//! To test your own programs, turn on the feature `cluster` and start at `Cluster`.
+//! To test your own programs, turn on the feature `cluster` and start at `Cluster` or the module `guide`.
 //!
 //! A [`Plan`] is generated from a seed: machines and their brokers' settings, clients and their loads, a network, and a
 //! list of [faults](faults::Fault). A [`Simulation`] runs it. The node, the controller's driver, the log and the
@@ -54,6 +54,10 @@ pub use plan::{ClusterPlan, MachinePlan, Plan};
 pub use shrink::{shrink, shrink_plan, shrink_plan_with};
 pub use simulation::{Outcome, Simulation};
 pub use trace::Trace;
+
+#[cfg(feature = "cluster")]
+#[doc = include_str!("../manual/simulating.md")]
+pub mod guide {}
 
 /// Items for Headwater's own tests. Any release may change them.
 #[doc(hidden)]

@@ -57,6 +57,24 @@ pub use config::{ConfigError, SqlConfig};
 pub use headwater_formats::Value;
 pub use server::{SqlServer, StartError};
 
+/// Guides to the details of the language and the server. These modules hold only documentation.
+pub mod guide {
+    #[doc = include_str!("../manual/formats.md")]
+    pub mod formats {}
+
+    #[doc = include_str!("../manual/from-ksqldb.md")]
+    pub mod from_ksqldb {}
+
+    #[doc = include_str!("../manual/joins.md")]
+    pub mod joins {}
+
+    #[doc = include_str!("../manual/queries.md")]
+    pub mod queries {}
+
+    #[doc = include_str!("../manual/testing.md")]
+    pub mod testing {}
+}
+
 /// For the reference page of permissions. Any release may change it.
 #[doc(hidden)]
 pub mod internal {

@@ -2,6 +2,7 @@
 //!
 //! A [`Topology`] says what happens to records. `Streams` (feature `net`) runs it on a cluster, and
 //! a [`TestDriver`] runs it without one. Results and changelogs are those of Kafka Streams 4.3.1.
+//! The module `guide` explains the operators, the settings and how to run an application.
 //!
 //! ```
 //! use headwater_streams::{HOUR, Json, MINUTE, TestDriver, Topology, Tumbling, Windowed};
@@ -81,11 +82,17 @@ pub mod core {
     pub use crate::task::{Dropped, Host, Route, Task};
 }
 
-/// The examples of the manual are tests.
-#[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../manual/streams.md")]
-struct Manual;
+/// Guides to applications and joins. These modules hold only documentation.
+#[cfg(feature = "net")]
+pub mod guide {
+    #[doc = include_str!("../manual/streams.md")]
+    pub mod applications {}
 
+    #[doc = include_str!("../manual/streams-joins.md")]
+    pub mod joins {}
+}
+
+/// Compiles the examples of `docs/rust/streams.md`.
 #[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../manual/streams-joins.md")]
-struct JoinsManual;
+#[doc = include_str!("../manual/page.md")]
+struct Page;

@@ -21,7 +21,10 @@
 //! Each broker has a free port on loopback, one worker thread and a temporary directory that is deleted with it. One
 //! process can run any number of them. No method is async or needs a runtime. A broker has its own threads, so starting
 //! and stopping, which block for a few milliseconds, also work on a runtime's thread. A method that fails panics, like
-//! a test assertion.
+//! a test assertion. The module `guide` has complete tests.
+
+#[doc = include_str!("../../manual/testing.md")]
+pub mod guide {}
 
 mod calls;
 mod cluster;

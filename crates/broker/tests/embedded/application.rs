@@ -1,4 +1,4 @@
-//! Tests as an application developer would write them. `docs/rust/testing-your-application.md` shows them, and the last
+//! Tests as an application developer would write them. The crate's guide and the manual show them, and the last
 //! test checks that the page matches.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
@@ -146,14 +146,20 @@ async fn each_order_is_billed_once_although_the_service_is_killed() {
 }
 
 #[test]
-fn the_page_shows_these_tests() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rust/testing-your-application.md");
+fn the_guide_and_the_manual_show_these_tests() {
+    let guide = include_str!("../../manual/testing.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rust/testing.md");
     let page = std::fs::read_to_string(page).unwrap();
+    // A test of `headwater-simulation` checks the rest of the page.
+    let (page, _) = page.split_once("## Simulate a cluster").unwrap();
     let source = include_str!("application.rs");
-    let blocks: Vec<_> = page.split("```rust\n").skip(1).collect();
-    assert!(!blocks.is_empty());
-    for block in blocks {
-        let code = block.split("```").next().unwrap();
-        assert!(source.contains(code), "not what runs here:\n{code}");
+    // The guide labels its blocks `rs`, so that rustdoc does not compile each one alone.
+    for (text, fence) in [(guide, "```rs\n"), (page, "```rust\n")] {
+        let blocks: Vec<_> = text.split(fence).skip(1).collect();
+        assert!(!blocks.is_empty());
+        for block in blocks {
+            let code = block.split("```").next().unwrap();
+            assert!(source.contains(code), "not what runs here:\n{code}");
+        }
     }
 }

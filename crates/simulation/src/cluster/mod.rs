@@ -44,8 +44,8 @@ type Setup = dyn Fn(&mut Scenario) + Send + Sync;
 /// `headwater-client`.
 ///
 /// The brokers are Headwater's own code. Their disks, clocks and network are models, and the seed decides what goes wrong.
-/// The programs run unchanged on tokio, whose clock follows the simulated one. `docs/rust/simulating-your-application.md` is
-/// the guide.
+/// The programs run unchanged on tokio, whose clock follows the simulated one. The module `guide` has a
+/// complete example.
 ///
 /// ```
 /// use headwater_producer::{Producer, ProducerConfig, Record};

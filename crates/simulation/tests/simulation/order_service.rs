@@ -1,4 +1,4 @@
-//! Tests a small order service under faults, as a user would. `docs/rust/simulating-your-application.md` quotes this
+//! Tests a small order service under faults, as a user would. The crate's guide and the manual quote this
 //! code, and the last test checks that the quotes are up to date.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
@@ -91,17 +91,22 @@ fn billing_bills_every_order() {
 }
 
 #[test]
-fn the_guide_quotes_this_code_exactly() {
-    let page =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rust/simulating-your-application.md");
+fn the_guide_and_the_manual_quote_this_code_exactly() {
+    let guide = include_str!("../manual/simulating.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rust/testing.md");
     let page = std::fs::read_to_string(page).unwrap();
-    // The guide omits `should_panic`, because its reader is meant to see the test fail.
+    // A test of `headwater-broker` checks the first part of the page.
+    let (_, page) = page.split_once("## Simulate a cluster").unwrap();
+    // The quotes omit `should_panic`, because their reader is meant to see the test fail.
     let source =
         include_str!("order_service.rs").replace("#[should_panic = \"never billed\"]\n", "");
-    let blocks: Vec<_> = page.split("```rust\n").skip(1).collect();
-    assert!(!blocks.is_empty());
-    for block in blocks {
-        let code = block.split("```").next().unwrap();
-        assert!(source.contains(code), "not what runs here:\n{code}");
+    // The guide labels its blocks `rs`, so that rustdoc does not compile each one alone.
+    for (text, fence) in [(guide, "```rs\n"), (page, "```rust\n")] {
+        let blocks: Vec<_> = text.split(fence).skip(1).collect();
+        assert!(!blocks.is_empty());
+        for block in blocks {
+            let code = block.split("```").next().unwrap();
+            assert!(source.contains(code), "not what runs here:\n{code}");
+        }
     }
 }

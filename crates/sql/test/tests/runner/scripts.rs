@@ -26,8 +26,16 @@ fn right_assertions_pass() {
 }
 
 #[test]
-fn the_manuals_joins_give_their_results() {
-    let page = include_str!("../../../../../docs/services/sql-joins.md");
+fn the_manuals_test_passes() {
+    let page = include_str!("../../../../../docs/services/sql.md");
+    let blocks = page.split("```sql\n").filter(|block| block.starts_with("--@test"));
+    let script: String = blocks.map(|block| block.split("```").next().unwrap()).collect();
+    assert_eq!(run(&script), "1 passed, 0 failed, 0 skipped\n");
+}
+
+#[test]
+fn the_guides_joins_give_their_results() {
+    let page = include_str!("../../../manual/joins.md");
     let blocks = page.split("```sql\n").skip(1);
     let script: String = blocks.map(|block| block.split("```").next().unwrap()).collect();
     assert_eq!(run(&script), "6 passed, 0 failed, 0 skipped\n");
