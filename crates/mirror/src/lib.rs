@@ -13,6 +13,8 @@
 //!
 //! assert_eq!(Status::default().fetch_stats("east").bytes, 0);
 //! ```
+//!
+#![doc = include_str!("../manual/details.md")]
 
 mod config;
 mod epochs;

@@ -121,6 +121,8 @@
 //!   request in flight. In transaction protocol V2 the verification also adds the partition to the transaction. The
 //!   node retries markers until all are committed.
 //! - Leaders and group coordinators reach the state of share groups through the persister (`share_state/mod.rs`).
+//!
+#![doc = include_str!("../manual/differences.md")]
 
 mod api;
 pub mod authorizer;

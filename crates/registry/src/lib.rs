@@ -24,6 +24,8 @@
 //! - The server checks the permission that a route names. `api/access.rs` checks those that depend on the store.
 //! - One task makes all changes. Fencing keeps that safe when an election is wrong.
 //! - The registry parses no schema at startup.
+//!
+#![doc = include_str!("../manual/from-confluent.md")]
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

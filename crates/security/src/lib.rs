@@ -16,6 +16,8 @@
 //! - A `Secret` never prints.
 //! - An ACL decision allocates nothing.
 //! - Only `tls/legacy.rs` accepts certificates that rustls refuses.
+//!
+#![doc = include_str!("../manual/details.md")]
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

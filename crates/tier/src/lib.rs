@@ -21,6 +21,8 @@
 //! let location = RemoteLocation { topic: "clicks".into(), tier_id: Uuid([0; 16]), partition: PartitionIndex(3) };
 //! assert_eq!(location.manifest_key(), "topics/clicks/AAAAAAAAAAAAAAAAAAAAAA/3/manifest.json");
 //! ```
+//!
+#![doc = include_str!("../manual/details.md")]
 
 mod backup;
 mod batches;
