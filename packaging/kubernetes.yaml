@@ -1,5 +1,14 @@
 # Three open nodes, each a broker and a controller. Set the image and the sizes first.
-# The chart in helm/ adds the services, TLS and logins. docs/operating/kubernetes.md explains both.
+# The chart in helm/ adds the services, TLS and logins. docs/operating/kubernetes.md explains it.
+#
+#   kubectl apply -f packaging/kubernetes.yaml
+#   kubectl exec headwater-0 -- /headwater cluster health --wait
+#
+# Clients connect to headwater.NAMESPACE.svc:9092. The ports are unauthenticated, so add a NetworkPolicy or secure the cluster.
+# Each pod is a voter. Put further brokers in a second StatefulSet with other ids.
+# Check `cluster health` before each change, because a rollout ignores pods that are down.
+# Your own Services for the Kafka port need publishNotReadyAddresses, because with slow disks all nodes can be unready while
+# they still serve.
 apiVersion: v1
 kind: Service
 metadata:

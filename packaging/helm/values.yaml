@@ -19,11 +19,13 @@ replicas: 3
 without: []
 
 # More lines for each node's file, such as `log.retention.hours: 72` or `console.read.only: true`.
+# A misspelt broker setting stops the rollout at the first pod. Values can refer to extraEnv as ${env:NAME}, or to
+# extraVolumes as ${dir:PATH:FILE}. Connectors need their own `connect.config.providers`.
 config:
   sasl.enabled.mechanisms: SCRAM-SHA-512
   connections.max.reauth.ms: 3600000
 
-# The first user. Only the cluster's first start reads the password.
+# The first user. Only the cluster's first start reads the password. Change it later with `headwater user set`.
 admin:
   user: admin
   # A secret with the key `password`, without spaces, commas and semicolons. By default the chart generates one.
@@ -38,11 +40,14 @@ superUsers: []
 
 tls:
   # A secret with the nodes' certificate, and their authority as `ca.crt`. By default the chart generates both.
+  # To create it from files, where node.pem holds the key and the certificate:
+  #   kubectl create secret generic kafka-nodes --from-file=ca.crt=ca.pem --from-file=tls-combined.pem=node.pem
+  # If you switch to another authority, delete all pods at once, because old and new pods reject each other.
   secret: ""
   # The subject of the certificate in that secret. It is a super user.
   subject: CN=node
   # true: that secret has the key and the certificate in `tls-combined.pem`, and nodes reload it when it changes.
-  # false: it has `tls.key` and `tls.crt`, and a renewal needs a restart.
+  # false: it has `tls.key` and `tls.crt`, and each renewal needs `kubectl rollout restart`.
   combined: true
   # More host names or IPv4 addresses for a generated certificate.
   extraHosts: []
@@ -65,7 +70,9 @@ spread: preferred
 # Set it if the pods' first address is IPv6. The probes, metrics and services then listen on both IPv6 and IPv4.
 ipv6: false
 
-# Access for Kafka clients outside Kubernetes, through one Service for each node.
+# Access for Kafka clients outside Kubernetes, through one Service for each node. Point the hosts below at the Services
+# NAME-0-external, NAME-1-external and so on. With a NodePort, a host can be any Kubernetes node.
+# If you supply the certificate, it must include these hosts.
 external:
   # NodePort or LoadBalancer. Empty turns it off.
   type: ""
@@ -92,7 +99,7 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
-# These go into the pod as they are.
+# These go into the pod as they are. For example, Azure's workload identity needs a label.
 podLabels: {}
 podAnnotations: {}
 nodeSelector: {}

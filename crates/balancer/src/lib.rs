@@ -16,6 +16,8 @@
 //! assert!(round.moves.is_empty());
 //! ```
 //!
+#![doc = include_str!("../manual/rules.md")]
+//!
 //! # Internals
 //!
 //! Start reading at `rounds.rs` for the automatic balancer, or at `manual.rs` for an operator's plans. Both run the

@@ -2,6 +2,12 @@
 //!
 #![doc = include_str!("../README.md")]
 //!
+#![doc = include_str!("../manual/quorum.md")]
+//!
+#![doc = include_str!("../manual/resources.md")]
+//!
+#![doc = include_str!("../manual/failures.md")]
+//!
 //! # Internals
 //!
 //! The crate adds listeners, threads, timers and metrics to `headwater-node`, which handles the requests.

@@ -12,6 +12,8 @@
 //! assert_eq!(DeliveryState::from_code(2), Some(DeliveryState::Acknowledged));
 //! ```
 //!
+#![doc = include_str!("../manual/delivery.md")]
+//!
 //! # Internals
 //!
 //! `partition/` is the leader's side, `sessions.rs` has the share sessions, and `states/` is the coordinator's machine.

@@ -26,9 +26,11 @@ def run(*command, cwd=None):
 @pytest.mark.parametrize(("language", "files"), [
     ("python", "python/*.py"), ("go", "go/*.go"), ("js", "node/*.mjs"), ("java", "java/*.java"),
 ])
-def test_the_page_shows_the_files(language, files):
-    blocks = re.findall(f"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)
-    assert sorted(blocks) == sorted(file.read_text() for file in EXAMPLES.glob(files))
+def test_the_page_shows_or_links_to_each_file(language: str, files: str) -> None:
+    page = PAGE.read_text()
+    blocks = re.findall(f"```{language}\n(.*?)```", page, re.DOTALL)
+    unlinked = [file for file in EXAMPLES.glob(files) if f"](../../{file.relative_to(ROOT)})" not in page]
+    assert sorted(blocks) == sorted(file.read_text() for file in unlinked)
 
 
 @pytest.mark.parametrize("options", [[], ["-n", "2"], FAULTS], ids=["plain", "xdist", "faults"])

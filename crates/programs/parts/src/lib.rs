@@ -9,6 +9,8 @@
 //! }
 //! ```
 //!
+#![doc = include_str!("../manual/platform.md")]
+//!
 //! # Internals
 //!
 //! The broker starts first, and then all services at once. Beside other parts, a service ends the program only if it

@@ -11,6 +11,10 @@
 //!
 //! Tests in Rust use `headwater_broker::testing` instead.
 //!
+#![doc = include_str!("../manual/protocol.md")]
+//!
+#![doc = include_str!("../manual/seeded-faults.md")]
+//!
 //! # Internals
 //!
 //! Start reading at `program.rs`. The main thread reads commands and runs them on the `Cluster`. The brokers show each

@@ -1,4 +1,6 @@
 //! Polls the group's offsets and the ends of the partitions while a task waits for a watermark, or has open windows.
+//!
+#![doc = include_str!("../../manual/event-time.md")]
 
 use super::application::Application;
 use crate::runtime::metadata::Metadata;

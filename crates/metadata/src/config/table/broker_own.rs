@@ -52,7 +52,8 @@ configs! {
     Password "metrics.changes.token" = null, Any, Medium, ReadOnly, Works, own:
         "If set, a change at `metrics.listener` needs the header `Authorization: Bearer TOKEN`.";
     String "metrics.listener" = "127.0.0.1:9404", Any, Medium, ReadOnly, Works, own:
-        "Where `/metrics`, `/healthz` and `/readyz` answer, as host:port; empty turns them off.";
+        "Where `/metrics`, `/healthz` and `/readyz` answer, as host:port; empty turns them off. If the \
+         default port is taken, the broker picks a free one and prints it.";
     Boolean "metrics.remote.changes" = "true", Any, Medium, ReadOnly, Works, own:
         "Whether clients on other machines may change something at `metrics.listener`: the log level, \
          and when a topic is compacted. The container image sets it to `false`, unless \

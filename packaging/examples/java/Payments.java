@@ -1,9 +1,17 @@
-# A Java client
-
-Java programs use Apache Kafka's own client, `org.apache.kafka:kafka-clients`, and need no setting for Headwater.
-This one writes a record, and reads it in a consumer group. Save it as `Payments.java`:
-
-```java
+// Writes a record, and reads it in a consumer group. Apache Kafka's client needs no setting for Headwater.
+// Start the demo, fetch the client and its logging API, and run this file:
+//
+//   $ mvn -q dependency:copy -Dartifact=org.apache.kafka:kafka-clients:4.3.1 -DoutputDirectory=libs
+//   $ mvn -q dependency:copy -Dartifact=org.slf4j:slf4j-api:2.0.18 -DoutputDirectory=libs
+//   $ java -cp 'libs/*' Payments.java localhost:9092
+//   wrote offset 0
+//   read 42: a payment
+//
+// SLF4J also warns that it has no logger, which is harmless here. The broker creates the topic at its first use.
+//
+// When get() returns, the record is on disk. A real producer should not wait after each record, because records that are
+// sent together share a sync. A real consumer polls in a loop, and commits after it has processed the records.
+// For a secured cluster, add the properties of step 4 in docs/operating/production.md.
 import java.time.Duration;
 import java.util.*;
 import org.apache.kafka.clients.consumer.*;
@@ -31,21 +39,3 @@ public class Payments {
         }
     }
 }
-```
-
-Start [the demo](demo.md), fetch the client and its logging API, and run the program:
-
-```console
-$ mvn -q dependency:copy -Dartifact=org.apache.kafka:kafka-clients:4.3.1 -DoutputDirectory=libs
-$ mvn -q dependency:copy -Dartifact=org.slf4j:slf4j-api:2.0.18 -DoutputDirectory=libs
-$ java -cp 'libs/*' Payments.java localhost:9092
-wrote offset 0
-read 42: a payment
-```
-
-SLF4J also warns that it has no logger, which is harmless here.
-
-The broker creates the topic at its first use. When `get()` returns, the record is [on disk](../concepts/durability.md). A real producer should not wait after each record,
-because records that are sent together [share a sync](../concepts/how-it-works.md#why-syncing-is-cheap). A real consumer polls in a loop, and commits after it has processed the records.
-
-For a secured cluster, add [these properties](../operating/production.md#4-log-in-as-admin). [Kafka Streams](../migrating/java-streams.md) works too.
