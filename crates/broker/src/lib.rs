@@ -6,7 +6,7 @@
 //!
 #![doc = include_str!("../manual/resources.md")]
 //!
-#![doc = include_str!("../manual/failures.md")]
+#![doc = include_str!("../manual/failover.md")]
 //!
 //! # Internals
 //!
