@@ -26,13 +26,20 @@ use headwater_mysql_source::MysqlSource;
 use headwater_postgres_source::PostgresSource;
 use headwater_s3_sink::{HdfsSink, S3Sink};
 use headwater_search_sink::SearchSink;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 const HEAD: &str = "# Connect's settings
 
 `cargo xtask codegen` writes this page from the tables that the worker reads. [Kafka Connect](../services/connect.md) is the manual.
 A `*` in a name stands for any text. A refused setting may have only its default value.
+Settings that several plugins have in common are under [Shared settings](#shared-settings), and each of those plugins links to them.
 ";
+
+const TABLE_HEAD: &str = "\n| Setting | Type | Default | Meaning |\n|---|---|---|---|\n";
+
+/// Fewer common rows stay in each plugin's table, because they are not worth a link.
+const SHARED_ROWS_MIN: usize = 5;
 
 const PERMISSIONS_HEAD: &str = "# Permissions
 
@@ -47,6 +54,85 @@ fn is_fresh(name: &str, fresh: &str) -> std::io::Result<bool> {
         std::fs::write(&page, fresh)?;
     }
     Ok(std::fs::read_to_string(&page)? == fresh)
+}
+
+/// The rows of a section's table, each with its line break.
+fn rows(section: &str) -> impl Iterator<Item = &str> {
+    section.split_inclusive('\n').filter(|line| line.starts_with("| `"))
+}
+
+/// The rows that several plugins share, by the positions of those plugins.
+fn shared_rows<'a>(plugins: &[&'a str]) -> BTreeMap<Vec<usize>, Vec<&'a str>> {
+    let mut tables: BTreeMap<Vec<usize>, Vec<&'a str>> = BTreeMap::new();
+    for (position, plugin) in plugins.iter().copied().enumerate() {
+        for row in rows(plugin) {
+            let all = plugins.iter().copied().enumerate();
+            let owners: Vec<usize> = all
+                .filter(|&(_, other)| rows(other).any(|it| it == row))
+                .map(|(owner, _)| owner)
+                .collect();
+            if owners.len() > 1 && owners.first() == Some(&position) {
+                tables.entry(owners).or_default().push(row);
+            }
+        }
+    }
+    tables.retain(|_, table| table.len() >= SHARED_ROWS_MIN);
+    tables
+}
+
+/// Moves shared rows to sections at the page's end. The test of the released settings reads the plugins' names from
+/// the headings of those sections.
+fn with_shared_rows_once(page: &str) -> String {
+    let mut sections = page.split("\n### ");
+    let mut text = sections.next().unwrap_or_default().to_owned();
+    let plugins: Vec<&str> = sections.collect();
+    let tables = shared_rows(&plugins);
+    let names = |owners: &[usize]| -> String {
+        let titles: Vec<&str> =
+            owners.iter().filter_map(|&it| plugins.get(it)?.lines().next()).collect();
+        titles.join(", ")
+    };
+    for (position, plugin) in plugins.iter().copied().enumerate() {
+        let (mut own, mut head) = (plugin.to_owned(), String::new());
+        for (owners, table) in tables.iter().filter(|(owners, _)| owners.contains(&position)) {
+            own = own.split_inclusive('\n').filter(|line| !table.contains(line)).collect();
+            let titles = names(owners.as_slice());
+            let anchor = titles.to_lowercase().replace(", ", "-");
+            head +=
+                &format!("\nIt also has the settings [shared by {titles}](#shared-by-{anchor}).\n");
+        }
+        if rows(&own).next().is_some() {
+            head += TABLE_HEAD;
+        }
+        text += &format!("\n### {}", own.replacen(TABLE_HEAD, &head, 1));
+    }
+    text += "\n## Shared settings\n";
+    for (owners, table) in &tables {
+        text += &format!(
+            "\n### Shared by {}\n{TABLE_HEAD}{}",
+            names(owners.as_slice()),
+            table.concat()
+        );
+    }
+    text
+}
+
+#[test]
+fn enough_common_rows_are_printed_once() {
+    let table = |count: usize| -> String {
+        (0..count).map(|it| format!("| `s{it}` |\n")).collect::<Vec<String>>().concat()
+    };
+    let page = |common: &str| -> String {
+        format!("\n### A\n{TABLE_HEAD}| `a` |\n{common}\n### B\n{TABLE_HEAD}{common}")
+    };
+    let few = page(&table(SHARED_ROWS_MIN - 1));
+    assert_eq!(with_shared_rows_once(&few), format!("{few}\n## Shared settings\n"));
+
+    let common = table(SHARED_ROWS_MIN);
+    let link = "\nIt also has the settings [shared by A, B](#shared-by-a-b).\n";
+    let plugins = format!("\n### A\n{link}{TABLE_HEAD}| `a` |\n\n### B\n{link}");
+    let shared = format!("\n## Shared settings\n\n### Shared by A, B\n{TABLE_HEAD}{common}");
+    assert_eq!(with_shared_rows_once(&page(&common)), format!("{plugins}{shared}"));
 }
 
 #[test]
@@ -80,6 +166,7 @@ fn the_reference_page_is_fresh_for_connect() {
         &IcebergSink::default(),
         &SearchSink::default(),
     ]);
+    let sections = with_shared_rows_once(&sections);
     let is_fresh = is_fresh("connect-settings.md", &format!("{HEAD}{sections}"));
     assert!(
         is_fresh.unwrap(),

@@ -60,20 +60,25 @@ fn connect_and_its_plugins_keep_their_classes_and_settings() {
     let quoted = |text: &str| -> Vec<String> {
         text.split('`').skip(1).step_by(2).map(str::to_owned).collect()
     };
-    let (mut section, mut known) = ("", BTreeSet::new());
+    let mut sections: Vec<&str> = Vec::new();
+    let mut known = BTreeSet::new();
     for line in include_str!("../../../../../../docs/reference/connect-settings.md").lines() {
         let mut names = quoted(line);
         if line.starts_with('#') {
-            section = line.trim_start_matches(['#', ' ']);
+            // The rows below "Shared by A, B" count for the plugins A and B, and for no other.
+            let title = line.trim_start_matches(['#', ' ']);
+            sections = title.trim_start_matches("Shared by ").split(", ").collect();
         } else if line.starts_with("| `") {
             let (row, aliases) = line.split_once(" Other names: ").unwrap_or((line, ""));
             let choices = quoted(row.split_once(" Values: ").unwrap_or_default().1);
             let choices = choices.iter().map(|choice| format!("{}={choice}", names[0]));
             names = choices.chain(quoted(aliases)).chain([names[0].clone()]).collect();
         }
-        known.extend(names.iter().map(|name| (section, format!("?{name}"))));
-        if !line.starts_with("Accepted without effect") && !line.contains("**Refused:**") {
-            known.extend(names.into_iter().map(|name| (section, name)));
+        for &section in &sections {
+            known.extend(names.iter().map(|name| (section, format!("?{name}"))));
+            if !line.starts_with("Accepted without effect") && !line.contains("**Refused:**") {
+                known.extend(names.iter().map(|name| (section, name.clone())));
+            }
         }
     }
     for line in released!("connect.txt").lines() {
