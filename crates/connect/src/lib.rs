@@ -45,6 +45,8 @@
 //! }
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! `herder` keeps the running tasks in line with the configs in `storage`. A `task` runs with `convert` and

@@ -21,6 +21,8 @@
 //! # Ok::<(), headwater_transforms::TransformError>(())
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! Start reading at `chain.rs`, then `plugin.rs`.

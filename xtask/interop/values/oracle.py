@@ -1,4 +1,4 @@
-"""Decides whether a row holds a record's values, by the rules of docs/services/iceberg-columns.md."""
+"""Decides whether a row holds a record's values, by the rules of crates/connectors/iceberg-sink/manual/guide.md."""
 import base64
 import json
 import math

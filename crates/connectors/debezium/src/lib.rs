@@ -16,6 +16,8 @@
 //! assert_eq!(common.topic(&["public", "new orders"]), "shop.public.new_orders");
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! The crate also has the filters and masks. `incremental` does no I/O. Each source keeps these rules:

@@ -11,6 +11,8 @@
 //! assert_eq!(sink.classes().first(), Some(&"org.apache.iceberg.connect.IcebergSinkConnector"));
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! Start reading at `task.rs`, then `table.rs` and `commit.rs`. Each task commits for itself. Every change of the

@@ -11,6 +11,8 @@
 //! assert!(sink.classes().contains(&"io.debezium.connector.jdbc.JdbcSinkConnector"));
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! Start reading at `task.rs`. `database.rs` has the trait behind which the dialects differ, and `column_type.rs`

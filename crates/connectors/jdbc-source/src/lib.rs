@@ -15,6 +15,8 @@
 //! assert!(Settings::parse(JdbcSource::default().settings(), &config).is_ok());
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! Start reading at `task`. The connector keeps these rules:

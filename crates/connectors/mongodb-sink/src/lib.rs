@@ -12,6 +12,8 @@
 //! assert!(Settings::parse(MongodbSink::default().settings(), &config).is_ok());
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! `rules.rs` turns a record into statements without I/O, and `writer.rs` sends them. A task buffers nothing: when

@@ -16,6 +16,8 @@
 //! assert!(Settings::parse(MongodbSource::default().settings(), &config).is_ok());
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! Start reading at `reader.rs`. `headwater-debezium` lists the rules for all sources.

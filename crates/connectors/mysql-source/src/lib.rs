@@ -17,6 +17,8 @@
 //! assert!(Settings::parse(MysqlSource::default().settings(), &config).is_ok());
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! `headwater-debezium` lists the rules for all sources.

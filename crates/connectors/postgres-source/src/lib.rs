@@ -17,6 +17,8 @@
 //! assert!(Settings::parse(PostgresSource::default().settings(), &config).is_ok());
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! Start reading at `task.rs`. The source confirms its slot only up to the committed offset. `headwater-debezium`

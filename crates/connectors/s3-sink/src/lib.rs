@@ -11,6 +11,8 @@
 //! assert!(sink.classes().contains(&"io.confluent.connect.s3.S3SinkConnector"));
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! Start reading at `task.rs`, then `ledger.rs`. The sink updates a partition's object in one conditional write,

@@ -11,6 +11,8 @@
 //! assert!(sink.classes().contains(&"io.confluent.connect.elasticsearch.ElasticsearchSinkConnector"));
 //! ```
 //!
+#![doc = include_str!("../manual/guide.md")]
+//!
 //! # Internals
 //!
 //! Start reading at `task.rs`.
