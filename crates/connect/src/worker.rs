@@ -11,6 +11,7 @@ use crate::rest::{CatalogApi, Loggers};
 use crate::task::{Environment, Runtime};
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
+use headwater_client::internal::BoxFuture;
 use headwater_connector::internal::Warehouse;
 use headwater_connector::{Definition, Finding, Properties, Sink, Source};
 use headwater_http::Server;
@@ -148,6 +149,16 @@ impl Worker {
     /// The port is in use, a topic is unsuitable, the group has Java's workers, or the cluster does not answer or
     /// refuses the worker.
     pub async fn start(self) -> Result<RunningWorker, StartError> {
+        self.boxed_start().await
+    }
+
+    /// Compiles the future once, in this crate.
+    #[inline(never)]
+    fn boxed_start(self) -> BoxFuture<'static, Result<RunningWorker, StartError>> {
+        Box::pin(self.launch())
+    }
+
+    async fn launch(self) -> Result<RunningWorker, StartError> {
         let warehouse = self.open_warehouse().map_err(StartError::permanent)?;
         let Self { mut config, plugins, connectors, loggers } = self;
         if !connectors.is_empty() && !config.is_standalone() {

@@ -8,6 +8,7 @@ use headwater_metadata::image::Image;
 use headwater_node::{Node, Outbox};
 use headwater_types::{BrokerId, TopicPartition};
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -50,8 +51,18 @@ impl Drop for Task {
 }
 
 /// Runs this broker's tasks for all mirrors until the future is dropped. It must run in a `LocalSet`.
-pub async fn supervise(node: Arc<Node>, host: Box<dyn Host>, status: Arc<Status>) {
-    let shared = Arc::new(Shared { node, host, status });
+///
+/// The box keeps the tasks' code in this crate. Otherwise each caller would compile it.
+#[inline(never)]
+pub fn supervise(
+    node: Arc<Node>,
+    host: Box<dyn Host>,
+    status: Arc<Status>,
+) -> Pin<Box<dyn Future<Output = ()>>> {
+    Box::pin(run(Arc::new(Shared { node, host, status })))
+}
+
+async fn run(shared: Arc<Shared>) {
     let board = shared.node.mirror_state();
     let (mut fetchers, mut syncers) = (BTreeMap::new(), BTreeMap::new());
     loop {

@@ -11,6 +11,7 @@ use crate::model::{Definition, Deleted, Version, context_of, name_of};
 use crate::rules::check_readable;
 use crate::settings::SubjectStrategy;
 use bytes::Bytes;
+use headwater_client::internal::BoxFuture;
 use headwater_client::typed::Part;
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::{Import, ParsedSchema};
@@ -125,27 +126,38 @@ impl RegistryClient {
         subject: &str,
         id: SchemaId,
     ) -> Result<Arc<Resolved>, RegistryError> {
-        if let Some(resolved) = self.0.schemas.get(subject, &id) {
-            return Ok(resolved);
+        match self.0.schemas.get(subject, &id) {
+            Some(resolved) => Ok(resolved),
+            None => self.fetch(subject, id).await,
         }
-        let (holder, definition) = match id {
-            SchemaId::Id(number) => self.fetch_id(subject, number).await?,
-            guid => self.fetch_guid(subject, &guid.to_string()).await?,
-        };
-        let origin = match holder.as_deref().filter(|_| !subject.is_empty()).map(context_of) {
-            Some("") => context_of(subject).to_owned(),
-            Some(context) => context.to_owned(),
-            None => subject.to_owned(),
-        };
-        let full_name = match holder {
-            Some(holder) if name_of(subject).is_empty() => holder,
-            Some(holder) => format!("{}{}", context_of(&holder), name_of(subject)),
-            None => subject.to_owned(),
-        };
-        let schema = self.parse(&full_name, &definition).await?;
-        let weight = schema.estimated_bytes();
-        let resolved = Resolved { subject: full_name, origin, definition, schema };
-        Ok(self.0.schemas.keep_weighing(subject, id, resolved.into(), weight))
+    }
+
+    #[inline(never)]
+    fn fetch<'a>(
+        &'a self,
+        subject: &'a str,
+        id: SchemaId,
+    ) -> BoxFuture<'a, Result<Arc<Resolved>, RegistryError>> {
+        Box::pin(async move {
+            let (holder, definition) = match id {
+                SchemaId::Id(number) => self.fetch_id(subject, number).await?,
+                guid => self.fetch_guid(subject, &guid.to_string()).await?,
+            };
+            let origin = match holder.as_deref().filter(|_| !subject.is_empty()).map(context_of) {
+                Some("") => context_of(subject).to_owned(),
+                Some(context) => context.to_owned(),
+                None => subject.to_owned(),
+            };
+            let full_name = match holder {
+                Some(holder) if name_of(subject).is_empty() => holder,
+                Some(holder) => format!("{}{}", context_of(&holder), name_of(subject)),
+                None => subject.to_owned(),
+            };
+            let schema = self.parse(&full_name, &definition).await?;
+            let weight = schema.estimated_bytes();
+            let resolved = Resolved { subject: full_name, origin, definition, schema };
+            Ok(self.0.schemas.keep_weighing(subject, id, resolved.into(), weight))
+        })
     }
 
     /// Also gives a subject that has the schema, if the registry tells one. The references count in its context.
@@ -219,42 +231,45 @@ impl RegistryClient {
 
     /// Each import comes after its own imports. Each name is fetched once, so a cycle ends.
     #[doc(hidden)]
-    pub async fn imports(
-        &self,
-        subject: &str,
-        schema: &Definition,
-    ) -> Result<Vec<Import>, RegistryError> {
-        let (mut imports, mut seen, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
-        let mut path = vec![(None, subject.to_owned(), schema.references.clone().into_iter())];
-        while let Some((import, referrer, references)) = path.last_mut() {
-            let Some(reference) = references.find(|one| seen.insert(one.name.clone())) else {
-                imports.extend(import.take());
-                path.pop();
-                continue;
-            };
-            if seen.len() > REFERENCES_MAX || bytes > REFERENCES_BYTES_MAX {
-                return Err(RegistryError::Schema(format!(
-                    "the schema refers to more than {REFERENCES_MAX} schemas or {REFERENCES_BYTES_MAX} bytes"
-                )));
+    #[inline(never)]
+    pub fn imports<'a>(
+        &'a self,
+        subject: &'a str,
+        schema: &'a Definition,
+    ) -> BoxFuture<'a, Result<Vec<Import>, RegistryError>> {
+        Box::pin(async move {
+            let (mut imports, mut seen, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+            let mut path = vec![(None, subject.to_owned(), schema.references.clone().into_iter())];
+            while let Some((import, referrer, references)) = path.last_mut() {
+                let Some(reference) = references.find(|one| seen.insert(one.name.clone())) else {
+                    imports.extend(import.take());
+                    path.pop();
+                    continue;
+                };
+                if seen.len() > REFERENCES_MAX || bytes > REFERENCES_BYTES_MAX {
+                    return Err(RegistryError::Schema(format!(
+                        "the schema refers to more than {REFERENCES_MAX} schemas or {REFERENCES_BYTES_MAX} bytes"
+                    )));
+                }
+                // The default context stays in the name, because the URL may choose another one.
+                let subject = match context_of(&reference.subject) {
+                    "" => format!("{}{}", context_of(referrer), reference.subject),
+                    _ => reference.subject,
+                };
+                let version = if reference.version == -1 {
+                    Version::Latest
+                } else {
+                    Version::Number(reference.version)
+                };
+                let found = self.version(&subject, version, Deleted::Included).await?;
+                bytes += found.definition.schema.len();
+                path.push((
+                    Some(Import::new(reference.name, found.definition.schema)),
+                    if subject.starts_with(DEFAULT_CONTEXT) { subject } else { found.subject },
+                    found.definition.references.into_iter(),
+                ));
             }
-            // The default context stays in the name, because the URL may choose another one.
-            let subject = match context_of(&reference.subject) {
-                "" => format!("{}{}", context_of(referrer), reference.subject),
-                _ => reference.subject,
-            };
-            let version = if reference.version == -1 {
-                Version::Latest
-            } else {
-                Version::Number(reference.version)
-            };
-            let found = self.version(&subject, version, Deleted::Included).await?;
-            bytes += found.definition.schema.len();
-            path.push((
-                Some(Import::new(reference.name, found.definition.schema)),
-                if subject.starts_with(DEFAULT_CONTEXT) { subject } else { found.subject },
-                found.definition.references.into_iter(),
-            ));
-        }
-        Ok(imports)
+            Ok(imports)
+        })
     }
 }

@@ -8,6 +8,7 @@ use crate::calls::{encoded, scoped};
 use crate::client::RegistryClient;
 use crate::error::{RegistryError, offered};
 use crate::model::{Definition, Deleted, Registered, Version, name_of};
+use headwater_client::internal::BoxFuture;
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::ParsedSchema;
 use serde::Deserialize;
@@ -95,46 +96,63 @@ impl RegistryClient {
     }
 
     /// The subject's config and its latest schema, unless that requires encryption.
-    async fn checked_subject(&self, subject: &str) -> Outcome<(Arc<Value>, Option<Definition>)> {
-        // A registry that is down then delays the writer only once.
-        let (config, latest) =
-            tokio::join!(self.config_for_writer(subject), self.latest_for_writer(subject));
-        let (config, latest) = (config?, latest?);
-        if let Some(latest) = &latest {
-            self.check_rules(&latest.subject, &latest.definition, &config).await?;
-        }
-        Ok((config, latest.map(|it| it.definition)))
+    #[inline(never)]
+    fn checked_subject<'a>(
+        &'a self,
+        subject: &'a str,
+    ) -> BoxFuture<'a, Outcome<(Arc<Value>, Option<Definition>)>> {
+        Box::pin(async move {
+            // A registry that is down then delays the writer only once.
+            let (config, latest) =
+                tokio::join!(self.config_for_writer(subject), self.latest_for_writer(subject));
+            let (config, latest) = (config?, latest?);
+            if let Some(latest) = &latest {
+                self.check_rules(&latest.subject, &latest.definition, &config).await?;
+            }
+            Ok((config, latest.map(|it| it.definition)))
+        })
     }
 
-    async fn check_rules(&self, subject: &str, schema: &Definition, config: &Value) -> Outcome<()> {
-        let sets =
-            [config.get("defaultRuleSet"), schema.rule_set.as_ref(), config.get("overrideRuleSet")];
-        // An override changes only new versions, so it cannot disable a rule that this schema has.
-        let mut rules = for_writes([None, schema.rule_set.as_ref(), None]);
-        rules.extend(for_writes(sets));
-        for rule in rules {
-            let (name, rule_type) = (rule.text("name"), rule.text("type"));
-            if rule.list == DOMAIN && !rule_type.to_ascii_uppercase().contains("ENCRYPT") {
-                if self.0.reported.get(subject, &name.to_owned()).is_none() {
-                    self.0.reported.keep(subject, name.to_owned(), ());
-                    tracing::warn!(
-                        subject,
-                        rule = name,
-                        rule_type,
-                        "records are written without this rule, because Headwater runs no data contract rules"
-                    );
-                }
-            } else if rule.list == ENCODING
-                || self.has_field_for(rule, subject, schema, config).await?
-            {
-                let owner = if subject.is_empty() { "the schema" } else { subject };
-                return Err(RegistryError::Rule(format!(
-                    "the rule {name} ({rule_type}) of {owner} requires encryption, and Headwater would write plain \
+    #[inline(never)]
+    fn check_rules<'a>(
+        &'a self,
+        subject: &'a str,
+        schema: &'a Definition,
+        config: &'a Value,
+    ) -> BoxFuture<'a, Outcome<()>> {
+        Box::pin(async move {
+            let sets = [
+                config.get("defaultRuleSet"),
+                schema.rule_set.as_ref(),
+                config.get("overrideRuleSet"),
+            ];
+            // An override changes only new versions, so it cannot disable a rule that this schema has.
+            let mut rules = for_writes([None, schema.rule_set.as_ref(), None]);
+            rules.extend(for_writes(sets));
+            for rule in rules {
+                let (name, rule_type) = (rule.text("name"), rule.text("type"));
+                if rule.list == DOMAIN && !rule_type.to_ascii_uppercase().contains("ENCRYPT") {
+                    if self.0.reported.get(subject, &name.to_owned()).is_none() {
+                        self.0.reported.keep(subject, name.to_owned(), ());
+                        tracing::warn!(
+                            subject,
+                            rule = name,
+                            rule_type,
+                            "records are written without this rule, because Headwater runs no data contract rules"
+                        );
+                    }
+                } else if rule.list == ENCODING
+                    || self.has_field_for(rule, subject, schema, config).await?
+                {
+                    let owner = if subject.is_empty() { "the schema" } else { subject };
+                    return Err(RegistryError::Rule(format!(
+                        "the rule {name} ({rule_type}) of {owner} requires encryption, and Headwater would write plain \
                      text: write with a serializer that runs the rule, or disable the rule in a new version"
-                )));
+                    )));
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// A rule for a whole registry names tags that most schemas lack. In doubt the answer is yes.

@@ -11,6 +11,7 @@ use crate::store::{GLOBAL_CONTEXT, Keys, Store};
 use crate::watch::{is_loss, reserve_ids, watch_topic};
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
+use headwater_client::internal::BoxFuture;
 use headwater_http::internal::Authorizer;
 use headwater_http::{Principal, Server};
 use headwater_state_topic::internal::ReadOnly;
@@ -60,6 +61,16 @@ impl Registry {
     /// The port is in use, the topic could lose schemas, or the cluster does not answer or refuses the registry.
     /// The port is free again then.
     pub async fn start(config: RegistryConfig) -> Result<Self, StartError> {
+        Self::boxed_start(config).await
+    }
+
+    /// Compiles the future once, in this crate.
+    #[inline(never)]
+    fn boxed_start(config: RegistryConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::launch(config))
+    }
+
+    async fn launch(config: RegistryConfig) -> Result<Self, StartError> {
         let server = Server::bind(config.http.clone()).await.map_err(StartError::permanent)?;
         let began = Instant::now();
         let topic = load(&config).await?;

@@ -14,7 +14,7 @@ use crate::shared::Shared;
 use crate::{access, api, statements, topics};
 use headwater_client::AdminClient;
 use headwater_client::admin::{DescribeCluster, NewTopic};
-use headwater_client::internal::ExponentialBackoff;
+use headwater_client::internal::{BoxFuture, ExponentialBackoff};
 use headwater_http::Server;
 use headwater_http::internal::Authorizer;
 use headwater_producer::{Producer, ProducerConfig};
@@ -48,6 +48,16 @@ impl SqlServer {
     /// # Errors
     /// The port or the state folder is in use, or the cluster does not answer or refuses the server.
     pub async fn start(config: SqlConfig) -> Result<Self, StartError> {
+        Self::boxed_start(config).await
+    }
+
+    /// Compiles the future once, in this crate.
+    #[inline(never)]
+    fn boxed_start(config: SqlConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::launch(config))
+    }
+
+    async fn launch(config: SqlConfig) -> Result<Self, StartError> {
         let server = Server::bind(config.http.clone()).await.map_err(StartError::permanent)?;
         let own = server.advertised(config.host_name.as_deref(), None);
         let url = server.urls().first().unwrap_or(&own).reachable().to_string();

@@ -190,6 +190,19 @@ pub(crate) struct Runtime(Arc<Shared>);
 
 impl Runtime {
     pub async fn start(config: &WorkerConfig, plugins: Plugins) -> Result<Self, StartError> {
+        Self::boxed_start(config, plugins).await
+    }
+
+    /// Compiles the future once, in this crate.
+    #[inline(never)]
+    fn boxed_start(
+        config: &WorkerConfig,
+        plugins: Plugins,
+    ) -> BoxFuture<'_, Result<Self, StartError>> {
+        Box::pin(Self::launch(config, plugins))
+    }
+
+    async fn launch(config: &WorkerConfig, plugins: Plugins) -> Result<Self, StartError> {
         let worker = Environment::new(config).map_err(|it| StartError::new(joined(&it), true))?;
         for warning in worker.check_defaults().map_err(StartError::permanent)? {
             tracing::warn!("the worker's setting {warning}");
