@@ -65,7 +65,7 @@ spec:
                 matchLabels: {app: headwater}
       containers:
         - name: headwater
-          image: registry.example/headwater:0.1.3
+          image: registry.example/headwater:0.1.4
           env:
             - name: NAMESPACE
               valueFrom:
