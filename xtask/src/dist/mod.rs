@@ -1,9 +1,10 @@
 //! `cargo xtask dist`: the release archive and the Python wheel. The same programs and commit give the same bytes.
 
+mod archive;
 mod licences;
 
 use crate::arguments::Arguments;
-use crate::commands::{self, files_below, output};
+use crate::commands::{self, output};
 use anyhow::{Context, Result, bail, ensure};
 use std::fs;
 use std::os::unix::process::CommandExt;
@@ -15,7 +16,7 @@ cargo xtask dist [--profile NAME | --programs DIRECTORY] [--out DIRECTORY]
 cargo xtask dist --licences DIRECTORY
 
 Runs `cargo build --release --locked`, and packs headwater-VERSION-TARGET.tar.gz for this machine.
-It needs GNU tar, gzip, sha256sum and strip.
+It needs gzip and strip.
 It also packs optimised programs into a Python wheel. That needs Python 3.9, and readelf on Linux.
 
   --profile NAME        builds with another Cargo profile, such as dist
@@ -67,7 +68,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         None => commands::target_folder()?.join("archive"),
     };
     arguments.finish()?;
-    for tool in ["tar", "gzip", "sha256sum", "strip"] {
+    for tool in ["gzip", "strip"] {
         ensure!(commands::on_path(tool), "`{tool}` is not on PATH");
     }
     let programs = match (profile, programs) {
@@ -80,9 +81,9 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let top = stage.path().join(&name);
     fill(&top, &programs)?;
     let timestamp = timestamp()?;
-    let archive = pack(stage.path(), &name, &timestamp, &out)?;
+    let archive = archive::pack(stage.path(), &name, timestamp, &out)?;
     // The archive is useful without the wheel, which needs more tools and optimised programs.
-    let wheel = pack_wheel(&top, &timestamp, &out)
+    let wheel = pack_wheel(&top, timestamp, &out)
         .inspect_err(|reason| eprintln!("no wheel was made: {reason:#}"));
     let stripped = PROGRAMS.map(|program| top.join("bin").join(program));
     for path in stripped.iter().chain(&wheel).chain([&archive]) {
@@ -176,34 +177,12 @@ fn place(top: &Path, name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Packs the directory `name` of `stage` into `out`, with checksums inside and beside the archive.
-fn pack(stage: &Path, name: &str, timestamp: &str, out: &Path) -> Result<PathBuf> {
-    let top = stage.join(name);
-    let sums = output(Command::new("sha256sum").args(files_below(&top)?).current_dir(&top))?;
-    fs::write(top.join("SHA256SUMS"), sums)?;
-    fs::create_dir_all(out)?;
-    let file = format!("{name}.tar.gz");
-    let archive = std::path::absolute(out.join(&file))?;
-    output(
-        Command::new("tar")
-            .args(["--create", "--format=gnu", "--sort=name", &format!("--mtime=@{timestamp}")])
-            .args(["--owner=0", "--group=0", "--numeric-owner", "--mode=a=rX,u+w,a-s"])
-            .args(["--use-compress-program=gzip --no-name", "--file"])
-            .arg(&archive)
-            .arg(name)
-            .current_dir(stage),
-    )?;
-    let sum = output(Command::new("sha256sum").arg(&file).current_dir(out))?;
-    fs::write(out.join(file + ".sha256"), sum)?;
-    Ok(archive)
-}
-
 /// Packs the programs and licences below `top` into a wheel in `out`, with a checksum beside it.
-fn pack_wheel(top: &Path, timestamp: &str, out: &Path) -> Result<PathBuf> {
+fn pack_wheel(top: &Path, timestamp: u64, out: &Path) -> Result<PathBuf> {
     let built = Command::new("python3")
         .args(["-B", "-E"])
         .arg(commands::root()?.join("packaging/python/build_wheel.py"))
-        .args(["--timestamp", timestamp])
+        .args(["--timestamp", &timestamp.to_string()])
         .args([top, &std::path::absolute(out)?])
         .output()
         .context("starting `python3`")?;
@@ -213,13 +192,14 @@ fn pack_wheel(top: &Path, timestamp: &str, out: &Path) -> Result<PathBuf> {
 }
 
 /// The time of all files, in seconds since 1970.
-fn timestamp() -> Result<String> {
+fn timestamp() -> Result<u64> {
     if let Ok(seconds) = std::env::var("SOURCE_DATE_EPOCH") {
-        return Ok(seconds.parse::<u64>().context("reading SOURCE_DATE_EPOCH")?.to_string());
+        return seconds.parse().context("reading SOURCE_DATE_EPOCH");
     }
     let mut git = Command::new("git");
     git.args(["log", "-1", "--no-show-signature", "--format=format:%ct"]);
-    output(git.current_dir(commands::root()?)).context("outside a checkout, set SOURCE_DATE_EPOCH")
+    let seconds = output(git.current_dir(commands::root()?));
+    Ok(seconds.context("outside a checkout, set SOURCE_DATE_EPOCH")?.parse()?)
 }
 
 fn rustc(fact: &str) -> Result<String> {
@@ -237,26 +217,5 @@ mod tests {
         for (from, _) in COPIES.into_iter().chain(LICENCES) {
             assert!(commands::root().unwrap().join(from).is_file(), "{from}");
         }
-    }
-
-    #[test]
-    #[cfg(target_os = "linux")]
-    fn the_archive_does_not_depend_on_file_order_times_or_umask() {
-        use std::os::unix::fs::PermissionsExt;
-        use std::time::{SystemTime, UNIX_EPOCH};
-
-        let packed = |names: [&str; 2], time, mode| {
-            let stage = tempfile::tempdir().unwrap();
-            fs::create_dir(stage.path().join("top")).unwrap();
-            for name in names {
-                let file = fs::File::create(stage.path().join("top").join(name)).unwrap();
-                file.set_modified(time).unwrap();
-                file.set_permissions(fs::Permissions::from_mode(mode)).unwrap();
-            }
-            fs::read(pack(stage.path(), "top", "1", stage.path()).unwrap()).unwrap()
-        };
-        let first = packed(["a", "b"], UNIX_EPOCH, 0o664);
-        assert_eq!(first, packed(["b", "a"], SystemTime::now(), 0o600));
-        assert_ne!(first, packed(["a", "b"], UNIX_EPOCH, 0o775), "programs stay executable");
     }
 }
