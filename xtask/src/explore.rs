@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 const SEARCHES: u64 = 6;
 
 /// The test programs that draw their cases, besides the libraries' own.
-const PROPERTY_TESTS: [&str; 7] =
-    ["agreement", "batches", "consumer_calls", "coordinator", "copier", "log", "streams"];
+const PROPERTY_TESTS: [&str; 6] =
+    ["agreement", "coordinator", "group", "log", "protocol", "simulation"];
 
 /// Simulated runs: more than there is ever time for.
 const SEEDS_MAX: &str = "1000000";

@@ -6,9 +6,10 @@
 use crate::arguments::Arguments;
 use crate::commands;
 use crate::tidy::packages::{self, Kind, Package};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
 
 /// The platform without cloud storage and the connectors for other systems.
 const SERVICES: [&str; 2] = ["--no-default-features", "--features=services"];
@@ -17,7 +18,7 @@ const SERVICES: [&str; 2] = ["--no-default-features", "--features=services"];
 const DEMO: [&str; 2] = ["--no-default-features", "--features=services,shared-build"];
 
 /// These crates choose the connectors and the object stores, so a larger build has to compile them again.
-const REBUILT_AFTER_DEMO: [&str; 3] = ["headwater-launch", "headwater-parts", "headwater-platform"];
+const REBUILT_AFTER_DEMO: [&str; 2] = ["headwater_launch", "headwater_parts"];
 
 /// The broker alone, with the feature that it has in packages.
 const CLOUD_BROKER: [&str; 2] = ["--package=headwater-server", "--features=cloud-storage"];
@@ -104,41 +105,56 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     }
     ensure!(findings.is_empty(), "ask for these features, or list them in xtask/src/features.rs");
 
-    check_shared_build()?;
+    let has_tests = |it: &&Package| {
+        it.targets.iter().any(|target| target.runs_tests && target.required_features.is_empty())
+    };
+    check_shared_build(own.iter().filter(has_tests).map(|it| it.name.as_str()))?;
     for name in COMPILED_ALONE {
         check(&[&format!("--package=headwater-{name}")])?;
     }
     if checks_each { check_each_feature(&metadata) } else { Ok(()) }
 }
 
-/// Fails if `cargo smoke` or `cargo test --workspace` would compile a library of the demo again.
-fn check_shared_build() -> Result<()> {
-    let units = |build: &[&str]| -> Result<BTreeSet<String>> {
-        let mut tree = commands::cargo(&["tree", "--locked", "--prefix=none", "--format={p} {f}"])?;
-        let tree = commands::output(tree.args(build))?;
-        Ok(tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
-    };
-    // The demo resolves the dependencies of `demo-features`, but compiles only those that the programs need.
-    let compiled = units(&[&SERVICES[..], &["--edges=no-dev"]].concat())?;
-    let mut compiled: BTreeSet<_> = compiled.iter().map(|unit| name_of(unit)).collect();
-    compiled.remove("headwater-demo-features");
-    let mut demo = units(&[&DEMO[..], &["--edges=no-dev"]].concat())?;
-    demo.retain(|unit| compiled.contains(name_of(unit)));
-    for (build, rebuilt) in [(&DEMO[..], &[][..]), (&["--workspace"], &REBUILT_AFTER_DEMO)] {
-        let tested = units(build)?;
-        let differing: Vec<_> =
-            demo.difference(&tested).filter(|unit| !rebuilt.contains(&name_of(unit))).collect();
+/// Fails if the demo, `cargo smoke` or `cargo xtask test` with one of `packages` compiles a library with other features than
+/// `cargo test --workspace`.
+fn check_shared_build<'a>(packages: impl Iterator<Item = &'a str>) -> Result<()> {
+    let tested = libraries(commands::cargo(&["test", "--workspace"])?)?;
+    let mut builds = vec![
+        commands::cargo(&[&["build"], &DEMO[..]].concat())?,
+        commands::cargo(&[&["test", "--test=*"], &DEMO[..]].concat())?,
+    ];
+    for package in packages {
+        builds.push(crate::test::command(package)?);
+    }
+    for build in builds {
+        let shown = commands::show(&build);
+        let mut differing = &libraries(build)? - &tested;
+        differing.retain(|(name, ..)| {
+            !(shown.contains(&DEMO.join(" ")) && REBUILT_AFTER_DEMO.contains(&name.as_str()))
+        });
         ensure!(
             differing.is_empty(),
-            "`cargo test {}` gives these libraries more features than the demo. Add them in crates/programs/demo-features: {differing:#?}",
-            build.join(" ")
+            "`{shown}` gives these libraries other features than `cargo test --workspace`. Add the missing ones in crates/programs/demo-features: {differing:#?}"
         );
     }
     Ok(())
 }
 
-fn name_of(unit: &str) -> &str {
-    unit.split_once(' ').map_or(unit, |(name, _)| name)
+/// The name, package id and features of each library that a build compiles. `cargo tree` would also list those that it only resolves.
+fn libraries(mut build: Command) -> Result<BTreeSet<(String, String, Vec<String>)>> {
+    build.args(["--unit-graph", "-Zunstable-options"]).env("RUSTC_BOOTSTRAP", "1");
+    let graph: Value = serde_json::from_str(&commands::output(&mut build)?)?;
+    let mut libraries = BTreeSet::new();
+    for unit in packages::list(&graph, "units") {
+        let target = unit.get("target").context("a unit has no target")?;
+        if packages::texts(target, "kind").any(|kind| kind == "lib") {
+            let [name, id] = [packages::text(target, "name")?, packages::text(unit, "pkg_id")?];
+            let features = packages::texts(unit, "features").collect();
+            libraries.insert((name.to_owned(), id.to_owned(), features));
+        }
+    }
+    ensure!(!libraries.is_empty(), "`{}` builds no library", commands::show(&build));
+    Ok(libraries)
 }
 
 fn check(build: &[&str]) -> Result<()> {
@@ -214,7 +230,23 @@ mod tests {
 
     #[test]
     fn the_tests_reuse_the_libraries_of_the_demo() {
-        check_shared_build().unwrap();
+        check_shared_build(["headwater-node", "headwater-sql"].into_iter()).unwrap();
+    }
+
+    /// A crate at level "s" reuses generic functions from its dependencies, so level 0 would reach the path of records.
+    #[test]
+    fn the_broker_and_sql_depend_on_nothing_unoptimised() {
+        let path = commands::root().unwrap().join("Cargo.toml");
+        let manifest: toml::Table = std::fs::read_to_string(path).unwrap().parse().unwrap();
+        let levels = manifest["profile"]["release"]["package"].as_table().unwrap();
+        let built =
+            resolve(&[&CLOUD_BROKER[..], &["--package=headwater-sql", "--edges=normal"]].concat());
+        let unoptimised =
+            |name: &String| levels.get(name).is_some_and(|it| it["opt-level"] == 0.into());
+        let names: Vec<_> =
+            built.unwrap().into_keys().map(|(name, _)| name).filter(unoptimised).collect();
+        // Only the programs' own crates depend on the parser of their command line.
+        assert_eq!(names, ["clap_builder"]);
     }
 
     #[test]

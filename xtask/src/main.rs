@@ -22,6 +22,7 @@ mod release;
 mod released_tests;
 mod simulate;
 mod steps;
+mod test;
 mod tidy;
 
 use anyhow::{Context, Result};
@@ -33,6 +34,7 @@ use std::process::{Command, ExitCode};
 const HELP: &str = "\
 cargo xtask CHORE [OPTIONS]
 
+  test PACKAGE [FILTER] one package's tests, with the libraries of the workspace's build; --help says more
   codegen [--check]     write the code generated from proto/ (--check: fail where it is stale)
   tidy                  the style test: layering, banned calls, headers, manifests, licences
   api [--record]        fail if a released public item has changed; --help says more
@@ -46,8 +48,7 @@ cargo xtask CHORE [OPTIONS]
   chaos                 brokers under real clients' load, killed again and again; --help says more
   old-data FORMAT       the data folders that tests of later versions open; --help says more
   fuzz [--seconds 60]   every fuzz target for a while (--target NAME: one)
-  gate                  everything that a change must pass, with a table of times; --help says more
-  ci                    the same without the foreign clients
+  gate [AREA...]        the steps of .ci/run, with a table of times; --help says more
   explore --minutes M   new seeds for property tests, simulation, crash states and chaos
   dist                  the release archive with the three programs; --help says more
   packages              build the crates' archives outside the workspace; --help says more
@@ -74,10 +75,6 @@ fn run(arguments: &mut Arguments) -> Result<()> {
             arguments.finish()?;
             tidy::run()
         }
-        "ci" => {
-            arguments.finish()?;
-            gate::run_own()
-        }
         "api" => api::run(arguments),
         "bench" | "instructions" => delegate("headwater-broker-bench", &[&chore], arguments),
         "chaos" => delegate("headwater-chaos", &[], arguments),
@@ -94,6 +91,7 @@ fn run(arguments: &mut Arguments) -> Result<()> {
         "released-tests" => released_tests::run(arguments),
         "release" => release::run(arguments),
         "simulate" => simulate::run(arguments),
+        "test" => test::run(arguments),
         "help" | "--help" | "-h" => {
             print!("{HELP}");
             Ok(())
@@ -122,13 +120,11 @@ fn generate(check: bool) -> Result<()> {
         return Ok(());
     }
     let page = "the_reference_page_is_fresh";
-    for place in [
-        ["-p", "headwater-metadata", "--lib"],
-        ["-p", "headwater-sql-expr", "--lib"],
-        ["--package=headwater-parts", "--all-features", "--test=reference"],
-    ] {
-        let mut command = commands::cargo(&[&["test", "--quiet"][..], &place, &[page]].concat())?;
-        commands::run(command.env("HEADWATER_UPDATE_DOCS", "1"))?;
+    for (package, target) in
+        [("metadata", "--lib"), ("sql-expr", "--lib"), ("parts", "--test=reference")]
+    {
+        let mut command = test::command(&format!("headwater-{package}"))?;
+        commands::run(command.args(["--quiet", target, page]).env("HEADWATER_UPDATE_DOCS", "1"))?;
     }
     Ok(())
 }

@@ -22,11 +22,17 @@ const PART_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Each part and its command line.
 const PARTS: &[(&str, &str)] = &[
-    ("gate", ".ci/run --all"),
+    ("gate", ".ci/run"),
+    ("area-broker", ".ci/run broker"),
+    ("area-clients", ".ci/run clients"),
+    ("area-connect", ".ci/run connect"),
+    ("area-sql", ".ci/run sql"),
+    ("area-services", ".ci/run services"),
+    ("area-packaging", ".ci/run packaging"),
     ("released-tests", "cargo xtask released-tests"),
     ("packages", "cargo xtask packages"),
     ("seeds", "FULL_SEEDS=1 GROUP_SEEDS=12 cargo test --workspace --locked"),
-    ("properties", "PROPTEST_CASES=256 cargo test --workspace --locked --test log --test streams"),
+    ("properties", "PROPTEST_CASES=256 cargo test --workspace --locked --test log --test group"),
     ("clients", "xtask/interop/install && cargo xtask interop"),
     (
         "console-on-kafka",
@@ -72,8 +78,11 @@ const PARTS: &[(&str, &str)] = &[
     ("simulate-long", "cargo xtask simulate --seeds 3500 --long"),
     ("simulate-balancer", "cargo xtask simulate --seeds 5000 --balancer"),
     ("simulate-builds", "cargo xtask simulate --seeds 200 --twice --builds"),
-    ("simulate-copier", "COPIER_SEEDS=0..200 cargo test --workspace --test copier"),
-    ("simulate-consumer", "CONSUMER_SEEDS=0..200 cargo test --workspace --test consumer_calls"),
+    ("simulate-copier", "COPIER_SEEDS=0..200 cargo test --workspace --test simulation copier::"),
+    (
+        "simulate-consumer",
+        "CONSUMER_SEEDS=0..200 cargo test --workspace --test simulation consumer_calls::",
+    ),
     ("simulate-mirrors", "cargo xtask simulate --seeds 2000 --mirrors"),
     ("simulate-shares", "cargo xtask simulate --seeds 200 --shares"),
     ("simulate-sql", "REPLAY_SEEDS=0..200 cargo test --workspace --test server replay::"),
@@ -98,7 +107,7 @@ const PARTS: &[(&str, &str)] = &[
     ("bench-production", "cargo xtask bench --production"),
     ("bench-power-cut", "cargo xtask bench --nodes 3 --power-cut 10"),
     ("bench-coordinator", "cargo xtask bench --nodes 3 --coordinator-kills 100"),
-    (REPEATED, ".ci/run --all"),
+    (REPEATED, ".ci/run && .ci/run all"),
 ];
 
 /// This part must pass so often in a row, to show that no test and no round is unsteady.
@@ -165,14 +174,7 @@ fn run_part(name: &'static str, line: &str, folder: &Path, commit: &str) -> Resu
     let mut command = Command::new("sh");
     // With CI, a round whose tool is missing fails.
     command.args(["-c", line]).env("CI", "true").current_dir(commands::root()?);
-    let step = Step {
-        name,
-        lane: Lane::Tests,
-        after: &[],
-        command,
-        limit: Some(PART_LIMIT),
-        cached: None,
-    };
+    let step = Step { name, lane: Lane::Tests, after: &[], command, limit: Some(PART_LIMIT) };
     let row = steps::run_one(step, folder)?;
     if committed_state()? != commit {
         bail!("the sources have changed while `{name}` ran: its result counts for nothing");
@@ -233,6 +235,14 @@ impl Passed {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_release_runs_each_area() {
+        for area in crate::gate::Area::ALL {
+            let line = format!(".ci/run {}", area.name());
+            assert!(PARTS.iter().any(|part| part.1 == line), "{line}");
+        }
+    }
 
     #[test]
     fn a_part_has_passed_after_enough_runs_until_it_is_forgotten() {

@@ -214,16 +214,10 @@ fn a_broken_link_fails_each_run_in_a_library_and_in_a_program() {
 
 #[test]
 #[ignore = "needs the gate's version of rustdoc"]
-fn json_is_reused_only_while_all_inputs_are_unchanged() {
+fn each_run_reads_the_current_source() {
     let upper = r#"pub struct Outer(lower::Inner); include!("../../out side.rs");"#;
     let sample = Sample::new(upper, "pub struct Inner(u8);");
     let released = sample.write("out side.rs", "pub fn old() {}").record();
-    let json = sample.0.path().join("target/api/upper/upper.json");
-    let written = || json.metadata().unwrap().modified().unwrap();
-    let first = written();
-    assert_eq!(sample.write(UPPER, upper).broken(&released), NOTHING);
-    assert_eq!(written(), first);
-
     sample.write("out side.rs", "pub fn new() {}");
     assert_eq!(sample.broken(&released), ["old function()"]);
     sample.write(LOWER, "pub struct Inner(std::cell::Cell<u8>);");

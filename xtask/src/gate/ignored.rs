@@ -23,7 +23,7 @@ xtask/interop/install installs what they need.
 ";
 
 /// All tests of this package count as ignored, because only a feature builds them.
-pub const FOREIGN_CLIENTS: &str = "foreign-clients";
+const FOREIGN_CLIENTS: &str = "foreign-clients";
 
 /// This test needs a cluster that a person has prepared.
 const MANUAL_TEST: &str = "responses_match_apache_kafka";

@@ -1,35 +1,38 @@
-//! The gate: everything that a change must pass. `.ci/run` installs what the steps need and calls this.
+//! The steps of `.ci/run`: those that each change must pass, and those of an area.
 //!
 //! The gate looks for regressions, so it does the same on every run of a commit: all seeds are fixed.
 //! `cargo xtask explore` draws new ones, and `cargo xtask release` runs what takes too long here.
 
+mod areas;
+mod every_change;
 pub mod ignored;
-mod inputs;
-mod list;
+
+pub use areas::Area;
 
 use crate::arguments::Arguments;
 use crate::commands;
-use crate::steps::{self, Cached, Row, Step, clock};
+use crate::steps::{self, Lane, Row, Step, clock};
 use anyhow::{Context, Result, bail, ensure};
-use inputs::Workspace;
-use list::Check;
-use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 const HELP: &str = "\
-.ci/run [--all] [--only NAMES] [--list]
-cargo xtask gate [OPTIONS]
+.ci/run [AREA...] [--only NAMES] [--list]
+cargo xtask gate [AREA...] [OPTIONS]
 
-  --all                skip no step
+Without an area it runs what each change must pass.
+
+  AREA                 the other checks of broker, clients, connect, sql, services or packaging; or of all
   --only NAME[,NAME]   only these steps, and those that they need
-  --list               print each step and whether it would be skipped
-  --results DIR        record passed steps here, and skip those whose inputs are unchanged. .ci/run sets it
-  --minutes M          the budget: the closing line tells when the run took longer
+  --list               print the steps' names
   --start 'W U S'      what came before: seconds on the clock, and of processor time of programs and
                        of the system, as bash's `time` tells them with TIMEFORMAT='%R %U %S'
 ";
 
-/// Runs all steps.
+/// A step that takes longer hangs. It fails, so that the run ends and shows the step's output.
+const STEP_LIMIT: Duration = Duration::from_secs(90 * 60);
+
+/// Runs the steps.
 ///
 /// # Errors
 ///
@@ -39,69 +42,48 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         print!("{HELP}");
         return Ok(());
     }
-    let minutes: Option<u64> =
-        arguments.value("--minutes")?.map(|text| text.parse()).transpose()?;
     let start = arguments.value("--start")?.map(|text| start_row(&text)).transpose()?;
-    let results = arguments.value("--results")?.map(PathBuf::from);
-    let only = arguments.value("--only")?;
-    let (is_forced, only_lists) = (arguments.flag("--all"), arguments.flag("--list"));
-    arguments.finish()?;
-
-    let mut checks = list::own()?;
-    checks.extend(list::foreign()?);
-    if let Some(results) = results {
-        attach_records(&mut checks, &results, is_forced)?;
+    let (only, only_lists) = (arguments.value("--only")?, arguments.flag("--list"));
+    let mut chosen = Vec::new();
+    while let Some(word) = arguments.next_word() {
+        let before = chosen.len();
+        chosen.extend(Area::ALL.into_iter().filter(|area| word == "all" || word == area.name()));
+        ensure!(chosen.len() > before, "no area `{word}`\n\n{HELP}");
     }
-    let mut steps: Vec<Step> = checks.into_iter().map(|check| check.step).collect();
+
+    let mut steps = if chosen.is_empty() { every_change::steps()? } else { areas::steps(&chosen)? };
     if let Some(names) = only {
         keep_only(&mut steps, names.split(',').collect())?;
     }
     if only_lists {
-        for step in &steps {
-            println!("{:<26} {}", step.name, if step.is_skipped() { "skipped" } else { "runs" });
-        }
+        steps.iter().for_each(|step| println!("{}", step.name));
         return Ok(());
     }
-    let began = Instant::now();
-    let before = start.map_or(Duration::ZERO, |row| row.wall);
-    play(start.into_iter().collect(), steps)?;
-    let took = before + began.elapsed();
-    match minutes {
-        Some(minutes) if took > Duration::from_secs(60 * minutes) => {
-            println!("the gate took {}, longer than its {minutes} minutes", clock(took));
-        }
-        _ => println!("the gate took {}", clock(took)),
-    }
+    let (began, logs) = (Instant::now(), commands::target_folder()?.join("gate"));
+    let has_passed = steps::run(start.into_iter().collect(), steps, &logs)?;
+    let took = start.map_or(Duration::ZERO, |row| row.wall) + began.elapsed();
+    println!("the run took {}", clock(took));
+    ensure!(has_passed, "not every step passed; their output is above, and in {}", logs.display());
     Ok(())
 }
 
-/// Runs the steps that need no foreign client.
-///
-/// # Errors
-///
-/// A step failed.
-pub fn run_own() -> Result<()> {
-    play(Vec::new(), list::own()?.into_iter().map(|check| check.step).collect())
+fn step(name: &'static str, lane: Lane, after: &'static [&'static str], command: Command) -> Step {
+    Step { name, lane, after, command, limit: Some(STEP_LIMIT) }
 }
 
-fn play(before: Vec<Row>, steps: Vec<Step>) -> Result<()> {
-    let logs = commands::target_folder()?.join("gate");
-    if steps::run(before, steps, &logs)? {
-        return Ok(());
-    }
-    bail!("not every step passed; their output is above, and in {}", logs.display())
+/// This program with another chore.
+fn chore(words: &[&str]) -> Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(words).current_dir(commands::root()?);
+    Ok(command)
 }
 
-/// Names the record of each step that may be skipped, by the hash of its command and inputs.
-fn attach_records(checks: &mut [Check], results: &Path, is_forced: bool) -> Result<()> {
-    std::fs::create_dir_all(results)?;
-    let workspace = Workspace::read()?;
-    for Check { step, inputs } in checks {
-        let Some(inputs) = inputs else { continue };
-        let key = workspace.key(&format!("{:?}", step.command), inputs)?;
-        step.cached = Some(Cached { record: results.join(key), is_forced });
-    }
-    Ok(())
+/// A script of the checkout.
+fn script(path: &str, words: &[&str]) -> Result<Command> {
+    let root = commands::root()?;
+    let mut command = Command::new(root.join(path));
+    command.args(words).current_dir(root);
+    Ok(command)
 }
 
 /// Keeps the named steps, and those that they need.

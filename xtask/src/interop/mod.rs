@@ -155,7 +155,7 @@ fn needs_command_line(program: &Program) -> bool {
 }
 
 /// Whether a round starts `headwater-platform`.
-pub fn needs_platform(program: &Program) -> bool {
+fn needs_platform(program: &Program) -> bool {
     matches!(
         program,
         Program::Registry { .. } | Program::Connectors { .. } | Program::Iceberg { .. }

@@ -85,8 +85,7 @@ impl Program<'_> {
         let mut command = Command::new(self.executable());
         command.current_dir(self.directory()).env("CARGO_MANIFEST_DIR", self.directory());
         let name: &str = self.name().replace('/', ".").leak();
-        let step =
-            Step { name, lane: Lane::Tests, after: &[], command, limit: Some(limit), cached: None };
+        let step = Step { name, lane: Lane::Tests, after: &[], command, limit: Some(limit) };
         let row = steps::run_one(step, logs)?;
         ensure!(row.wall < limit, "it hangs, and was killed after {}", steps::clock(limit));
         if !has_harness {

@@ -25,23 +25,6 @@ pub struct Step {
     pub command: Command,
     /// If the program runs longer, it is killed and the step fails.
     pub limit: Option<Duration>,
-    /// Without this, the step always runs.
-    pub cached: Option<Cached>,
-}
-
-impl Step {
-    /// Whether an earlier pass stands for this run.
-    pub fn is_skipped(&self) -> bool {
-        self.cached.as_ref().is_some_and(|cached| !cached.is_forced && cached.record.is_file())
-    }
-}
-
-/// Where a step's pass with today's inputs is recorded.
-pub struct Cached {
-    /// This file exists if the last run with these inputs passed.
-    pub record: PathBuf,
-    /// Whether the step runs in spite of a record.
-    pub is_forced: bool,
 }
 
 /// A queue of steps.
@@ -70,8 +53,6 @@ impl Lane {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Passed,
-    /// It has passed before with the same inputs.
-    Skipped,
     Failed,
     /// A step that it needs did not pass.
     LeftOut,
@@ -146,31 +127,19 @@ fn run_in_turn(step: Step, board: &Board, logs: &Path) -> Row {
     let name = step.name;
     // Printing panics if the output is a closed pipe.
     let attempt = catch_unwind(AssertUnwindSafe(|| {
-        skip_or_run(step, board, logs)
+        wait_and_run(step, board, logs)
             .inspect_err(|error| println!("=== {name}: FAILED: {error:#}"))
     }));
     attempt.ok().and_then(Result::ok).unwrap_or(Row::not_run(name, Verdict::Failed))
 }
 
-fn skip_or_run(mut step: Step, board: &Board, logs: &Path) -> Result<Row> {
+fn wait_and_run(step: Step, board: &Board, logs: &Path) -> Result<Row> {
     let name = step.name;
-    if step.is_skipped() {
-        println!("=== {name}: skipped, because it has passed on this machine with the same inputs");
-        return Ok(Row::not_run(name, Verdict::Skipped));
-    }
     if !board.wait_for(step.after) {
         println!("=== {name}: left out, because a step that it needs did not pass");
         return Ok(Row::not_run(name, Verdict::LeftOut));
     }
-    let record = step.cached.take().map(|cached| cached.record);
-    if let Some(record) = record.as_ref().filter(|record| record.is_file()) {
-        std::fs::remove_file(record).with_context(|| format!("removing {}", record.display()))?;
-    }
-    let row = run_one(step, logs)?;
-    if let Some(record) = record.filter(|_| row.has_passed()) {
-        std::fs::write(&record, name).with_context(|| format!("writing {}", record.display()))?;
-    }
-    Ok(row)
+    run_one(step, logs)
 }
 
 impl Board {
@@ -204,7 +173,7 @@ impl Row {
 
     /// Whether the step ended well.
     pub fn has_passed(&self) -> bool {
-        matches!(self.verdict, Verdict::Passed | Verdict::Skipped)
+        self.verdict == Verdict::Passed
     }
 
     fn not_run(name: &'static str, verdict: Verdict) -> Self {
@@ -249,7 +218,6 @@ impl Verdict {
     fn text(self) -> &'static str {
         match self {
             Self::Passed => "passed",
-            Self::Skipped => "skipped: same inputs",
             Self::Failed => "FAILED",
             Self::LeftOut => "left out",
         }
@@ -279,7 +247,7 @@ mod tests {
     fn step(name: &'static str, lane: Lane, after: &'static [&'static str], script: &str) -> Step {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
-        Step { name, lane, after, command, limit: None, cached: None }
+        Step { name, lane, after, command, limit: None }
     }
 
     #[test]
@@ -317,22 +285,6 @@ mod tests {
         let steps = vec![missing, step("waits", Lane::Tests, &["missing"], "true")];
         assert!(!run(Vec::new(), steps, folder.path()).unwrap());
         assert!(!log_path(folder.path(), "waits").is_file());
-    }
-
-    #[test]
-    fn a_step_is_skipped_only_if_its_last_run_passed() {
-        let folder = tempfile::tempdir().unwrap();
-        let passes = |script, is_forced| {
-            let cached = Some(Cached { record: folder.path().join("record"), is_forced });
-            let step = Step { cached, ..step("costly", Lane::Tests, &[], script) };
-            run(Vec::new(), vec![step], folder.path()).unwrap()
-        };
-        assert!(!passes("false", false));
-        assert!(!passes("false", false), "a failure leaves no record");
-        assert!(passes("true", false));
-        assert!(passes("false", false), "it is skipped");
-        assert!(!passes("false", true));
-        assert!(!passes("false", false), "a failure removes the record");
     }
 
     #[test]

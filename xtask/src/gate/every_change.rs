@@ -1,0 +1,36 @@
+//! The steps that each change must pass. They need no foreign client, no server and no optimised build.
+
+use super::{chore, script, step};
+use crate::commands::cargo;
+use crate::steps::{Lane, Step};
+use anyhow::Result;
+
+/// The seed of all property tests.
+const PROPERTY_SEED: &str = "20241223";
+
+/// If one of these fails, nothing is built.
+const FAST: &[&str] = &["format", "style", "generated code"];
+
+/// The README's commands run in their order, and the demo builds alone to show its time.
+///
+/// Cargo builds one thing at a time, and running tests leave the cores partly idle. So the API check stands where it gets its turn
+/// while the smoke tests run, and clippy while the other tests do.
+pub fn steps() -> Result<Vec<Step>> {
+    // The features add the fuzz targets and the foreign clients.
+    let mut clippy = cargo(&["clippy", "--workspace", "--all-targets", "--all-features"])?;
+    clippy.args(["--locked", "--keep-going", "--", "-D", "warnings"]);
+    let mut tests = cargo(&["test", "--workspace", "--locked", "--no-fail-fast"])?;
+    tests.env("PROPTEST_RNG_SEED", PROPERTY_SEED);
+    Ok(vec![
+        step("format", Lane::Cores, &[], cargo(&["fmt", "--all", "--check"])?),
+        step("style", Lane::Cores, &[], chore(&["tidy"])?),
+        step("generated code", Lane::Cores, &[], chore(&["codegen", "--check"])?),
+        step("linters", Lane::Clients, &[], script("xtask/interop/install", &["linters"])?),
+        step("demo build", Lane::Tests, FAST, cargo(&["demo", "--version"])?),
+        step("smoke tests", Lane::Tests, FAST, cargo(&["smoke"])?),
+        step("tests", Lane::Tests, FAST, tests),
+        step("scripts", Lane::Cores, &["linters", "demo build"], script("xtask/lint/run", &[])?),
+        step("docs and released API", Lane::Cores, FAST, chore(&["api"])?),
+        step("clippy", Lane::Cores, FAST, clippy),
+    ])
+}
