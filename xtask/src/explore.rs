@@ -13,8 +13,7 @@ use std::time::{Duration, Instant};
 const SEARCHES: u64 = 6;
 
 /// The test programs that draw their cases, besides the libraries' own.
-const PROPERTY_TESTS: [&str; 6] =
-    ["agreement", "coordinator", "group", "log", "protocol", "simulation"];
+const PROPERTY_TESTS: [&str; 5] = ["agreement", "coordinator", "group", "log", "protocol"];
 
 /// Simulated runs: more than there is ever time for.
 const SEEDS_MAX: &str = "1000000";
@@ -68,8 +67,10 @@ fn property_tests(first_seed: u64, time: Duration) -> Result<()> {
         println!("PROPTEST_RNG_SEED={seed} COPIER_SEEDS={seeds} CONSUMER_SEEDS={seeds}");
         let mut command = commands::cargo(&["test", "--quiet", "--workspace", "--lib"])?;
         command.args(PROPERTY_TESTS.iter().flat_map(|name| ["--test", name]));
-        command.env("COPIER_SEEDS", &seeds).env("CONSUMER_SEEDS", &seeds);
         commands::run(command.env("PROPTEST_RNG_SEED", seed.to_string()))?;
+        let mut command = crate::test::command("headwater-simulation")?;
+        command.args(["--quiet", "--test=simulation", "--", "copier::", "consumer_calls::"]);
+        commands::run(command.env("COPIER_SEEDS", &seeds).env("CONSUMER_SEEDS", &seeds))?;
         if began.elapsed() >= time {
             break;
         }

@@ -120,9 +120,13 @@ fn generate(check: bool) -> Result<()> {
         return Ok(());
     }
     let page = "the_reference_page_is_fresh";
-    for (package, target) in
-        [("metadata", "--lib"), ("sql-expr", "--lib"), ("parts", "--test=reference")]
-    {
+    for (package, target) in [
+        ("metadata", "--lib"),
+        ("sql-expr", "--lib"),
+        ("parts", "--test=reference"),
+        ("commands", "--lib"),
+        ("cli", "--test=cli"),
+    ] {
         let mut command = test::command(&format!("headwater-{package}"))?;
         commands::run(command.args(["--quiet", target, page]).env("HEADWATER_UPDATE_DOCS", "1"))?;
     }

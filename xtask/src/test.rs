@@ -34,7 +34,13 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     };
     let own = packages::own(&commands::metadata(false)?, &commands::root()?)?;
     let chosen = packages::select(&own, &[name])?;
-    let mut command = command(&chosen.first().context("no package")?.name)?;
+    let package = chosen.first().context("no package")?;
+    if package.folder.starts_with("bins/") {
+        // The tests of one program also start the others, which cargo does not build for them.
+        let mut build = commands::cargo(&["build", "--locked", "--features=shared-build"])?;
+        commands::run(build.arg("--bins"))?;
+    }
+    let mut command = command(&package.name)?;
     Err(command.args(std::iter::from_fn(|| arguments.next_word())).exec()).context("starting cargo")
 }
 

@@ -119,11 +119,8 @@ const PLATFORMS: [(&str, &str, &[&str]); 3] = [
 /// The steps that a check with foreign tools and debug programs needs.
 const PREPARED: &[&str] = &["foreign tools", "test build"];
 
-/// The same with the optimised broker.
-const OPTIMISED: &[&str] = &["foreign tools", "test build", "optimised build"];
-
-/// The same with other projects' test suites.
-const WITH_SUITES: &[&str] = &["foreign suites", "test build", "optimised build"];
+/// The same with other projects' test suites and the optimised broker.
+const OPTIMISED: &[&str] = &["foreign suites", "test build", "optimised build"];
 
 /// The checks of these areas, after the builds that they need.
 pub fn steps(chosen: &[Area]) -> Result<Vec<Step>> {
@@ -231,8 +228,7 @@ fn other_clients() -> Result<Checks> {
 fn with_programs(area: Area, name: &'static str, mut command: Command) -> Result<(Area, Step)> {
     let built = commands::target_folder()?;
     let (profile, after) = match area {
-        Area::Broker => ("simulate", OPTIMISED),
-        Area::Clients => ("simulate", WITH_SUITES),
+        Area::Broker | Area::Clients => ("simulate", OPTIMISED),
         Area::Connect | Area::Sql | Area::Services | Area::Packaging => ("debug", PREPARED),
     };
     command.arg("--broker").arg(built.join(profile).join("headwater-broker"));

@@ -71,6 +71,8 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
             let command = || {
                 let mut command = Command::new(program);
                 command.args([which, "--skip", MANUAL_TEST]);
+                // Many of these tests start a server, so they run one for each core.
+                command.env_remove("RUST_TEST_THREADS");
                 command.current_dir(&directory).env("CARGO_MANIFEST_DIR", &directory);
                 command
             };
