@@ -172,5 +172,10 @@ def a_cluster_of_0_1_2_upgrades_node_by_node_under_load() -> None:
     upgrade_from("c0e33b7e")
 
 
+@case
+def a_cluster_of_0_1_3_upgrades_node_by_node_under_load() -> None:
+    upgrade_from("b67b13b5")
+
+
 if __name__ == "__main__":
     main()
