@@ -27,7 +27,8 @@ configs! {
          -1 never rebuilds them.";
     String "confluent.balancer.heal.uneven.load.trigger" = "ANY_UNEVEN_LOAD",
         OneOfAnyCase(&["ANY_UNEVEN_LOAD", "EMPTY_BROKER"]), Medium, ClusterWide, Works, own:
-        "Whether any uneven load starts a rebalance, or only an empty broker.";
+        "Whether any uneven load starts a rebalance, or only an empty broker. Healing, racks and the \
+         disk limit are not affected.";
     Long "confluent.balancer.throttle.bytes.per.second" = "52428800", AtLeast(-2),
         Medium, ClusterWide, Works, own:
         "How fast the balancer's moves copy to one broker, and from one. Each move may also copy what \
