@@ -45,7 +45,7 @@ pub use net::*;
 /// Internal API for the other crates of Headwater. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::calls::in_flight::BoxFuture;
+    pub use crate::calls::in_flight::{BoxFuture, SyncBoxFuture};
     pub use crate::core::log_limiter::LogLimiter;
     pub use crate::core::mirror::MirrorOrigin;
     #[cfg(feature = "tls")]

@@ -11,7 +11,7 @@ use crate::model::{Definition, Deleted, Version, context_of, name_of};
 use crate::rules::check_readable;
 use crate::settings::SubjectStrategy;
 use bytes::Bytes;
-use headwater_client::internal::BoxFuture;
+use headwater_client::internal::SyncBoxFuture;
 use headwater_client::typed::Part;
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::{Import, ParsedSchema};
@@ -137,7 +137,7 @@ impl RegistryClient {
         &'a self,
         subject: &'a str,
         id: SchemaId,
-    ) -> BoxFuture<'a, Result<Arc<Resolved>, RegistryError>> {
+    ) -> SyncBoxFuture<'a, Result<Arc<Resolved>, RegistryError>> {
         Box::pin(async move {
             let (holder, definition) = match id {
                 SchemaId::Id(number) => self.fetch_id(subject, number).await?,
@@ -236,7 +236,7 @@ impl RegistryClient {
         &'a self,
         subject: &'a str,
         schema: &'a Definition,
-    ) -> BoxFuture<'a, Result<Vec<Import>, RegistryError>> {
+    ) -> SyncBoxFuture<'a, Result<Vec<Import>, RegistryError>> {
         Box::pin(async move {
             let (mut imports, mut seen, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
             let mut path = vec![(None, subject.to_owned(), schema.references.clone().into_iter())];

@@ -8,7 +8,7 @@ use crate::calls::{encoded, scoped};
 use crate::client::RegistryClient;
 use crate::error::{RegistryError, offered};
 use crate::model::{Definition, Deleted, Registered, Version, name_of};
-use headwater_client::internal::BoxFuture;
+use headwater_client::internal::SyncBoxFuture;
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::ParsedSchema;
 use serde::Deserialize;
@@ -100,7 +100,7 @@ impl RegistryClient {
     fn checked_subject<'a>(
         &'a self,
         subject: &'a str,
-    ) -> BoxFuture<'a, Outcome<(Arc<Value>, Option<Definition>)>> {
+    ) -> SyncBoxFuture<'a, Outcome<(Arc<Value>, Option<Definition>)>> {
         Box::pin(async move {
             // A registry that is down then delays the writer only once.
             let (config, latest) =
@@ -119,7 +119,7 @@ impl RegistryClient {
         subject: &'a str,
         schema: &'a Definition,
         config: &'a Value,
-    ) -> BoxFuture<'a, Outcome<()>> {
+    ) -> SyncBoxFuture<'a, Outcome<()>> {
         Box::pin(async move {
             let sets = [
                 config.get("defaultRuleSet"),

@@ -10,6 +10,9 @@ use std::task::{Context, Poll};
 /// once, box it in a function that is not generic and is `#[inline(never)]`.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
+/// A [`BoxFuture`] for public futures that were released as `Sync`.
+pub type SyncBoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'a>>;
+
 /// A set of futures that yields their results as they complete. Dropping it cancels them all.
 #[doc(alias = "UnderWay")]
 pub struct InFlightCalls<T> {

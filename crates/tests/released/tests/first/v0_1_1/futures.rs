@@ -22,6 +22,14 @@ macro_rules! assert_send {
     };
 }
 
+/// The registry's calls are `Sync` too.
+fn registry_futures(registry: &headwater_registry_client::RegistryClient) {
+    fn is_sync(_: impl Future + Sync) {}
+    is_sync(registry.by_id(1));
+    is_sync(registry.parse("", any()));
+    is_sync(registry.schema(any()));
+}
+
 fn futures(streams: headwater_streams::StreamsHandle, exactly: ExactlyOnce<Ready<()>>) {
     assert_send! { headwater_client::AdminClient:
         describe_acls(_, _) create_acls(_, _) delete_acls(_, _) create_topics(_, _)
