@@ -21,7 +21,7 @@ pub enum Error {
     Missing { topic: String, partitions: i32 },
     /// The topic's `cleanup.policy` contains `delete`.
     #[error(
-        "topic {topic} has cleanup.policy={policy}, so the brokers delete its old records; run `headwater config alter --topic {topic} --set cleanup.policy=compact` or `kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type topics --entity-name {topic} --add-config cleanup.policy=compact`"
+        "topic {topic} has cleanup.policy={policy}, so the brokers delete its old records; run `headwater config alter --topic {topic} --set cleanup.policy=compact`"
     )]
     #[non_exhaustive]
     DeletesRecords { topic: String, policy: String },

@@ -22,7 +22,7 @@ const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 const PROTECTIONS: &[(&str, &str)] = &[
     ("create.topic.policy.class.name", "clients could create topics against the policy"),
     ("alter.config.policy.class.name", "clients could change configs against the policy"),
-    ("client.quota.callback.class", "only the quotas of kafka-configs would apply"),
+    ("client.quota.callback.class", "only the quotas of `headwater quota` would apply"),
 ];
 
 /// Security settings that select a Java plugin, which Headwater cannot run. Each row has the setting, the values that

@@ -118,7 +118,7 @@ const REMOVED: &[(&str, &str)] = &[
 
 const USE_LISTENERS: &str = "write listeners=PLAINTEXT://HOST:PORT";
 const USE_ADVERTISED: &str = "write advertised.listeners=PLAINTEXT://HOST:PORT";
-const USE_QUOTAS: &str = "Kafka sets quotas with kafka-configs instead";
+const USE_QUOTAS: &str = "use `headwater quota set`";
 
 /// Prefixes of names whose suffix the user chooses.
 const OPEN_ENDED: &[&str] = &["listener.name.", "rlmm.config.", "rsm.config."];

@@ -38,7 +38,8 @@ async fn an_unsuitable_topic_is_refused_with_its_cure() {
     for policy in ["delete", "compact,delete"] {
         let named = TopicSpec::new(policy.replace(',', "-")).config("cleanup.policy", policy);
         let text = refusal(named.clone()).await;
-        assert!(text.contains("--set cleanup.policy=compact") && text.contains("kafka-configs.sh"));
+        assert!(text.contains("`headwater config alter --topic "), "{text}");
+        assert!(text.ends_with(" --set cleanup.policy=compact`"), "{text}");
         open(broker.bootstrap(), named.check(false)).await;
     }
     open(broker.bootstrap(), spec().partitions(2)).await;
