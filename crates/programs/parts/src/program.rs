@@ -31,6 +31,7 @@ Examples:
   headwater-platform --demo
   headwater-platform
   headwater-platform --broker-listen 127.0.0.1:19092 --registry-listen 18081 --sql-listen 18088
+  headwater-platform broker --set log.dirs=/var/lib/headwater
   headwater-platform registry --bootstrap-server kafka:9092 --listen 127.0.0.1:8081
   headwater-platform registry schema-registry.properties --check
   headwater-platform connect connect-distributed.properties
@@ -114,8 +115,21 @@ fn command() -> Command {
     }
     #[cfg(feature = "broker")]
     let command = command.subcommand(headwater_test_cluster::internal::command().arg(log_level));
-    // The options of a part may have replaced an earlier text.
-    command.about("A Kafka-compatible broker and the services around it, in one program")
+    command
+        .mut_subcommands(|subcommand| with_examples(subcommand, NAME))
+        // The options of a part may have replaced an earlier text.
+        .about("A Kafka-compatible broker and the services around it, in one program")
+}
+
+/// Adds a subcommand's lines of [`AFTER_HELP`] to its own help.
+fn with_examples(command: Command, parent: &str) -> Command {
+    let path = format!("{parent} {}", command.get_name());
+    let start = format!("  {path} ");
+    let examples: Vec<&str> = AFTER_HELP.lines().filter(|line| line.starts_with(&start)).collect();
+    let own = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+    command
+        .after_help(format!("{own}Examples:\n{}", examples.join("\n")))
+        .mut_subcommands(|subcommand| with_examples(subcommand, &path))
 }
 
 fn run(all: &ArgMatches) -> Result<(), Failure> {
@@ -279,5 +293,21 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         super::command().debug_assert();
+    }
+
+    #[test]
+    fn each_subcommand_has_examples_that_parse() {
+        let program = super::command();
+        let mut commands: Vec<_> = program.get_subcommands().collect();
+        while let Some(command) = commands.pop() {
+            let help = command.get_after_help().unwrap().to_string();
+            let (_, examples) = help.split_once("Examples:\n").unwrap();
+            assert!(examples.contains(command.get_name()), "{}: {help}", command.get_name());
+            for example in examples.lines() {
+                let parsed = super::command().try_get_matches_from(example.split_whitespace());
+                assert!(parsed.is_ok(), "{example}: {parsed:?}");
+            }
+            commands.extend(command.get_subcommands());
+        }
     }
 }
