@@ -9,6 +9,8 @@ use headwater_client::AdminClient;
 use headwater_client::core::admin::{ConfigResource, DeleteRecords, DescribeConfigs, PartitionKey};
 use headwater_types::{EndOffset, ErrorCode};
 use serde::Serialize;
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The records to delete.
 #[derive(Debug)]
@@ -50,6 +52,14 @@ pub struct Row {
 /// # Errors
 /// The topic or a partition does not exist, the topic is compacted, or a leader does not answer.
 pub async fn plan(admin: &AdminClient, topic: &TopicPartitions) -> Result<Plan, Error> {
+    Ok(Plan::deleting(deletable_logs(admin, topic).await?))
+}
+
+/// The offsets of each selected log, if the brokers may delete its records.
+pub(crate) async fn deletable_logs(
+    admin: &AdminClient,
+    topic: &TopicPartitions,
+) -> Result<BTreeMap<PartitionKey, Range<i64>>, Error> {
     let mut errors = Vec::new();
     let keys = existing(admin, std::slice::from_ref(topic), &mut errors).await;
     let logs = logs(admin, &keys, &mut errors).await;
@@ -61,15 +71,7 @@ pub async fn plan(admin: &AdminClient, topic: &TopicPartitions) -> Result<Plan, 
     {
         return Err(Error::Compacted(key.topic.clone()));
     }
-    let rows = logs.into_iter().filter(|(_, log)| !log.is_empty()).map(|(key, log)| Row {
-        topic: key.topic,
-        partition: key.partition,
-        start: log.start,
-        end: log.end,
-        status: Status::Planned,
-        error: None,
-    });
-    Ok(Plan { report: Report { partitions: rows.collect(), errors: Vec::new() } })
+    Ok(logs)
 }
 
 /// A deletion does not need `DESCRIBE_CONFIGS`. If the policy is unknown, the brokers decide at execution.
@@ -82,6 +84,20 @@ async fn is_only_compacted(admin: &AdminClient, topic: &str) -> bool {
 }
 
 impl Plan {
+    /// A plan that deletes these offsets. Each range begins at the start of its log.
+    pub(crate) fn deleting(ranges: BTreeMap<PartitionKey, Range<i64>>) -> Self {
+        let rows = ranges.into_iter().filter(|(_, range)| !range.is_empty());
+        let rows = rows.map(|(key, range)| Row {
+            topic: key.topic,
+            partition: key.partition,
+            start: range.start,
+            end: range.end,
+            status: Status::Planned,
+            error: None,
+        });
+        Self { report: Report { partitions: rows.collect(), errors: Vec::new() } }
+    }
+
     /// The changes that the plan would make.
     pub fn report(&self) -> &Report {
         &self.report

@@ -258,6 +258,19 @@ impl RegistryClient {
         serde_json::from_value(members.into()).map_err(|error| self.unexpected(&error))
     }
 
+    /// The compatibility level that applies to a subject or a context, even an inherited one. `None` asks for the
+    /// registry's.
+    #[doc(hidden)]
+    pub async fn compatibility(&self, subject: Option<&str>) -> Outcome<crate::Compatibility> {
+        #[derive(Deserialize)]
+        struct Answer {
+            #[serde(rename = "compatibilityLevel")]
+            level: crate::Compatibility,
+        }
+        let path = format!("{}?defaultToGlobal=true", scoped("config", subject));
+        self.get(&path).await.map(|Answer { level }| level)
+    }
+
     /// Changes the settings that `config` has, and keeps the others.
     pub async fn set_config(&self, subject: Option<&str>, config: &Config) -> Outcome<()> {
         self.change("PUT", &scoped("config", subject), Some(json!(config))).await

@@ -3,6 +3,8 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+mod administration;
+
 use crate::process::run_with_input;
 use serde_json::{Value, json};
 use std::io::Write;
@@ -46,6 +48,14 @@ impl Desk {
     fn ok(&self, line: &str, input: &str) -> String {
         let (code, out, errors) = self.run(line, input);
         assert_eq!((code, errors.as_str()), (0, ""), "{line}");
+        out
+    }
+
+    /// The output of a `consume` that does not convert, and only hints at that.
+    fn raw(&self, line: &str) -> String {
+        let (code, out, errors) = self.run(line, "");
+        let is_hint = errors.lines().count() == 1 && errors.contains("--schemas prints them");
+        assert!(code == 0 && is_hint, "{line}: {code}: {errors}");
         out
     }
 
@@ -143,7 +153,7 @@ async fn json_lines_become_records_of_each_format_and_come_back() {
             "{\"id\":1}\nnull\n{\"id\":2}\n"
         );
         assert!(
-            desk.ok(&format!("consume {topic} -e"), "").starts_with("\0\0\0\0"),
+            desk.raw(&format!("consume {topic} -e")).starts_with("\0\0\0\0"),
             "the variable alone converts nothing"
         );
     }
@@ -157,7 +167,7 @@ async fn json_lines_become_records_of_each_format_and_come_back() {
     assert!(line.contains(r#""key":"k","value":{"id":3}"#), "{line}");
     desk.ok("produce keyed --schemas --value-schema-id 1 --json-lines", &line);
     desk.ok("produce keyed --value-schema-id 1 --key \"k\"", "{\"id\":3}");
-    let raw = desk.ok("consume keyed -e -f %k%s\\n", "");
+    let raw = desk.raw("consume keyed -e -f %k%s\\n");
     assert_eq!(raw, "\0\0\0\0\x04\x02k\0\0\0\0\x01\x06\n".repeat(3));
 }
 
@@ -213,7 +223,7 @@ async fn the_subject_of_a_topic_gives_the_context_and_the_rules() {
     let line = "{\"credit\":1,\"debit\":2}\n";
     desk.ok("produce pay --schemas", line);
     desk.ok("produce pay --value-schema-id 1", line);
-    assert_eq!(desk.ok("consume pay -e", ""), "\0\0\0\0\x01\x02\x04\n".repeat(2));
+    assert_eq!(desk.raw("consume pay -e"), "\0\0\0\0\x01\x02\x04\n".repeat(2));
     assert_eq!(desk.ok("consume pay -e --schemas", ""), line.repeat(2));
     assert_eq!(desk.ok("schema get :.eu: --id 1", ""), desk.ok("schema get :.eu:pay-value", ""));
     let mut report = desk.json("schema check-migration");

@@ -2,13 +2,18 @@
 
 pub mod balancer;
 mod coverage;
+mod groups;
 mod growth;
 pub mod iceberg;
 mod offsets;
 pub mod removal;
 mod topics;
+pub mod trim;
 
+pub use crate::cluster::checks::{CHECKS, Check};
 pub use coverage::{COUNTED_OFFSETS_MAX, Count, Coverage, Lag, read_coverage};
+pub use groups::GroupKind;
+pub(crate) use groups::{CONNECT_PROTOCOL, REGISTRY_PROTOCOL};
 pub use growth::{GROWTH_INTERVAL, Grower, Grown};
 pub use offsets::StoredOffsets;
 pub use topics::{ServiceTopics, TopicKind};

@@ -1,5 +1,6 @@
 //! `headwater cluster describe`.
 
+use crate::commands::feature::{self, Feature};
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{JsonError, Table, conclude};
@@ -14,7 +15,6 @@ use headwater_operations::PROBE_TIMEOUT;
 use headwater_operations::cluster::drain;
 use headwater_types::BrokerId;
 use serde::Serialize;
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 /// Describes the cluster.
@@ -63,15 +63,6 @@ struct LogDir {
     error: Option<JsonError>,
 }
 
-#[derive(Debug, Serialize)]
-struct Feature {
-    name: String,
-    /// The level in force; null where none is finalised.
-    level: Option<i16>,
-    min_supported: Option<i16>,
-    max_supported: Option<i16>,
-}
-
 impl Describe {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
         let cluster = admin.describe_cluster(DescribeCluster { include_fenced: true }).await?;
@@ -107,7 +98,7 @@ fn report(cluster: &ClusterDescription, versions: &BrokerVersions) -> Report {
         controller: cluster.controller.map(|broker| broker.0),
         brokers: cluster.brokers.iter().map(broker).collect(),
         hidden: 0,
-        features: features(versions),
+        features: feature::features(versions),
     }
 }
 
@@ -121,30 +112,6 @@ fn broker(broker: &BrokerDescription) -> Broker {
         cordoned: false,
         log_dirs: None,
     }
-}
-
-fn features(versions: &BrokerVersions) -> Vec<Feature> {
-    let mut features: BTreeMap<&str, Feature> = BTreeMap::new();
-    fn entry<'a, 'b>(
-        features: &'a mut BTreeMap<&'b str, Feature>,
-        name: &'b str,
-    ) -> &'a mut Feature {
-        features.entry(name).or_insert_with(|| Feature {
-            name: name.to_owned(),
-            level: None,
-            min_supported: None,
-            max_supported: None,
-        })
-    }
-    for feature in versions.supported_features() {
-        let entry = entry(&mut features, &feature.name);
-        entry.min_supported = Some(feature.min);
-        entry.max_supported = Some(feature.max);
-    }
-    for feature in versions.finalized_features().0 {
-        entry(&mut features, &feature.name).level = Some(feature.max);
-    }
-    features.into_values().collect()
 }
 
 async fn add_log_dirs(admin: &AdminClient, report: &mut Report, failures: &mut Vec<Failure>) {
@@ -207,7 +174,7 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     }
     if !report.features.is_empty() {
         writeln!(out)?;
-        features_table(report).write(out)?;
+        feature::table(&report.features).write(out)?;
     }
     Ok(())
 }
@@ -231,20 +198,6 @@ fn log_dirs(report: &Report) -> Table {
                 folder.error.as_ref().map(|error| error.message.clone()).unwrap_or_default(),
             ]);
         }
-    }
-    table
-}
-
-fn features_table(report: &Report) -> Table {
-    let number = |level: Option<i16>| level.map(|level| level.to_string()).unwrap_or_default();
-    let mut table = Table::new(["FEATURE", ">LEVEL", ">MIN", ">MAX"]);
-    for feature in &report.features {
-        table.row([
-            feature.name.clone(),
-            number(feature.level),
-            number(feature.min_supported),
-            number(feature.max_supported),
-        ]);
     }
     table
 }

@@ -1,6 +1,7 @@
 //! `headwater partition`.
 
 mod elect;
+mod move_disk;
 pub mod moves;
 mod reassign;
 pub mod selection;
@@ -16,6 +17,8 @@ use clap::Subcommand;
 pub enum Command {
     /// Move replicas between brokers, change their number, or show the running moves
     Reassign(reassign::Reassign),
+    /// Move replicas between the log directories of a broker, or show where they are
+    MoveDisk(move_disk::MoveDisk),
     /// Give partitions their preferred leader, or any leader
     Elect(elect::Elect),
     /// Show, set or remove the replication throttle of running reassignments
@@ -31,6 +34,7 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
     with_admin(global, |admin| async move {
         match command {
             Command::Reassign(command) => command.run(&admin, format).await,
+            Command::MoveDisk(command) => command.run(&admin, format).await,
             Command::Elect(command) => command.run(&admin, format).await,
             Command::Throttle(command) => command.run(&admin, format).await,
         }

@@ -2,6 +2,8 @@
 
 mod backup;
 mod change;
+mod compatibility;
+mod delete;
 mod diff;
 mod migration;
 mod show;
@@ -33,6 +35,10 @@ enum Command {
     Check(change::Check),
     /// Compare two versions, or a version and a file
     Diff(diff::Diff),
+    /// Show or set the compatibility level of a subject, a context or the registry
+    Compatibility(compatibility::Level),
+    /// Delete a subject, or one of its versions
+    Delete(delete::Delete),
     /// Write all subjects, versions, ids, configs and modes to one file
     Export(backup::Export),
     /// Restore an export with the same ids; it overwrites nothing, and may be repeated
@@ -47,6 +53,8 @@ impl Schema {
     /// # Errors
     /// A file cannot be used, or the registry refuses or cannot be reached.
     pub fn run(self, global: &Global) -> Result<(), Failures> {
+        let (option, url) = (self.address.registry.as_deref(), global.registry.get(registry::URL));
+        global.services.check_cluster(crate::login::REGISTRY, option, url)?;
         let (registry, format) = (&registry::client(global)?, global.output);
         block_on(async {
             match self.command {
@@ -55,6 +63,8 @@ impl Schema {
                 Command::Register(command) => command.run(registry, format).await,
                 Command::Check(command) => command.run(registry, format).await,
                 Command::Diff(command) => command.run(registry, format).await,
+                Command::Compatibility(command) => command.run(registry, format).await,
+                Command::Delete(command) => command.run(registry, format).await,
                 Command::Export(command) => command.run(registry, format).await,
                 Command::Import(command) => command.run(registry, format).await,
                 Command::CheckMigration => migration::check(registry, format).await,

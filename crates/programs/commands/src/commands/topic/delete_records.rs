@@ -9,9 +9,10 @@ use headwater_client::AdminClient;
 use headwater_operations::delete_records::{self, Report};
 use headwater_operations::groups::TopicPartitions;
 use headwater_operations::internal::ServiceTopics;
+use headwater_operations::internal::trim::{self, TrimError};
 use std::io::{self, Write};
 
-/// Empties a topic.
+/// Empties a topic, or deletes the records before an offset.
 #[derive(Debug, Args)]
 pub struct DeleteRecords {
     /// The topic's name
@@ -20,6 +21,10 @@ pub struct DeleteRecords {
     /// Only these partitions, with commas
     #[arg(long, short, value_name = "NUMBER", value_delimiter = ',')]
     partition: Vec<i32>,
+
+    /// Delete only the records before this offset, which becomes the partition's first
+    #[arg(long, value_name = "OFFSET", requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
+    to_offset: Option<i64>,
 
     /// Also empty a topic in which a service keeps its state
     #[arg(long)]
@@ -38,7 +43,20 @@ impl DeleteRecords {
             return Err(Failure::failed(text).with_remedy(remedy).into());
         }
         let some = (!self.partition.is_empty()).then(|| self.partition.iter().copied().collect());
-        let plan = delete_records::plan(admin, &TopicPartitions::new(&self.topic, some)).await?;
+        let topic = TopicPartitions::new(&self.topic, some);
+        let plan = match self.to_offset {
+            None => delete_records::plan(admin, &topic).await?,
+            Some(offset) => {
+                trim::plan(admin, &topic, offset).await.map_err(|error| match error {
+                    TrimError::Plan(error) => Failure::from(error),
+                    TrimError::BeyondEnd(key, end) => {
+                        let text = format!("offset {offset} is beyond the end of {key} at {end}");
+                        Failure::failed(text)
+                            .with_remedy("leave out --to-offset to delete all records")
+                    }
+                })?
+            }
+        };
         let report = if self.execute { plan.execute(admin).await? } else { plan.report().clone() };
         conclude(format, failures_of(&report.errors), &report, |report, out| {
             self.table(report, out)
