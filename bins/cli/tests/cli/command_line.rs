@@ -46,6 +46,18 @@ fn help_and_version_are_asked_for() {
 }
 
 #[test]
+fn only_the_long_help_has_the_examples() {
+    for (line, has_example) in
+        [("feature list --help", true), ("help feature list", true), ("feature list -h", false)]
+    {
+        let output = run(&Vec::from_iter(line.split(' ')));
+        let help = String::from_utf8_lossy(&output.stdout);
+        assert!(code(&output) == 0 && help.contains("--bootstrap-server"), "{line}: {help}");
+        assert_eq!(help.contains("\n  $ headwater feature list"), has_example, "{line}: {help}");
+    }
+}
+
+#[test]
 fn a_wrong_command_line_is_told_from_a_failure() {
     let wrong = [
         &[][..],

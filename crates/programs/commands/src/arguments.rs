@@ -1,16 +1,16 @@
 //! The command line's shape: its table of contents.
 
 use crate::commands::{
-    acl, cluster, completions, config, connector, consume, dev, generate, group, iceberg, log,
-    manual, mirror, node, partition, perf, produce, profile, quorum, quota, schema, sql, streams,
-    tier, topic, transaction, user,
+    acl, cluster, completions, config, connector, consume, dev, feature, generate, group, iceberg,
+    log, manual, mirror, node, partition, perf, produce, profile, quorum, quota, schema, sql,
+    streams, tier, token, topic, transaction, user,
 };
 use crate::exit::Failures;
+use crate::help;
 use crate::options::Given;
-use clap::error::{ContextKind, ContextValue};
+use crate::{foreign_settings, spellings};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use headwater_client::Security;
-use headwater_registry_client::RegistryClient;
 
 /// Topics, configs, records, groups, cluster and log files of any Kafka cluster.
 #[derive(Debug, Parser)]
@@ -33,7 +33,7 @@ pub enum Command {
     /// Create, list, describe, alter and delete topics
     #[command(subcommand)]
     Topic(topic::Command),
-    /// Move partitions between brokers, and elect their leaders
+    /// Move partitions between brokers or disks, and elect their leaders
     #[command(subcommand)]
     Partition(partition::Command),
     /// Describe and alter configs of topics, brokers, the cluster and groups
@@ -54,6 +54,9 @@ pub enum Command {
     /// Describe the cluster, check its health, and drain or remove nodes
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// List the cluster's features, and change their levels
+    #[command(subcommand)]
+    Feature(feature::Command),
     /// Copy another cluster with the same offsets, and cut over to the copy
     #[command(subcommand)]
     Mirror(mirror::Command),
@@ -69,10 +72,13 @@ pub enum Command {
     /// List users with a SCRAM password, set passwords, and delete users
     #[command(subcommand)]
     User(user::Command),
+    /// Create, list, renew and expire delegation tokens
+    #[command(subcommand)]
+    Token(token::Command),
     /// List and set the quotas of users, client ids and addresses
     #[command(subcommand)]
     Quota(quota::Command),
-    /// List, register, check, compare, export and import the schemas of a registry
+    /// List, register, check, compare, delete, export and import the schemas of a registry
     Schema(schema::Schema),
     /// Create, show, pause and delete the connectors of a Connect worker
     Connector(connector::Connector),
@@ -80,7 +86,7 @@ pub enum Command {
     Iceberg(iceberg::Iceberg),
     /// Run streaming SQL at a prompt, or from a script
     Sql(sql::Sql),
-    /// Write records: lines, JSON lines or whole files
+    /// Write records: lines, JSON, CSV or whole files
     Produce(Box<produce::Produce>),
     /// Read records and print them
     Consume(Box<consume::Consume>),
@@ -117,7 +123,7 @@ pub fn run(arguments: Arguments) -> Result<(), Failures> {
         Command::Consume(command) => command.schemas.registry(),
         _ => None,
     };
-    let given = Given { registry, ..arguments.given };
+    let given = foreign_settings::translated(Given { registry, ..arguments.given })?;
     let global = || profile::resolve(&given);
     match arguments.command {
         Command::Topic(command) => topic::run(&global()?, command),
@@ -128,12 +134,14 @@ pub fn run(arguments: Arguments) -> Result<(), Failures> {
         Command::Streams(command) => streams::run(&global()?, command),
         Command::Transaction(command) => transaction::run(&global()?, command),
         Command::Cluster(command) => cluster::run(&global()?, command),
+        Command::Feature(command) => command.run(&global()?),
         Command::Mirror(command) => mirror::run(&global()?, command),
         Command::Tier(command) => tier::run(&global()?, command),
         Command::Quorum(command) => quorum::run(&given, command),
         Command::Node(command) if given.command_config.is_some() => command.run(&global()?),
         Command::Node(command) => command.run(&profile::resolve_offline(&given)?),
         Command::User(command) => command.run(&global()?),
+        Command::Token(command) => command.run(&global()?),
         Command::Quota(command) => command.run(&global()?),
         Command::Schema(command) => command.run(&global()?),
         Command::Connector(command) => command.run(&global()?),
@@ -148,7 +156,7 @@ pub fn run(arguments: Arguments) -> Result<(), Failures> {
         Command::Dev(command) => dev::run(&profile::resolve_offline(&given)?, command),
         Command::Generate(command) => command.run(),
         Command::Completions(command) => command.run(),
-        Command::Manual(command) => command.run(Arguments::shape()),
+        Command::Manual(command) => command.run(help::added_to(Arguments::shape())),
     }
 }
 
@@ -184,7 +192,9 @@ impl Arguments {
     /// It makes no sense, or asks for help.
     pub fn read() -> Result<Self, clap::Error> {
         let mut shape = Self::shape();
-        let matches = shape.try_get_matches_from_mut(std::env::args_os()).map_err(with_tip)?;
+        let matches =
+            shape.try_get_matches_from_mut(spellings::arguments()).map_err(with_long_help);
+        let matches = matches.map_err(with_tip).map_err(spellings::with_tip)?;
         let mut arguments = Self::from_arg_matches(&matches)?;
         arguments.given.settings.0 = settings_in(&shape, &matches);
         Ok(arguments)
@@ -201,6 +211,17 @@ impl Arguments {
         }
         with_settings(command, false)
     }
+}
+
+/// Answers `--help` again, now with the examples. Other command lines do not load them.
+fn with_long_help(error: clap::Error) -> clap::Error {
+    match error.kind() {
+        ErrorKind::DisplayHelp => {
+            help::added_to(Arguments::shape()).try_get_matches_from(spellings::arguments()).err()
+        }
+        _ => None,
+    }
+    .unwrap_or(error)
 }
 
 /// The id of `-X`, except in the commands that have it for their producer.
@@ -230,7 +251,7 @@ fn with_settings(mut command: clap::Command, is_hidden: bool) -> clap::Command {
     command.mut_subcommands(|command| with_settings(command, is_hidden))
 }
 
-/// The values of `-X` at all levels. A command that produces keeps all but those of TLS, SASL and the registry for its producer.
+/// The values of `-X` at all levels. A command that produces keeps all but the addresses and logins for its producer.
 fn settings_in(command: &clap::Command, matches: &ArgMatches) -> Vec<(String, String)> {
     let id = setting_option(command).map_or(SETTING, |option| option.get_id().as_str());
     let given = matches.try_get_many::<(String, String)>(id).ok().flatten().into_iter().flatten();
@@ -238,7 +259,7 @@ fn settings_in(command: &clap::Command, matches: &ArgMatches) -> Vec<(String, St
         .subcommand()
         .and_then(|(name, matches)| Some(settings_in(command.find_subcommand(name)?, matches)));
     given
-        .filter(|(name, _)| id == SETTING || Security::reads(name) || RegistryClient::reads(name))
+        .filter(|(name, _)| id == SETTING || foreign_settings::is_for_all_clients(name))
         .cloned()
         .chain(below.unwrap_or_default())
         .collect()
@@ -262,7 +283,11 @@ fn with_options(command: clap::Command, path: &[&'static str], options: Vec<Arg>
     match path {
         [] => command.args(options),
         [name, rest @ ..] => {
-            command.mut_subcommand(*name, |command| with_options(command, rest, options))
+            // `mut_subcommand` would move the command to the end of the help.
+            command.mut_subcommands(|command| match command.get_name() == *name {
+                true => with_options(command, rest, options.clone()),
+                false => command,
+            })
         }
     }
 }
@@ -303,6 +328,7 @@ mod tests {
             include_str!("../../../../bins/cli/tests/released/first.txt"),
             include_str!("../../../../bins/cli/tests/released/0.1.1.txt"),
             include_str!("../../../../bins/cli/tests/released/0.1.2.txt"),
+            include_str!("../../../../bins/cli/tests/released/0.1.3.txt"),
         );
         for line in released.lines() {
             let (words, options) = line.split_once(':').unwrap();

@@ -10,8 +10,9 @@
 //!
 //! # Internals
 //!
-//! `options.rs` has the shared options. The crate exports only `main`, and does not know the node or the broker's
-//! shell. Logic that another program could use belongs in `headwater-operations` or `headwater-offline`.
+//! `options.rs` has the shared options, and the directory `help` has each command's long help with its examples.
+//! The crate exports only `main`, and does not know the node or the broker's shell.
+//! Logic that another program could use belongs in `headwater-operations` or `headwater-offline`.
 
 mod arguments;
 mod blob;
@@ -20,7 +21,10 @@ mod commands;
 mod connect;
 mod consuming;
 mod exit;
+mod foreign_settings;
+mod help;
 mod http;
+mod json_file;
 mod login;
 mod options;
 mod outages;
@@ -31,6 +35,9 @@ mod progress;
 mod registry;
 mod remedies;
 mod schema_file;
+mod service_state;
+mod spellings;
+mod store_paths;
 mod text_file;
 mod time;
 mod words;

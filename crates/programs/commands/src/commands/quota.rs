@@ -34,9 +34,6 @@ pub enum Command {
     /// List all quotas, or those that name a user, client id or address
     List(Entity),
     /// Set or remove quotas; each broker applies them by itself
-    #[command(
-        after_help = "Example: headwater quota set --user alice producer_byte_rate=10MiB request_percentage=none"
-    )]
     Set {
         #[command(flatten)]
         entity: Entity,
