@@ -88,7 +88,6 @@ mod logins;
 mod mailbox;
 mod membership;
 mod metadata;
-mod metric_help;
 mod metrics;
 mod min_isr;
 mod mirror;

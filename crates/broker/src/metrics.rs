@@ -15,7 +15,6 @@ pub(crate) mod shares;
 mod transactions;
 
 use crate::latency::{Latencies, TIME_METRICS};
-use crate::metric_help::help;
 use crate::process;
 use crate::shared::Shared;
 use headwater_client::internal::Page;
@@ -105,7 +104,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
 }
 
 fn append(text: &mut String, mut page: Page) {
-    page.describe(help);
+    page.describe(include_str!("metrics.md"));
     // Writing to a string cannot fail.
     let _ = write!(text, "{page}");
 }
@@ -331,7 +330,7 @@ fn latencies(page: &mut Page, shared: &Shared) {
         for (api, _, measured) in told() {
             family.add(&[("request", api)], measured.mean_ms);
         }
-        let family = page.family(&format!("{name}_count")).kind("counter");
+        let family = page.family(&format!("{name}_count"));
         for (api, answered, _) in told() {
             family.add(&[("request", api)], answered);
         }

@@ -37,10 +37,15 @@ impl Page {
         self.family(name).add(labels, value);
     }
 
-    /// Sets the help text of each metric family by calling `help` with the family's name.
-    pub fn describe(&mut self, help: impl Fn(&str) -> Option<&'static str>) {
-        for (name, family) in &mut self.0 {
-            family.help = help(name).unwrap_or(family.help);
+    /// Takes each family's type and help text from a crate's `metrics.md`, which is also a part of
+    /// `docs/reference/metrics.md`. The rows of its tables have a name, a type, the labels and a meaning.
+    pub fn describe(&mut self, reference: &'static str) {
+        for row in reference.lines().filter_map(|line| line.strip_prefix('|')) {
+            let cells: Vec<_> = row.split('|').map(str::trim).collect();
+            let [name, kind, _labels, help, ..] = *cells.as_slice() else { continue };
+            if let Some(family) = self.0.get_mut(name.trim_matches('`')) {
+                (family.kind, family.help) = (kind, help);
+            }
         }
     }
 }
@@ -49,12 +54,6 @@ impl Family {
     /// Sets the text of `# HELP`.
     pub fn help(&mut self, help: &'static str) -> &mut Self {
         self.help = help;
-        self
-    }
-
-    /// Overrides the metric type (`# TYPE`), which by default is derived from the name.
-    pub fn kind(&mut self, kind: &'static str) -> &mut Self {
-        self.kind = kind;
         self
     }
 
@@ -102,17 +101,17 @@ mod tests {
     fn each_family_has_one_header_and_its_texts_are_escaped() {
         let mut page = Page::default();
         page.add("b_total", &[], 1);
-        page.family("a").kind("histogram").add_with_suffix("_sum", &[], 0.5);
+        page.family("a").add_with_suffix("_sum", &[], 0.5);
         page.add("b_total", &[("topic", "x\"\\\ny"), ("partition", "0")], 2);
-        page.family("c").help("Empty.");
-        page.describe(|name| (name == "a").then_some("One \"\\\ntwo."));
-        let expected = r#"# HELP a One "\\\ntwo.
+        page.family("c").help("One \"\\\ntwo.");
+        page.describe("## A\n\n| `a` | histogram | | Times. |\n| `d` | gauge | `x` | Absent. |\n");
+        let expected = r#"# HELP a Times.
 # TYPE a histogram
 a_sum 0.5
 # TYPE b_total counter
 b_total 1
 b_total{topic="x\"\\\ny",partition="0"} 2
-# HELP c Empty.
+# HELP c One "\\\ntwo.
 # TYPE c gauge
 "#;
         assert_eq!(page.to_string(), expected);

@@ -105,12 +105,8 @@ impl Account {
 
     pub fn add_metrics(&self, service: &str, page: &mut Page) {
         let service = ("service", service);
-        page.family("headwater_http_reserved_memory_bytes")
-            .help("The estimated memory of the requests under way.")
-            .add(&[service], self.reserved.load(Relaxed));
-        let rejections = page
-            .family("headwater_http_memory_rejections_total")
-            .help("Requests and values that got no memory.");
+        page.add("headwater_http_reserved_memory_bytes", &[service], self.reserved.load(Relaxed));
+        let rejections = page.family("headwater_http_memory_rejections_total");
         for (reason, count) in [("too_large", &self.too_large), ("busy", &self.busy)] {
             rejections.add(&[service, ("reason", reason)], count.load(Relaxed));
         }

@@ -45,8 +45,7 @@ impl Metrics {
 
     pub fn page(&self, service: &str, gauges: &Gauges) -> Page {
         let (mut page, service) = (Page::default(), ("service", service));
-        let requests =
-            page.family("headwater_http_requests_total").help("Answered requests, by status.");
+        let requests = page.family("headwater_http_requests_total");
         for (status, count) in (FIRST_STATUS..).zip(&self.by_status) {
             let count = count.load(Relaxed);
             if count > 0 {
@@ -54,8 +53,7 @@ impl Metrics {
             }
         }
 
-        let times = page.family("headwater_http_request_duration_seconds").kind("histogram");
-        times.help("The time from the head of a request to the head of its answer.");
+        let times = page.family("headwater_http_request_duration_seconds");
         let seconds = |us: u64| us as f64 / 1e6;
         let ends = BUCKETS_US.iter().map(|us| seconds(*us).to_string()).chain(["+Inf".into()]);
         let mut count = 0;
@@ -66,12 +64,8 @@ impl Metrics {
         times.add_with_suffix("_sum", &[service], seconds(self.total_us.load(Relaxed)));
         times.add_with_suffix("_count", &[service], count);
 
-        page.family("headwater_http_connections")
-            .help("Open connections.")
-            .add(&[service], gauges.connections);
-        page.family("headwater_http_buffered_body_bytes")
-            .help("Memory that large request bodies hold.")
-            .add(&[service], gauges.buffered_bytes);
+        page.add("headwater_http_connections", &[service], gauges.connections);
+        page.add("headwater_http_buffered_body_bytes", &[service], gauges.buffered_bytes);
         page
     }
 }

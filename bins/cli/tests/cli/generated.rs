@@ -40,9 +40,13 @@ pub(crate) fn metrics(text: &str) -> BTreeSet<&str> {
     words.filter(|word| word.starts_with("kafka_") || word.starts_with("headwater_")).collect()
 }
 
-/// Names of the metrics that a server declares.
+/// Names of the metrics that a server declares. Each must have a help text, and so a row in the reference.
 pub(crate) fn served_names(page: &str) -> BTreeSet<&str> {
-    page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect()
+    let after = |start: &str| -> BTreeSet<_> {
+        page.lines().filter_map(|line| line.strip_prefix(start)?.split(' ').next()).collect()
+    };
+    assert_eq!(after("# TYPE "), after("# HELP "));
+    after("# TYPE ")
 }
 
 /// `services.rs` looks for these metrics.
@@ -225,7 +229,11 @@ fn every_command_has_a_man_page() {
     let folder = tempfile::tempdir().unwrap();
     let pages = folder.path().join("man1");
     printed(&["manual", pages.to_str().unwrap()], Path::new("/nonexistent"));
-    for (page, said) in [("headwater.1", "topic"), ("headwater-topic-create.1", "partitions")] {
+    for (page, said) in [
+        ("headwater.1", "topic"),
+        ("headwater-topic-create.1", "partitions"),
+        ("headwater-feature-list.1", "$ headwater feature list"),
+    ] {
         let text = std::fs::read_to_string(pages.join(page)).unwrap();
         assert!(text.contains(".TH") && text.contains(said), "{page}: {text}");
     }

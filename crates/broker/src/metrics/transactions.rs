@@ -37,7 +37,7 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
             stats.failed_verifications,
         ),
     ] {
-        page.family(name).kind("counter").add(&[], value);
+        page.add(name, &[], value);
     }
     let (commits, aborts) = (stats.commits, stats.aborts);
     for (name, committed, aborted) in [

@@ -64,6 +64,7 @@ impl Api {
         page.add("headwater_connect_is_leader", &[], u8::from(self.herder.is_leader()));
         self.tables.add_to(&mut page);
         self.runtime.add_metrics(&mut page);
+        page.describe(include_str!("../metrics.md"));
         page
     }
 }

@@ -1,7 +1,8 @@
 //! Finds the cause behind a symptom, so that no remedy tells the operator to start a broker that runs.
 
+use super::checks;
 use super::disks::Disk;
-use super::findings::{Finding, Severity};
+use super::findings::Finding;
 use super::survey::Survey;
 use headwater_protocol::extension::balancer::BalancerState;
 use headwater_types::BrokerId;
@@ -68,13 +69,8 @@ impl Survey {
     /// The brokers that have answered on an open connection, but not on a new one.
     pub(super) fn unchecked_brokers(&self) -> Finding {
         let failed = self.reports.failed.iter().filter(|(id, _)| self.layout.is_active(**id));
-        Finding {
-            severity: Severity::Warning,
-            kind: "broker_unchecked",
-            message: "brokers that do not answer on a new connection",
-            subjects: failed.map(|(id, error)| format!("{id} ({error})")).collect(),
-            remedy: "check their logs, max.connections and max.connections.per.ip".into(),
-        }
+        checks::BROKER_UNCHECKED
+            .finding(failed.map(|(id, error)| format!("{id} ({error})")).collect())
     }
 
     /// Why the balancer cannot heal or balance. This is advice, because other findings name any harm.
@@ -93,13 +89,7 @@ impl Survey {
             let lasting = problems.filter(|problem| is_set(problem, "needs_operator"));
             subjects.extend(lasting.filter_map(|it| Some(it.get("kind")?.as_str()?.to_owned())));
         }
-        Finding {
-            severity: Severity::Advice,
-            kind: "balancer_blocked",
-            message: "problems that the balancer cannot solve",
-            subjects,
-            remedy: "`headwater cluster balancer` explains them".into(),
-        }
+        checks::BALANCER_BLOCKED.finding(subjects)
     }
 }
 

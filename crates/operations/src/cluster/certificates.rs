@@ -1,5 +1,6 @@
 //! The rules for TLS certificates. Open connections outlive an expiry, so the cluster seems to work until a restart.
 
+use super::checks;
 use super::findings::{Finding, Severity};
 use super::reports::Reports;
 use super::survey::Survey;
@@ -17,8 +18,6 @@ const ADVICE_S: i64 = 14 * DAY_S;
 const WARNING_S: i64 = 7 * DAY_S;
 const WARNING_LIFETIME_PERCENT: i64 = 20;
 
-const RENEW: &str = "replace the listener's key store. The node loads it without a restart";
-
 /// The findings, some of them without subjects.
 pub fn findings(reports: &Reports) -> [Finding; 5] {
     let with = |wanted| subjects(reports, |_, one| severity(one) == Some(wanted));
@@ -26,13 +25,7 @@ pub fn findings(reports: &Reports) -> [Finding; 5] {
         expired(with(Severity::Critical)),
         untrusted(reports),
         expiring(with(Severity::Warning)),
-        Finding {
-            severity: Severity::Advice,
-            kind: "certificate_due",
-            message: "certificates that expire within two weeks",
-            subjects: with(Severity::Advice),
-            remedy: RENEW.into(),
-        },
+        checks::CERTIFICATE_DUE.finding(with(Severity::Advice)),
         not_reloaded(subjects(reports, |_, one| one.has_reload_failed)),
     ]
 }
@@ -53,13 +46,7 @@ pub fn before_stop(survey: &Survey, node: BrokerId) -> [Finding; 5] {
         untrusted(reports),
         Finding { severity: Severity::Advice, ..expiring(with(Severity::Warning)) },
         not_reloaded(subjects(reports, |id, one| id == node && one.has_reload_failed)),
-        Finding {
-            severity: Severity::Advice,
-            kind: "certificates_unchecked",
-            message: "controllers without a broker, whose certificates are unknown",
-            subjects: unchecked.map(ToString::to_string).collect(),
-            remedy: "check their metric headwater_tls_certificate_days_left".into(),
-        },
+        checks::CERTIFICATES_UNCHECKED.finding(unchecked.map(ToString::to_string).collect()),
     ]
 }
 
@@ -72,47 +59,21 @@ impl Reports {
 }
 
 fn expired(subjects: Vec<String>) -> Finding {
-    Finding {
-        severity: Severity::Critical,
-        kind: "certificate_expired",
-        message: "certificates that have expired, so that new connections fail",
-        subjects,
-        remedy: format!("{RENEW}. A node that restarts with an expired certificate cannot rejoin"),
-    }
+    checks::CERTIFICATE_EXPIRED.finding(subjects)
 }
 
 fn untrusted(reports: &Reports) -> Finding {
-    Finding {
-        severity: Severity::Critical,
-        kind: "certificate_rejected",
-        message: "brokers whose certificate is not trusted",
-        subjects: reports.untrusted.iter().map(|(id, error)| format!("{id} ({error})")).collect(),
-        remedy:
-            "correct the listener's key store or trust store. The node loads it without a restart"
-                .into(),
-    }
+    checks::CERTIFICATE_REJECTED
+        .finding(reports.untrusted.iter().map(|(id, error)| format!("{id} ({error})")).collect())
 }
 
 fn expiring(subjects: Vec<String>) -> Finding {
-    Finding {
-        severity: Severity::Warning,
-        kind: "certificate_expiring",
-        message: "certificates that are about to expire",
-        subjects,
-        remedy: RENEW.into(),
-    }
+    checks::CERTIFICATE_EXPIRING.finding(subjects)
 }
 
 /// This is only advice, because a restart is also the way to load a certificate with another name.
 fn not_reloaded(subjects: Vec<String>) -> Finding {
-    Finding {
-        severity: Severity::Advice,
-        kind: "certificate_not_reloaded",
-        message: "listeners that have rejected their new TLS stores, and use the old certificate",
-        subjects,
-        remedy: "the node's log has the reason. Its next start fails if the files are unusable"
-            .into(),
-    }
+    checks::CERTIFICATE_NOT_RELOADED.finding(subjects)
 }
 
 fn severity(certificate: &ListenerCertificate) -> Option<Severity> {

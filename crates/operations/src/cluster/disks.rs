@@ -3,7 +3,8 @@
 //! A percentage alone says little: a laptop at 95 % may have room for years of records. So the rules compare the room
 //! above the reserve with the size of the replicas, and with a fixed minimum.
 
-use super::findings::{Finding, Severity};
+use super::checks;
+use super::findings::Finding;
 use super::reports::Reports;
 use headwater_protocol::extension::balancer::Reserve;
 use headwater_types::BrokerId;
@@ -21,9 +22,6 @@ const FILLING_DISK_PERCENT: u64 = 2;
 
 /// With less free space than this, even metadata may not fit.
 const EXHAUSTED_BYTES: u64 = 256 << 10;
-
-const MAKE_ROOM: &str = "add disk space, lower retention.ms or retention.bytes, or run `headwater topic delete` or \
-    `headwater topic delete-records`. None of these needs a restart. The space of deleted data can take a minute to return";
 
 /// The disk of one log directory.
 #[derive(Debug, Default)]
@@ -113,35 +111,10 @@ impl Reports {
 pub fn findings(reports: &Reports) -> [Finding; 4] {
     let stuck = reports.answered.iter().filter(|(_, report)| report.health.is_metadata_stuck);
     [
-        Finding {
-            severity: Severity::Critical,
-            kind: "disk_full",
-            message: "log directories whose disk is full, so that they take no records",
-            subjects: reports.disks_with(Space::Full),
-            remedy: MAKE_ROOM.into(),
-        },
-        Finding {
-            severity: Severity::Critical,
-            kind: "metadata_disk",
-            message: "brokers that cannot store metadata, because that disk is full or hangs",
-            subjects: stuck.map(|(id, _)| id.to_string()).collect(),
-            remedy: "remove other programs' files from the disk of metadata.log.dir, enlarge it, or repair it. \
-                Until then the broker cannot delete topics or records".into(),
-        },
-        Finding {
-            severity: Severity::Warning,
-            kind: "disk_low",
-            message: "log directories whose disk is almost full",
-            subjects: reports.disks_with(Space::Low),
-            remedy: MAKE_ROOM.into(),
-        },
-        Finding {
-            severity: Severity::Advice,
-            kind: "disk_filling",
-            message: "log directories with little disk space to grow",
-            subjects: reports.disks_with(Space::Filling),
-            remedy: "plan more disk space, another broker or a shorter retention".into(),
-        },
+        checks::DISK_FULL.finding(reports.disks_with(Space::Full)),
+        checks::METADATA_DISK.finding(stuck.map(|(id, _)| id.to_string()).collect()),
+        checks::DISK_LOW.finding(reports.disks_with(Space::Low)),
+        checks::DISK_FILLING.finding(reports.disks_with(Space::Filling)),
     ]
 }
 

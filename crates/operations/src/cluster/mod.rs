@@ -3,6 +3,7 @@
 pub mod brokers;
 mod causes;
 mod certificates;
+pub(crate) mod checks;
 mod disks;
 pub mod drain;
 mod findings;

@@ -1,6 +1,7 @@
 //! The rules for the loss of a rack. They give only advice, because the cluster works until a whole rack fails.
 
-use super::findings::{Finding, Severity};
+use super::checks;
+use super::findings::Finding;
 use super::sites;
 use super::survey::Survey;
 use crate::layout::Layout;
@@ -36,28 +37,10 @@ pub fn findings(survey: &Survey) -> Vec<Finding> {
         }
     }
     vec![
-        Finding {
-            severity: Severity::Advice,
-            kind: "rack_loss",
-            message: "partitions that take no writes if one rack fails",
-            subjects: misplaced,
-            remedy: "`headwater partition reassign --balance` spreads replicas over the racks".into(),
-        },
-        Finding {
-            severity: Severity::Advice,
-            kind: "few_racks",
-            message: "topics that need another rack to take writes after the loss of one",
-            subjects: too_few.into_iter().collect(),
-            remedy: "add brokers in another rack, or see \"Data centres\" in docs/operating/cluster.md".into(),
-        },
-        Finding {
-            severity: Severity::Advice,
-            kind: "rack_quorum",
-            message: "racks without which the quorum has no majority",
-            // With two racks, one of them always has half of the voters.
-            subjects: if racks > 2 { needed_by_quorum(survey) } else { Vec::new() },
-            remedy: "spread the voters over three racks with `headwater quorum add` and `headwater quorum remove`".into(),
-        },
+        checks::RACK_LOSS.finding(misplaced),
+        checks::FEW_RACKS.finding(too_few.into_iter().collect()),
+        // With two racks, one of them always has half of the voters.
+        checks::RACK_QUORUM.finding(if racks > 2 { needed_by_quorum(survey) } else { Vec::new() }),
     ]
 }
 

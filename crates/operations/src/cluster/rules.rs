@@ -1,5 +1,6 @@
 //! The rules by which a cluster's health is judged.
 
+use super::checks;
 use super::findings::{Finding, Severity};
 use super::quorum::{LAG_MAX_MS, now_ms};
 use super::survey::Survey;
@@ -89,33 +90,21 @@ impl Survey {
         let all = [
             Finding {
                 severity: if are_all_up { Severity::Advice } else { Severity::Critical },
-                kind: "needed_by_quorum",
-                message: "the quorum has no majority without voter",
-                subjects: texts(breaks_quorum.then_some(node)),
                 remedy: match are_all_up {
                     true => "a quorum needs three voters to survive the loss of one".into(),
-                    false => self.quorum_remedy(
-                        self.voters_down(),
-                        "start the other voters first; `headwater quorum describe` shows them",
-                    ),
+                    false => {
+                        self.quorum_remedy(self.voters_down(), checks::NEEDED_BY_QUORUM.remedy)
+                    }
                 },
+                ..checks::NEEDED_BY_QUORUM.finding(texts(breaks_quorum.then_some(node)))
             },
             Finding {
-                severity: Severity::Critical,
-                kind: "needed_by_partitions",
-                message: "partitions that would have too few replicas in sync",
-                subjects: self.partitions(must_wait),
-                remedy: self.remedy(
-                    self.lagging(must_wait),
-                    "wait until their other replicas are in sync; --wait does that",
-                ),
+                remedy: self.remedy(self.lagging(must_wait), checks::NEEDED_BY_PARTITIONS.remedy),
+                ..checks::NEEDED_BY_PARTITIONS.finding(self.partitions(must_wait))
             },
             Finding {
-                severity: Severity::Advice,
-                kind: "no_spare_replica",
-                message: "partitions that refuse writes whenever this node is down",
                 remedy: self.spare_remedy(&without_spare),
-                subjects: texts(without_spare),
+                ..checks::NO_SPARE_REPLICA.finding(texts(without_spare))
             },
         ];
         let all = self
@@ -158,32 +147,14 @@ impl Survey {
     /// While one of these holds, no node may be stopped by routine.
     fn of_whole_cluster(&self) -> [Finding; 3] {
         [
-            Finding {
-                severity: Severity::Critical,
-                kind: "separate_clusters",
-                message: "the bootstrap servers belong to different clusters",
-                subjects: self.separate_clusters.clone(),
-                remedy: "correct the list of servers. If the nodes were meant to be one cluster, each may hold records \
-                    that the others lack: see \"Startup errors\" in docs/operating/recovery.md".into(),
-            },
-            Finding {
-                severity: Severity::Critical,
-                kind: "shared_address",
-                message: "brokers that advertise the same address",
-                subjects: self.shared_addresses.clone(),
-                remedy: "give each its own address in advertised.listeners, and restart it".into(),
-            },
+            checks::SEPARATE_CLUSTERS.finding(self.separate_clusters.clone()),
+            checks::SHARED_ADDRESS.finding(self.shared_addresses.clone()),
             // Without a leader nobody tells how many voters live. So the remedy must do no harm if most of them do.
             Finding {
-                severity: Severity::Critical,
-                kind: "no_quorum",
-                message: "the cluster cannot change its metadata",
-                subjects: texts(self.quorum.is_none().then_some("no active controller answers")),
-                remedy: self.quorum_remedy(
-                    self.layout.brokers.keys().copied(),
-                    "start the voters that are down. If most voters run, their logs and /readyz name the cause, such \
-                    as a disk that hangs. docs/operating/recovery.md has all cases",
-                ),
+                remedy: self
+                    .quorum_remedy(self.layout.brokers.keys().copied(), checks::NO_QUORUM.remedy),
+                ..checks::NO_QUORUM
+                    .finding(texts(self.quorum.is_none().then_some("no active controller answers")))
             },
         ]
     }
@@ -210,37 +181,19 @@ impl Survey {
             unclean_commands(&lost)
         );
         [
+            Finding { remedy: lost_remedy, ..checks::REPLICA_LOST.finding(texts(lost)) },
             Finding {
-                severity: Severity::Critical,
-                kind: "replica_lost",
-                message: "partitions whose only replica is missing on its running broker",
-                subjects: texts(lost),
-                remedy: lost_remedy,
+                remedy: self.remedy(self.lagging(is_leaderless), checks::NO_LEADER.remedy),
+                ..checks::NO_LEADER.finding(self.partitions(is_leaderless))
             },
             Finding {
-                severity: Severity::Critical,
-                kind: "no_leader",
-                message: "partitions without a leader",
-                subjects: self.partitions(is_leaderless),
                 remedy: self.remedy(
-                    self.lagging(is_leaderless),
-                    "start their brokers; if those are lost, see `headwater partition elect --unclean`",
+                    lagging,
+                    &format!("{fix}; until then these partitions commit no records"),
                 ),
+                ..checks::UNDER_MIN_ISR.finding(self.partitions(is_short))
             },
-            Finding {
-                severity: Severity::Critical,
-                kind: "under_min_isr",
-                message: "partitions below min.insync.replicas",
-                subjects: self.partitions(is_short),
-                remedy: self.remedy(lagging, &format!("{fix}; until then these partitions commit no records")),
-            },
-            Finding {
-                severity: Severity::Critical,
-                kind: "transactions_out_of_service",
-                message: "brokers that cannot coordinate some of their transactions",
-                subjects: texts(&self.failed_coordinators),
-                remedy: "their logs name the partition of __transaction_state; if it is damaged, see `headwater log repair --help`".into(),
-            },
+            checks::TRANSACTIONS_OUT_OF_SERVICE.finding(texts(&self.failed_coordinators)),
         ]
     }
 
@@ -250,58 +203,34 @@ impl Survey {
         let weak = self.weak_service_topics();
         [
             Finding {
-                severity: Severity::Warning,
-                kind: "broker_down",
-                message: "brokers that are down",
-                subjects: texts(&down),
                 remedy: self.down_remedy(&down),
+                ..checks::BROKER_DOWN.finding(texts(&down))
             },
             Finding {
-                severity: Severity::Warning,
-                kind: "broker_fenced",
-                message: "brokers that are running but fenced",
-                subjects: texts(&fenced),
-                remedy: self.remedy(fenced, "check their logs"),
+                remedy: self.remedy(fenced.clone(), checks::BROKER_FENCED.remedy),
+                ..checks::BROKER_FENCED.finding(texts(&fenced))
             },
             self.unchecked_brokers(),
             self.few_voters(),
             Finding {
-                severity: Severity::Warning,
-                kind: "voter_down",
-                message: "voters that are down or behind",
-                subjects: texts(self.voters_down()),
-                remedy: self.quorum_remedy(
-                    self.voters_down(),
-                    "`headwater quorum describe` shows how far each is",
-                ),
+                remedy: self.quorum_remedy(self.voters_down(), checks::VOTER_DOWN.remedy),
+                ..checks::VOTER_DOWN.finding(texts(self.voters_down()))
             },
+            checks::LOG_DIR_OFFLINE.finding(self.failed_folders.clone()),
             Finding {
-                severity: Severity::Warning,
-                kind: "log_dir_offline",
-                message: "log directories that have failed",
-                subjects: self.failed_folders.clone(),
-                remedy: "repair or replace the disk, and restart its broker".into(),
-            },
-            Finding {
-                severity: Severity::Warning,
-                kind: "under_replicated",
-                message: "partitions with a replica that is not in sync",
-                subjects: self.partitions(|one| !one.is_complete()),
                 remedy: self.remedy(
                     self.lagging(|one| !one.is_complete()),
-                    "a replica catches up by itself while its broker runs",
+                    checks::UNDER_REPLICATED.remedy,
                 ),
+                ..checks::UNDER_REPLICATED.finding(self.partitions(|one| !one.is_complete()))
             },
             Finding {
-                severity: Severity::Warning,
-                kind: "service_few_replicas",
-                message: "topics of the services that cannot do without one broker",
                 remedy: format!(
                     "the platform adds replicas when a broker joins, unless the service's settings name a lower \
                     factor. {}",
                     self.replicas_remedy(&weak)
                 ),
-                subjects: weak,
+                ..checks::SERVICE_FEW_REPLICAS.finding(weak)
             },
         ]
     }
@@ -363,63 +292,24 @@ impl Survey {
         });
         [
             Finding {
-                severity: Severity::Advice,
-                kind: "cordoned",
-                message: "brokers that are cordoned and get no new replicas",
-                subjects: texts(&self.cordoned),
                 remedy: format!("stop and remove them once they are drained, or keep them: {lift}"),
+                ..checks::CORDONED.finding(texts(&self.cordoned))
             },
-            Finding {
-                severity: Severity::Advice,
-                kind: "few_replicas",
-                message: "topics with fewer replicas than the cluster can hold",
-                remedy: self.replicas_remedy(&short),
-                subjects: short,
-            },
-            Finding {
-                severity: Severity::Advice,
-                kind: "one_rack",
-                message: "partitions whose replicas in sync are all in one rack",
-                subjects: self.partitions(|one| {
+            Finding { remedy: self.replicas_remedy(&short), ..checks::FEW_REPLICAS.finding(short) },
+            checks::ONE_RACK.finding(
+                self.partitions(|one| {
                     has_racks && one.replicas.len() > 1 && racks(&one.in_sync) == 1
                 }),
-                remedy: "`headwater partition reassign --balance` spreads replicas over the racks"
-                    .into(),
-            },
-            Finding {
-                severity: Severity::Advice,
-                kind: "reassigning",
-                message: "partitions that move",
-                subjects: texts(layout.moving.keys()),
-                remedy: "`headwater partition reassign` shows the progress".into(),
-            },
-            Finding {
-                severity: Severity::Advice,
-                kind: "throttled",
-                message: "topics that are throttled although nothing moves",
-                subjects: texts(self.throttled.iter().filter(|_| layout.moving.is_empty())),
-                remedy: "`headwater partition throttle --off` with --execute lets replicas catch up at full speed"
-                    .into(),
-            },
-            Finding {
-                severity: Severity::Advice,
-                kind: "not_preferred_leader",
-                message: "partitions that their preferred replica could lead",
-                subjects: self.partitions(|one| {
-                    one.leader != one.preferred
-                        && one.preferred.is_some_and(|id| one.in_sync.contains(&id))
-                }),
-                remedy: "`headwater partition elect` with --execute moves the leaders now".into(),
-            },
-            Finding {
-                severity: Severity::Advice,
-                kind: "waits_for_syncs",
-                message: "producers that spend most of their time waiting for the disk to sync one request",
-                subjects: texts(self.waiting_producers.iter().map(waiting_producer)),
-                remedy: "set their max.in.flight.requests.per.connection=5 with enable.idempotence=true, or raise their \
-                    batch.size and linger.ms. A topic with durability=replicated waits for no disk: see docs/concepts/durability.md"
-                    .into(),
-            },
+            ),
+            checks::REASSIGNING.finding(texts(layout.moving.keys())),
+            checks::THROTTLED
+                .finding(texts(self.throttled.iter().filter(|_| layout.moving.is_empty()))),
+            checks::NOT_PREFERRED_LEADER.finding(self.partitions(|one| {
+                one.leader != one.preferred
+                    && one.preferred.is_some_and(|id| one.in_sync.contains(&id))
+            })),
+            checks::WAITS_FOR_SYNCS
+                .finding(texts(self.waiting_producers.iter().map(waiting_producer))),
         ]
     }
 
@@ -452,13 +342,7 @@ impl Survey {
     fn few_voters(&self) -> Finding {
         let idle = self.missing_voters();
         let add = commands(&idle, |id| format!("quorum add {id}"));
-        Finding {
-            severity: Severity::Warning,
-            kind: "few_voters",
-            message: "controllers that do not vote, although the quorum can lose no voter",
-            subjects: texts(idle),
-            remedy: format!("run {add}"),
-        }
+        Finding { remedy: format!("run {add}"), ..checks::FEW_VOTERS.finding(texts(idle)) }
     }
 
     /// The observers that would make the quorum large enough to lose a voter.

@@ -1,6 +1,7 @@
 //! Finds share groups that are held up, or that lose records.
 
-use super::findings::{Finding, Severity};
+use super::checks;
+use super::findings::Finding;
 use crate::groups::lag::Deliveries;
 use crate::layout::{Layout, PROBE_TIMEOUT};
 use headwater_client::AdminClient;
@@ -92,48 +93,12 @@ fn judge(queues: &[Queue], unchecked: Vec<String>, unreadable: Vec<String>) -> [
     let dropping = queues.iter().filter(|it| it.deliveries.dropped > 0);
     let dropping = dropping.map(|it| it.subject(&format!("dropped {}", it.deliveries.dropped)));
     [
-        Finding {
-            severity: Severity::Critical,
-            kind: "share_state_unreadable",
-            message: "partitions that a share group cannot consume, because its state cannot be read",
-            subjects: unreadable,
-            remedy: "a broker has logged the partition of __share_group_state and the cause: see \"Unreadable share group state\" in docs/operating/recovery.md".into(),
-        },
-        Finding {
-            severity: Severity::Warning,
-            kind: "share_stalled",
-            message: "partitions in which a share group waits for one old lock",
-            subjects: full(true),
-            remedy: "check the lock's owner. Stopping it releases its records".into(),
-        },
-        Finding {
-            severity: Severity::Warning,
-            kind: "share_dead_letters_blocked",
-            message: "partitions whose dead letters cannot be written",
-            subjects: blocked.collect(),
-            remedy: "fix the dead letter topic. The records are kept until then, and hold up their partition".into(),
-        },
-        Finding {
-            severity: Severity::Advice,
-            kind: "share_window_full",
-            message: "partitions in which a share group has reached its limit of locks",
-            subjects: full(false),
-            remedy: "if workers are idle, lower their max.poll.records, or raise the group's share.partition.max.record.locks".into(),
-        },
-        Finding {
-            severity: Severity::Advice,
-            kind: "share_records_dropped",
-            message: "partitions in which records have reached the delivery limit",
-            subjects: dropping.collect(),
-            remedy: "the leader's log has their offsets. To keep such records, set the group's errors.deadletterqueue.topic.name".into(),
-        },
-        Finding {
-            severity: Severity::Advice,
-            kind: "share_groups_unchecked",
-            message: "share groups that were not checked",
-            subjects: unchecked,
-            remedy: "`headwater group describe GROUP` shows the cause".into(),
-        },
+        checks::SHARE_STATE_UNREADABLE.finding(unreadable),
+        checks::SHARE_STALLED.finding(full(true)),
+        checks::SHARE_DEAD_LETTERS_BLOCKED.finding(blocked.collect()),
+        checks::SHARE_WINDOW_FULL.finding(full(false)),
+        checks::SHARE_RECORDS_DROPPED.finding(dropping.collect()),
+        checks::SHARE_GROUPS_UNCHECKED.finding(unchecked),
     ]
 }
 

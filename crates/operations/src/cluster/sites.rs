@@ -1,6 +1,7 @@
 //! The rules for a cluster at two sites. If its records are at both sites, its offsets and transactions must be too.
 
-use super::findings::{Finding, Severity};
+use super::checks;
+use super::findings::Finding;
 use super::survey::Survey;
 use crate::report::commands;
 use headwater_metadata::decide::{INTERNAL_TOPICS, TRANSACTIONS_TOPIC};
@@ -47,18 +48,13 @@ pub fn findings(survey: &Survey) -> Vec<Finding> {
         !replicas.contains_key(TRANSACTIONS_TOPIC) && settings_span(factor, minimum) == Some(false);
     vec![
         Finding {
-            severity: Severity::Warning,
-            kind: "one_site_commits",
-            message: "internal topics that can commit at only one of the two sites",
-            subjects: weak.map(str::to_owned).collect(),
             remedy: format!("run {}", commands(grow.chain(raise), |words| words)),
+            ..checks::ONE_SITE_COMMITS.finding(weak.map(str::to_owned).collect())
         },
         Finding {
-            severity: Severity::Advice,
-            kind: "one_site_settings",
-            message: "internal topics that will be created too small for two sites",
-            subjects: will_be_weak.then(|| TRANSACTIONS_TOPIC.to_owned()).into_iter().collect(),
             remedy: format!("give every node {factor}={REPLICAS} and {minimum}={MINIMUM}"),
+            ..checks::ONE_SITE_SETTINGS
+                .finding(will_be_weak.then(|| TRANSACTIONS_TOPIC.to_owned()).into_iter().collect())
         },
     ]
 }

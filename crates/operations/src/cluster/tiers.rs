@@ -1,6 +1,7 @@
 //! The rules of health for tiered storage.
 
-use super::findings::{Finding, Severity};
+use super::checks;
+use super::findings::Finding;
 use crate::tier::{BrokerStatus, Status};
 use std::collections::BTreeSet;
 
@@ -10,13 +11,8 @@ const PENDING_MS_MAX: u64 = 15 * 60 * 1_000;
 /// A problem of the store explains this one too.
 pub fn backup_finding(status: &Status) -> Finding {
     let is_store_up = status.brokers.iter().all(|one| one.problem.is_none());
-    Finding {
-        severity: Severity::Warning,
-        kind: "tier_backup",
-        message: "a restore from the store would lack recent schemas or offsets",
-        subjects: status.backup_problem.iter().filter(|_| is_store_up).cloned().collect(),
-        remedy: "fix the cause that it names. The broker then saves them by itself".to_owned(),
-    }
+    checks::TIER_BACKUP
+        .finding(status.backup_problem.iter().filter(|_| is_store_up).cloned().collect())
 }
 
 pub fn findings(status: &Status) -> [Finding; 6] {
@@ -40,51 +36,21 @@ pub fn findings(status: &Status) -> [Finding; 6] {
     let differing =
         differing.filter_map(|one| Some(format!("{} ({})", one.broker, one.url.as_ref()?)));
     [
-        Finding {
-            severity: Severity::Warning,
-            kind: "tier_store",
-            message: "brokers that cannot use the store of tiered topics",
-            subjects: status.brokers.iter().filter(|one| !one.needs_resume).filter_map(store_problem).collect(),
-            remedy: "fix the store or the settings remote.log.storage.*. Until then new records stay on disk, \
-                and old ones may be unreadable".into(),
-        },
-        Finding {
-            severity: Severity::Warning,
-            kind: "tier_urls",
-            message: "brokers with different stores",
-            subjects: differing.collect(),
-            remedy: "give all brokers the same remote.log.storage.url".into(),
-        },
-        Finding {
-            severity: Severity::Warning,
-            kind: "tier_partition",
-            message: "tiered partitions that fail to upload or read",
-            subjects: problems.collect(),
-            remedy: "`headwater tier verify` checks all objects; see docs/operating/tiered-storage.md".into(),
-        },
-        Finding {
-            severity: Severity::Warning,
-            kind: "tier_uploads_late",
-            message: "tiered partitions whose uploads wait for more than 15 minutes",
-            subjects: late.map(|one| format!("{}-{}", one.topic, one.partition)).collect(),
-            remedy: "`headwater tier status` shows the backlog. Look for a rate limit, a slow network or an open \
-                transaction".into(),
-        },
-        Finding {
-            severity: Severity::Critical,
-            kind: "tier_outdated",
-            message: "tiered partitions take no writes, because the store is ahead of them",
-            subjects: outdated.chain(behind).collect(),
-            remedy: "if no other copy of this cluster runs, `headwater tier resume` continues behind the store's end"
-                .into(),
-        },
-        Finding {
-            severity: Severity::Advice,
-            kind: "tier_cut",
-            message: "tiered partitions with segments that an unclean election or a failback has cut",
-            subjects: cut.map(|one| format!("{}-{}", one.topic, one.partition)).collect(),
-            remedy: "`headwater tier restore-cut` copies them to a new topic. Retention deletes them".into(),
-        },
+        checks::TIER_STORE.finding(
+            status
+                .brokers
+                .iter()
+                .filter(|one| !one.needs_resume)
+                .filter_map(store_problem)
+                .collect(),
+        ),
+        checks::TIER_URLS.finding(differing.collect()),
+        checks::TIER_PARTITION.finding(problems.collect()),
+        checks::TIER_UPLOADS_LATE
+            .finding(late.map(|one| format!("{}-{}", one.topic, one.partition)).collect()),
+        checks::TIER_OUTDATED.finding(outdated.chain(behind).collect()),
+        checks::TIER_CUT
+            .finding(cut.map(|one| format!("{}-{}", one.topic, one.partition)).collect()),
     ]
 }
 

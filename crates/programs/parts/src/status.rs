@@ -49,12 +49,9 @@ impl Statuses {
 
     pub fn metrics(&self, part: &str) -> Page {
         let (status, mut page) = (self.of(part), Page::default());
-        page.family("headwater_platform_part_up")
-            .help("1 while the part serves.")
-            .add(&[("part", part)], u8::from(status.is_up));
-        page.family("headwater_platform_part_restarts_total")
-            .help("Starts and runs of the part that have failed.")
-            .add(&[("part", part)], status.restarts);
+        page.add("headwater_platform_part_up", &[("part", part)], u8::from(status.is_up));
+        page.add("headwater_platform_part_restarts_total", &[("part", part)], status.restarts);
+        page.describe(include_str!("metrics.md"));
         page
     }
 }

@@ -230,16 +230,20 @@ fn metrics(shared: &Shared) -> Page {
     }
     statistics::add_metrics(shared, &mut page);
     for (name, value) in [
-        ("reachable_peers", shared.queries.reachable_peers().len() as u64),
-        ("push_queries", shared.pushes.count() as u64),
-        ("damaged_objects", content.catalog.damaged().count() as u64),
-        ("push_rows_late_total", shared.pushes.drops.late.load(Ordering::Relaxed)),
-        ("push_rows_skipped_total", shared.pushes.drops.skipped.load(Ordering::Relaxed)),
-        ("bad_rows_total", shared.log.count.load(Ordering::Relaxed)),
-        ("invalid_utf8_texts_total", invalid_utf8_texts() + invalid_header_names()),
-        ("replaced_surrogates_total", replaced_surrogates()),
+        ("headwater_sql_reachable_peers", shared.queries.reachable_peers().len() as u64),
+        ("headwater_sql_push_queries", shared.pushes.count() as u64),
+        ("headwater_sql_damaged_objects", content.catalog.damaged().count() as u64),
+        ("headwater_sql_push_rows_late_total", shared.pushes.drops.late.load(Ordering::Relaxed)),
+        (
+            "headwater_sql_push_rows_skipped_total",
+            shared.pushes.drops.skipped.load(Ordering::Relaxed),
+        ),
+        ("headwater_sql_bad_rows_total", shared.log.count.load(Ordering::Relaxed)),
+        ("headwater_sql_invalid_utf8_texts_total", invalid_utf8_texts() + invalid_header_names()),
+        ("headwater_sql_replaced_surrogates_total", replaced_surrogates()),
     ] {
-        page.add(&format!("headwater_sql_{name}"), &[], value);
+        page.add(name, &[], value);
     }
+    page.describe(include_str!("../metrics.md"));
     page
 }

@@ -177,19 +177,19 @@ async fn committed_lag(shared: &Shared, id: &str) -> Option<u64> {
 pub(crate) fn add_metrics(shared: &Shared, page: &mut Page) {
     let all = local(shared);
     let mut family = |name: &str, value: fn(&Statistics) -> Option<f64>| {
-        let family = page.family(&format!("headwater_sql_query_{name}"));
+        let family = page.family(name);
         for (id, value) in all.iter().filter_map(|(id, it)| Some((id, value(it)?))) {
             family.add(&[("query", id.as_str())], value);
         }
     };
-    family("rows_in_total", |it| Some(it.rows_in as f64));
-    family("rows_out_total", |it| Some(it.rows_out as f64));
-    family("late_rows_total", |it| Some(it.late as f64));
-    family("skipped_rows_total", |it| Some(it.skipped as f64));
-    family("missed_rows_total", |it| Some(it.missed as f64));
-    family("rewinds_total", |it| Some(it.rewinds as f64));
-    family("lag", |it| Some(it.lag? as f64));
-    family("watermark_seconds", |it| Some(it.watermark? as f64 / 1e3));
+    family("headwater_sql_query_rows_in_total", |it| Some(it.rows_in as f64));
+    family("headwater_sql_query_rows_out_total", |it| Some(it.rows_out as f64));
+    family("headwater_sql_query_late_rows_total", |it| Some(it.late as f64));
+    family("headwater_sql_query_skipped_rows_total", |it| Some(it.skipped as f64));
+    family("headwater_sql_query_missed_rows_total", |it| Some(it.missed as f64));
+    family("headwater_sql_query_rewinds_total", |it| Some(it.rewinds as f64));
+    family("headwater_sql_query_lag", |it| Some(it.lag? as f64));
+    family("headwater_sql_query_watermark_seconds", |it| Some(it.watermark? as f64 / 1e3));
     let (content, family) = (shared.catalogue.now(), page.family("headwater_sql_query_warnings"));
     for id in all.keys() {
         family.add(&[("query", id.as_str())], warnings::of(shared, &content, id).len() as f64);

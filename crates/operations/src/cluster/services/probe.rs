@@ -1,6 +1,7 @@
 //! Asks services whether they are ready. `/readyz` needs no login, so no password is sent.
 
-use crate::cluster::findings::{Finding, Severity};
+use crate::cluster::checks;
+use crate::cluster::findings::Finding;
 use crate::layout::PROBE_TIMEOUT;
 use futures_util::future::join_all;
 use headwater_client::http::{Call, ServiceUrl};
@@ -13,13 +14,7 @@ const REASON_CHARS_MAX: usize = 200;
 pub async fn not_ready(admin: &AdminClient, urls: &[String]) -> Finding {
     let security = admin.client().security();
     let asked: Vec<_> = urls.iter().map(|url| ask(url, &security)).collect();
-    Finding {
-        severity: Severity::Warning,
-        kind: "service_not_ready",
-        message: "services that are not ready",
-        subjects: join_all(asked).await.into_iter().flatten().collect(),
-        remedy: "the log of the service's node has the cause".into(),
-    }
+    checks::SERVICE_NOT_READY.finding(join_all(asked).await.into_iter().flatten().collect())
 }
 
 /// `None` if the service is ready.

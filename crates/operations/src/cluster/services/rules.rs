@@ -2,7 +2,8 @@
 
 use super::records::Records;
 use super::{CONNECT_PROTOCOL, REGISTRY_PROTOCOL, Services};
-use crate::cluster::findings::{Finding, Severity};
+use crate::cluster::checks;
+use crate::cluster::findings::Finding;
 use crate::internal::TopicKind;
 use headwater_client::core::admin::{GroupListing, GroupState};
 use serde_json::Value;
@@ -13,77 +14,19 @@ impl Services {
         let schemas = self.topics.iter().filter(|(_, kind)| **kind == TopicKind::Schemas);
         let has_no_registry = self.groups_of(REGISTRY_PROTOCOL).is_some_and(|all| all.is_empty());
         [
-            Finding {
-                severity: Severity::Warning,
-                kind: "service_down",
-                message: "services without a running instance",
-                subjects: self.down(),
-                remedy: "start them; the nodes' logs say why they wait. If a service is gone for good, delete its \
-                    group and its topics"
-                    .into(),
-            },
-            Finding {
-                severity: Severity::Warning,
-                kind: "connector_failed",
-                message: "connectors and tasks that have failed",
-                subjects: self.failed_connectors(),
-                remedy: "`headwater connector describe NAME` shows the cause. Fix it, and run \
-                    `headwater connector restart NAME --failed`"
-                    .into(),
-            },
-            Finding {
-                severity: Severity::Warning,
-                kind: "connector_retrying",
-                message: "tasks that wait to try again after an error",
-                subjects: self.tasks_where(|status| {
-                    field(status, "/state") == "RUNNING" && field(status, "/details/restarting") == true
-                }),
-                remedy: "`headwater connector describe NAME` shows the cause. The task continues when that is fixed. \
-                    A converter gets the worker's login only for the worker's registry or that of another worker's node"
-                    .into(),
-            },
-            Finding {
-                severity: Severity::Warning,
-                kind: "iceberg_unserved",
-                message: "topics whose Iceberg table no worker writes",
-                subjects: self.unserved.clone(),
-                remedy: "`headwater iceberg status` shows the cause. Each Connect worker needs iceberg.warehouse or \
-                    iceberg.catalog.uri"
-                    .into(),
-            },
-            Finding {
-                severity: Severity::Warning,
-                kind: "iceberg_dead_letters",
-                message: "topics whose Iceberg table has new dead letters",
-                subjects: self.with_dead_letters.clone(),
-                remedy: "`headwater iceberg replay TOPIC` writes them to the table, or says why it cannot. \
-                    `headwater topic delete-records TOPIC.iceberg-dlq` dismisses them"
-                    .into(),
-            },
-            Finding {
-                severity: Severity::Warning,
-                kind: "query_not_running",
-                message: "SQL queries that no server runs",
-                subjects: self.stopped_queries(),
-                remedy: "start the SQL servers. If they run, `EXPLAIN` with the query's id shows its error"
-                    .into(),
-            },
+            checks::SERVICE_DOWN.finding(self.down()),
+            checks::CONNECTOR_FAILED.finding(self.failed_connectors()),
+            checks::CONNECTOR_RETRYING.finding(self.tasks_where(|status| {
+                field(status, "/state") == "RUNNING" && field(status, "/details/restarting") == true
+            })),
+            checks::ICEBERG_UNSERVED.finding(self.unserved.clone()),
+            checks::ICEBERG_DEAD_LETTERS.finding(self.with_dead_letters.clone()),
+            checks::QUERY_NOT_RUNNING.finding(self.stopped_queries()),
             // The brokers forget an empty group after some minutes. A copy of the topic looks the same.
-            Finding {
-                severity: Severity::Advice,
-                kind: "registry_absent",
-                message: "topics of schemas without a running registry",
-                subjects: schemas.filter(|_| has_no_registry).map(|(name, _)| name.clone()).collect(),
-                remedy: "start the registry if clients need it".into(),
-            },
-            Finding {
-                severity: Severity::Advice,
-                kind: "services_unchecked",
-                message: "the services were not fully checked",
-                subjects: self.unchecked(),
-                remedy: "after a timeout, run the check again. It needs READ on these topics, and they must be small: see docs/operating/monitoring.md"
-                    .into(),
-            },
+            checks::REGISTRY_ABSENT.finding(
+                schemas.filter(|_| has_no_registry).map(|(name, _)| name.clone()).collect(),
+            ),
+            checks::SERVICES_UNCHECKED.finding(self.unchecked()),
         ]
     }
 

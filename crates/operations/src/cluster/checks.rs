@@ -1,0 +1,482 @@
+//! The table of all health checks. The rules make their findings from it, and `docs/reference/findings.md` lists it.
+
+use super::findings::{Finding, Severity};
+
+/// One kind of finding.
+#[derive(Debug)]
+pub struct Check {
+    /// The usual severity.
+    pub severity: Severity,
+    /// The name for scripts.
+    pub kind: &'static str,
+    /// The text before the subjects.
+    pub message: &'static str,
+    /// Further sentences for the reference page.
+    pub details: &'static str,
+    /// The fix. A rule may replace it with one that names the cause or the exact command.
+    pub remedy: &'static str,
+}
+
+impl Check {
+    /// The report leaves out a finding without subjects.
+    pub(super) fn finding(&self, subjects: Vec<String>) -> Finding {
+        let Check { severity, kind, message, remedy, .. } = *self;
+        Finding { severity, kind, message, subjects, remedy: remedy.to_owned() }
+    }
+}
+
+/// Defines a constant for each check, and lists them all in `CHECKS`.
+macro_rules! checks {
+    ($($title:literal { $($name:ident: $severity:ident { $($field:ident: $value:expr,)* })* })*) => {
+        $($(
+            pub(super) const $name: Check = Check { severity: Severity::$severity, $($field: $value,)* };
+        )*)*
+
+        /// All checks, under the headings of the reference page.
+        pub const CHECKS: &[(&str, &[Check])] = &[$(($title, &[$($name),*])),*];
+    };
+}
+
+const MAKE_ROOM: &str = "add disk space, lower retention.ms or retention.bytes, or run `headwater topic delete` or \
+    `headwater topic delete-records`. None of these needs a restart. The space of deleted data can take a minute to return";
+
+const RENEW: &str = "replace the listener's key store. The node loads it without a restart";
+
+checks! {
+    "Quorum and brokers" {
+        SEPARATE_CLUSTERS: Critical {
+            kind: "separate_clusters",
+            message: "the bootstrap servers belong to different clusters",
+            details: "The addresses in `-b` report different cluster ids. Pass every broker's address, so that the \
+                command can compare them.",
+            remedy: "correct the list of servers. If the nodes were meant to be one cluster, each may hold records \
+                that the others lack: see \"Startup errors\" in docs/operating/recovery.md",
+        }
+        SHARED_ADDRESS: Critical {
+            kind: "shared_address",
+            message: "brokers that advertise the same address",
+            details: "",
+            remedy: "give each its own address in advertised.listeners, and restart it",
+        }
+        NO_QUORUM: Critical {
+            kind: "no_quorum",
+            message: "the cluster cannot change its metadata",
+            details: "No active controller answers.",
+            remedy: "start the voters that are down. If most voters run, their logs and /readyz name the cause, such \
+                as a disk that hangs. docs/operating/recovery.md has all cases",
+        }
+        BROKER_DOWN: Warning {
+            kind: "broker_down",
+            message: "brokers that are down",
+            details: "",
+            remedy: "start them. `headwater cluster drain ID` shows the plan to give one up, and `headwater cluster \
+                remove ID` removes one without replicas",
+        }
+        BROKER_FENCED: Warning {
+            kind: "broker_fenced",
+            message: "brokers that are running but fenced",
+            details: "",
+            remedy: "check their logs",
+        }
+        BROKER_UNCHECKED: Warning {
+            kind: "broker_unchecked",
+            message: "brokers that do not answer on a new connection",
+            details: "They still answer on a connection that is already open.",
+            remedy: "check their logs, max.connections and max.connections.per.ip",
+        }
+        VOTER_DOWN: Warning {
+            kind: "voter_down",
+            message: "voters that are down or behind",
+            details: "",
+            remedy: "`headwater quorum describe` shows how far each is",
+        }
+        FEW_VOTERS: Warning {
+            kind: "few_voters",
+            message: "controllers that do not vote, although the quorum can lose no voter",
+            details: "The cluster has at least three controllers, but fewer than three voters.",
+            remedy: "run `headwater quorum add ID` for each",
+        }
+        CORDONED: Advice {
+            kind: "cordoned",
+            message: "brokers that are cordoned and get no new replicas",
+            details: "",
+            remedy: "stop and remove them once they are drained, or run the `headwater config alter` command that \
+                the finding prints to keep them",
+        }
+        BALANCER_BLOCKED: Advice {
+            kind: "balancer_blocked",
+            message: "problems that the balancer cannot solve",
+            details: "The balancer is enabled and needs an operator.",
+            remedy: "`headwater cluster balancer` explains them",
+        }
+    }
+    "Partitions" {
+        REPLICA_LOST: Critical {
+            kind: "replica_lost",
+            message: "partitions whose only replica is missing on its running broker",
+            details: "",
+            remedy: "the broker's log names the cause. If a disk is only not mounted, mount it and restart the \
+                broker. To give the records up and begin empty, see `headwater partition elect --unclean`",
+        }
+        NO_LEADER: Critical {
+            kind: "no_leader",
+            message: "partitions without a leader",
+            details: "",
+            remedy: "start their brokers; if those are lost, see `headwater partition elect --unclean`",
+        }
+        UNDER_MIN_ISR: Critical {
+            kind: "under_min_isr",
+            message: "partitions below min.insync.replicas",
+            details: "They commit no records.",
+            remedy: "start their brokers. If those are running, check the network between them",
+        }
+        TRANSACTIONS_OUT_OF_SERVICE: Critical {
+            kind: "transactions_out_of_service",
+            message: "brokers that cannot coordinate some of their transactions",
+            details: "",
+            remedy: "their logs name the partition of __transaction_state; if it is damaged, see `headwater log \
+                repair --help`",
+        }
+        UNDER_REPLICATED: Warning {
+            kind: "under_replicated",
+            message: "partitions with a replica that is not in sync",
+            details: "",
+            remedy: "a replica catches up by itself while its broker runs",
+        }
+        FEW_REPLICAS: Advice {
+            kind: "few_replicas",
+            message: "topics with fewer replicas than the cluster can hold",
+            details: "",
+            remedy: "`headwater partition reassign TOPIC --replication-factor N` shows a plan",
+        }
+        REASSIGNING: Advice {
+            kind: "reassigning",
+            message: "partitions that move",
+            details: "A reassignment is running.",
+            remedy: "`headwater partition reassign` shows the progress",
+        }
+        THROTTLED: Advice {
+            kind: "throttled",
+            message: "topics that are throttled although nothing moves",
+            details: "",
+            remedy: "`headwater partition throttle --off` with --execute lets replicas catch up at full speed",
+        }
+        NOT_PREFERRED_LEADER: Advice {
+            kind: "not_preferred_leader",
+            message: "partitions that their preferred replica could lead",
+            details: "",
+            remedy: "`headwater partition elect` with --execute moves the leaders now",
+        }
+        WAITS_FOR_SYNCS: Advice {
+            kind: "waits_for_syncs",
+            message: "producers that spend most of their time waiting for the disk to sync one request",
+            details: "A producer with one request in flight, the default in Java's Connect, sends nothing while the \
+                disk syncs. The finding names up to 20 producers per broker. In Connect, prefix the settings with \
+                `producer.`.",
+            remedy: "set their max.in.flight.requests.per.connection=5 with enable.idempotence=true, or raise their \
+                batch.size and linger.ms. A topic with durability=replicated waits for no disk: see \
+                docs/concepts/durability.md",
+        }
+    }
+    "Disks" {
+        DISK_FULL: Critical {
+            kind: "disk_full",
+            message: "log directories whose disk is full, so that they take no records",
+            details: "A directory is full when its free space is down to the reserve, `log.dir.reserved.bytes`. \
+                `--before-stop` does not count that broker's replicas as in sync.",
+            remedy: MAKE_ROOM,
+        }
+        METADATA_DISK: Critical {
+            kind: "metadata_disk",
+            message: "brokers that cannot store metadata, because that disk is full or hangs",
+            details: "",
+            remedy: "remove other programs' files from the disk of metadata.log.dir, enlarge it, or repair it. Until \
+                then the broker cannot delete topics or records",
+        }
+        LOG_DIR_OFFLINE: Warning {
+            kind: "log_dir_offline",
+            message: "log directories that have failed",
+            details: "",
+            remedy: "repair or replace the disk, and restart its broker",
+        }
+        DISK_LOW: Warning {
+            kind: "disk_low",
+            message: "log directories whose disk is almost full",
+            details: "The free space above the reserve is below 4 % of the replicas' size, or below both 2 GiB and 5 \
+                % of the disk. So a large disk that other programs use does not fail your scripts.",
+            remedy: MAKE_ROOM,
+        }
+        DISK_FILLING: Advice {
+            kind: "disk_filling",
+            message: "log directories with little disk space to grow",
+            details: "The free space above the reserve is below 15 % of the replicas' size, or below 2 % of the \
+                disk.",
+            remedy: "plan more disk space, another broker or a shorter retention",
+        }
+    }
+    "Certificates" {
+        CERTIFICATE_EXPIRED: Critical {
+            kind: "certificate_expired",
+            message: "certificates that have expired, so that new connections fail",
+            details: "Each broker reports the certificates of all its listeners. Open connections keep working. It \
+                also fails `--before-stop` for that node, and for all nodes if nodes connect to this listener.",
+            remedy: "replace the listener's key store. The node loads it without a restart. A node that restarts \
+                with an expired certificate cannot rejoin",
+        }
+        CERTIFICATE_REJECTED: Critical {
+            kind: "certificate_rejected",
+            message: "brokers whose certificate is not trusted",
+            details: "The command itself does not trust the certificate.",
+            remedy: "correct the listener's key store or trust store. The node loads it without a restart",
+        }
+        CERTIFICATE_EXPIRING: Warning {
+            kind: "certificate_expiring",
+            message: "certificates that are about to expire",
+            details: "Less than 7 days and less than a fifth of the lifetime are left. With `--before-stop` it is \
+                advice.",
+            remedy: RENEW,
+        }
+        CERTIFICATE_DUE: Advice {
+            kind: "certificate_due",
+            message: "certificates that expire within two weeks",
+            details: "",
+            remedy: RENEW,
+        }
+        CERTIFICATE_NOT_RELOADED: Advice {
+            kind: "certificate_not_reloaded",
+            message: "listeners that have rejected their new TLS stores, and use the old certificate",
+            details: "",
+            remedy: "the node's log has the reason. Its next start fails if the files are unusable",
+        }
+    }
+    "Racks and sites" {
+        ONE_SITE_COMMITS: Warning {
+            kind: "one_site_commits",
+            message: "internal topics that can commit at only one of the two sites",
+            details: "The brokers are in two racks, and a topic or the defaults commit at both.",
+            remedy: "give these topics 4 replicas and min.insync.replicas=3. The finding prints the commands",
+        }
+        ONE_SITE_SETTINGS: Advice {
+            kind: "one_site_settings",
+            message: "internal topics that will be created too small for two sites",
+            details: "",
+            remedy: "give every node transaction.state.log.replication.factor=4 and \
+                transaction.state.log.min.isr=3",
+        }
+        RACK_LOSS: Advice {
+            kind: "rack_loss",
+            message: "partitions that take no writes if one rack fails",
+            details: "Without one rack they fall below `min.insync.replicas`. Another placement would avoid that.",
+            remedy: "`headwater partition reassign --balance` spreads replicas over the racks",
+        }
+        FEW_RACKS: Advice {
+            kind: "few_racks",
+            message: "topics that need another rack to take writes after the loss of one",
+            details: "No placement on the present racks helps. A topic that is set up to commit at both of two sites \
+                is not listed.",
+            remedy: "add brokers in another rack, or see \"Data centres\" in docs/operating/cluster.md",
+        }
+        ONE_RACK: Advice {
+            kind: "one_rack",
+            message: "partitions whose replicas in sync are all in one rack",
+            details: "The cluster has brokers in several racks.",
+            remedy: "`headwater partition reassign --balance` spreads replicas over the racks",
+        }
+        RACK_QUORUM: Advice {
+            kind: "rack_quorum",
+            message: "racks without which the quorum has no majority",
+            details: "One of three or more racks has at least half of the voters. Only brokers report a rack.",
+            remedy: "spread the voters over three racks with `headwater quorum add` and `headwater quorum remove`",
+        }
+    }
+    "Tiered storage" {
+        TIER_OUTDATED: Critical {
+            kind: "tier_outdated",
+            message: "tiered partitions take no writes, because the store is ahead of them",
+            details: "",
+            remedy: "if no other copy of this cluster runs, `headwater tier resume` continues behind the store's \
+                end",
+        }
+        TIER_STORE: Warning {
+            kind: "tier_store",
+            message: "brokers that cannot use the store of tiered topics",
+            details: "The store is down or full, the URL or the credentials are wrong, or another cluster owns the \
+                prefix. The disks fill up, and the finding estimates the time that is left. Uploads resume by \
+                themselves.",
+            remedy: "fix the store or the settings remote.log.storage.*. Until then new records stay on disk, and \
+                old ones may be unreadable",
+        }
+        TIER_URLS: Warning {
+            kind: "tier_urls",
+            message: "brokers with different stores",
+            details: "A new leader may not find the remote segments.",
+            remedy: "give all brokers the same remote.log.storage.url",
+        }
+        TIER_PARTITION: Warning {
+            kind: "tier_partition",
+            message: "tiered partitions that fail to upload or read",
+            details: "An upload fails, or an object is missing or damaged. Reads of such an object get \
+                KAFKA_STORAGE_ERROR, and skip no record.",
+            remedy: "`headwater tier verify` checks all objects; see docs/operating/tiered-storage.md",
+        }
+        TIER_UPLOADS_LATE: Warning {
+            kind: "tier_uploads_late",
+            message: "tiered partitions whose uploads wait for more than 15 minutes",
+            details: "",
+            remedy: "`headwater tier status` shows the backlog. Look for a rate limit, a slow network or an open \
+                transaction",
+        }
+        TIER_BACKUP: Warning {
+            kind: "tier_backup",
+            message: "a restore from the store would lack recent schemas or offsets",
+            details: "Saving topics, schemas and offsets to the store has failed for two intervals.",
+            remedy: "fix the cause that it names. The broker then saves them by itself",
+        }
+        TIER_CUT: Advice {
+            kind: "tier_cut",
+            message: "tiered partitions with segments that an unclean election or a failback has cut",
+            details: "",
+            remedy: "`headwater tier restore-cut` copies them to a new topic. Retention deletes them",
+        }
+    }
+    "Share groups" {
+        SHARE_STATE_UNREADABLE: Critical {
+            kind: "share_state_unreadable",
+            message: "partitions that a share group cannot consume, because its state cannot be read",
+            details: "",
+            remedy: "a broker has logged the partition of __share_group_state and the cause: see \"Unreadable share \
+                group state\" in docs/operating/recovery.md",
+        }
+        SHARE_STALLED: Warning {
+            kind: "share_stalled",
+            message: "partitions in which a share group waits for one old lock",
+            details: "The group is at its limit of locks, and the oldest lock is at least 15 s old. The finding \
+                shows the lag, the redeliveries and the lock's owner.",
+            remedy: "check the lock's owner. Stopping it releases its records",
+        }
+        SHARE_DEAD_LETTERS_BLOCKED: Warning {
+            kind: "share_dead_letters_blocked",
+            message: "partitions whose dead letters cannot be written",
+            details: "The finding shows the cause.",
+            remedy: "fix the dead letter topic. The records are kept until then, and hold up their partition",
+        }
+        SHARE_WINDOW_FULL: Advice {
+            kind: "share_window_full",
+            message: "partitions in which a share group has reached its limit of locks",
+            details: "All locks are younger than 15 s. That is normal under load.",
+            remedy: "if workers are idle, lower their max.poll.records, or raise the group's \
+                share.partition.max.record.locks",
+        }
+        SHARE_RECORDS_DROPPED: Advice {
+            kind: "share_records_dropped",
+            message: "partitions in which records have reached the delivery limit",
+            details: "The group has no dead letter topic.",
+            remedy: "the leader's log has their offsets. To keep such records, set the group's \
+                errors.deadletterqueue.topic.name",
+        }
+        SHARE_GROUPS_UNCHECKED: Advice {
+            kind: "share_groups_unchecked",
+            message: "share groups that were not checked",
+            details: "Their offsets could not be read within 5 s.",
+            remedy: "`headwater group describe GROUP` shows the cause",
+        }
+    }
+    "Services" {
+        SERVICE_DOWN: Warning {
+            kind: "service_down",
+            message: "services without a running instance",
+            details: "The registry's or Connect's group is empty, or there are connectors but no worker group.",
+            remedy: "start them; the nodes' logs say why they wait. If a service is gone for good, delete its group \
+                and its topics",
+        }
+        SERVICE_NOT_READY: Warning {
+            kind: "service_not_ready",
+            message: "services that are not ready",
+            details: "A `--service` URL is unreachable, or its `/readyz` fails.",
+            remedy: "the log of the service's node has the cause",
+        }
+        SERVICE_FEW_REPLICAS: Warning {
+            kind: "service_few_replicas",
+            message: "topics of the services that cannot do without one broker",
+            details: "The cluster has brokers for more replicas.",
+            remedy: "the platform adds replicas when a broker joins, unless the service's settings name a lower \
+                factor. `headwater partition reassign TOPIC --replication-factor N` shows a plan",
+        }
+        CONNECTOR_FAILED: Warning {
+            kind: "connector_failed",
+            message: "connectors and tasks that have failed",
+            details: "Their state is `FAILED`.",
+            remedy: "`headwater connector describe NAME` shows the cause. Fix it, and run `headwater connector \
+                restart NAME --failed`",
+        }
+        CONNECTOR_RETRYING: Warning {
+            kind: "connector_retrying",
+            message: "tasks that wait to try again after an error",
+            details: "The task's state is `RUNNING`, but it has met a transient error, such as a registry that \
+                rejects its credentials.",
+            remedy: "`headwater connector describe NAME` shows the cause. The task continues when that is fixed. A \
+                converter gets the worker's login only for the worker's registry or that of another worker's node",
+        }
+        ICEBERG_UNSERVED: Warning {
+            kind: "iceberg_unserved",
+            message: "topics whose Iceberg table no worker writes",
+            details: "The topic has `headwater.iceberg.mode`, but no task writes its table.",
+            remedy: "`headwater iceberg status` shows the cause. Each Connect worker needs iceberg.warehouse or \
+                iceberg.catalog.uri",
+        }
+        ICEBERG_DEAD_LETTERS: Warning {
+            kind: "iceberg_dead_letters",
+            message: "topics whose Iceberg table has new dead letters",
+            details: "You have neither replayed nor deleted them.",
+            remedy: "`headwater iceberg replay TOPIC` writes them to the table, or says why it cannot. `headwater \
+                topic delete-records TOPIC.iceberg-dlq` dismisses them",
+        }
+        QUERY_NOT_RUNNING: Warning {
+            kind: "query_not_running",
+            message: "SQL queries that no server runs",
+            details: "A query that is not paused has failed, or all SQL servers are down.",
+            remedy: "start the SQL servers. If they run, `EXPLAIN` with the query's id shows its error",
+        }
+        REGISTRY_ABSENT: Advice {
+            kind: "registry_absent",
+            message: "topics of schemas without a running registry",
+            details: "`_schemas` exists, but no registry has a group. An empty group expires after some minutes.",
+            remedy: "start the registry if clients need it",
+        }
+        SERVICES_UNCHECKED: Advice {
+            kind: "services_unchecked",
+            message: "the services were not fully checked",
+            details: "The groups, Connect's status topic or SQL's catalog could not be read. The command reports \
+                that the services' health is unknown, but does not fail for this alone.",
+            remedy: "after a timeout, run the check again. It needs READ on these topics, and they must be small: \
+                see docs/operating/monitoring.md",
+        }
+    }
+    "Only with `--before-stop`" {
+        NEEDED_BY_QUORUM: Critical {
+            kind: "needed_by_quorum",
+            message: "the quorum has no majority without voter",
+            details: "If all voters are up, waiting would not help, so it is only advice.",
+            remedy: "start the other voters first; `headwater quorum describe` shows them",
+        }
+        NEEDED_BY_PARTITIONS: Critical {
+            kind: "needed_by_partitions",
+            message: "partitions that would have too few replicas in sync",
+            details: "",
+            remedy: "wait until their other replicas are in sync; --wait does that",
+        }
+        NO_SPARE_REPLICA: Advice {
+            kind: "no_spare_replica",
+            message: "partitions that refuse writes whenever this node is down",
+            details: "They have no more replicas than `min.insync.replicas`.",
+            remedy: "`headwater partition reassign TOPIC --replication-factor N` shows a plan. You may have to add \
+                brokers first",
+        }
+        CERTIFICATES_UNCHECKED: Advice {
+            kind: "certificates_unchecked",
+            message: "controllers without a broker, whose certificates are unknown",
+            details: "The command cannot reach such a controller.",
+            remedy: "check their metric headwater_tls_certificate_days_left",
+        }
+    }
+}
