@@ -24,6 +24,10 @@ pub struct Alter {
     /// Check the request and change nothing
     #[arg(long)]
     validate_only: bool,
+
+    /// Do not ask, even if a service keeps its state in the topic
+    #[arg(long)]
+    pub(super) force: bool,
 }
 
 #[derive(Debug, Args)]

@@ -37,7 +37,12 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
         Command::List(command) => command.run(format),
         Command::Alter(command) => {
             let call = command.call()?;
-            with_admin(global, |admin| async move { alter::run(&admin, call, format).await })
+            with_admin(global, |admin| async move {
+                if !command.force {
+                    crate::service_state::guard_configs(&admin, &call).await?;
+                }
+                alter::run(&admin, call, format).await
+            })
         }
     }
 }

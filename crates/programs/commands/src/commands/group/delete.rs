@@ -3,6 +3,7 @@
 use crate::exit::Failures;
 use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, noted};
+use crate::service_state::guard_groups;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::DeleteGroups;
@@ -14,6 +15,10 @@ pub struct Delete {
     /// The groups
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
+
+    /// Do not ask, even if a service keeps its state in the group
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -30,6 +35,9 @@ struct Row {
 
 impl Delete {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        if !self.force {
+            guard_groups(admin, &self.groups, "Delete that state?").await?;
+        }
         let mut failures = Vec::new();
         let mut groups = Vec::new();
         for (group, outcome) in admin.delete_groups(DeleteGroups { groups: self.groups }).await {

@@ -3,6 +3,7 @@
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, noted};
+use crate::service_state::guard_groups;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_operations::groups::TopicPartitions;
@@ -18,6 +19,10 @@ pub struct DeleteOffsets {
     /// A topic, or some of its partitions as orders:0,2; may be given several times
     #[arg(long = "topic", required = true, value_name = "TOPIC[:PARTITION,...]")]
     topics: Vec<TopicPartitions>,
+
+    /// Do not ask, even if a service keeps its state in the group
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -36,6 +41,9 @@ struct Row {
 
 impl DeleteOffsets {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        if !self.force {
+            guard_groups(admin, std::slice::from_ref(&self.group), "Delete the offsets?").await?;
+        }
         let stored = StoredOffsets::read(admin, &self.group).await?;
         let mut failures = Vec::new();
         for topic in &self.topics {

@@ -7,6 +7,7 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{GroupState, GroupType};
+use headwater_operations::internal::GroupKind;
 use serde::Serialize;
 
 /// The states of groups by the names that Kafka's tools use.
@@ -46,6 +47,8 @@ struct Row {
     state: String,
     protocol_type: String,
     coordinator: i32,
+    /// The service that the group belongs to.
+    service: Option<&'static str>,
 }
 
 impl List {
@@ -61,23 +64,33 @@ impl List {
         let mut groups = Vec::new();
         for (broker, outcome) in admin.list_groups(states, types).await? {
             match outcome {
-                Ok(listed) => groups.extend(listed.into_iter().map(|group| Row {
-                    group: group.group,
-                    kind: group.kind.to_string(),
-                    state: group.state.to_string(),
-                    protocol_type: group.protocol_type,
-                    coordinator: broker.0,
-                })),
+                Ok(listed) => {
+                    groups.extend(listed.into_iter().map(|group| {
+                        Row {
+                            service: GroupKind::of(&group.group, &group.protocol_type)
+                                .map(GroupKind::service_id),
+                            group: group.group,
+                            kind: group.kind.to_string(),
+                            state: group.state.to_string(),
+                            protocol_type: group.protocol_type,
+                            coordinator: broker.0,
+                        }
+                    }))
+                }
                 Err(error) => failures.push(Failure::from(error)),
             }
         }
         groups.sort_by(|one, other| one.group.cmp(&other.group));
         conclude(format, failures, &Report { groups }, |report, out| {
-            let mut table = Table::new(["GROUP", "TYPE", "STATE", "PROTOCOL", ">COORDINATOR"]);
+            let mut headings = vec!["GROUP", "TYPE", "STATE", "PROTOCOL", ">COORDINATOR"];
+            headings
+                .extend(report.groups.iter().any(|row| row.service.is_some()).then_some("SERVICE"));
+            let mut table = Table::new(headings);
             for row in &report.groups {
                 let texts = [&row.group, &row.kind, &row.state, &row.protocol_type];
                 let coordinator = row.coordinator.to_string();
-                table.row(texts.into_iter().cloned().chain([coordinator]));
+                let service = row.service.unwrap_or_default().to_owned();
+                table.row(texts.into_iter().cloned().chain([coordinator, service]));
             }
             table.write(out)
         })

@@ -43,6 +43,10 @@ struct Application {
     /// Carry the plan out; without this nothing changes
     #[arg(long)]
     execute: bool,
+
+    /// Do not ask, even if a service keeps its state in the group
+    #[arg(long)]
+    force: bool,
 }
 
 impl Reset {
@@ -82,6 +86,10 @@ impl Application {
         plan: Plan,
         format: Format,
     ) -> Result<(), Failures> {
+        if self.execute && !self.force {
+            let (groups, question) = ([self.group.clone()], "Delete the query's state?");
+            crate::service_state::guard_groups(admin, &groups, question).await?;
+        }
         let report = if self.execute { plan.execute(admin).await? } else { plan.report().clone() };
         print(format, &report, table)
     }

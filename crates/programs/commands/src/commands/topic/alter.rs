@@ -4,6 +4,7 @@ use super::assignment::Assignment;
 use crate::exit::Failures;
 use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, noted};
+use crate::service_state::guard_partitions;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{CreatePartitions, MorePartitions};
@@ -27,6 +28,10 @@ pub struct Alter {
     /// Check the request and change nothing
     #[arg(long)]
     validate_only: bool,
+
+    /// Do not ask, even if a service keeps its state in the topic
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -45,6 +50,9 @@ struct Row {
 
 impl Alter {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        if !self.force && !self.validate_only {
+            guard_partitions(admin, &self.topics).await?;
+        }
         let more = MorePartitions {
             total: self.partitions,
             assignment: self.assignment.map(|assignment| assignment.0),

@@ -1,8 +1,9 @@
 //! `headwater topic delete`.
 
 use crate::exit::{Failure, Failures};
-use crate::options::Format;
+use crate::options::Global;
 use crate::output::{JsonError, Table, conclude, noted};
+use crate::service_state::guard_deletion;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::core::AdminError;
@@ -26,7 +27,7 @@ pub struct Delete {
     #[arg(long)]
     if_exists: bool,
 
-    /// Also delete internal topics, and with them all groups or all transactions
+    /// Also delete internal topics and the services' topics, without a question. Their state is lost
     #[arg(long)]
     force: bool,
 }
@@ -45,9 +46,9 @@ struct Row {
 }
 
 impl Delete {
-    pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+    pub async fn run(self, admin: &AdminClient, global: &Global) -> Result<(), Failures> {
         if !self.force {
-            self.check_none_internal(admin).await?;
+            self.guard_state(admin, global).await?;
         }
         let names = self.topics.into_iter().map(TopicKey::Name);
         let ids = self.id.into_iter().map(TopicKey::Id);
@@ -67,16 +68,16 @@ impl Delete {
             }
             report.topics.push(row);
         }
-        conclude(format, failures, &report, table)
+        conclude(global.output, failures, &report, table)
     }
 
-    async fn check_none_internal(&self, admin: &AdminClient) -> Result<(), Failures> {
+    async fn guard_state(&self, admin: &AdminClient, global: &Global) -> Result<(), Failures> {
         let mut names = self.topics.clone();
         if !self.id.is_empty() {
             let all = admin.list_topics().await?.into_iter();
             names.extend(all.filter(|topic| self.id.contains(&topic.id)).map(|topic| topic.name));
         }
-        names.retain(|name| INTERNAL_TOPICS.contains(&name.as_str()));
+        let internal = names.iter().filter(|name| INTERNAL_TOPICS.contains(&name.as_str()));
         let refusal = |name: &String| {
             let held = if name == TRANSACTIONS_TOPIC { "transactions" } else { "groups" };
             Failure::failed(format!(
@@ -84,7 +85,8 @@ impl Delete {
             ))
             .with_remedy("--force deletes an internal topic, and its state is lost")
         };
-        Failures::check(names.iter().map(refusal).collect())
+        Failures::check(internal.map(refusal).collect())?;
+        Ok(guard_deletion(admin, global, &names).await?)
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::exit::Failures;
 use crate::options::Format;
 use crate::output::{Table, print};
+use crate::service_state::topic_kinds;
 use clap::Args;
 use headwater_client::AdminClient;
 use serde::Serialize;
@@ -27,17 +28,21 @@ struct Row {
     internal: bool,
     partitions: usize,
     replication_factor: usize,
+    /// The service that keeps its state in the topic.
+    service: Option<&'static str>,
 }
 
 impl List {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let topics = admin
-            .list_topics()
-            .await?
+        let listed = admin.list_topics().await?;
+        let names: Vec<String> = listed.iter().map(|topic| topic.name.clone()).collect();
+        let kinds = topic_kinds(admin, &names).await;
+        let topics = listed
             .into_iter()
             .filter(|topic| self.internal || !topic.internal)
             .map(|topic| Row {
                 id: (!topic.id.is_zero()).then(|| topic.id.to_string()),
+                service: kinds.get(&topic.name).map(|kind| kind.service_id()),
                 name: topic.name,
                 internal: topic.internal,
                 partitions: topic.partitions,
@@ -49,13 +54,17 @@ impl List {
 }
 
 fn table(report: &Report, out: &mut dyn std::io::Write) -> std::io::Result<()> {
-    let mut table = Table::new(["TOPIC", ">PARTITIONS", ">REPLICAS", "ID"]);
+    // Scripts count the columns from the left. A table drops the cells that have no heading.
+    let mut headings = vec!["TOPIC", ">PARTITIONS", ">REPLICAS", "ID"];
+    headings.extend(report.topics.iter().any(|row| row.service.is_some()).then_some("SERVICE"));
+    let mut table = Table::new(headings);
     for row in &report.topics {
         table.row([
             row.name.clone(),
             row.partitions.to_string(),
             row.replication_factor.to_string(),
             row.id.clone().unwrap_or_default(),
+            row.service.unwrap_or_default().to_owned(),
         ]);
     }
     table.write(out)

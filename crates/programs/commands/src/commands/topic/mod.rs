@@ -24,9 +24,9 @@ pub enum Command {
     Describe(describe::Describe),
     /// Add partitions to topics
     Alter(alter::Alter),
-    /// Delete topics with all their records, without asking
+    /// Delete topics with all their records
     Delete(delete::Delete),
-    /// Empty a topic or some of its partitions
+    /// Empty a topic or some of its partitions, or delete the records before an offset
     DeleteRecords(delete_records::DeleteRecords),
 }
 
@@ -42,7 +42,7 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
             Command::List(command) => command.run(&admin, format).await,
             Command::Describe(command) => command.run(&admin, format).await,
             Command::Alter(command) => command.run(&admin, format).await,
-            Command::Delete(command) => command.run(&admin, format).await,
+            Command::Delete(command) => command.run(&admin, global).await,
             Command::DeleteRecords(command) => command.run(&admin, format).await,
         }
     })

@@ -6,6 +6,7 @@ use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{Table, conclude, printable};
 use crate::remedies::failures_of;
+use crate::service_state::guard_groups;
 use crate::time::{before_now_ms, parse_moment_ms, parse_span_ms};
 use clap::Args;
 use headwater_client::AdminClient;
@@ -37,6 +38,10 @@ pub struct ResetOffsets {
     /// Do it; without this nothing is changed
     #[arg(long)]
     execute: bool,
+
+    /// Do not ask, even if a service keeps its state in the group
+    #[arg(long)]
+    force: bool,
 }
 
 /// Which partitions.
@@ -98,6 +103,9 @@ impl ResetOffsets {
             None => self.place.target()?,
         };
         let (group, topics) = (&self.group, &self.scope.topics);
+        if self.execute && !self.force {
+            guard_groups(admin, std::slice::from_ref(group), "Change the offsets?").await?;
+        }
         let plan = if self.share {
             reset::plan_share(admin, group, topics, &target).await?
         } else {
