@@ -39,6 +39,23 @@ impl Pairs {
         Ok(pairs)
     }
 
+    /// The settings of a file for a client in this process, which also looks for its stores beside the file.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn of_own_client(file: Option<&Path>) -> Result<Self, Failure> {
+        let Some(file) = file else { return Ok(Self::default()) };
+        Ok(Self::read(file)?.with_stores_beside(file))
+    }
+
+    /// Looks beside `file` for the stores that are missing in the current directory.
+    pub fn with_stores_beside(mut self, file: &Path) -> Self {
+        for (name, value) in &mut self.0 {
+            *value = crate::store_paths::beside(file, name, value);
+        }
+        self
+    }
+
     fn read(path: &Path) -> Result<Self, Failure> {
         let text = crate::text_file::read(path)
             .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;

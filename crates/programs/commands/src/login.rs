@@ -54,9 +54,34 @@ pub struct Saved {
     pub is_profile_named: bool,
     /// Whether the command line has a Kafka login of its own.
     pub is_login_given: bool,
+    /// Whether the command line names brokers, and none of them is the profile's.
+    pub is_other_cluster: bool,
 }
 
 impl Saved {
+    /// Brokers select no service. So a command line with another cluster's brokers must not reach the profile's `url`.
+    ///
+    /// # Errors
+    /// It would, and `option` names no address.
+    pub fn check_cluster(
+        &self,
+        service: Service,
+        option: Option<&str>,
+        url: Option<&str>,
+    ) -> Result<(), Failure> {
+        let is_chosen =
+            self.is_profile_named || option.is_some() || service.of_environment().is_some();
+        let name = service.name;
+        if is_chosen || !self.is_other_cluster || url.is_none() || url != self.urls.get(name) {
+            return Ok(());
+        }
+        let text =
+            format!("the brokers are not the profile's, but the address for --{name} would be");
+        Err(Failure::usage(text).with_remedy(format!(
+            "name the server with --{name} URL, or its cluster with --profile NAME"
+        )))
+    }
+
     /// A profile's password must not reach another server than the profile's own unasked. If the profile has no address
     /// for the service, that is a server on this machine or on a host of `brokers`. The URLs hold no login.
     pub fn shares_login_with(&self, service: Service, urls: &str, brokers: &str) -> bool {
@@ -82,6 +107,7 @@ pub fn client(
 
 fn find(service: Service, option: Option<String>, global: &Global) -> Result<ServiceUrl, Failure> {
     let saved = global.services.urls.get(service.name).map(str::to_owned);
+    global.services.check_cluster(service, option.as_deref(), saved.as_deref().map(str::trim))?;
     let of_named = saved.clone().filter(|_| global.services.is_profile_named);
     let named = option.or(of_named).or_else(|| service.of_environment()).or(saved);
     let mut server = ServiceUrl::parse(named.as_deref().unwrap_or(service.default_url))

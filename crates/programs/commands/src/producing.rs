@@ -65,6 +65,7 @@ impl ProducerSettings {
         let is_of_registry = |name: &str| global.registry.get(name).is_some();
         let own =
             self.set.iter().filter(|(name, _)| !Security::reads(name) && !is_of_registry(name));
+        let own = own.filter(|(name, _)| !crate::foreign_settings::is_renamed(name));
         settings.extend(own.map(|(name, value)| (name.as_str(), value.clone())));
         settings
     }

@@ -7,6 +7,7 @@ pub use store::path;
 
 use crate::client_settings::{ClientSettings, Pairs};
 use crate::exit::{Failure, Failures};
+use crate::foreign_settings::check_addresses;
 use crate::login::{CONNECT, REGISTRY, SQL, Saved};
 use crate::options::{Format, Given, Global};
 use crate::output::{Table, joined, print};
@@ -219,7 +220,8 @@ fn chosen(
 ) -> Result<Global, Failure> {
     let name = given.profile.as_ref().or(profile_variable.as_ref()).or(profiles.current.as_ref());
     let profile = name.map(|name| profiles.named(name)).transpose()?.cloned().unwrap_or_default();
-    let mut told = Pairs::of(given.command_config.as_deref(), given.settings.0.clone())?;
+    let mut told = Pairs::of_own_client(given.command_config.as_deref())?;
+    told.0.extend(given.settings.0.clone());
     let mut saved = profile.client_settings()?;
     let services = services(given, &profile, &saved, &told);
     // A profile with a registry has its settings on purpose, so other commands do not warn of them.
@@ -239,7 +241,24 @@ fn chosen(
         Some(_) => (saved_address.clone(), address_variable),
         None => (address_variable, saved_address.clone()),
     };
-    let address = given.bootstrap_server.clone().or(told.bootstrap()).or(first).or(second);
+    let told_address = given.bootstrap_server.clone().or(told.bootstrap());
+    let address = told_address.clone().or(first).or(second);
+    let default = Global::default();
+    let brokers = address.as_ref().unwrap_or(&default.bootstrap_server);
+    // An ignored address does no harm if a nearer option names the cluster.
+    for (settings, is_file, is_overruled) in [
+        (
+            &given.settings,
+            false,
+            given.bootstrap_server.is_some() || given.settings.bootstrap().is_some(),
+        ),
+        (&told, true, told_address.is_some() || given.profile.is_some()),
+        (&saved, true, address.is_some()),
+    ] {
+        if !is_overruled {
+            check_addresses(settings, is_file, brokers)?;
+        }
+    }
     // A profile's password must not reach another cluster unasked, nor mix with another login.
     let is_elsewhere =
         given.profile.is_none() && saved_address.is_some() && saved_address != address;
@@ -254,10 +273,13 @@ fn chosen(
     saved.0.extend(told.0);
     let client = ClientSettings::new(saved).map_err(|error| {
         let files = files.iter().flatten().map(|path| format!("{}: ", path.display()));
+        let is_missing = error.to_string().contains("No such file");
+        let places =
+            "a relative path counts from the current directory, or from the file with the setting";
         Failure::usage(format!("{}{error}", files.collect::<String>()))
+            .with_better_remedy(is_missing.then(|| places.to_owned()))
     })?;
     let saved_timeout = profile.timeout()?.filter(|_| !is_time_told);
-    let default = Global::default();
     Ok(Global {
         bootstrap_server: client
             .security
@@ -277,7 +299,13 @@ fn services(given: &Given, profile: &Profile, saved: &Pairs, told: &Pairs) -> Sa
     let urls = [(REGISTRY, registry), (CONNECT, url(&profile.connect)), (SQL, url(&profile.sql))];
     let urls = urls.into_iter().filter_map(|(service, url)| Some((service.name.to_owned(), url?)));
     let logins = ["security.protocol", "sasl.jaas.config", "sasl.password"];
+    let own = profile.bootstrap_server.clone().or(saved.bootstrap());
+    let named = given.bootstrap_server.clone().or(told.bootstrap());
+    let is_other_cluster = own.zip(named).is_some_and(|(own, named)| {
+        !own.split(',').any(|one| named.split(',').any(|other| one.trim() == other.trim()))
+    });
     Saved {
+        is_other_cluster,
         urls: Pairs(urls.collect()),
         is_profile_named: given.profile.is_some(),
         is_login_given: logins.iter().any(|name| told.get(name).is_some()),

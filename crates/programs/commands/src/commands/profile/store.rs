@@ -62,7 +62,10 @@ impl Profile {
             ms if ms % 1_000 == 0 => format!("{}s", ms / 1_000),
             ms => format!("{ms}ms"),
         };
-        self.bootstrap_server = given.bootstrap_server.clone().or(self.bootstrap_server.take());
+        // An older address would count more than a new one in `-X`.
+        let older = self.bootstrap_server.take();
+        let older = older.map(|older| given.settings.bootstrap().unwrap_or(older));
+        self.bootstrap_server = given.bootstrap_server.clone().or(older);
         self.timeout = given.timeout.map(shown).or(self.timeout.take());
         self.output = given.output.or(self.output);
         // Later commands run in other folders.
@@ -70,12 +73,7 @@ impl Profile {
         self.command_config =
             given.command_config.as_deref().map(absolute).or(self.command_config.take());
         for (name, value) in &given.settings.0 {
-            let is_path = name.ends_with(".location") && Path::new(value).exists();
-            let value = if is_path {
-                absolute(Path::new(value)).display().to_string()
-            } else {
-                value.clone()
-            };
+            let value = crate::store_paths::absolute(name, value);
             self.settings.insert(name.clone(), Hidden(value));
         }
     }
@@ -86,7 +84,13 @@ impl Profile {
     /// The file cannot be read.
     pub fn client_settings(&self) -> Result<Pairs, Failure> {
         let own = self.settings.iter().map(|(name, value)| (name.clone(), value.0.clone()));
-        Pairs::of(self.command_config.as_deref(), own)
+        let mut own = Pairs(own.collect());
+        for file in path().ok().iter().chain(&self.command_config) {
+            own = own.with_stores_beside(file);
+        }
+        let mut settings = Pairs::of_own_client(self.command_config.as_deref())?;
+        settings.0.extend(own.0);
+        Ok(settings)
     }
 
     /// How long a command may take.
