@@ -29,7 +29,10 @@ impl Definition {
         let entries = headwater_types::properties::parse(text).map_err(|it| it.to_string())?;
         let config: Properties = entries.into_iter().map(|it| (it.key, it.value)).collect();
         if !config.contains_key("connector.class") {
-            return Err("it has no line connector.class=..., and is no JSON object".to_owned());
+            return Err(match text.lines().any(|line| line.trim_start().starts_with('{')) {
+                true => "JSON allows no comment or other text before its first {".to_owned(),
+                false => "it has no line connector.class=..., and is no JSON object".to_owned(),
+            });
         }
         Self::named(config, None, None)
     }
@@ -144,6 +147,7 @@ mod tests {
     fn a_mistake_is_named() {
         for (text, expected) in [
             ("", "no line connector.class"),
+            ("// orders\n{\"connector.class\": \"C\"}", "no comment"),
             ("[]", "a JSON object is expected"),
             ("{\"a\": 1,\n}", "line 2"),
             (r#"{"topics": ["a"]}"#, "topics must be a string"),

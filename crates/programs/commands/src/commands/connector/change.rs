@@ -6,9 +6,10 @@ use crate::commands::config::parse_pair;
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{NOT_EXECUTED, Table, conclude, print, printable};
-use crate::text_file;
+use crate::{json_file, text_file};
 use clap::Args;
 use headwater_connector::Definition;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -91,7 +92,12 @@ fn report(format: Format, failures: Vec<Failure>, rows: &[(&str, &str)]) -> Resu
 impl File {
     /// The connector and its name.
     fn read(&self) -> Result<(Definition, String), Failure> {
-        let mut definition = read(&self.file, Definition::parse)?;
+        let mut definition = read(&self.file, |text| {
+            if text.trim_start().starts_with(['{', '[']) {
+                json_file::parse::<IgnoredAny>(text)?;
+            }
+            Definition::parse(text)
+        })?;
         definition.config.extend(self.set.iter().cloned());
         definition.config.extend(self.name.clone().map(|name| ("name".to_owned(), name)));
         let name = definition.name().map(str::to_owned).ok_or_else(|| {
@@ -183,8 +189,8 @@ impl Restart {
 impl Offsets {
     pub async fn run(self, worker: &Worker<'_>, format: Format) -> Result<(), Failures> {
         let path = format!("{}/offsets", path_of(&self.name));
-        let parse = |content: &str| serde_json::from_str(content).map_err(|it| it.to_string());
-        let wanted: Option<Value> = self.from_file.map(|file| read(&file, parse)).transpose()?;
+        let wanted: Option<Value> =
+            self.from_file.map(|file| read(&file, json_file::parse)).transpose()?;
         let is_plan = !self.execute && (self.reset || wanted.is_some());
         if self.execute {
             let method = if self.reset { "DELETE" } else { "PATCH" };

@@ -40,8 +40,8 @@ impl FromStr for Template {
                     continue;
                 }
                 '%' => match letters.next() {
-                    Some('s') => Part::Value,
-                    Some('S') => Part::ValueLength,
+                    Some('s' | 'v') => Part::Value,
+                    Some('S' | 'V') => Part::ValueLength,
                     Some('k') => Part::Key,
                     Some('K') => Part::KeyLength,
                     Some('t') => Part::Topic,

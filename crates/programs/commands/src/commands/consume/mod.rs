@@ -44,14 +44,27 @@ pub struct Consume {
     #[arg(required = true)]
     topics: Vec<String>,
 
-    /// Only read this partition; may be given several times
-    #[arg(long, short, value_name = "NUMBER", conflicts_with = "group")]
+    /// Only read these partitions, with commas; may be given several times
+    #[arg(
+        long,
+        short,
+        alias = "partitions",
+        value_name = "NUMBER",
+        value_delimiter = ',',
+        conflicts_with = "group"
+    )]
     partition: Vec<i32>,
 
     /// Where to begin: beginning, end, an OFFSET, -COUNT for the last ones of each partition, or @TIME as
     /// @2026-02-28T12:30:00 (UTC), @-1h for an hour ago, or in milliseconds since 1970. With --group it
     /// counts where nothing is committed
-    #[arg(long, value_name = "PLACE", default_value = "beginning", allow_hyphen_values = true)]
+    #[arg(
+        long,
+        visible_alias = "offset",
+        value_name = "PLACE",
+        default_value = "beginning",
+        allow_hyphen_values = true
+    )]
     from: From,
 
     /// Stop at what is the end when the command starts; with --group, of the partitions that the group
@@ -60,7 +73,7 @@ pub struct Consume {
     until_end: bool,
 
     /// Stop after this many records
-    #[arg(long, short = 'n', value_name = "COUNT")]
+    #[arg(long, short = 'n', short_alias = 'c', alias = "num", value_name = "COUNT")]
     count: Option<u64>,
 
     /// Read as a member of this consumer group, and commit what is printed
@@ -85,7 +98,9 @@ pub struct Consume {
 
 impl Consume {
     pub fn run(mut self, global: &Global) -> Result<(), Failures> {
-        let format = global.output;
+        // rpk asks for JSON with `-f json`.
+        let is_json = "json".parse::<Template>().is_ok_and(|json| json == self.format);
+        let format = if is_json { Format::Json } else { global.output };
         self.read_committed |= global.client.get("isolation.level") == Some("read_committed");
         let settings = self.settings(&global.client)?;
         if self.schemas.registry().is_some() {
@@ -199,6 +214,7 @@ impl Consume {
         let mut printer = Printer::new()?;
         let mut left = self.count.unwrap_or(u64::MAX);
         let mut text = Vec::new();
+        let mut may_hint = self.converter.is_none();
         while left > 0 {
             let batch = tokio::select! {
                 batch = self.next_batch(consumer, ends) => batch?,
@@ -219,6 +235,12 @@ impl Consume {
             // The registry has failed, or a signal has come. The records before that are still printed.
             let mut ending = None;
             for record in wanted.take(usize::try_from(left).unwrap_or(usize::MAX)) {
+                if may_hint && schemas::has_schema_id(record) {
+                    may_hint = false;
+                    outages::tell(
+                        "hint: the records seem to have a schema id; --schemas prints them as JSON",
+                    );
+                }
                 let converted = match &self.converter {
                     None => Ok(Converted::default()),
                     Some(converter) => tokio::select! {

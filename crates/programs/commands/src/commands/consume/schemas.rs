@@ -3,6 +3,7 @@
 use crate::exit::Failures;
 use crate::outages::tell;
 use headwater_consumer::Record;
+use headwater_registry_client::formats::framing::{KEY_HEADER, VALUE_HEADER};
 use headwater_registry_client::{Part, RecordReader, RegistryClient, RegistryError};
 use serde_json::value::RawValue;
 use std::cell::Cell;
@@ -10,6 +11,21 @@ use std::fmt;
 
 /// The warnings about values that cannot be converted. Keys get one, because binary keys often only look framed.
 const VALUE_WARNINGS_MAX: u32 = 10;
+
+/// Whether a record seems to name a schema. Binary numbers and the brokers' own records also begin with a zero byte.
+pub fn has_schema_id(record: &Record) -> bool {
+    let is_framed = |payload: &[u8]| match payload {
+        // Registries count their ids from 1, and stay far below 2^24.
+        [0, 0, high, middle, low, _, ..] => {
+            payload.len() != size_of::<i64>() && high | middle | low != 0
+        }
+        _ => false,
+    };
+    let is_named = |header| record.header(header).is_some();
+    !record.topic().starts_with("__")
+        && ([record.value(), record.key()].into_iter().flatten().any(is_framed)
+            || [VALUE_HEADER, KEY_HEADER].into_iter().any(is_named))
+}
 
 /// The JSON of a record's key and value, as far as they have a schema.
 #[derive(Default)]

@@ -23,13 +23,13 @@ impl FromStr for From {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        if let Some(moment) = text.strip_prefix('@') {
+        if let Some(moment) = text.strip_prefix('@').or(text.strip_prefix("s@")) {
             return parse_moment_ms(moment).map(|ms| Self::Time(ms.max(0)));
         }
         let number = |text: &str| text.parse().ok().filter(|&number: &i64| number >= 0);
         let found = match text {
-            "beginning" | "earliest" => Some(Self::Beginning),
-            "end" | "latest" => Some(Self::End),
+            "beginning" | "earliest" | "start" | "oldest" => Some(Self::Beginning),
+            "end" | "latest" | "newest" => Some(Self::End),
             _ => match text.strip_prefix('-') {
                 Some(count) => number(count).map(Self::Last),
                 None => number(text).map(Self::Offset),
@@ -75,6 +75,7 @@ mod tests {
     fn places_are_read() {
         for (text, place) in [
             ("beginning", From::Beginning),
+            ("start", From::Beginning),
             ("latest", From::End),
             ("7", From::Offset(7)),
             ("-7", From::Last(7)),
@@ -83,7 +84,7 @@ mod tests {
         ] {
             assert_eq!(text.parse(), Ok(place), "{text}");
         }
-        for text in ["", "-", "@", "--7", "@soon", "7x", "start"] {
+        for text in ["", "-", "@", "--7", "@soon", "7x", "stored"] {
             assert!(text.parse::<From>().is_err(), "{text}");
         }
     }

@@ -14,6 +14,9 @@ use std::fmt::Display;
 use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
+const PLAN_FORM: &str =
+    r#"a plan is {"partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2]}]}"#;
+
 /// Moves replicas.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change"))]
@@ -73,11 +76,13 @@ impl Reassign {
 }
 
 #[derive(Deserialize)]
+#[serde(expecting = "an object with the field partitions")]
 struct PlanFile {
     partitions: Vec<PlannedPartition>,
 }
 
 #[derive(Deserialize)]
+#[serde(expecting = "an object with the fields topic, partition and replicas")]
 struct PlannedPartition {
     topic: String,
     partition: i32,
@@ -89,12 +94,13 @@ struct PlannedPartition {
 fn read_plan(path: &Path) -> Result<Targets, Failure> {
     let wrong = |problem: &dyn Display| Failure::usage(format!("{}: {problem}", path.display()));
     let text = crate::text_file::read(path).map_err(|error| wrong(&error))?;
-    let plan: PlanFile = serde_json::from_str(&text).map_err(|error| wrong(&error))?;
+    let plan: PlanFile =
+        crate::json_file::parse(&text).map_err(|error| wrong(&error).with_remedy(PLAN_FORM))?;
     let mut targets = Targets::new();
     for one in plan.partitions {
         let key = PartitionKey::new(one.topic, one.partition);
         if one.log_dirs.iter().any(|folder| folder != "any") {
-            let remedy = "kafka-reassign-partitions moves replicas between log directories";
+            let remedy = "`headwater partition move-disk` moves a replica between log directories";
             return Err(wrong(&format!("{key} names a log directory")).with_remedy(remedy));
         }
         if targets.insert(key.clone(), one.replicas.into_iter().map(BrokerId).collect()).is_some() {

@@ -10,7 +10,7 @@ use crate::outages;
 use crate::output::{Table, print};
 use crate::producing::{Failed, Pace, ProducerSettings, UNTIL_SETTLED, close, parse_rate, start};
 use crate::progress::Progress;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use headwater_client::AdminClient;
 use headwater_producer::{Delivery, ProduceError, Producer, ProducerConfig, RecordPlace};
 use headwater_service::Signals;
@@ -33,6 +33,7 @@ const READ_AHEAD: usize = 1_000;
 
 /// Writes records.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("objects").conflicts_with_all(["key_separator", "json_lines", "whole_files", "raw"]))]
 pub struct Produce {
     /// The topic's name; brokers that allow it create a missing one
     pub(super) topic: String,
@@ -51,6 +52,32 @@ pub struct Produce {
     /// Each line is a JSON object: key, value, headers, partition, timestamp
     #[arg(long, conflicts_with_all = ["key_separator", "whole_files"])]
     json_lines: bool,
+
+    /// The input is CSV with a header row, and each row becomes a JSON object
+    #[arg(long, group = "objects")]
+    csv: bool,
+
+    /// The character between the cells, e.g. ; or \t [default: the header's]
+    #[arg(long, value_name = "CHARACTER", requires = "csv", conflicts_with = "json_array", value_parser = parse_delimiter)]
+    delimiter: Option<u8>,
+
+    /// The input is a JSON array, and each element is a record
+    #[arg(long, group = "objects")]
+    json_array: bool,
+
+    /// With --csv or --json-array, this column or field is also the key
+    #[arg(
+        long,
+        visible_alias = "key-column",
+        value_name = "NAME",
+        requires = "objects",
+        conflicts_with = "key"
+    )]
+    key_field: Option<String>,
+
+    /// Write an empty value as null, which deletes its key from a compacted topic
+    #[arg(long, short = 'Z')]
+    tombstone: bool,
 
     /// Let each record's key choose its partition, also where a JSON line names one
     #[arg(long, requires = "json_lines", conflicts_with = "partition")]
@@ -185,7 +212,7 @@ impl Produce {
     }
 
     pub(super) fn start_reading(&self, bytes_max: usize) -> (mpsc::Receiver<Parsed>, Reading) {
-        if self.is_typed() {
+        if self.is_typed() && !self.csv && !self.json_array {
             // Nobody is left to tell when that fails.
             let _ = writeln!(io::stderr(), "headwater: each line is a record; Ctrl-D ends");
         }
@@ -284,10 +311,18 @@ impl Produce {
         let shape = match &self.key_separator {
             Some(separator) => Shape::KeyedLines(separator.clone()),
             None if self.json_lines => Shape::JsonLines,
+            None if self.csv => Shape::Csv(self.delimiter),
+            None if self.json_array => Shape::JsonArray,
             None if self.whole_files => Shape::Files,
             None => Shape::Lines,
         };
-        Cut { shape, raw: self.raw, writers: Arc::clone(&self.writers) }
+        Cut {
+            shape,
+            raw: self.raw,
+            key_field: self.key_field.clone(),
+            tombstones: self.tombstone,
+            writers: Arc::clone(&self.writers),
+        }
     }
 
     /// How much there is to read is known of files alone.
@@ -347,6 +382,14 @@ fn parse_separator(text: &str) -> Result<String, String> {
     match text {
         "" => Err("a key ends with at least one character".to_owned()),
         text => Ok(text.replace("\\t", "\t")),
+    }
+}
+
+fn parse_delimiter(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        b"\\t" | b"tab" => Ok(b'\t'),
+        [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
+        _ => Err("one ASCII character or \\t is expected, and no quote"),
     }
 }
 

@@ -1,8 +1,8 @@
-//! From bytes to records: lines, lines with a key in front, JSON lines, whole files.
+//! From bytes to records: lines, lines with a key in front, JSON lines, JSON arrays, CSV, whole files.
 
-use super::json;
 use super::parsed::Parsed;
 use super::schemas::Writers;
+use super::{array, cells, csv, hints, json};
 use crate::exit::Failure;
 use crate::outages::tell;
 use std::io::{self, BufRead, BufReader, Read};
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Text that Windows writes may begin with this mark, which belongs to no record.
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+pub const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 /// How UTF-16 begins, in either order of bytes.
 const UTF16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
@@ -20,20 +20,25 @@ const JSON_GROWTH_MAX: usize = 6;
 const JSON_FRAME_BYTES: usize = 1_024;
 
 /// How the input is cut into records.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Cut {
     /// What makes a record.
     pub shape: Shape,
     /// Take lines as they are: with a byte-order mark and the carriage returns of Windows.
     pub raw: bool,
+    /// The column or field that is also the key.
+    pub key_field: Option<String>,
+    /// An empty value becomes null.
+    pub tombstones: bool,
     /// They turn JSON into records with a schema.
     pub writers: Arc<Writers>,
 }
 
 /// What makes a record.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub enum Shape {
     /// Each line is a value.
+    #[default]
     Lines,
     /// Each line is a key, this text, and a value.
     KeyedLines(String),
@@ -41,6 +46,56 @@ pub enum Shape {
     JsonLines,
     /// Each file is one value.
     Files,
+    /// Each row after the header is a JSON object. The delimiter is this one, or the header's.
+    Csv(Option<u8>),
+    /// Each element is a value.
+    JsonArray,
+}
+
+/// A CSV row or an array's element, and its place in the input.
+pub struct Entry<T> {
+    pub content: T,
+    pub line: u64,
+    pub read_bytes: usize,
+}
+
+/// A failure that still lacks the name of its file.
+pub enum Fault {
+    Unreadable(io::Error),
+    Content { line: u64, cause: String, remedy: Option<String> },
+}
+
+impl Fault {
+    pub fn at(line: u64, cause: impl Into<String>) -> Self {
+        Self::Content { line, cause: cause.into(), remedy: None }
+    }
+
+    pub fn too_long(line: u64, bytes_max: usize) -> Self {
+        Self::at(line, format!("the record is longer than {bytes_max} bytes"))
+            .with_remedy("look for a missing quote or bracket, or raise max.request.size with -X")
+    }
+
+    pub fn with_remedy(mut self, text: impl Into<String>) -> Self {
+        if let Self::Content { remedy, .. } = &mut self {
+            *remedy = Some(text.into());
+        }
+        self
+    }
+
+    fn in_file(self, name: &str) -> Failure {
+        match self {
+            Self::Unreadable(error) => Failure::failed(format!("cannot read {name}: {error}")),
+            Self::Content { line, cause, remedy } => {
+                Failure::failed(format!("{name}, line {line}: {cause}")).with_better_remedy(remedy)
+            }
+        }
+    }
+}
+
+impl From<io::Error> for Fault {
+    fn from(error: io::Error) -> Self {
+        Self::Unreadable(error)
+    }
 }
 
 /// Reads files one after another, or standard input where there is none, and hands the records to
@@ -55,12 +110,20 @@ pub fn read(
     take: &mut dyn FnMut(Parsed) -> bool,
 ) -> Result<(), Failure> {
     let standard_input = [PathBuf::from("-")];
+    let may_hint = &mut (matches!(cut.shape, Shape::Lines | Shape::JsonLines) && !cut.raw);
     for path in if files.is_empty() { &standard_input } else { files } {
         let wants_more = if path == Path::new("-") {
-            read_one("standard input", io::stdin().lock(), cut, bytes_max, take)?
+            read_one("standard input", io::stdin().lock(), cut, bytes_max, may_hint, take)?
         } else {
             let file = open(path)?;
-            read_one(&path.display().to_string(), BufReader::new(file), cut, bytes_max, take)?
+            read_one(
+                &path.display().to_string(),
+                BufReader::new(file),
+                cut,
+                bytes_max,
+                may_hint,
+                take,
+            )?
         };
         if !wants_more {
             break;
@@ -80,22 +143,32 @@ fn read_one(
     mut input: impl BufRead,
     cut: &Cut,
     bytes_max: usize,
+    may_hint: &mut bool,
     take: &mut dyn FnMut(Parsed) -> bool,
 ) -> Result<bool, Failure> {
-    let unreadable = |error: io::Error| Failure::failed(format!("cannot read {name}: {error}"));
-    let bytes_max = match matches!(cut.shape, Shape::JsonLines) || cut.writers.convert() {
-        true => bytes_max.saturating_mul(JSON_GROWTH_MAX) + JSON_FRAME_BYTES,
-        false => bytes_max,
-    };
+    let unreadable = |error: io::Error| Fault::from(error).in_file(name);
+    let bytes_max =
+        match matches!(cut.shape, Shape::JsonLines | Shape::JsonArray) || cut.writers.convert() {
+            true => bytes_max.saturating_mul(JSON_GROWTH_MAX) + JSON_FRAME_BYTES,
+            false => bytes_max,
+        };
+    if matches!(cut.shape, Shape::Csv(_) | Shape::JsonArray) {
+        refuse_utf16(name, input.fill_buf().map_err(unreadable)?)?;
+        let read = match cut.shape {
+            Shape::Csv(delimiter) => read_csv(input, delimiter, cut, bytes_max, take),
+            _ => read_array(input, cut, bytes_max, take),
+        };
+        return read.map_err(|fault| fault.in_file(name));
+    }
+    let mut start = hints::Start::default();
+    let needs_json = matches!(cut.shape, Shape::JsonLines) || cut.writers.value.is_some();
     // One more than allowed shows that there is more.
     let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
     for number in 1_u64.. {
         let mut bytes = Vec::new();
         let read = match cut.shape {
             Shape::Files => input.by_ref().take(limit).read_to_end(&mut bytes),
-            Shape::Lines | Shape::KeyedLines(_) | Shape::JsonLines => {
-                input.by_ref().take(limit).read_until(b'\n', &mut bytes)
-            }
+            _ => input.by_ref().take(limit).read_until(b'\n', &mut bytes),
         }
         .map_err(unreadable)?;
         // An empty file is an empty value, the end of lines is none.
@@ -103,16 +176,17 @@ fn read_one(
         if read == 0 && !(whole && number == 1) || whole && number > 1 {
             return Ok(true);
         }
+        let line = bytes.strip_prefix(UTF8_MARK).unwrap_or(&bytes);
+        if *may_hint && let Some(hint) = start.hint(name, line, needs_json) {
+            *may_hint = false;
+            tell(&format!("hint: {name} {hint}"));
+        }
         if bytes.len() > bytes_max {
             let text = format!("{name}, record {number}: longer than {bytes_max} bytes");
             return Err(Failure::failed(text).with_remedy("raise max.request.size with -X"));
         }
         if number == 1 && (!whole || cut.writers.value.is_some()) && !cut.raw {
-            if UTF16_MARKS.iter().any(|mark| bytes.starts_with(mark)) {
-                let text = format!("{name} is UTF-16 text, and UTF-8 is expected");
-                let remedy = "convert it, e.g. with `iconv -f UTF-16 -t UTF-8`";
-                return Err(Failure::failed(text).with_remedy(remedy));
-            }
+            refuse_utf16(name, &bytes)?;
             if !whole && has_only_carriage_returns(&bytes) {
                 tell(&format!(
                     "warning: {name} counts as one line, because it has carriage returns and no line feed"
@@ -122,15 +196,64 @@ fn read_one(
                 bytes.drain(..UTF8_MARK.len());
             }
         }
+        let encode = |mut parsed: Parsed| {
+            parsed.value.take_if(|value| cut.tombstones && value.is_empty());
+            cut.writers.encode(parsed)
+        };
         let parsed = parse(bytes, cut)
-            .and_then(|parsed| parsed.map(|parsed| cut.writers.encode(parsed)).transpose())
-            .map_err(|error| Failure::failed(format!("{name}, line {number}: {error}")))?;
+            .and_then(|parsed| parsed.map(encode).transpose())
+            .map_err(|error| Fault::at(number, error).in_file(name))?;
         let Some(parsed) = parsed else { continue };
         if !take(Parsed { read_bytes: u64::try_from(read).unwrap_or(0), ..parsed }) {
             return Ok(false);
         }
     }
     Ok(true)
+}
+
+fn read_csv(
+    input: impl BufRead,
+    delimiter: Option<u8>,
+    cut: &Cut,
+    bytes_max: usize,
+    take: &mut dyn FnMut(Parsed) -> bool,
+) -> Result<bool, Fault> {
+    let mut rows = csv::Rows::new(input, delimiter, bytes_max)?;
+    let columns = cells::Columns::new(&rows.header, cut).map_err(|cause| {
+        Fault::at(rows.header_line, cause).with_remedy("the file must begin with its header row")
+    })?;
+    while let Some(Entry { content, line, read_bytes }) = rows.next()? {
+        let parsed = cells::record(&columns, &content, cut).map_err(|it| Fault::at(line, it))?;
+        if !take(Parsed { read_bytes: read_bytes as u64, ..parsed }) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn read_array(
+    input: impl BufRead,
+    cut: &Cut,
+    bytes_max: usize,
+    take: &mut dyn FnMut(Parsed) -> bool,
+) -> Result<bool, Fault> {
+    let mut elements = array::Elements::new(input, bytes_max);
+    while let Some(Entry { content, line, read_bytes }) = elements.next()? {
+        let parsed = array::record(content, cut).map_err(|it| Fault::at(line, it))?;
+        if !take(Parsed { read_bytes: read_bytes as u64, ..parsed }) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn refuse_utf16(name: &str, start: &[u8]) -> Result<(), Failure> {
+    if UTF16_MARKS.iter().any(|mark| start.starts_with(mark)) {
+        let text = format!("{name} is UTF-16 text, and UTF-8 is expected");
+        let remedy = "convert it, e.g. with `iconv -f UTF-16 -t UTF-8`";
+        return Err(Failure::failed(text).with_remedy(remedy));
+    }
+    Ok(())
 }
 
 /// Whether the first line holds all lines, as some spreadsheets on a Mac save them.
@@ -150,10 +273,10 @@ fn parse(mut bytes: Vec<u8>, cut: &Cut) -> Result<Option<Parsed>, String> {
         }
     }
     let parsed = match &cut.shape {
+        Shape::Lines if cut.tombstones && bytes.is_empty() => Parsed::default(),
         Shape::Lines if cut.writers.value.is_some() && bytes.trim_ascii().is_empty() => {
             return Ok(None);
         }
-        Shape::Files | Shape::Lines => Parsed { value: Some(bytes), ..Default::default() },
         Shape::JsonLines if bytes.trim_ascii().is_empty() => return Ok(None),
         Shape::JsonLines => json::parse(&bytes, &cut.writers)?,
         Shape::KeyedLines(separator) => {
@@ -167,6 +290,7 @@ fn parse(mut bytes: Vec<u8>, cut: &Cut) -> Result<Option<Parsed>, String> {
             bytes.truncate(at);
             Parsed { key: Some(bytes), value: Some(value), ..Default::default() }
         }
+        _ => Parsed { value: Some(bytes), ..Default::default() },
     };
     Ok(Some(parsed))
 }
@@ -176,7 +300,7 @@ mod tests {
     use super::*;
 
     fn records(input: impl AsRef<[u8]>, shape: Shape) -> Result<Vec<Parsed>, String> {
-        cut(input.as_ref(), &Cut { shape, raw: false, writers: Arc::default() })
+        cut(input.as_ref(), &Cut { shape, ..Cut::default() })
     }
 
     fn cut(input: &[u8], cut: &Cut) -> Result<Vec<Parsed>, String> {
@@ -185,7 +309,7 @@ mod tests {
             records.push(Parsed { read_bytes: 0, ..parsed });
             true
         };
-        read_one("x", input, cut, 40, &mut take).map_err(|error| error.to_string())?;
+        read_one("x", input, cut, 40, &mut false, &mut take).map_err(|error| error.to_string())?;
         Ok(records)
     }
 
@@ -210,8 +334,7 @@ mod tests {
         assert_eq!(records(windows, Shape::Lines).unwrap(), expected);
         let keyed = records(b"\xef\xbb\xbfk:v\r\n", Shape::KeyedLines(":".to_owned())).unwrap();
         assert_eq!(keyed, [Parsed { key: Some(b"k".to_vec()), ..value("v") }]);
-        let raw =
-            cut(windows, &Cut { shape: Shape::Lines, raw: true, writers: Arc::default() }).unwrap();
+        let raw = cut(windows, &Cut { raw: true, ..Cut::default() }).unwrap();
         assert_eq!(raw, [value("\u{feff}a\r"), value("\r"), value("b\rc")]);
         assert_eq!(records(windows, Shape::Files).unwrap()[0].value.as_deref(), Some(&windows[..]));
         for text in [b"\xff\xfea\0\n\0", b"\xfe\xff\0a\0\n"] {

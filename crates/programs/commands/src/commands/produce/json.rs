@@ -14,6 +14,10 @@ use std::fmt;
 /// A smaller timestamp is no count of seconds and no date without its dashes. Tests use such times on purpose.
 const MISTAKEN_TIMESTAMP_MIN: i64 = 10_000_000;
 
+const FIELDS: [&str; 5] = ["key", "value", "headers", "partition", "timestamp"];
+/// `headwater consume` also prints where records were.
+const IGNORED: [&str; 3] = ["topic", "offset", "error"];
+
 /// A field of a JSON object: its name, and its value as it stands.
 type Field<'a> = (String, &'a RawValue);
 
@@ -23,8 +27,21 @@ type Field<'a> = (String, &'a RawValue);
 /// # Errors
 /// Why the line is no record, in words.
 pub fn parse(line: &[u8], writers: &Writers) -> Result<Parsed, String> {
-    let Fields(fields) = serde_json::from_slice(line)
-        .map_err(|error| format!("each line must be one JSON object: {error}"))?;
+    let Fields(fields) = serde_json::from_slice(line).map_err(|error| {
+        format!("each line must be one JSON object: {}", crate::json_file::cause(line, &error))
+    })?;
+    let is_known = |name: &str| FIELDS.contains(&name) || IGNORED.contains(&name);
+    if let Some((name, _)) =
+        fields.iter().find(|(name, json)| !is_known(name) && json.get() != "null")
+    {
+        return Err(match headwater_types::nearest(name, FIELDS.into_iter()) {
+            Some(meant) => format!("{name:?} has no meaning; did you mean {meant:?}?"),
+            None => format!(
+                "--json-lines takes the fields {}, but not {name:?}; leave out the option to write each line as a value",
+                FIELDS.join(", ")
+            ),
+        });
+    }
     let mut parsed = Parsed::default();
     let is_copy = fields.iter().any(|(name, _)| name == "offset");
     for (name, value) in fields {
@@ -33,8 +50,7 @@ pub fn parse(line: &[u8], writers: &Writers) -> Result<Parsed, String> {
             ("value", json) if writers.value.is_some() => parsed.value = Some(json.into()),
             ("key", value) => parsed.key = bytes_of(value)?,
             ("value", value) => parsed.value = bytes_of(value)?,
-            // `headwater consume` also prints where records were. That is no matter here.
-            ("topic" | "offset" | "error", _) | (_, "null") => {}
+            (_, "null") => {}
             ("headers", value) => parsed.headers = headers_of(value)?,
             ("partition", value) => {
                 let number = value.parse().ok().filter(|&number| number >= 0);
@@ -45,12 +61,7 @@ pub fn parse(line: &[u8], writers: &Writers) -> Result<Parsed, String> {
                 parsed.timestamp_ms = value.parse().ok()
             }
             ("timestamp", value) => parsed.timestamp_ms = Some(timestamp_of(value)?),
-            (name, _) => {
-                let known = ["key", "value", "headers", "partition", "timestamp"];
-                let meant = headwater_types::nearest(name, known.into_iter());
-                let meant = meant.map(|known| format!("; did you mean {known:?}?"));
-                return Err(format!("{name:?} has no meaning{}", meant.unwrap_or_default()));
-            }
+            _ => {}
         }
     }
     Ok(parsed)

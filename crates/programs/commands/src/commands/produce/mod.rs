@@ -1,6 +1,10 @@
-//! `headwater produce`: records from lines, JSON lines or whole files.
+//! `headwater produce`: records from lines, JSON, CSV or whole files.
 
+mod array;
+mod cells;
 mod command;
+mod csv;
+mod hints;
 mod input;
 mod json;
 mod parsed;
