@@ -5,6 +5,7 @@ use crate::task::{Clients, Creation, Environment, Pipeline, Secrets};
 use headwater_connector::pattern::Pattern;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings, Source};
 use headwater_operations::internal::iceberg::MARKER;
+use headwater_settings::internal::full_name;
 use headwater_transforms::Chain;
 
 pub(crate) const NAME: Setting = Setting::text("name", "The connector's name.").required();
@@ -233,7 +234,8 @@ fn check_source(
 ) {
     if common.text(EXACTLY_ONCE) == "required" {
         if !worker.is_exactly_once {
-            let cure = "the worker needs exactly.once.source.support=enabled, in distributed mode";
+            let setting = full_name("connect", "exactly.once.source.support");
+            let cure = format!("the worker needs {setting}=enabled, in distributed mode");
             checked.refuse(EXACTLY_ONCE.name, cure);
         } else if own.is_some_and(|own| !source.is_exactly_once(own)) {
             let reason = "the connector cannot deliver exactly once with this config";

@@ -7,7 +7,7 @@
 use headwater_connector::internal::Folders;
 use headwater_connector::{Finding, Properties};
 use headwater_settings::internal::{
-    self as shared, PROVIDER_PACKAGE, PROVIDERS, Secrets, Source, list,
+    self as shared, PROVIDER_PACKAGE, PROVIDERS, Secrets, Source, full_name, list,
 };
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -56,7 +56,8 @@ impl Source for Providers {
         if self.is_implicit && OWN_VARIABLES.iter().any(|it| name.starts_with(it)) {
             return Err(format!(
                 "the variable {name} may hold a secret of the platform: \
-                 give it another name, or set the worker's {PROVIDERS}"
+                 give it another name, or set the worker's {}",
+                full_name("connect", PROVIDERS)
             ));
         }
         std::env::var(name)
@@ -80,13 +81,17 @@ impl Source for Providers {
     }
 
     fn check_unlisted(&self, name: &str) -> Result<(), String> {
+        let setting = full_name("connect", PROVIDERS);
+        // The new list must keep the providers that other connectors use.
+        let kept = self.listed.listed().filter(|_| !self.is_implicit);
+        let all = std::iter::once(name).chain(kept).collect::<Vec<_>>().join(",");
         let fix = match name {
             _ if !is_name(name) => return Ok(()),
             "env" => format!(
-                "give the worker {PROVIDERS}=env, {PROVIDERS}.env.class={PROVIDER_PACKAGE}EnvVarConfigProvider, \
-                 and the variables that connectors may read in {PROVIDERS}.env.param.allowlist.pattern"
+                "give the worker {setting}={all} and {setting}.env.class={PROVIDER_PACKAGE}EnvVarConfigProvider, \
+                 and list the variables that connectors may read in {setting}.env.param.allowlist.pattern"
             ),
-            _ => format!("list it in the worker's {PROVIDERS}, and set {PROVIDERS}.{name}.class"),
+            _ => format!("list it in the worker's {setting}, and set {setting}.{name}.class"),
         };
         Err(format!("the worker has no config provider '{name}': {fix}"))
     }

@@ -4,6 +4,7 @@
 //! time without following links, so a link that appears after the check leads nowhere.
 
 use crate::Error;
+use headwater_settings::internal::full_name;
 use rustix::fs::{
     AtFlags, CWD, Dir, Mode, OFlags, fsync, linkat, mkdirat, openat, renameat, unlinkat,
 };
@@ -22,18 +23,19 @@ const PATH_BYTES_MAX: usize = 4096;
 pub struct Folders {
     allowed: Arc<[PathBuf]>,
     /// The setting that lists them, for messages.
-    setting: &'static str,
+    setting: Arc<str>,
 }
 
 impl Folders {
     /// `setting` names the list in messages.
-    pub fn new(allowed: Vec<PathBuf>, setting: &'static str) -> Self {
-        Self { allowed: allowed.into(), setting }
+    pub fn new(allowed: Vec<PathBuf>, setting: &str) -> Self {
+        Self { allowed: allowed.into(), setting: setting.into() }
     }
 
     /// The folders that the worker allows to connectors.
     pub fn for_connectors(allowed: Vec<PathBuf>) -> Self {
-        Self::new(allowed, "the worker's file.connectors.allowed.paths")
+        let setting = full_name("connect", "file.connectors.allowed.paths");
+        Self::new(allowed, &format!("the worker's {setting}"))
     }
 
     /// The allowed folder that holds `path`, and the path without links. The file need not exist.
@@ -43,7 +45,7 @@ impl Folders {
             Some((folders.find(|folder| real_path.starts_with(folder))?, real_path))
         });
         found.ok_or_else(|| {
-            let (path, setting) = (path.display(), self.setting);
+            let (path, setting) = (path.display(), &self.setting);
             Error::fatal(format_args!("the file {path} is outside the directories in {setting}"))
         })
     }

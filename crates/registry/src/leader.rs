@@ -11,6 +11,7 @@ use crate::shared::{Decided, Shared};
 use crate::store::NOOP_KEY;
 use headwater_client::AdminClient;
 use headwater_membership::{Event, GroupOptions, Membership};
+use headwater_settings::internal::full_name;
 use headwater_state_topic::{Error as TopicError, Fencing, WriteError, Writer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -184,7 +185,7 @@ impl Leader {
                     %error,
                     transactional_id = self.transactional_id,
                     "the cluster gives the registry no transactions, so a leader cannot fence its predecessor; \
-                     allow the transactional id, or set kafkastore.fencing=none"
+                     allow the transactional id, or set {}=none", full_name("registry", "kafkastore.fencing")
                 );
                 self.fence = Fence::None;
                 // The followers must learn that they may not remove this leader.

@@ -18,6 +18,7 @@ use headwater_registry_client::formats::framing::SchemaId;
 use headwater_registry_client::{
     Definition, Deleted, Part, RecordWriter, RegistryClient, RegistryError, Version,
 };
+use headwater_settings::internal::full_name;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,8 +91,13 @@ impl Encoders {
 
 impl Shared {
     pub fn registry(&self) -> Outcome<&RegistryClient> {
-        let message = "this format needs a schema registry: set schema.registry.url on the proxy";
-        self.config.registry.as_ref().ok_or_else(|| Refusal::new(422, message))
+        self.config.registry.as_ref().ok_or_else(|| {
+            let setting = full_name("rest", "schema.registry.url");
+            Refusal::new(
+                422,
+                format!("this format needs a schema registry: set {setting} on the proxy"),
+            )
+        })
     }
 }
 

@@ -13,6 +13,7 @@ use axum::http::StatusCode;
 use headwater_http::internal::{Memory, Reservation, Shape, Tier, text_cost};
 use headwater_registry_client::Definition;
 use headwater_registry_client::formats::limits::AVRO_OUTPUT_BYTES_MAX;
+use headwater_settings::internal::full_name;
 use serde_json::value::RawValue;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -104,8 +105,10 @@ impl Call {
         {
             return Ok(());
         }
-        let message =
-            format!("the data cannot fit a record of {most} bytes (producer.max.request.size)");
+        let message = format!(
+            "the data cannot fit a record of {most} bytes ({})",
+            full_name("rest", "producer.max.request.size")
+        );
         Err(Refusal::new(413, message))
     }
 

@@ -11,6 +11,7 @@ use crate::refusal::{Outcome, Refusal, code};
 use headwater_http::internal::{AUTHORIZATION_ENABLED, Operation, Resource, topic_of_subject};
 use headwater_registry_client::Deleted;
 use headwater_registry_client::formats::framing::SchemaId;
+use headwater_settings::internal::full_name;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -128,8 +129,9 @@ impl Caller {
             self.audit_denial("use a schema", &format!("schema {id}"), "lacks DESCRIBE");
             let message = format!(
                 "{} lacks the permission DESCRIBE on a subject that holds the schema {id}. Add that ACL for \
-                 the subject's topic, or set {AUTHORIZATION_ENABLED}=false",
-                self.principal()
+                 the subject's topic, or set {}=false",
+                self.principal(),
+                full_name("rest", AUTHORIZATION_ENABLED)
             );
             return Err(Refusal::new(code::UNAUTHORIZED, message));
         }

@@ -15,6 +15,7 @@
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+mod node_file;
 mod partition_spec;
 #[cfg(feature = "providers")]
 mod providers;
@@ -30,6 +31,7 @@ pub use settings::{Finding, Properties, Settings};
 /// For the crates of Headwater. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::node_file::{full_name, use_node_file, uses_node_file};
     pub use crate::partition_spec::{Term, Transform, parse_terms};
     #[cfg(feature = "providers")]
     pub use crate::providers::{

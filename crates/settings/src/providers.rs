@@ -89,6 +89,11 @@ impl Providers {
         Ok(providers)
     }
 
+    /// The names of these providers.
+    pub fn listed(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     /// Whether a provider has this name.
     pub fn has(&self, name: &str) -> bool {
         self.0.contains_key(name)

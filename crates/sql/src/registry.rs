@@ -5,6 +5,7 @@
 use headwater_client::{ConfigError, OwnRuntime};
 use headwater_registry_client::internal::RuleCheck;
 use headwater_registry_client::{Definition, Deleted, RegistryClient, RegistryError, Version};
+use headwater_settings::internal::full_name;
 use headwater_sql_formats::{Error, ParsedSchema, Registry, SchemaId, WriteCheck};
 use parking_lot::Mutex;
 use std::sync::{Arc, mpsc};
@@ -35,8 +36,10 @@ impl Remote {
         call: impl FnOnce(RegistryClient) -> F,
     ) -> Result<T, Error> {
         let Some((client, runtime)) = self.link.as_deref() else {
-            let reason = "the format needs a schema registry: set ksql.schema.registry.url";
-            return Err(Error::Registry(reason.to_owned()));
+            let setting = full_name("sql", "ksql.schema.registry.url");
+            return Err(Error::Registry(format!(
+                "the format needs a schema registry: set {setting}"
+            )));
         };
         let ((sender, answer), call) = (mpsc::channel(), call(client.clone()));
         {

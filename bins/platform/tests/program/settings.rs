@@ -110,6 +110,53 @@ fn each_service_takes_secrets_from_providers_hides_them_and_warns_of_a_misspelle
 }
 
 #[test]
+fn the_advice_of_an_error_works_in_the_file_that_has_the_services_settings() {
+    let folder = TempDir::new().unwrap();
+    let connector = r#"{"name": "c", "connector.class": "FileStreamSource", "topic": "${env:TOPIC}", "file": "in"}"#;
+    let validate = "PUT /connector-plugins/FileStreamSource/config/validate";
+    for (option, prefix) in [("--config", "connect."), ("--connect-config", "")] {
+        let line = format!("{BROKER} --without registry,sql,rest,console {option} f");
+        let mut lines = format!(
+            "{prefix}config.providers=file\n{prefix}config.providers.file.class=FileConfigProvider\n"
+        );
+        let answers = |lines: &str| {
+            std::fs::write(folder.path().join("f"), lines).unwrap();
+            let mut node = Running::start(program(&folder, &line).env("TOPIC", "lines"));
+            let worker = node.connect();
+            let (_, checked) = ask(&worker, validate, "", connector);
+            let (_, foreign) = ask(&worker, "GET /connectors", "host: elsewhere\r\n", "");
+            node.stop();
+            (checked, foreign)
+        };
+        let (advice, foreign) = answers(&lines);
+        let words = advice.split(' ').map(|word| word.trim_end_matches(','));
+        let named: Vec<_> =
+            words.filter(|it| it.contains("providers") && it.contains('=')).collect();
+        assert_eq!(named[0], format!("{prefix}config.providers=env,file"), "{advice}");
+        let hosts = format!("{prefix}access.control.allow.hosts");
+        assert!(foreign.contains(&format!(" {hosts}")), "{foreign}");
+
+        lines += &format!("{}\n{hosts}=elsewhere", named.join("\n"));
+        let (checked, foreign) = answers(&lines);
+        assert!(!checked.contains("config provider"), "{checked}");
+        assert_eq!(foreign, "[]");
+    }
+}
+
+#[test]
+fn an_error_in_the_settings_of_an_embedded_service_names_their_prefix() {
+    let folder = TempDir::new().unwrap();
+    let said = |line: &str| finish(program(&folder, line).arg("--check")).1;
+    for part in &PARTS[1..] {
+        let hint = format!("write `{part}.` before each setting");
+        let embedded = said(&format!("--{part}-set idle.timeout.ms=soon"));
+        assert!(embedded.contains("'soon'") && embedded.contains(&hint), "{embedded}");
+        let alone = said(&format!("{part} --set idle.timeout.ms=soon"));
+        assert!(alone.contains("'soon'") && !alone.contains(&hint), "{alone}");
+    }
+}
+
+#[test]
 fn a_limit_may_be_as_high_as_in_the_first_release() {
     let folder = TempDir::new().unwrap();
     for start in [

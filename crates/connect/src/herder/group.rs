@@ -7,6 +7,7 @@ use crate::config::WorkerConfig;
 use bytes::Bytes;
 use headwater_client::{AdminClient, ErrorCode};
 use headwater_membership::{Assignor, Candidate, Error, Event, GroupOptions, Membership};
+use headwater_settings::internal::full_name;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +49,8 @@ impl Assignor for Planner {
         let claims: BTreeMap<String, Claim> = members.iter().filter_map(claim).collect();
         if claims.values().map(|it| &it.url).collect::<BTreeSet<_>>().len() < claims.len() {
             tracing::warn!(
-                "two workers have the same address; give each its own rest.advertised.host.name"
+                "two workers have the same address; give each its own {}",
+                full_name("connect", "rest.advertised.host.name")
             );
         }
         let (wanted, offset) =
@@ -165,8 +167,9 @@ impl Group {
         match error.error_code() {
             Some(ErrorCode::InconsistentGroupProtocol) => format!(
                 "group {} has members of another program, such as Java's Connect workers, and this worker cannot \
-                 share a group with them: stop them all first, or set another group.id and other topics",
-                self.seat.group
+                 share a group with them: stop them all first, or set another {} and other topics",
+                self.seat.group,
+                full_name("connect", "group.id")
             ),
             _ => format!("the worker cannot join group {}: {error}", self.seat.group),
         }

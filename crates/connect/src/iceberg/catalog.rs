@@ -9,6 +9,7 @@ use crate::config::joined;
 use crate::plugins::{Plugin, Plugins};
 use headwater_connector::internal::{BUILT_IN_CATALOG, Warehouse};
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
+use headwater_settings::internal::full_name;
 use std::sync::Arc;
 
 /// The identity of the warehouse in a stored config. A table in an external catalog has none.
@@ -156,7 +157,10 @@ pub(crate) fn keep_warehouse(mut config: Properties, stored: Option<&Properties>
 /// With this type the sink may write to any directory, so only the worker sets it.
 fn refuse_built_in(config: &Properties) -> Result<(), Finding> {
     if config.get(TYPE).is_some_and(|it| it.trim().eq_ignore_ascii_case(BUILT_IN_CATALOG)) {
-        let fix = "only topics use the built-in catalog: set the worker's iceberg.warehouse, and the topic's headwater.iceberg.mode";
+        let setting = full_name("connect", "iceberg.warehouse");
+        let fix = format!(
+            "only topics use the built-in catalog: set the worker's {setting}, and the topic's headwater.iceberg.mode"
+        );
         return Err(Finding::new(TYPE, fix));
     }
     Ok(())

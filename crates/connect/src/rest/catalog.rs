@@ -16,6 +16,7 @@ use headwater_connector::internal::{TableVersion, Warehouse};
 use headwater_connector::{Error, Json, json};
 use headwater_http::internal::{Operation, Permissions, Resource};
 use headwater_operations::internal::iceberg::{connector_name, table_name};
+use headwater_settings::internal::full_name;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use std::fmt::Display;
@@ -57,8 +58,9 @@ pub(super) async fn answer(
     request: &Parts,
 ) -> Response {
     let Some(api) = api else {
-        let reason = "This worker has no built-in catalog: set iceberg.warehouse";
-        return error_answer(StatusCode::NOT_FOUND, reason);
+        let setting = full_name("connect", "iceberg.warehouse");
+        let reason = format!("This worker has no built-in catalog: set {setting}");
+        return error_answer(StatusCode::NOT_FOUND, &reason);
     };
     match api.route(caller, request).await {
         Ok(_) if request.method == Method::HEAD => StatusCode::NO_CONTENT.into_response(),

@@ -5,6 +5,7 @@ use super::authorizer::{ENABLED, Rules};
 use axum::http::StatusCode;
 use headwater_security::Principal;
 use headwater_security::acl::{Access, CLUSTER, Operation, ResourceType};
+use headwater_settings::internal::full_name;
 use std::borrow::Cow;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -195,9 +196,10 @@ impl Permissions {
             _ => resource.to_string(),
         };
         let text = format!(
-            "{} lacks the permission {operation} on {place}. Add that ACL, or set {ENABLED}=false to let \
+            "{} lacks the permission {operation} on {place}. Add that ACL, or set {}=false to let \
              every caller use this service's own permissions",
-            self.principal
+            self.principal,
+            full_name(self.service, ENABLED)
         );
         Err(Denial { status: StatusCode::FORBIDDEN, text })
     }

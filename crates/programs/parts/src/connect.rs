@@ -12,6 +12,7 @@ use headwater_connect::internal::{has_local_warehouse, warehouse_overlaps};
 use headwater_connect::{Definition, RunningWorker, Worker, WorkerConfig};
 use headwater_service::logging;
 use headwater_settings::Finding;
+use headwater_settings::internal::full_name;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -173,7 +174,8 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
 fn check_warehouse(config: &WorkerConfig, node: &Node) -> Result<Facts, String> {
     if let Some((name, _)) = node.storage.iter().find(|it| warehouse_overlaps(config, &it.1)) {
         return Err(format!(
-            "iceberg.warehouse: it overlaps the broker's {name}; choose a location beside it"
+            "{}: it overlaps the broker's {name}; choose a location beside it",
+            full_name("connect", "iceberg.warehouse")
         ));
     }
     let risk = "iceberg.warehouse is a local directory, so a table's task fails on any other node: use S3 for several workers";

@@ -11,6 +11,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use headwater_client::{ConfigError, Security};
 use headwater_http::HttpSettings;
 use headwater_http::internal::{Ports, http_table};
+use headwater_settings::internal::use_node_file;
 use std::path::PathBuf;
 
 pub(crate) const BOOTSTRAP_SERVER: &str = "bootstrap-server";
@@ -134,6 +135,9 @@ impl Names {
         mut given: Settings,
     ) -> Result<Gathered, String> {
         let node = context.node.clone();
+        if node.is_some() && !matches.contains_id(&self.id(context.mode, "config")) {
+            use_node_file(self.part);
+        }
         given.extend(node.iter().flat_map(|node| self.of_node(node)));
         let mut properties = Properties::new(self, self.read(matches, context, given)?);
         let mut is_managed = false;

@@ -9,6 +9,7 @@ use crate::status::Statuses;
 use headwater_client::AdminClient;
 use headwater_http::internal::{Ports, log_warnings};
 use headwater_settings::Finding;
+use headwater_settings::internal::uses_node_file;
 use std::future::pending;
 use std::sync::{Arc, Once};
 use tokio::sync::oneshot;
@@ -84,6 +85,16 @@ pub(crate) fn check<S: Service>(service: &S, properties: &Properties) -> Result<
             None => config,
         }
     })
+    .map_err(|text| with_prefix_hint(properties.names.part, text))
+}
+
+/// A service that cannot start names its settings as its own file has them, so this adds the rule of the node's file.
+fn with_prefix_hint(part: &str, text: String) -> String {
+    if uses_node_file(part) && !text.contains(&format!(" {part}.")) {
+        format!("{text}\nin the node's file, write `{part}.` before each setting of this service")
+    } else {
+        text
+    }
 }
 
 /// The part, with settings that the caller has checked.
@@ -140,6 +151,7 @@ impl<S: Service> ServicePart<S> {
         let started = self.ports.lend(self.service.start(config)).await;
         started.map(|(server, facts)| (server, facts, admin)).map_err(|mut fault| {
             if fault.is_permanent && self.ports.are_bound() {
+                fault.text = with_prefix_hint(self.properties.names.part, fault.text);
                 fault.text += self.advice;
             }
             fault

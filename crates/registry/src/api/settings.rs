@@ -5,6 +5,7 @@ use crate::error::{Code, Lack, Refusal};
 use crate::store::{Config, Key, Mode, POLICIES, Record, Subject};
 use headwater_http::internal::Operation;
 use headwater_schemas::Compatibility;
+use headwater_settings::internal::full_name;
 use serde_json::{Map, Value, json};
 
 const LEVEL: &str = "compatibilityLevel";
@@ -191,8 +192,9 @@ impl Call<'_> {
         if self.policy.mode_is_mutable {
             return Ok(());
         }
-        Err(Code::NotPermitted.because(
-            "The mode cannot change, because the registry runs with mode.mutability=false.",
-        ))
+        Err(Code::NotPermitted.because(format_args!(
+            "The mode cannot change, because the registry runs with {}=false.",
+            full_name("registry", "mode.mutability")
+        )))
     }
 }

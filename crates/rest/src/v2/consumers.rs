@@ -13,6 +13,7 @@ use headwater_consumer::{
     CommittedOffset, Consumer, Isolation, OffsetReset, StartAt, TopicPartition,
 };
 use headwater_http::internal::{Operation, Resource};
+use headwater_settings::internal::full_name;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -154,7 +155,8 @@ fn check_isolation(wanted: &str, actual: Isolation) -> Outcome<()> {
         Isolation::ReadUncommitted => "read_uncommitted",
     };
     wanted.eq_ignore_ascii_case(actual).then_some(()).ok_or_else(|| {
-        let fix = "To change that, set consumer.isolation.level on the proxy";
+        let setting = full_name("rest", "consumer.isolation.level");
+        let fix = format!("To change that, set {setting} on the proxy");
         Refusal::new(422, format_args!("All instances have the isolation.level {actual}. {fix}"))
     })
 }

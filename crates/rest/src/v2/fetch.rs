@@ -12,6 +12,7 @@ use crate::limits::{FETCH_WAIT_MAX, GATHER_WAIT};
 use crate::refusal::{Outcome, Refusal, code};
 use axum::http::Method;
 use headwater_consumer::{Batch, ConsumerHandle, Part, Record, StartAt, TopicPartition};
+use headwater_settings::internal::full_name;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -145,7 +146,8 @@ fn positive<T: TryFrom<i64>>(number: Option<i64>) -> Option<T> {
 /// This `GET` changes positions. So it must not be a `HEAD`, which drops the answer, or come from a foreign page.
 fn check_sender(call: &Call) -> Outcome<()> {
     if !call.shared.config.http.allows_sender(&call.head.headers) {
-        return Err(Refusal::new(403, "A page of another site needs access.control.allow.origin"));
+        let setting = full_name("rest", "access.control.allow.origin");
+        return Err(Refusal::new(403, format!("A page of another site needs {setting}")));
     }
     match call.head.method == Method::GET {
         true => Ok(()),

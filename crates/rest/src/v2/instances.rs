@@ -12,6 +12,7 @@ use crate::server::Shared;
 use headwater_consumer::{Consumer, ConsumerError, TopicPartition};
 use headwater_http::Principal;
 use headwater_http::internal::{Operation, Permissions, Resource};
+use headwater_settings::internal::full_name;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -99,8 +100,10 @@ impl Instances {
             return Err(Refusal::new(code::INSTANCE_EXISTS, message));
         }
         if all.len() >= most {
-            let message =
-                format!("The proxy has {most} consumer instances (consumer.instances.max)");
+            let message = format!(
+                "The proxy has {most} consumer instances ({})",
+                full_name("rest", "consumer.instances.max")
+            );
             return Err(Refusal::new(429, message));
         }
         let (listing, listed) = watch::channel(());

@@ -19,6 +19,7 @@ use headwater_client::admin::TopicDescription;
 use headwater_consumer::{Batch, Consumer, OffsetReset, Part, Record, StartAt};
 use headwater_registry_client::formats::framing::SchemaId;
 use headwater_registry_client::formats::internal::lossy_utf8;
+use headwater_settings::internal::full_name;
 use serde::Deserialize;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -56,7 +57,8 @@ pub(crate) async fn records(call: Call) -> Outcome {
     let (wishes, shared) = (call.query::<Wishes>()?, Arc::clone(&call.shared));
     let place = Arc::clone(&shared.readers).try_acquire_owned().map_err(|_| {
         let most = shared.config.readers_max;
-        Refusal::new(429, format_args!("The proxy serves {most} streams (stream.readers.max)"))
+        let setting = full_name("rest", "stream.readers.max");
+        Refusal::new(429, format_args!("The proxy serves {most} streams ({setting})"))
     })?;
     if [wishes.key_format, wishes.value_format]
         .iter()

@@ -2,6 +2,7 @@
 
 use crate::config::{PREFIX, SqlConfig};
 use crate::limits::DEFAULT_FOLDERS_MAX;
+use headwater_settings::internal::full_name;
 use rustix::fs::{Access, access};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -45,7 +46,8 @@ impl Folder {
         let folder =
             first_free().and_then(|it| it.ok_or(io::Error::other("another server uses it")));
         folder.map_err(|error| {
-            format!("cannot use {}: {error}; set ksql.streams.state.dir", root.display())
+            let setting = full_name("sql", "ksql.streams.state.dir");
+            format!("cannot use {}: {error}; set {setting}", root.display())
         })
     }
 
@@ -92,7 +94,8 @@ pub fn check_state_dir(config: &SqlConfig) -> Result<(), String> {
     }
     let (root, existing) = (root.display(), existing.display());
     Err(format!(
-        "cannot use {root}: {existing} is no writable directory; set ksql.streams.state.dir"
+        "cannot use {root}: {existing} is no writable directory; set {}",
+        full_name("sql", "ksql.streams.state.dir")
     ))
 }
 

@@ -14,6 +14,7 @@ use headwater_client::admin::{NewTopic, OffsetSpec};
 use headwater_client::environment;
 use headwater_producer::Record;
 use headwater_registry_client::Deletion;
+use headwater_settings::internal::full_name;
 use headwater_sql_formats::Part;
 use headwater_sql_plan::{Catalog, Change, Decision, NewRecord, Query, QueryKind, plan};
 use headwater_sql_syntax::{Name, Statement};
@@ -119,7 +120,8 @@ async fn prepare(
     let (count, count_max) = (after.queries().count(), shared.config.guards.persistent_queries_max);
     if count > count_max.max(before.catalog.queries().count()) {
         return Err(Refusal::bad_statement(format_args!(
-            "the service may have {count_max} persistent queries (ksql.query.persistent.active.limit)"
+            "the service may have {count_max} persistent queries ({})",
+            full_name("sql", "ksql.query.persistent.active.limit")
         )));
     }
     // A server must know a query's run before the query, and longer than the query.

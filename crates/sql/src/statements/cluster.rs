@@ -9,6 +9,7 @@ use crate::shared::Shared;
 use crate::topics;
 use headwater_http::internal::{Operation, Resource};
 use headwater_registry_client::{Deleted, RegistryError, Version};
+use headwater_settings::internal::full_name;
 use headwater_sql_syntax::{Property, Statement};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
@@ -125,7 +126,10 @@ async fn topic_obstacle(
 }
 
 async fn has_schema(shared: &Shared, subject: Option<&str>, id: Option<i32>) -> Outcome<bool> {
-    let missing = || Refusal::bad_statement("ASSERT SCHEMA needs ksql.schema.registry.url");
+    let missing = || {
+        let setting = full_name("sql", "ksql.schema.registry.url");
+        Refusal::bad_statement(format!("ASSERT SCHEMA needs {setting}"))
+    };
     let registry = shared.config.registry.as_ref().ok_or_else(missing)?;
     let found = async {
         let Some(subject) = subject else {

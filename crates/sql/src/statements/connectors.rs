@@ -14,7 +14,7 @@ use headwater_client::http::{Authorization, Call, ServiceClient};
 use headwater_client::read_properties;
 use headwater_http::internal::{ON_BEHALF_OF, Operation, Resource, WHOAMI, on_behalf_of};
 use headwater_settings::Settings;
-use headwater_settings::internal::below;
+use headwater_settings::internal::{below, full_name};
 use headwater_sql_syntax::{ConnectorKind, Describe, Listing, Name, Property, Statement};
 use serde_json::{Map, Value as Json, json};
 
@@ -164,7 +164,10 @@ impl Script<'_> {
     }
 
     async fn call(&self, method: &str, path: &str, body: Option<Json>) -> Outcome<Json> {
-        let missing = || Refusal::bad_statement(format_args!("connectors need the setting {URL}"));
+        let missing = || {
+            let setting = full_name("sql", URL.name);
+            Refusal::bad_statement(format!("connectors need the setting {setting}"))
+        };
         let ConnectApi(client) = self.shared.config.connect.as_ref().ok_or_else(missing)?;
         let callers = || Some(Authorization(self.authorization?.to_str().ok()?.to_owned()));
         let client = client.clone().with_login(client.login.clone().or_else(callers));

@@ -14,6 +14,7 @@ use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
 use headwater_http::Principal;
 use headwater_http::internal::Operation;
+use headwater_settings::internal::full_name;
 use headwater_sql_plan::{Push, PushRow, Runtime};
 use headwater_sql_query::{Ending, push_id_prefix};
 use headwater_sql_syntax::Query;
@@ -102,7 +103,10 @@ impl Place {
         let (mut running, most) =
             (shared.pushes.running.lock(), shared.config.guards.push_queries_max);
         if running.len() >= most {
-            let message = format!("the server may run {most} push queries (ksql.max.push.queries)");
+            let message = format!(
+                "the server may run {most} push queries ({})",
+                full_name("sql", "ksql.max.push.queries")
+            );
             return Err(Refusal::new(42900, message));
         }
         running.insert(
