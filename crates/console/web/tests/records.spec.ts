@@ -279,7 +279,7 @@ test("CSV has no formulas, and tells null from empty @kafka", async ({ demo }) =
     "partition,offset,timestamp,key,value,headers,error",
     `0,0,${BEGAN},"'=1+1","' @SUM(""a"",\n1)",,`,
     `0,1,${BEGAN},"",,,`,
-    `0,2,${BEGAN},"'-${LONG}","0xff00","[[""a"",""+1""]]",`,
+    `0,2,${BEGAN},"-${LONG}","0xff00","[[""a"",""+1""]]",`,
     "",
   ]);
   const lines = await (await fetch(downloadUrl(demo, "jsonl", query("rec-csv")))).text();

@@ -226,5 +226,10 @@ impl<'a> Line<'a> {
 fn may_be_formula(text: &str) -> bool {
     let signs = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
     let visible = text.trim_start_matches(|it: char| it.is_whitespace() || it.is_control());
-    text.starts_with(['\t', '\r', '\n']) || visible.starts_with(signs)
+    (text.starts_with(['\t', '\r', '\n']) || visible.starts_with(signs)) && !is_number(text)
+}
+
+/// Rust also parses `-inf` and `-NaN`, which a spreadsheet takes for formulas.
+fn is_number(text: &str) -> bool {
+    text.parse::<f64>().is_ok() && !text.ends_with(char::is_alphabetic)
 }
