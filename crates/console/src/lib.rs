@@ -27,7 +27,10 @@
 //! - The user's ACLs decide each call. With the login form, a session reaches the brokers with its user's credentials.
 //!   Without it, the console checks the permissions in `routes`, and handlers filter their lists.
 //! - Only the settings name a service. The console uses only the public APIs of brokers and services.
-
+//!
+#![doc = include_str!("../manual/pages.md")]
+#![doc = include_str!("../manual/records.md")]
+#![doc = include_str!("../manual/access.md")]
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod api;
