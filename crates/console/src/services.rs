@@ -1,6 +1,6 @@
 //! The way to the registry, to Connect and to SQL. Only the settings name a service; no page can.
 
-use crate::config::{ConfigError, Login, plain};
+use crate::config::{ConfigError, Login, name_in_cluster, plain};
 use crate::failure::{Failure, Outcome};
 use axum::http::StatusCode;
 use headwater_client::http::{Authorization, Call, Response, ServiceClient, StreamingResponse};
@@ -53,6 +53,8 @@ impl Kind {
 #[derive(Clone)]
 pub(crate) struct Link {
     kind: Kind,
+    /// The beginning of its settings, as the user must write them.
+    prefix: String,
     /// Without a login of its own, the console passes on that of its user.
     client: ServiceClient,
     /// The user for whom the console sends its requests.
@@ -107,6 +109,7 @@ impl UserLink {
 impl Link {
     pub fn from_settings(
         kind: Kind,
+        cluster: Option<&str>,
         given: &mut BTreeMap<String, String>,
     ) -> Result<Option<Link>, ConfigError> {
         let prefix = kind.prefix();
@@ -131,7 +134,7 @@ impl Link {
         let client = ServiceClient::from_settings(&url, ssl)
             .map_err(|error| plain(format!("{prefix}*: {error}")))?;
         let client = client.with_login(login.map(Authorization::basic));
-        Ok(Some(Link { kind, client, user: None }))
+        Ok(Some(Link { kind, prefix: name_in_cluster(cluster, prefix), client, user: None }))
     }
 
     /// The same service for one user.
@@ -209,10 +212,7 @@ impl Link {
             self.kind.title(),
             self.url()
         ))
-        .remedy(format!(
-            "Check that it is running, and check the setting {}url.",
-            self.kind.prefix()
-        ))
+        .remedy(format!("Check that it is running, and check the setting {}url.", self.prefix))
     }
 
     fn refusal(&self, status: u16, body: &[u8]) -> Failure {
@@ -226,7 +226,7 @@ impl Link {
                 Failure::forbidden(format!("{} rejected the credentials", self.kind.title()))
                     .remedy(format!(
                         "Set authentication.method=KAFKA there, or set {}basic.auth.user.info.",
-                        self.kind.prefix()
+                        self.prefix
                     ))
             }
             Ok(status) if status.is_client_error() => Failure::new(status, message),

@@ -12,6 +12,7 @@ use headwater_formats::framing::SchemaId;
 use headwater_http::Principal;
 use headwater_http::internal::{Authorizer, Permissions, Resource};
 use headwater_registry_client::RegistryClient;
+use headwater_settings::internal::full_name;
 use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 use std::collections::BTreeSet;
@@ -112,9 +113,10 @@ impl Session {
             && PRIVILEGES.iter().any(|it| permissions.allows(*it, Resource::Cluster))
         {
             let message = format!("{} is an administrator or a service in Kafka", self.principal);
-            return Err(Failure::forbidden(message).remedy(
-                "If that user is you, ask for your name in the setting oidc.privileged.users.",
-            ));
+            return Err(Failure::forbidden(message).remedy(format!(
+                "If that user is you, ask for your name in the setting {}.",
+                full_name(SERVICE, "oidc.privileged.users")
+            )));
         }
         Ok(permissions)
     }

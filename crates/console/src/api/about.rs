@@ -17,6 +17,8 @@ struct About {
     connect: Option<String>,
     sql: Option<String>,
     version: &'static str,
+    /// The beginning of this cluster's settings, as the user must write them.
+    setting_prefix: String,
 }
 
 pub(super) fn add(calls: &mut Calls) {
@@ -35,5 +37,6 @@ async fn about(session: Arc<Session>, _: Nothing) -> Outcome<About> {
         connect: url(&config.connect),
         sql: url(&config.sql),
         version: env!("CARGO_PKG_VERSION"),
+        setting_prefix: config.full_name(""),
     })
 }

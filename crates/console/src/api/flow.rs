@@ -7,7 +7,7 @@ use super::connectors::{self, ConnectorLinks};
 use super::sql::{self, QueryLinks};
 use crate::calls::Calls;
 use crate::failure::Outcome;
-use crate::history::{self, Lag, Sample};
+use crate::history::{self, Lag, Sample, is_own_topic};
 use crate::session::Session;
 use headwater_operations::PROBE_TIMEOUT;
 use serde::{Deserialize, Serialize};
@@ -142,22 +142,19 @@ impl<'a> Graph<'a> {
                 }
             }
         }
-        let owned = |id: &str| {
+        let has_own_topics = |id: &str| {
             let prefix = format!("{id}-");
             let behind = sample.topics.range(prefix.clone()..).map(|(name, _)| name);
-            behind
-                .take_while(move |name| name.starts_with(&prefix))
-                .filter(|name| is_of_streams(name))
+            behind.take_while(|name| name.starts_with(&prefix)).any(|name| is_own_topic(id, name))
         };
         // The groups of services begin with `_`.
         for (id, group) in
             sample.groups.iter().filter(|it| !shown.contains(it.0) && !it.0.starts_with('_'))
         {
-            let own: BTreeSet<_> = owned(id).collect();
-            let is_application = group.kind == "streams" || !own.is_empty();
+            let is_application = group.kind == "streams" || has_own_topics(id);
             let key =
                 (if is_application { FlowKind::Application } else { FlowKind::Group }, id.as_str());
-            for topic in group.topics.keys().filter(|topic| !own.contains(topic)) {
+            for topic in group.topics.keys().filter(|topic| !is_own_topic(id, topic)) {
                 graph.add_worker(key, &group.state, Some(id));
                 graph.reads(key, topic, Some(id));
             }
@@ -206,7 +203,6 @@ impl<'a> Graph<'a> {
         let rate = group.and_then(|id| self.sample.groups.get(id)?.topics.get(topic)?.rate);
         if let Some((topic, _)) = self.add_topic(topic) {
             self.edges.insert((topic, reader), rate > Some(0.0));
-            // The group's own rate would count a record again after each repartition.
             if let Some((node, rate)) = self.nodes.get_mut(&reader).zip(rate) {
                 *node.rate.get_or_insert(0.0) += rate;
             }
@@ -247,11 +243,6 @@ impl<'a> Graph<'a> {
         let kept = edges.by_ref().take(EDGES_MAX).collect();
         Flow { nodes, edges: kept, is_cut: is_cut || edges.next().is_some(), gaps: Vec::new() }
     }
-}
-
-/// Whether the name ends like that of a topic which Kafka Streams makes for itself.
-fn is_of_streams(topic: &str) -> bool {
-    topic.ends_with("-changelog") || topic.ends_with("-repartition")
 }
 
 /// A query's group may have a hexadecimal suffix. Empty groups of earlier runs may still exist.

@@ -1,5 +1,6 @@
 //! Groups of all kinds: the list, one group with its offsets and members, and the deletions.
 
+use super::owners::Owner;
 use super::topics::only;
 use crate::calls::{Calls, Long, Named, Nothing};
 use crate::failure::{Failure, Outcome};
@@ -10,7 +11,7 @@ use headwater_client::acl::Operation;
 use headwater_client::admin::{DeleteGroups, GroupMember};
 use headwater_http::internal::Resource;
 use headwater_operations::groups::lag;
-use headwater_operations::internal::StoredOffsets;
+use headwater_operations::internal::{GroupKind, StoredOffsets};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ struct GroupList {
 #[derive(Serialize, TS)]
 struct GroupRow {
     name: String,
+    owner: Option<Owner>,
     kind: String,
     state: String,
     members: usize,
@@ -41,6 +43,7 @@ struct GroupRow {
 
 #[derive(Serialize, TS)]
 struct GroupDetails {
+    owner: Option<Owner>,
     kind: String,
     state: String,
     assignor: Option<String>,
@@ -125,12 +128,13 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<GroupList> {
     let sample = history::latest(&session).await?;
     let row = |(name, group): (&String, &GroupSample)| GroupRow {
         name: name.clone(),
+        owner: group.service.map(Owner::of_group),
         kind: group.kind.clone(),
         state: group.state.clone(),
         members: group.members,
         topics: group.topics.keys().cloned().collect(),
         lag: group.lag,
-        rate: group.rate(),
+        rate: group.rate(name),
     };
     Ok(GroupList { groups: sample.groups.iter().map(row).collect(), gaps: sample.gaps.clone() })
 }
@@ -181,12 +185,13 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Group
     };
     let by_topic = group.partitions.chunk_by(|one, other| one.topic == other.topic);
     Ok(GroupDetails {
+        owner: GroupKind::of(&name, &described.protocol_type).map(Owner::of_group),
         kind: history::kind_of(&described.kind, &described.protocol_type),
         state: described.state.to_string(),
         assignor: group.assignor,
         coordinator: group.coordinator,
         lag: lag_of(&group.partitions),
-        rate: sampled.and_then(GroupSample::rate),
+        rate: sampled.and_then(|it| it.rate(&name)),
         past_lag: history::series(&session, Series::GroupLag(&name)),
         topics: by_topic.filter_map(topic).collect(),
         offsets: group.partitions.into_iter().map(offset).collect(),

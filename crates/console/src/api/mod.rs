@@ -9,6 +9,7 @@ mod flow;
 mod groups;
 mod history;
 mod internal_topics;
+mod owners;
 mod permissions;
 mod records;
 mod reset;

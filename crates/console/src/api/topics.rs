@@ -2,6 +2,7 @@
 
 use super::changes::until_shown;
 use super::internal_topics;
+use super::owners::Owner;
 use crate::calls::{Calls, Long, Named, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::history::{self, Counted, Lag, Point, Sample, Series, TopicSample};
@@ -28,6 +29,7 @@ struct TopicList {
 struct TopicRow {
     name: String,
     is_internal: bool,
+    owner: Option<Owner>,
     partitions: usize,
     replicas: usize,
     records: Option<Counted>,
@@ -100,10 +102,11 @@ pub(super) fn only<K, V>(outcomes: Outcomes<K, V>) -> Outcome<V> {
     Ok(outcome.ok_or_else(|| Failure::unavailable("The broker's answer is empty"))??)
 }
 
-fn row(name: &str, topic: &TopicSample) -> TopicRow {
+fn row(session: &Session, name: &str, topic: &TopicSample) -> TopicRow {
     TopicRow {
         name: name.to_owned(),
         is_internal: topic.internal,
+        owner: topic.kind.map(|kind| Owner::of_topic(&session.config, name, kind)),
         partitions: topic.partitions,
         replicas: topic.replicas,
         records: topic.records(),
@@ -115,7 +118,8 @@ fn row(name: &str, topic: &TopicSample) -> TopicRow {
 }
 
 async fn list(session: Arc<Session>, _: Nothing) -> Outcome<TopicList> {
-    let rows = |all: &BTreeMap<String, _>| all.iter().map(|(name, it)| row(name, it)).collect();
+    let rows =
+        |all: &BTreeMap<String, _>| all.iter().map(|(name, it)| row(&session, name, it)).collect();
     if let Some(topics) = history::outline(&session).await? {
         return Ok(TopicList { topics: rows(&topics), is_outline: true, gaps: Vec::new() });
     }
@@ -140,7 +144,7 @@ async fn sample_with(session: &Arc<Session>, name: &str) -> Outcome<Arc<Sample>>
 
 async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<TopicRow> {
     let sample = sample_with(&session, &name).await?;
-    let topic = sample.topics.get(&name).map(|topic| row(&name, topic));
+    let topic = sample.topics.get(&name).map(|topic| row(&session, &name, topic));
     topic.ok_or_else(|| Failure::missing(format!("Topic {name} does not exist")))
 }
 

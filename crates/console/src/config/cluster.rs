@@ -1,16 +1,17 @@
 //! The settings of one cluster.
 
 use super::{
-    ConfigError, DEFAULT_NAME, check_unknown, is_of_server, plain, reject_empty, reject_protection,
+    CLUSTERS, ConfigError, DEFAULT_NAME, check_unknown, is_of_server, plain, reject_empty,
+    reject_protection,
 };
 use crate::api::Readings;
 use crate::services::{Kind, Link};
-use crate::session::Clients;
+use crate::session::{Clients, SERVICE};
 use headwater_client::{AdminClient, ClientConfig, Security};
 use headwater_http::HttpSettings;
 use headwater_http::internal::http_settings;
 use headwater_operations::internal::{ServiceTopics, TopicKind};
-use headwater_settings::internal::{flag, list, take, take_table, text};
+use headwater_settings::internal::{flag, full_name, list, take, take_table, text};
 use headwater_settings::{Finding, Properties};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,6 +68,12 @@ pub(crate) struct Login<'a> {
     pub password: &'a str,
 }
 
+/// The name that the user must write for a setting of this cluster.
+pub(crate) fn name_in_cluster(cluster: Option<&str>, setting: &str) -> String {
+    let prefix = cluster.map(|name| format!("{CLUSTERS}{name}.")).unwrap_or_default();
+    full_name(SERVICE, &format!("{prefix}{setting}"))
+}
+
 /// Whether a setting describes one cluster.
 pub(super) fn has_setting(name: &str) -> bool {
     TABLE.iter().any(|setting| setting.has_name(name))
@@ -116,9 +123,9 @@ impl ClusterConfig {
         let has_login = protocol.is_some_and(|it| it.starts_with("SASL"))
             && !OWN_LOGIN.iter().any(|name| client.contains_key(*name));
         let mechanisms = if has_login { take_mechanisms(&mut client)? } else { Vec::new() };
-        let registry = Link::from_settings(Kind::Registry, &mut given)?;
-        let connect = Link::from_settings(Kind::Connect, &mut given)?;
-        let sql = Link::from_settings(Kind::Sql, &mut given)?;
+        let registry = Link::from_settings(Kind::Registry, name, &mut given)?;
+        let connect = Link::from_settings(Kind::Connect, name, &mut given)?;
+        let sql = Link::from_settings(Kind::Sql, name, &mut given)?;
         let is_of_console = |name: &&String| {
             is_of_server(name) || super::TABLE.iter().any(|setting| setting.has_name(name))
         };
@@ -159,6 +166,16 @@ impl ClusterConfig {
         // The setting names no kinds, and this kind has the most guards.
         self.named_topics.iter().for_each(|it| service_topics.add(it, TopicKind::ConnectConfigs));
         self.service_topics = service_topics;
+    }
+
+    /// Whether `service.topics` lists this topic, so that its service is unknown.
+    pub(crate) fn has_only_name_of(&self, topic: &str) -> bool {
+        self.named_topics.iter().any(|name| name == topic)
+    }
+
+    /// The name that the user must write for a setting of this cluster.
+    pub(crate) fn full_name(&self, setting: &str) -> String {
+        name_in_cluster(self.name.as_deref(), setting)
     }
 
     /// The name, also of a cluster that the settings do not name.

@@ -5,7 +5,7 @@
 mod cluster;
 mod public_url;
 
-pub(crate) use cluster::{ClusterConfig, Login};
+pub(crate) use cluster::{ClusterConfig, Login, name_in_cluster};
 pub(crate) use public_url::PublicUrl;
 
 use crate::login::{CookieKeys, Provider};

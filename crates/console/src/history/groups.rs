@@ -14,6 +14,7 @@ use headwater_client::protocol::messages::offset_fetch::{
 use headwater_client::{AdminClient, BrokerId, Destination, Outcomes, Subject, acl};
 use headwater_http::internal::{Permissions, Resource};
 use headwater_operations::PROBE_TIMEOUT;
+use headwater_operations::internal::GroupKind;
 use std::collections::BTreeMap;
 use tokio::time::timeout;
 
@@ -27,6 +28,8 @@ const RATE_MIN: f64 = 0.05;
 pub(crate) struct GroupSample {
     /// See [`kind_of`].
     pub kind: String,
+    /// The purpose of the group, if a service owns it.
+    pub service: Option<GroupKind>,
     /// Kafka's name of the state.
     pub state: String,
     pub members: usize,
@@ -57,10 +60,23 @@ pub(crate) fn kind_of(kind: &GroupType, protocol: &str) -> String {
     .to_owned()
 }
 
+/// Whether a topic is named like those that a Streams application or a query with this group creates for itself.
+pub(crate) fn is_own_topic(group: &str, topic: &str) -> bool {
+    let rest = topic.strip_prefix(group).filter(|rest| rest.starts_with('-'));
+    rest.is_some_and(|rest| {
+        ["-changelog", "-repartition"].iter().any(|end| rest.ends_with(end))
+            || ["-subscription-registration", "-subscription-response"]
+                .iter()
+                .any(|it| rest.contains(it))
+    })
+}
+
 impl GroupSample {
-    /// The records a second that the group reads from all topics.
-    pub fn rate(&self) -> Option<f64> {
-        self.topics.values().filter_map(|topic| topic.rate).reduce(|sum, rate| sum + rate)
+    /// The records a second that the group `name` reads from its input. Its own topics would count a record again
+    /// after each repartition.
+    pub fn rate(&self, name: &str) -> Option<f64> {
+        let inputs = self.topics.iter().filter(|(topic, _)| !is_own_topic(name, topic));
+        inputs.filter_map(|(_, reading)| reading.rate).reduce(|sum, rate| sum + rate)
     }
 
     /// Without `seconds` the old rates stay.
@@ -181,8 +197,9 @@ pub(super) async fn ask(admin: &AdminClient, broker: BrokerId) -> Outcome<Vec<Fo
             reading.unfinished.extend(offset.lag.map(|lag| (partition, lag)));
         }
         let kind = kind_of(&listing.kind, &listing.protocol_type);
+        let service = GroupKind::of(&listing.group, &listing.protocol_type);
         let (state, members) = (state.to_string(), members.len());
-        Found(listing.group, GroupSample { kind, state, members, lag, topics })
+        Found(listing.group, GroupSample { kind, service, state, members, lag, topics })
     });
     Ok(found.collect())
 }

@@ -11,7 +11,7 @@ mod tails;
 mod topics;
 
 pub(crate) use counts::{Counted, Lag};
-pub(crate) use groups::{GroupSample, kind_of};
+pub(crate) use groups::{GroupSample, is_own_topic, kind_of};
 pub(crate) use sample::Sample;
 pub(crate) use series::{Point, Series};
 pub(crate) use topics::TopicSample;

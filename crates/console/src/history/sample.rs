@@ -12,6 +12,7 @@ use headwater_client::protocol::messages::metadata::{MetadataRequest, MetadataRe
 use headwater_client::{AdminClient, BrokerId, Destination};
 use headwater_http::internal::{Permissions, Resource};
 use headwater_operations::PROBE_TIMEOUT;
+use headwater_operations::internal::GroupKind;
 use std::collections::BTreeMap;
 use tokio::time::{Instant, timeout};
 
@@ -78,7 +79,14 @@ impl Sample {
         };
         let answers = join_all(metadata.brokers.iter().map(|it| ask(BrokerId(it.node_id)))).await;
 
-        let topics = topics::listed(metadata, &session.config.service_topics);
+        // The topics of a Connect cluster are often named after its group.
+        let mut of_services = session.config.service_topics.clone();
+        for (name, group) in base.iter().flat_map(|base| &base.groups) {
+            if group.service == Some(GroupKind::ConnectWorkers) {
+                of_services.add_connect_group(name);
+            }
+        }
+        let topics = topics::listed(metadata, &of_services);
         let mut sample =
             Sample { taken, topics, groups: BTreeMap::new(), gaps, may_lack_groups: false };
         let mut found = Vec::new();

@@ -10,7 +10,7 @@ use headwater_client::protocol::messages::list_offsets::{
 };
 use headwater_client::protocol::messages::metadata::{MetadataResponse, MetadataResponseTopic};
 use headwater_client::{AdminClient, BrokerId, Destination, Uuid};
-use headwater_operations::internal::ServiceTopics;
+use headwater_operations::internal::{ServiceTopics, TopicKind};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -24,6 +24,8 @@ pub(crate) struct TopicSample {
     pub replicas: usize,
     /// Whether the brokers own it, or its name is like those of services.
     pub internal: bool,
+    /// The content of the topic, if a service owns it.
+    pub kind: Option<TopicKind>,
     /// Records a second.
     pub rate: Option<f64>,
     /// Whether `rate` is `None` because a leader has not answered, and not because the topic is new.
@@ -60,13 +62,13 @@ impl Log {
 impl TopicSample {
     fn new(name: &str, topic: &MetadataResponseTopic, of_services: &ServiceTopics) -> TopicSample {
         let all = || topic.partitions.iter();
+        let kind = of_services.kind(name);
         let mut sample = TopicSample {
             id: topic.topic_id,
             partitions: all().len(),
             replicas: all().map(|it| it.replica_nodes.len()).min().unwrap_or(0),
-            internal: topic.is_internal
-                || name.starts_with('_')
-                || of_services.kind(name).is_some(),
+            internal: topic.is_internal || name.starts_with('_') || kind.is_some(),
+            kind,
             rate: None,
             lacks_rate: false,
             under_replicated: all()

@@ -6,6 +6,7 @@
 use super::now_ms;
 use crate::config::{ConfigError, PublicUrl, plain, reject_empty};
 use crate::failure::{Failure, Outcome};
+use crate::session::SERVICE;
 use aws_lc_rs::digest::{SHA256, digest};
 use axum::http::Uri;
 use base64::Engine;
@@ -14,7 +15,7 @@ use headwater_client::Security;
 use headwater_client::http::{Authorization, Call};
 use headwater_security::Principal;
 use headwater_security::internal::{ExpectedToken, verify_token};
-use headwater_settings::internal::{take, take_table, text};
+use headwater_settings::internal::{full_name, take, take_table, text};
 use headwater_settings::{Finding, Properties};
 use headwater_types::nearest;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -234,8 +235,13 @@ impl Provider {
     fn user(&self, claims: &Value) -> Outcome<String> {
         let claim = self.claim.as_str();
         let name = string(claims, claim).ok_or_else(|| {
-            Failure::forbidden(format!("The identity provider gave no claim {claim}"))
-                .remedy(format!("Check the settings {CLAIM} and {SCOPES}."))
+            Failure::forbidden(format!("The identity provider gave no claim {claim}")).remedy(
+                format!(
+                    "Check the settings {} and {}.",
+                    full_name(SERVICE, CLAIM.name),
+                    full_name(SERVICE, SCOPES.name)
+                ),
+            )
         })?;
         // Some providers write the boolean as text.
         let is_unverified = |it: &Value| it.as_bool() != Some(true) && it.as_str() != Some("true");
@@ -284,7 +290,7 @@ impl Provider {
         let url = format!("{}/.well-known/openid-configuration", self.issuer);
         let unusable = |reason: String| {
             Failure::unavailable(format!("The identity provider's metadata is unusable: {reason}"))
-                .remedy(format!("Check the setting {ISSUER}."))
+                .remedy(format!("Check the setting {}.", full_name(SERVICE, ISSUER.name)))
         };
         let found = self.json(Call::get(&url), "its metadata").await?;
         let found: Metadata =
@@ -308,8 +314,13 @@ impl Provider {
         call.headers.push(("accept", "application/json".to_owned()));
         let call = Call { tls: self.tls.as_ref(), ..call };
         let answer = call.send().await.map_err(|error| {
-            Failure::unavailable(format!("The identity provider does not answer: {error}"))
-                .remedy(format!("Try again later, or check the settings {ISSUER} and oidc.ssl.*."))
+            Failure::unavailable(format!("The identity provider does not answer: {error}")).remedy(
+                format!(
+                    "Try again later, or check the settings {} and {}.",
+                    full_name(SERVICE, ISSUER.name),
+                    full_name(SERVICE, "oidc.ssl.*")
+                ),
+            )
         })?;
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         if answer.status == 200 && body.is_object() {
@@ -321,7 +332,10 @@ impl Provider {
             "The identity provider did not give {wanted} (status {}{code})",
             answer.status
         ))
-        .remedy("Try again, or compare the settings oidc.* with the client at the provider."))
+        .remedy(format!(
+            "Try again, or compare the settings {} with the client at the provider.",
+            full_name(SERVICE, "oidc.*")
+        )))
     }
 }
 

@@ -23,6 +23,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use headwater_http::Principal;
 use headwater_http::internal::{PeerAddress, Permissions, failed_login};
+use headwater_settings::internal::full_name;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -174,8 +175,11 @@ async fn begin(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Outcome
     let console = &sso.provider.console;
     // The browser would come back to another host, and so without its cookie.
     if headers.get(header::ORIGIN).is_some_and(|it| it.as_bytes() != console.origin.as_bytes()) {
-        return Err(Failure::bad("Single sign-on does not work at this address")
-            .remedy(format!("Open {}, or correct the setting public.url.", console.join("/"))));
+        return Err(Failure::bad("Single sign-on does not work at this address").remedy(format!(
+            "Open {}, or correct the setting {}.",
+            console.join("/"),
+            full_name(SERVICE, "public.url")
+        )));
     }
     let secret = || random::<32>().map(|bytes| URL_SAFE_NO_PAD.encode(bytes));
     let attempt = Attempt { state: secret()?, nonce: secret()?, verifier: secret()? };

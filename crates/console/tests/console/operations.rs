@@ -171,3 +171,84 @@ async fn an_offline_partition_marks_the_lag_and_leaves_a_gap_in_the_charts() {
     assert!(!past().await.contains(&Some(1.0)));
     assert_eq!(read(&page, "cluster.overview", json!({})).await["bytes"], Value::Null);
 }
+
+#[tokio::test]
+async fn the_lists_name_the_service_of_a_topic_or_a_group() {
+    let site = Site::start("");
+    let topics = [
+        ("_schemas", json!("registry")),
+        ("connect-configs", json!("connect")),
+        ("orders", Value::Null),
+        ("ours", json!("service")),
+    ];
+    let groups = [
+        ("_headwater-sql-default_query_A_1", json!("sql")),
+        ("billing", Value::Null),
+        ("connect-files", json!("connect")),
+    ];
+    for (topic, _) in &topics {
+        site.fill(topic, &[]).await;
+    }
+    for (group, _) in &groups {
+        commit(&site, group, "orders", 0).await;
+    }
+    let page = site.console_as_node("service.topics=ours").await;
+    for (kind, expected) in [("topics", &topics[..]), ("groups", &groups[..])] {
+        let list = read(&page, &format!("{kind}.list"), json!({})).await;
+        for (name, service) in expected {
+            let row = list[kind].as_array().unwrap().iter().find(|it| it["name"] == *name).unwrap();
+            assert_eq!(row["owner"]["service"], *service, "{name}");
+            let details = read(&page, &format!("{kind}.describe"), json!({"name": name})).await;
+            assert_eq!(details["owner"], row["owner"], "{name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_rate_of_a_group_leaves_out_its_own_topics_as_the_flow_map_does() {
+    let site = Site::start("");
+    let topics = ["input", "app-counts-repartition", "app-join-subscription-response-topic"];
+    for topic in topics {
+        site.fill(topic, &[("k", "v"); 10]).await;
+        commit(&site, "app", topic, 0).await;
+    }
+    let page = site.console_as_node("").await;
+    let group = async || read(&page, "groups.describe", json!({"name": "app"})).await;
+    eventually(async || group().await["rate"] == 0.0).await;
+    for topic in &topics[1..] {
+        commit(&site, "app", topic, 10).await;
+    }
+    let is_read = |topic: &Value| topic["read"].as_f64() > Some(0.0);
+    eventually(async || {
+        let group = group().await;
+        assert_eq!(group["rate"], 0.0, "{group}");
+        group["topics"].as_array().unwrap().iter().filter(|it| is_read(it)).count() == 2
+    })
+    .await;
+    assert_eq!(read(&page, "groups.list", json!({})).await["groups"][0]["rate"], 0.0);
+    let flow = read(&page, "flow", json!({"search": "app"})).await;
+    assert_eq!(
+        (&flow["nodes"][0]["name"], &flow["nodes"][0]["rate"]),
+        (&json!("app"), &json!(0.0))
+    );
+
+    commit(&site, "app", "input", 10).await;
+    eventually(async || group().await["rate"].as_f64() > Some(0.0)).await;
+}
+
+#[tokio::test]
+async fn a_csv_download_guards_formulas_and_leaves_numbers() {
+    let numbers = ["12.50", "-12.50", "-5", "+5", "-.5", "-1.5E-3", "-9007199254740993"];
+    let formulas = ["=1+1", "-1+A1", "-1-1", "-", "-inf", "-NaN", "-E1", "@5", "=5", "\t-5", "－5"];
+    let records: Vec<_> = numbers.iter().chain(&formulas).map(|text| (*text, *text)).collect();
+    let site = Site::start("");
+    site.fill("balances", &records).await;
+    let mut query = records_of("balances");
+    query["formats"]["key"] = json!("text");
+    let csv = site.console_as_node("").await.ok("records/download?csv", query).await;
+    let keys: Vec<_> = csv.lines().skip(1).map(|line| line.split('"').nth(1).unwrap()).collect();
+    let guarded = formulas.map(|text| format!("'{text}"));
+    assert_eq!(keys[..numbers.len()], numbers);
+    assert_eq!(keys[numbers.len()..], guarded);
+    assert!(csv.contains(r#","-12.50","-12.50","#) && csv.contains(r#","'=5","'=5","#), "{csv}");
+}

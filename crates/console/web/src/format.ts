@@ -28,7 +28,13 @@ export function duration(ms: Maybe<number>): string {
   return `${+(ms / size).toFixed(1)} ${unit}`;
 }
 
-/** The local time, with milliseconds. */
+/** The name of the browser's time zone, such as Europe/Oslo. */
+export const ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/** The local time and its zone. */
+export const zonedTime = (ms: Maybe<number | string>): string => (ms == null ? NONE : `${time(ms)} ${ZONE}`);
+
+/** The local time, with milliseconds. Show `ZONE` beside it. */
 export function time(ms: Maybe<number | string>): string {
   if (ms == null) return NONE;
   const local = new Date(Number(ms) - new Date(Number(ms)).getTimezoneOffset() * 60_000);

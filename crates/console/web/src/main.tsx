@@ -70,6 +70,7 @@ function Frame({ about }: { about: About }): JSX.Element {
             <Theme />
             {about.user && <button type="button" onClick={logOut}>Log out</button>}
           </div>
+          <div class="muted">Console {about.version}</div>
         </div>
       </aside>
       <main id="main" class="stack" ref={main} tabIndex={-1}>

@@ -41,7 +41,13 @@ async function check(need: Need): Promise<string | null> {
 }
 
 /** The reason why the user lacks one of these permissions. It is `null` if the user has all, and until that is known. */
-export function useDenial(needs: Need | Need[] = []): string | null {
+export const useDenial = (needs: Need | Need[] = []): string | null => useReason(needs) ?? null;
+
+/** Whether the user is known to have this permission. */
+export const useIsAllowed = (need: Need): boolean => useReason(need) === null;
+
+/** It is `undefined` until the server has answered. */
+function useReason(needs: Need | Need[]): string | null | undefined {
   const all = [needs].flat();
   const key = JSON.stringify(all);
   const [state, setState] = useState<{ key: string; reason: string | null }>();
@@ -62,7 +68,7 @@ export function useDenial(needs: Need | Need[] = []): string | null {
       removeEventListener("check-permissions", ask);
     };
   }, [key]);
-  return state?.key === key ? state.reason : null;
+  return state?.key === key ? state.reason : undefined;
 }
 
 setInterval(() => document.hidden || dispatchEvent(new Event("check-permissions")), CHECK_EVERY_MS);

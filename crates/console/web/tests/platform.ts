@@ -67,7 +67,7 @@ const freePorts = (folder: string): string[] => [
 ];
 
 /** All parts, with the demo's orders, and without a login. */
-export const startDemo = (): Promise<Platform> => start((folder) => [...freePorts(folder), "--broker-listen", "0", "--demo"]);
+export const startDemo = (...more: string[]): Promise<Platform> => start((folder) => [...freePorts(folder), "--broker-listen", "0", "--demo", ...more]);
 
 /** All parts. The console asks for a login, and the broker checks ACLs. */
 export const startSecured = (): Promise<Platform> =>

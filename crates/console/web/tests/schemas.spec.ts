@@ -104,7 +104,7 @@ test("a service that is not configured names its setting", async ({ page, demo }
   try {
     for (const [path, setting] of Object.entries({ schemas: "schema.registry.url", connectors: "connect.url", sql: "sql.url" })) {
       await page.goto(`${alone.url}/${path}`);
-      await expect(page.locator(".empty")).toContainText(`--set ${setting}=`);
+      await expect(page.locator(".empty pre")).toHaveText(new RegExp(`^${setting}=http://`));
     }
     await inspect(page, "service-not-set-up");
   } finally {

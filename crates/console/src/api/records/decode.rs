@@ -335,7 +335,8 @@ impl Decoder {
     async fn open(&mut self, piece: Piece<'_>) -> Result<Framed, Fault> {
         let bad = |reason: &str| Fault::Record(reason.to_owned());
         let [keys, values] = self.readers.as_ref().ok_or_else(|| {
-            bad("The bytes need a schema, but the console has no setting schema.registry.url")
+            let setting = self.session.config.full_name("schema.registry.url");
+            bad(&format!("The bytes need a schema, but the console has no setting {setting}"))
         })?;
         let is_key = piece.part == Part::Key;
         let reader = if is_key { keys } else { values };

@@ -196,8 +196,10 @@ async fn latest(session: &Arc<Session>, input: SubjectForTopic) -> Outcome<Regis
 
 fn registry(session: &Session) -> Outcome<&RegistryClient> {
     session.registry.as_ref().ok_or_else(|| {
-        Failure::missing("The schema registry is not set up")
-            .remedy("Start the console with --set schema.registry.url=http://HOST:PORT.")
+        Failure::missing("The schema registry is not set up").remedy(format!(
+            "Give the console the setting {}=http://HOST:PORT.",
+            session.config.full_name("schema.registry.url")
+        ))
     })
 }
 

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
-import { duration } from "../format";
+import { ZONE, duration } from "../format";
 import type { Point } from "../types";
 import { Card } from "./layout";
 import "./plot.css";
@@ -38,7 +38,7 @@ function options(box: HTMLElement, format: Props["format"], pointed: (index: num
       y: { range: (_, __, most) => [0, Math.max(most * 1.1 || 0, 1)] },
     },
     axes: [
-      { ...axis, size: 26, space: 80, grid: { show: false }, values: (_, times) => times.map((it) => clock(it * 1000)) },
+      { ...axis, size: 22, label: `Time (${ZONE})`, labelSize: 14, labelFont: axis.font, space: 80, grid: { show: false }, values: (_, times) => times.map((it) => clock(it * 1000)) },
       { ...axis, size: 58, incrs: whole, grid: { stroke: colour("borderTopColor"), width: 1 }, values: (_, values) => values.map((it) => format(it)) },
     ],
     series: [{}, { stroke: colour("caretColor"), fill: colour("outlineColor"), width: 2, points: { show: false } }],

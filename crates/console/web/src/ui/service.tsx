@@ -1,6 +1,6 @@
 // The pieces that the pages of the registry, of Connect and of SQL share.
 import type { JSX } from "preact";
-import { CLUSTER } from "../address";
+import { useAbout } from "../about";
 import { Badge, Code, Page, type Tone } from "./layout";
 import { Empty } from "./states";
 
@@ -10,8 +10,8 @@ export function NotSetUp({ title, service, setting }: { title: string; service: 
     <Page title={title}>
       <Empty title={`${service} is not configured`}>
         <div class="stack">
-          <p>Start the console with this option. <code>headwater-platform</code> alone runs all services and connects them.</p>
-          <Code text={`--set ${CLUSTER && `clusters.${CLUSTER}.`}${setting}`} />
+          <p>Add this line to your settings file, and restart. <code>headwater-platform</code> alone runs all services and connects them.</p>
+          <Code text={useAbout().setting_prefix + setting} />
         </div>
       </Empty>
     </Page>

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useAbout } from "../../about";
 import { go, link } from "../../address";
 import { call, useRead } from "../../api";
-import { command, time } from "../../format";
+import { command, zonedTime } from "../../format";
 import { onConnector } from "../../permissions";
 import type { ConnectorDetails, ConnectorPart, ConnectorVerb } from "../../types";
 import { Action, Form } from "../../ui/action";
@@ -68,7 +68,7 @@ function Details({ name, of }: { name: string; of: ConnectorDetails }): JSX.Elem
       ))}
       {of.tasks.map(({ id, trace, details }) => !trace && details.last_error && (
         <div key={id} class={`notice trace ${details.restarting ? "warn" : ""}`}>
-          <strong>Task {id} had an error at {time(details.last_error_time_ms)}. {details.restarting ? "It is retrying." : "It has recovered."}</strong>
+          <strong>Task {id} had an error at {zonedTime(details.last_error_time_ms)}. {details.restarting ? "It is retrying." : "It has recovered."}</strong>
           <Code text={details.last_error} />
         </div>
       ))}

@@ -3,13 +3,14 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { go, link } from "../../address";
 import { call, useRead } from "../../api";
-import { command, counted } from "../../format";
+import { ZONE, command, counted } from "../../format";
 import { onTopic } from "../../permissions";
-import type { GroupDetails, ResetRow, ResetTarget } from "../../types";
+import type { GroupDetails, Owner, ResetRow, ResetTarget } from "../../types";
 import { Form } from "../../ui/action";
 import { countColumn } from "../../ui/counts";
 import { Choice, Field } from "../../ui/fields";
 import { usePartitions } from "../../ui/numbers";
+import { Loss } from "../../ui/owner";
 import { Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
 import { long } from "./cells";
@@ -80,7 +81,7 @@ export function Reset({ name, group }: Props): JSX.Element {
       </div>
       <div class="fields">
         <Choice label="Reset to" value={way} set={(way) => (setWay(way), setText(""))} options={WAYS} />
-        {way === "time" && <Field label="Time" type="datetime-local" value={text} set={setText} hint="In your time zone" />}
+        {way === "time" && <Field label="Time" type="datetime-local" value={text} set={setText} hint={ZONE} />}
         {way === "offset" && <Field label="Offset" value={text} set={setText} error={error} />}
         {way === "shift" && <Field label="Records" value={text} set={setText} error={error} hint="A negative number moves back" />}
       </div>
@@ -102,18 +103,20 @@ export function Delete({ name, group }: Props): JSX.Element {
   return (
     <Form submit="Delete" command={about("delete", name)} confirm={name} disabled={group.members.length > 0} run={run}>
       <StopFirst group={group} />
+      <Loss of={group.owner}>A service owns this group.</Loss>
       <p>This deletes the group and its offsets. A consumer that joins later starts according to <code>{group.kind === "share" && "share."}auto.offset.reset</code>.</p>
     </Form>
   );
 }
 
-export function DeleteOffsets({ group, topic }: { group: string; topic: string }): JSX.Element {
+export function DeleteOffsets({ group, topic, owner }: { group: string; topic: string; owner: Owner | null }): JSX.Element {
   const run = async (): Promise<string> => {
     await call("groups.delete_offsets", { group, topic });
     return `Deleted the offsets in ${topic}.`;
   };
   return (
     <Form submit="Delete" command={about("delete-offsets", group, "--topic", topic)} confirm={topic} run={run}>
+      <Loss of={owner}>A service owns this group.</Loss>
       <p>This deletes the group's committed offsets in this topic. The records stay.</p>
     </Form>
   );

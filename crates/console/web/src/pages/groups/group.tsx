@@ -72,7 +72,7 @@ function Details({ name, tab, group }: { name: string; tab: string; group: Group
   const forget: Column<GroupTopic> = {
     title: "Actions",
     numeric: true,
-    cell: ({ topic }) => <Action label="Delete offsets" title={`Delete the offsets in ${topic}`} needs={[onGroup("DELETE", name), onTopic("READ", topic)]}><DeleteOffsets group={name} topic={topic} /></Action>,
+    cell: ({ topic }) => <Action label="Delete offsets" title={`Delete the offsets in ${topic}`} needs={[onGroup("DELETE", name), onTopic("READ", topic)]}><DeleteOffsets group={name} topic={topic} owner={group.owner} /></Action>,
   };
   const topicColumns = useAbout().is_read_only ? TOPICS : [...TOPICS, forget];
   const isShare = group.kind === "share";

@@ -1,11 +1,15 @@
 // The list of groups, and the way to one of them.
 import type { JSX } from "preact";
+import { useMemo } from "preact/hooks";
+import { useParam } from "../../address";
 import { useRead } from "../../api";
 import { count, rate } from "../../format";
 import type { GroupList, GroupRow } from "../../types";
 import { Estimates, LAG, LagOf, sum } from "../../ui/counts";
+import { Check } from "../../ui/fields";
 import { Gaps } from "../../ui/gaps";
 import { Figures, Page } from "../../ui/layout";
+import { Owned } from "../../ui/owner";
 import { Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
 import { State, named } from "./cells";
@@ -24,7 +28,7 @@ const topics = ({ topics }: GroupRow): JSX.Element => (
 );
 
 const COLUMNS: Column<GroupRow>[] = [
-  { title: "Name", value: (it) => it.name, cell: (it) => named("groups", it.name) },
+  { title: "Name", value: (it) => it.name, cell: (it) => <Owned section="groups" {...it} /> },
   { title: "State", value: (it) => it.state, cell: (it) => <State of={it.state} /> },
   LAG,
   { title: "Rate", numeric: true, value: (it) => it.rate, cell: (it) => <span class={it.rate ? "" : "muted"}>{rate(it.rate)}</span> },
@@ -42,7 +46,11 @@ function All(): JSX.Element {
   return <Page title="Consumer groups"><Loaded of={list}>{(list) => <List {...list} />}</Loaded></Page>;
 }
 
-function List({ groups, gaps }: GroupList): JSX.Element {
+function List({ groups: all, gaps }: GroupList): JSX.Element {
+  // The lag of a query or a sink matters, so the list has them at first.
+  const [internal, setInternal] = useParam("internal", "1");
+  const groups = useMemo(() => (internal === "0" ? all.filter((it) => !it.owner) : all), [all, internal]);
+  const choice = <Check label="Show internal groups" value={internal !== "0"} set={(on) => setInternal(on ? "1" : "0")} />;
   const is_partial = gaps.length > 0 || groups.some((it) => it.lag.is_partial);
   const figures = {
     Groups: count(groups.length),
@@ -55,7 +63,7 @@ function List({ groups, gaps }: GroupList): JSX.Element {
     <>
       <Gaps of={gaps} />
       {groups.length > 0 && <Figures of={figures} />}
-      <Table name="groups" rows={groups} columns={COLUMNS} id={(it) => it.name} search empty={empty} />
+      <Table name="groups" rows={groups} columns={COLUMNS} id={(it) => it.name} search={choice} empty={groups.length < all.length ? "All groups belong to services." : empty} />
       <Estimates of={groups.map((it) => it.lag.records)} />
     </>
   );

@@ -1,7 +1,7 @@
 // The controls above the records. A choice counts at once, and a typed text counts with Enter or Search.
 import type { JSX } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
-import { time } from "../../format";
+import { ZONE, time } from "../../format";
 import { Check, Choice, Field } from "../../ui/fields";
 import { Decoders, ProtoFiles } from "./decoders";
 import { SavedFilters } from "./filters";
@@ -49,7 +49,7 @@ export function Controls({ topic, view, partitions, apply }: { topic: string; vi
         <div class="record-controls">
           <Choice label="Show" value={view.from} set={start} options={STARTS} />
           {view.from === "offset" && <Field label="Offset" value={at} set={setAt} error={error} />}
-          {view.from === "time" && <Field label="Local time" value={at} set={setAt} error={error} />}
+          {view.from === "time" && <Field label={`Time (${ZONE})`} value={at} set={setAt} error={error} />}
           <Choice label="Partition" value={view.partition} set={(partition) => change({ partition })} options={partitionOptions(partitions, "All")} />
           <Choice label="Filter by" value={view.by} set={(by) => change({ by, filter: "" })} options={[["text", "Text"], ["sql", "SQL"]]} />
           <div class="record-filter">

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { useRead } from "../../api";
-import { bytes, time } from "../../format";
+import { bytes, zonedTime } from "../../format";
 import { onTopic } from "../../permissions";
 import type { RecordFormat, RecordQuery, RecordRow, RecordText } from "../../types";
 import { Action, Dialog } from "../../ui/action";
@@ -42,7 +42,7 @@ export function Detail({ query, record, partitions, address, closed }: Props): J
         <Loaded of={reading}>
           {(row) => (
             <>
-              <div class="muted">{row.timestamp === "-1" ? "No timestamp" : `${time(row.timestamp)} · timestamp ${row.timestamp}`}</div>
+              <div class="muted">{row.timestamp === "-1" ? "No timestamp" : `${zonedTime(row.timestamp)} · timestamp ${row.timestamp}`}</div>
               <Part title="Key" of={row.key} none="null" whole={downloadUrl(query, "key")} />
               <Part title="Value" of={row.value} none="tombstone" whole={downloadUrl(query, "value")} />
               <Headers row={row} />

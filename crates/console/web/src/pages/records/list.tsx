@@ -1,7 +1,7 @@
 // The table of records, and the account of what a filter has read.
 import type { JSX } from "preact";
 import { go } from "../../address";
-import { bytes, count, counted, time } from "../../format";
+import { ZONE, bytes, count, counted, time } from "../../format";
 import type { RecordRow, RecordTally } from "../../types";
 import { type Selection, idOf } from "./resend";
 import { Brief } from "./text";
@@ -36,7 +36,7 @@ export function Rows({ topicId, rows, columns = [], selection, addressOf }: Prop
         <thead>
           <tr>
             {selection && <th class="record-check">{check("Select all on this page", rows)}</th>}
-            <th>Time</th><th class="numeric">Partition</th><th class="numeric">Offset</th><th>Key</th>
+            <th>Time ({ZONE})</th><th class="numeric">Partition</th><th class="numeric">Offset</th><th>Key</th>
             {columns.map((name) => <th key={name}>{name.replace(/^value\./, "")}</th>)}
             <th>Value</th><th class="numeric">Size</th>
           </tr>

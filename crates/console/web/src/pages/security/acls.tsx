@@ -38,10 +38,15 @@ function line(verb: string, { principal, operation, kind, name, is_prefix, denie
   return command("acl", verb, ...([principal, name].some((it) => it.startsWith("-")) ? [...options, "--", ...words] : [...words, ...options]));
 }
 
-export function Acls(): JSX.Element {
+const matches = ({ kind, name, is_prefix }: AclEntry, topic: string): boolean =>
+  kind === "topic" && (is_prefix ? topic.startsWith(name) : name === topic || name === "*");
+
+/** All ACLs, or those that apply to one topic. */
+export function Acls({ topic }: { topic?: string }): JSX.Element {
+  const chosen = (all: AclEntry[]): AclEntry[] => (topic === undefined ? all : all.filter((it) => matches(it, topic)));
   return (
     <Loaded of={useRead("acls.list", {}, 5000)}>
-      {({ entries, operations }) => (entries ? <List entries={entries} operations={operations} /> : <NoAuthorizer />)}
+      {({ entries, operations }) => (entries ? <List entries={chosen(entries)} {...{ operations, topic }} /> : <NoAuthorizer />)}
     </Loaded>
   );
 }
@@ -49,7 +54,7 @@ export function Acls(): JSX.Element {
 function NoAuthorizer(): JSX.Element {
   return (
     <Card title="ACLs are not enabled">
-      <p>It has no authorizer, so every client has full access. To enable one, add these settings to every node, and restart the nodes one by one.</p>
+      <p>The cluster has no authorizer, so every client has full access. To enable one, add these settings to every node, and restart the nodes one by one.</p>
       <Code text={AUTHORIZER} />
       <p class="muted">
         The cluster then denies everything that no ACL allows. So list your own principal and those of the nodes in <code>super.users</code>, separated by semicolons.
@@ -65,13 +70,18 @@ function resource({ kind, name, is_prefix }: AclEntry): JSX.Element | string {
   return kind === "topic" || kind === "group" ? <a href={link(`${kind}s`, name)}>{name}</a> : name;
 }
 
-function List({ entries, operations }: { entries: AclEntry[]; operations: Record<string, string[]> }): JSX.Element {
+interface Props {
+  operations: Record<string, string[]>;
+  topic?: string;
+}
+
+function List({ entries, operations, topic }: Props & { entries: AclEntry[] }): JSX.Element {
   return (
     <Table
       name="ACLs"
       rows={entries}
       id={(it) => JSON.stringify(it)}
-      search={<Action label="Add ACLs" tone="primary" needs={onCluster("ALTER")}><Add operations={operations} /></Action>}
+      search={<Action label="Add ACLs" tone="primary" needs={onCluster("ALTER")}><Add {...{ operations, topic }} /></Action>}
       empty="Only super users have access, unless allow.everyone.if.no.acl.found is set. Add an ACL to grant a user a permission."
       columns={[
         { title: "Principal", value: (it) => it.principal },
@@ -86,10 +96,10 @@ function List({ entries, operations }: { entries: AclEntry[]; operations: Record
   );
 }
 
-function Add({ operations }: { operations: Record<string, string[]> }): JSX.Element {
+function Add({ operations, topic }: Props): JSX.Element {
   const [who, setWho] = useState("");
   const [preset, setPreset] = useState("producer");
-  const [names, setNames] = useState<Record<string, string>>({});
+  const [names, setNames] = useState<Record<string, string>>(topic === undefined ? {} : { topic });
   const [isPrefix, setPrefix] = useState(false);
   const [host, setHost] = useState("");
   const [kind, setKind] = useState("topic");

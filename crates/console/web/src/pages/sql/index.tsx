@@ -23,6 +23,11 @@ const CATALOGUE_MS = 10_000;
 /** A longer text stays out of the address and of the command. */
 const TEXT_CHARS_MAX = 2000;
 
+const STARTS = {
+  earliest: "New queries start at the oldest record, also those of CREATE … AS SELECT. In the SQL shell they start at the latest by default.",
+  latest: "New queries read only new records, as they do in the SQL shell by default.",
+};
+
 /** The browser's history and the shown command must not keep a secret. */
 const isShareable = (text: string): boolean =>
   text.length <= TEXT_CHARS_MAX && !/\bconnector\b[^;]*\bwith\b|\bdefine\b|password|secret|token|credential|jaas|user\.info|:\/\/\S*@/i.test(text);
@@ -77,6 +82,7 @@ function Workplace(): JSX.Element {
           <Choice label="Read from" value={from} set={setFrom} options={[["earliest", "Earliest"], ["latest", "Latest"]]} />
           <small class="muted">Ctrl+Enter runs. Ctrl+Space completes.{useAbout().is_read_only && " Only read-only statements run here."}</small>
         </div>
+        <small class="muted">{STARTS[from]}</small>
         <Results run={run} show={(line, column) => handle.current?.show(line, column)} />
         {chosen.text.trim() && (
           <div class="field command">

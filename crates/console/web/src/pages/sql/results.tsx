@@ -72,7 +72,7 @@ function Rows({ of, columns, waits }: { of: Result; columns: SqlColumn[]; waits:
   const empty = waits ? "Waiting for records. To see existing ones, set “Read from” to Earliest." : "The statement returned no rows.";
   return (
     <>
-      {rows.length > 0 && <p class="muted">{summary(of, columns)}</p>}
+      {rows.length > 0 && <p class="muted">{summary(of, columns)}{columns.some((it) => it.kind.includes("TIMESTAMP")) && " Timestamps are in UTC."}</p>}
       <Table name="rows" rows={rows} columns={shown} id={(row) => row.id} empty={empty} />
     </>
   );

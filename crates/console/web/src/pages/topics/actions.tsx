@@ -10,6 +10,7 @@ import { Form } from "../../ui/action";
 import { Count } from "../../ui/counts";
 import { Choice, Field } from "../../ui/fields";
 import { partitionOption, usePartitions } from "../../ui/numbers";
+import { Loss } from "../../ui/owner";
 import { Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
 import { long } from "../groups/cells";
@@ -114,7 +115,7 @@ export function EmptyTopic({ topic: { name, partitions: all } }: { topic: TopicR
   );
 }
 
-export function Delete({ topic: { name, records } }: { topic: TopicRow }): JSX.Element {
+export function Delete({ topic: { name, records, owner } }: { topic: TopicRow }): JSX.Element {
   const active = useRead("topics.readers", { name }, 3000).data?.filter((it) => it.members > 0) ?? [];
   const run = async (): Promise<string> => {
     await call("topics.delete", { name });
@@ -122,7 +123,8 @@ export function Delete({ topic: { name, records } }: { topic: TopicRow }): JSX.E
     return `Deleted topic ${name}.`;
   };
   return (
-    <Form submit="Delete" command={about("delete", name)} confirm={name} run={run}>
+    <Form submit="Delete" command={about("delete", name)} confirm={name} disabled={!!owner} run={run}>
+      <Loss of={owner}>A service keeps its state in this topic, so the console does not delete it. The command below does.</Loss>
       <p>This permanently deletes the topic and all its records{records && <> (<Count of={records} />)</>}.</p>
       {active.length > 0 && <div class="notice warn"><p>The topic has active consumers in {groupsOf(active)}.</p></div>}
     </Form>

@@ -5,7 +5,7 @@ import { link } from "../../address";
 import { useRead } from "../../api";
 import { command, count, duration } from "../../format";
 import type { TopicTable } from "../../types";
-import { Badge, Figures } from "../../ui/layout";
+import { Badge, Code, Figures } from "../../ui/layout";
 import { RunState } from "../../ui/service";
 import { Empty, Loaded, Problem } from "../../ui/states";
 
@@ -41,7 +41,7 @@ function Progress({ of }: { of: TopicTable }): JSX.Element {
   const problem = isTaken
     ? `A user's connector has the name ${of.connector}. Create it under another name, and delete it.`
     : !sink && of.is_served === false
-      ? "No worker serves this topic. Give each Connect worker iceberg.warehouse or iceberg.catalog.uri, and DESCRIBE_CONFIGS on the topic."
+      ? "No worker serves this topic. Give each Connect worker iceberg.warehouse or iceberg.catalog.uri, and DESCRIBE_CONFIGS on the topic. In a node's file, write connect.iceberg.warehouse or connect.iceberg.catalog.uri."
       : (failed?.trace ?? retrying?.details.last_error);
   return (
     <>
@@ -58,7 +58,7 @@ function Progress({ of }: { of: TopicTable }): JSX.Element {
           "Dead letters": of.dead_letters ? <a href={link("topics", of.dead_letter_topic)}>{count(of.dead_letters)}</a> : count(of.dead_letters),
         }}
       />
-      {statement && <p>Read the table in DuckDB: <code>{statement}</code></p>}
+      {statement && <div class="field"><small class="muted">Read the table in DuckDB</small><Code text={statement} /></div>}
     </>
   );
 }

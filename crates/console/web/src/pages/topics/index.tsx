@@ -10,14 +10,14 @@ import { Estimates, countColumn } from "../../ui/counts";
 import { Check } from "../../ui/fields";
 import { Gaps } from "../../ui/gaps";
 import { Figures, Page } from "../../ui/layout";
+import { Owned } from "../../ui/owner";
 import { Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
-import { named } from "../groups/cells";
 import { Create } from "./actions";
 import { Health, Topic, health } from "./topic";
 
 const COLUMNS: Column<TopicRow>[] = [
-  { title: "Name", value: (it) => it.name, cell: (it) => named("topics", it.name) },
+  { title: "Name", value: (it) => it.name, cell: (it) => <Owned section="topics" {...it} /> },
   { title: "Health", value: health, cell: (it) => <Health of={it} /> },
   countColumn("Records", (it) => it.records),
   { title: "Size", numeric: true, value: (it) => it.bytes, cell: (it) => bytes(it.bytes) },

@@ -1,4 +1,4 @@
-// One topic: its figures, and the tabs of its records, partitions, settings, consumers and Iceberg table.
+// One topic: its figures, and the tabs of its records, partitions, settings, consumers, ACLs and Iceberg table.
 import type { JSX } from "preact";
 import { link } from "../../address";
 import { useRead } from "../../api";
@@ -18,10 +18,12 @@ import { RunningMoves } from "../cluster/moves";
 import { ReassignAction } from "../cluster/reassign";
 import { State, long, named } from "../groups/cells";
 import { Produce, Records, SchemaLinks } from "../records";
+import { Acls } from "../security/acls";
 import { Delete, EmptyTopic, Grow } from "./actions";
 import { Iceberg } from "./iceberg";
+import { Retention } from "./retention";
 
-const TABS = { records: "Records", partitions: "Partitions", settings: "Settings", readers: "Consumers", iceberg: "Iceberg" };
+const TABS = { records: "Records", partitions: "Partitions", settings: "Settings", readers: "Consumers", acls: "ACLs", iceberg: "Iceberg" };
 
 export const health = ({ offline, under_replicated }: TopicRow): string =>
   offline ? `${offline} offline` : under_replicated ? `${under_replicated} under-replicated` : "healthy";
@@ -46,12 +48,13 @@ export function Topic({ name, tab = "records" }: { name: string; tab?: string })
       <Loaded of={topic}>
         {(it) => (
           <>
-            <Figures of={{ Records: <Count of={it.records} />, "Size of one replica": bytes(it.bytes), Rate: rate(it.rate), Partitions: count(it.partitions), "Replication factor": it.replicas, Health: <Health of={it} /> }} />
+            <Figures of={{ Records: <Count of={it.records} />, "Size of one replica": bytes(it.bytes), Rate: rate(it.rate), Partitions: count(it.partitions), "Replication factor": it.replicas, Retention: <Retention topic={name} />, Health: <Health of={it} /> }} />
             <Tabs base={["topics", name]} tabs={TABS} />
             {tab === "records" && <Records topic={name} partitions={it.partitions} />}
             {tab === "partitions" && <Partitions topic={it} />}
             {tab === "settings" && <Settings owner={{ topic: name }} />}
             {tab === "readers" && <Consumers name={name} />}
+            {tab === "acls" && <Acls topic={name} />}
             {tab === "iceberg" && <Iceberg name={name} />}
             {!Object.hasOwn(TABS, tab) && <Empty title="This tab does not exist">Choose one of the tabs above.</Empty>}
           </>
