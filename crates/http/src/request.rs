@@ -15,6 +15,7 @@ use axum::http::{HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use headwater_client::internal::METRICS_CONTENT_TYPE;
 use headwater_security::Principal;
+use headwater_settings::internal::full_name;
 use hyper::body::{Body as _, Incoming};
 use std::borrow::Cow;
 use std::future::poll_fn;
@@ -65,6 +66,7 @@ pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> R
     }
     let mut response = outcome.unwrap_or_else(|Refusal { status, message }| {
         tracing::debug!(%status, %message, "the HTTP server refused a request");
+        let message = with_full_names(service.name, &message);
         let mut response = match other_errors {
             Some((_, errors)) => errors(status, &message),
             None => (service.errors)(status, &message),
@@ -81,6 +83,16 @@ pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> R
     settings.browsers.mark(origin, response.headers_mut());
     metrics.count(response.status(), began.elapsed());
     response
+}
+
+/// Writes each HTTP setting in a message as the user must write it for this service.
+fn with_full_names(service: &str, message: &str) -> String {
+    let write = |word: &str| {
+        let name = word.trim_end_matches([' ', ')', ',', '.']);
+        let is_setting = name.contains('.') && crate::HttpSettings::knows(name);
+        if is_setting { full_name(service, word) } else { word.to_owned() }
+    };
+    message.split_inclusive([' ', '(']).map(write).collect()
 }
 
 async fn decide(
@@ -239,6 +251,7 @@ fn all_metrics(shared: &Shared) -> Response {
     };
     let mut page = shared.metrics.page(shared.service.name, &gauges);
     shared.memory.add_metrics(shared.service.name, &mut page);
+    page.describe(include_str!("metrics.md"));
     let mut page = page.to_string();
     (shared.service.metrics)(&mut page);
     ([(header::CONTENT_TYPE, METRICS_CONTENT_TYPE)], page).into_response()

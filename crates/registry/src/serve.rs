@@ -13,6 +13,7 @@ use axum::response::Response;
 use headwater_client::internal::Page;
 use headwater_http::internal::{AUTHORIZATION_ENABLED, Authorizer, Permissions};
 use headwater_http::{Forwarder, Service, is_forwarded};
+use headwater_settings::internal::full_name;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -254,8 +255,9 @@ fn audited(refusal: Refusal, permissions: &Permissions) -> Refusal {
     match permissions.need(lack.operation, lack.resource()) {
         Err(denial) if !lack.is_hidden => code.because(format_args!("{message}: {denial}")),
         _ => code.because(format_args!(
-            "{message}: {} lacks that permission. Add the ACL, or set {AUTHORIZATION_ENABLED}=false",
-            permissions.principal()
+            "{message}: {} lacks that permission. Add the ACL, or set {}=false",
+            permissions.principal(),
+            full_name("registry", AUTHORIZATION_ENABLED)
         )),
     }
 }
@@ -282,24 +284,17 @@ fn metrics(shared: &Shared) -> Page {
     // The leader of a mirrored topic runs at the source.
     let has_leader = has_leader || shared.is_mirrored();
     let highest_id = store.highest_ids().map(|(_, id)| id).fold(0, i32::max);
-    for (name, value, help) in [
-        ("schemas", store.schemas_count() as u64, "Schemas with an id."),
-        ("subjects", store.subjects_count() as u64, "Subjects, the soft-deleted ones included."),
-        (
-            "highest_id",
-            highest_id.unsigned_abs().into(),
-            "The highest id that is taken in any context.",
-        ),
-        ("skipped_records", store.skipped, "Records of the topic that the registry could not use."),
-        ("is_leader", shared.leads().into(), "1 if this registry makes the changes."),
-        ("has_leader", has_leader.into(), "1 if this registry knows a leader."),
-        (
-            "topic_is_unsafe",
-            shared.obstacle().is_some().into(),
-            "1 if the topic would delete schemas, or has lost some.",
-        ),
+    for (name, value) in [
+        ("headwater_registry_schemas", store.schemas_count() as u64),
+        ("headwater_registry_subjects", store.subjects_count() as u64),
+        ("headwater_registry_highest_id", highest_id.unsigned_abs().into()),
+        ("headwater_registry_skipped_records", store.skipped),
+        ("headwater_registry_is_leader", shared.leads().into()),
+        ("headwater_registry_has_leader", has_leader.into()),
+        ("headwater_registry_topic_is_unsafe", shared.obstacle().is_some().into()),
     ] {
-        page.family(&format!("headwater_registry_{name}")).help(help).add(&[], value);
+        page.add(name, &[], value);
     }
+    page.describe(include_str!("metrics.md"));
     page
 }

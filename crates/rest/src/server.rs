@@ -12,7 +12,7 @@ use crate::v3;
 use axum::response::IntoResponse;
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
-use headwater_client::internal::Page;
+use headwater_client::internal::{BoxFuture, Page};
 use headwater_http::internal::Authorizer;
 use headwater_http::{Endpoint, Server, Service};
 use headwater_producer::Producer;
@@ -74,6 +74,16 @@ impl RestProxy {
     /// # Errors
     /// The port is in use, or the cluster does not answer or refuses the proxy.
     pub async fn start(config: RestConfig) -> Result<Self, StartError> {
+        Self::boxed_start(config).await
+    }
+
+    /// Compiles the future once, in this crate.
+    #[inline(never)]
+    fn boxed_start(config: RestConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::launch(config))
+    }
+
+    async fn launch(config: RestConfig) -> Result<Self, StartError> {
         let server = Server::bind(config.http.clone()).await.map_err(StartError::permanent)?;
         let own = server.advertised(config.host_name.as_deref(), None);
         let url = server.urls().first().unwrap_or(&own).reachable().to_string();
@@ -140,18 +150,19 @@ fn service(shared: &Arc<Shared>) -> Service {
 
 fn metrics(shared: &Shared) -> String {
     let mut page = Page::default();
-    page.family("headwater_rest_consumer_instances")
-        .help("Consumer instances of version 2.")
-        .add(&[], shared.instances.count());
-    page.family("headwater_rest_stream_readers")
-        .help("Open streams of records.")
-        .add(&[], shared.config.readers_max - shared.readers.available_permits());
-    page.family("headwater_rest_values_with_unknown_fields_total")
-        .help("Avro keys and values that were encoded without the members that their schema lacks.")
-        .add(&[], shared.values_with_unknown_fields.load(Relaxed));
-    page.family("headwater_rest_invalid_utf8_texts_total")
-        .help("Texts in which U+FFFD has replaced bytes that are not UTF-8, in the whole process.")
-        .add(&[], invalid_utf8_texts());
+    page.add("headwater_rest_consumer_instances", &[], shared.instances.count());
+    page.add(
+        "headwater_rest_stream_readers",
+        &[],
+        shared.config.readers_max - shared.readers.available_permits(),
+    );
+    page.add(
+        "headwater_rest_values_with_unknown_fields_total",
+        &[],
+        shared.values_with_unknown_fields.load(Relaxed),
+    );
+    page.add("headwater_rest_invalid_utf8_texts_total", &[], invalid_utf8_texts());
+    page.describe(include_str!("metrics.md"));
     format!("{page}{}", shared.producer.metrics())
 }
 
