@@ -92,7 +92,7 @@ fn billing_bills_every_order() {
 
 #[test]
 fn the_guide_and_the_manual_quote_this_code_exactly() {
-    let guide = include_str!("../manual/simulating.md");
+    let guide = include_str!("../../manual/simulating.md");
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rust/testing.md");
     let page = std::fs::read_to_string(page).unwrap();
     // A test of `headwater-broker` checks the first part of the page.
