@@ -1,5 +1,6 @@
 //! `headwater-platform test-cluster`. The wheel's checks in `packaging/` use it with foreign clients.
 
+mod released;
 mod seeded;
 
 use crate::child::{Process, RUN_TIME_MAX, TimeLimited};

@@ -30,12 +30,18 @@ mod services;
 mod simulation;
 mod types;
 mod v0_1_1;
+mod v0_1_3;
 
 /// Settings keep their names.
 #[test]
 fn every_setting_is_known() {
     let table = headwater_metadata::config::ConfigTable::get();
-    for line in concat!(include_str!("settings.txt"), include_str!("v0_1_2/broker.txt")).lines() {
+    let released = concat!(
+        include_str!("settings.txt"),
+        include_str!("v0_1_2/broker.txt"),
+        include_str!("v0_1_3/broker.txt"),
+    );
+    for line in released.lines() {
         let (kind, name) = line.split_once(' ').unwrap();
         let known = match kind {
             "topic" => table.topic(name),

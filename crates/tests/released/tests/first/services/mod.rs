@@ -1,4 +1,4 @@
-//! The services keep the settings and routes of releases 0.1.1 (commit 039070b3) and 0.1.2 (commit c0e33b7e).
+//! The services keep the settings and routes of releases 0.1.1 (039070b3), 0.1.2 (c0e33b7e) and 0.1.3 (b67b13b5).
 //!
 //! A release's directory lists what the earlier lists lack. The lists never change.
 
@@ -8,6 +8,7 @@ macro_rules! released {
         concat!(
             include_str!(concat!("../v0_1_1/", $list)),
             include_str!(concat!("../v0_1_2/", $list)),
+            include_str!(concat!("../v0_1_3/", $list)),
         )
     };
 }
