@@ -214,10 +214,21 @@ fn format_4_is_whole_after_a_kill() {
     open_cluster(4, "killed");
 }
 
+#[test]
+fn format_5_is_whole_after_a_clean_stop() {
+    open_cluster(5, "clean");
+}
+
+#[test]
+fn format_5_is_whole_after_a_kill() {
+    open_cluster(5, "killed");
+}
+
 /// A kill leaves the segments whole, so the tests above would pass without a replay. A power cut does not.
 #[test]
 fn the_journal_of_each_format_restores_its_segments() {
-    for (format, node) in [(1, "killed"), (2, "killed/1"), (3, "killed/1"), (4, "killed/1")] {
+    for format in 1..=5 {
+        let node = if format == 1 { "killed" } else { "killed/1" };
         let (folder, _) = unpack(format, "killed");
         let data = folder.path().join(node);
         let segments = [(0, 11), (0, 22), (0, 33), (1, 9), (1, 18), (1, 27), (1, 36)]

@@ -40,7 +40,7 @@ pub fn write(out: &Path) {
     source.produce("moved", "never\ncopied\n");
 }
 
-fn expect_committed(target: &Node, offset: u64) {
+pub fn expect_committed(target: &Node, offset: u64) {
     let field = format!("\"committed\": {offset},");
     target.wait_for("group describe readers -o json", |group| group.contains(&field));
 }
@@ -51,7 +51,7 @@ fn upgraded(archive: &Path) -> [Node; 2] {
 }
 
 /// The source has another port now.
-fn redirect(target: &Node, mirror: &str, source: &Node) {
+pub fn redirect(target: &Node, mirror: &str, source: &Node) {
     let address = source.bootstrap();
     target.printed(&format!("mirror alter {mirror} --config bootstrap.servers={address}"));
 }

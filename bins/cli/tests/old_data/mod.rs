@@ -1,8 +1,11 @@
-//! A broker continues the mirrors, tiered topics and share groups of earlier releases.
+//! A broker continues the mirrors, tiered topics, backups, share groups and moves of earlier releases.
 //!
 //! Each scenario has a function `write`, which `cargo xtask old-data` runs against a release. Its tests expect what
 //! follows from the input of `write`. The archives never change, so that input must not change either.
 
+mod backups;
+mod balancer;
+mod failback;
 mod mirrors;
 mod share_groups;
 mod support;
@@ -16,4 +19,7 @@ fn each_scenario_starts_from_nothing() {
     mirrors::write(&out);
     tiers::write(&out);
     share_groups::write(&out);
+    failback::write(&out);
+    backups::write(&out);
+    balancer::write(&out);
 }

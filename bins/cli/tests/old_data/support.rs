@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// The archives that have the scenarios.
-const FORMATS: [u32; 1] = [4];
+const FORMATS: [u32; 2] = [4, 5];
 
 /// Only a failing test waits for this long.
 pub const PATIENCE: Duration = Duration::from_secs(120);
@@ -22,7 +22,10 @@ const TEN_YEARS: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 /// A mirror keeps the address of its source, and tries it until a test changes it. So no other test may use these ports.
 pub const PORTS: [u16; 2] = [24_792, 24_793];
 
-const SETTINGS: [(&str, &str); 7] = [
+/// The metadata keeps these addresses of two brokers and a controller, so the same rule applies.
+pub const BALANCER_PORTS: [u16; 3] = [24_794, 24_795, 24_796];
+
+pub const SETTINGS: [(&str, &str); 7] = [
     ("log.retention.ms", "-1"),
     ("offsets.retention.minutes", "2147483647"),
     ("offsets.topic.num.partitions", "1"),
@@ -35,13 +38,25 @@ const SETTINGS: [(&str, &str); 7] = [
 
 /// The unpacked contents of each archive.
 pub fn archives() -> impl Iterator<Item = TempDir> {
-    FORMATS.into_iter().map(|format| crate::unpack(format, "killed").0)
+    archives_since(FORMATS[0])
+}
+
+/// The same for a scenario that the archives before format `first` lack.
+pub fn archives_since(first: u32) -> impl Iterator<Item = TempDir> {
+    assert!(FORMATS.contains(&first));
+    let formats = FORMATS.into_iter().filter(move |format| *format >= first);
+    formats.map(|format| crate::unpack(format, "killed").0)
 }
 
 /// A broker and its command line. Dropping it kills the broker.
 pub enum Node {
-    Released { _process: Process, bootstrap: String },
+    Released {
+        _process: Process,
+        bootstrap: String,
+    },
     Current(Box<TestBroker>),
+    /// The address of a broker in a `TestCluster`, which owns the broker.
+    Member(String),
 }
 
 impl Node {
@@ -82,7 +97,7 @@ impl Node {
 
     pub fn bootstrap(&self) -> &str {
         match self {
-            Self::Released { bootstrap, .. } => bootstrap,
+            Self::Released { bootstrap, .. } | Self::Member(bootstrap) => bootstrap,
             Self::Current(broker) => broker.bootstrap(),
         }
     }

@@ -9,7 +9,7 @@ fn bucket_url(directory: &Path) -> String {
     format!("file://{}/tier-bucket", directory.display())
 }
 
-fn settings(url: &str) -> [(&str, &str); 6] {
+pub fn settings(url: &str) -> [(&str, &str); 6] {
     [
         ("remote.log.storage.system.enable", "true"),
         ("remote.log.storage.url", url),
