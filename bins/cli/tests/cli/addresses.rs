@@ -35,7 +35,7 @@ fn each_name_for_the_brokers_selects_their_cluster() {
 }
 
 #[test]
-fn an_address_or_a_login_is_never_ignored() {
+fn an_address_or_a_login_in_an_option_is_never_ignored() {
     let (broker, (_port, other)) = (TestBroker::start(), closed_port());
     let production = broker.bootstrap();
     let desk = with_profile(&format!("-b {production}"));
@@ -44,7 +44,6 @@ fn an_address_or_a_login_is_never_ignored() {
     for (options, part) in [
         (format!("-X kafka.brokers={other}"), "-b HOST:PORT"),
         (format!("-X admin.hosts={other}"), "-b HOST:PORT"),
-        ("--command-config app.properties".to_owned(), "-b HOST:PORT"),
         ("-X user=alice".to_owned(), "sasl.username"),
         ("-X pass=secret".to_owned(), "sasl.password"),
         ("-X tls.enabled=true".to_owned(), "security.protocol=SSL"),
@@ -55,7 +54,8 @@ fn an_address_or_a_login_is_never_ignored() {
     for options in [
         "-X application.id=billing".to_owned(),
         format!("-X brokers={production} -X admin.hosts={other}"),
-        "--command-config app.properties --profile production".to_owned(),
+        format!("-X application.server={other} -X db.host=db"),
+        "--command-config app.properties".to_owned(),
     ] {
         desk.says(&format!("topic list {options}"), "", 0, "is ignored");
     }
@@ -68,13 +68,32 @@ fn other_brokers_do_not_lead_to_the_services_of_the_profile() {
     let desk = with_profile(&format!(
         "-b {brokers} --registry {service} --connect {service} --sql {service}"
     ));
-    for line in ["schema list", "connector delete a", "sql -e HELP"] {
+    for line in [
+        "schema list",
+        "connector delete a",
+        "sql -e HELP",
+        "produce t --schemas",
+        "consume t --schemas",
+    ] {
         desk.says(&format!("{line} -X brokers={other}"), "", 2, "--profile NAME");
     }
     for options in [format!("-b {brokers}"), format!("-b {other} --profile production")] {
         desk.says(&format!("connector list {options}"), "", 3, service);
     }
     desk.says(&format!("schema list -b {other} -X registry.hosts={other}"), "", 3, other);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_further_address_of_the_cluster_keeps_the_services_of_the_profile() {
+    let registry = headwater_registry::testing::start().await.unwrap();
+    let (_port, first) = closed_port();
+    let desk = with_profile(&format!("-b {first} --registry {}", registry.url()));
+    desk.save("id.avsc", "\"long\"");
+    desk.ok("schema register t-value id.avsc", "");
+    let listed = desk.ok("schema list", "");
+    let (code, output, errors) = desk.run(&format!("schema list -b {}", registry.bootstrap()), "");
+    assert_eq!((code, output), (0, listed));
+    assert!(errors.contains("warning: the brokers are not the profile's"), "{errors}");
 }
 
 /// The files are no PEM, so the error shows which one the client has opened.

@@ -1,7 +1,8 @@
 //! Addresses and logins under the names of rpk and of frameworks.
 //!
-//! Other unknown settings are ignored with a warning. These must not be, because the command would then run on another
-//! cluster or as another user. No message shows a value, which may be a password.
+//! Other unknown settings are ignored with a warning. In `-X` these must not be, because the command would then run on
+//! another cluster or as another user. A file may keep them, because it also serves an application.
+//! No message shows a value, which may be a password.
 
 use crate::client_settings::Pairs;
 use crate::exit::Failure;
@@ -52,9 +53,18 @@ const ADDRESS_ENDINGS: [&str; 7] = [
     "bootstrapservers",
     "seeds",
 ];
-/// Further endings for `-X`. In a file they belong to an application's databases and other servers.
-const VAGUE_ENDINGS: [&str; 8] =
-    ["host", "hosts", "server", "servers", "address", "addresses", "cluster", "profile"];
+/// Further whole names. As endings they belong to an application, as in `application.server` or `db.host`.
+const ADDRESS_NAMES: [&str; 9] = [
+    "host",
+    "hosts",
+    "adminhosts",
+    "server",
+    "servers",
+    "address",
+    "addresses",
+    "cluster",
+    "profile",
+];
 
 /// Whether a setting of `-X` concerns the whole command, and not only its producer.
 pub fn is_for_all_clients(name: &str) -> bool {
@@ -99,18 +109,19 @@ pub fn translated(mut given: Given) -> Result<Given, Failure> {
         let text = "-X brokers and another option name different brokers";
         return Err(Failure::usage(text).with_remedy("name the cluster once"));
     }
-    Ok(Given { bootstrap_server: Some(brokers), ..given })
+    Ok(Given { bootstrap_server: Some(brokers), is_rpk_address: true, ..given })
 }
 
-/// Refuses a setting that seems to name other brokers than `address`, which the user has not chosen for this command.
+/// Refuses a setting of `-X` that seems to name other brokers than `address`, which the user has not chosen for this command.
 ///
 /// # Errors
 /// There is such a setting.
-pub fn check_addresses(settings: &Pairs, is_file: bool, address: &str) -> Result<(), Failure> {
-    let vague = VAGUE_ENDINGS.iter().filter(|_| !is_file);
+pub fn check_addresses(settings: &Pairs, address: &str) -> Result<(), Failure> {
     let found = settings.0.iter().find(|(name, value)| {
         let letters = name.to_ascii_lowercase().replace(['.', '_', '-'], "");
-        ADDRESS_ENDINGS.iter().chain(vague.clone()).any(|ending| letters.ends_with(ending))
+        let is_address = ADDRESS_NAMES.contains(&letters.as_str())
+            || ADDRESS_ENDINGS.iter().any(|ending| letters.ends_with(ending));
+        is_address
             && ![BOOTSTRAP, BROKER_LIST].contains(&name.as_str())
             && !Security::reads(name)
             && !RegistryClient::reads(name)

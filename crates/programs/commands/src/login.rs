@@ -7,6 +7,7 @@ use crate::client_settings::{ClientSettings, Pairs};
 use crate::connect::block_on;
 use crate::exit::Failure;
 use crate::options::Global;
+use crate::outages::tell;
 use headwater_client::Security;
 use headwater_client::http::{Authorization, ServiceClient, ServiceUrl};
 use headwater_security::jaas;
@@ -55,14 +56,17 @@ pub struct Saved {
     /// Whether the command line has a Kafka login of its own.
     pub is_login_given: bool,
     /// Whether the command line names brokers, and none of them is the profile's.
-    pub is_other_cluster: bool,
+    pub has_other_brokers: bool,
+    /// Whether it names them with rpk's `-X brokers=`.
+    pub is_rpk_address: bool,
 }
 
 impl Saved {
-    /// Brokers select no service. So a command line with another cluster's brokers must not reach the profile's `url`.
+    /// Brokers select no service, so a command line with other brokers would still reach the profile's `url`. `-b` only
+    /// gets a warning, because scripts pass further addresses of the profile's cluster.
     ///
     /// # Errors
-    /// It would, and `option` names no address.
+    /// `-X brokers=` names the other brokers, and `option` names no address.
     pub fn check_cluster(
         &self,
         service: Service,
@@ -72,14 +76,17 @@ impl Saved {
         let is_chosen =
             self.is_profile_named || option.is_some() || service.of_environment().is_some();
         let name = service.name;
-        if is_chosen || !self.is_other_cluster || url.is_none() || url != self.urls.get(name) {
+        if is_chosen || !self.has_other_brokers || url.is_none() || url != self.urls.get(name) {
             return Ok(());
         }
-        let text =
-            format!("the brokers are not the profile's, but the address for --{name} would be");
-        Err(Failure::usage(text).with_remedy(format!(
-            "name the server with --{name} URL, or its cluster with --profile NAME"
-        )))
+        let text = format!("the brokers are not the profile's, but the address for --{name} is");
+        let remedy =
+            format!("name the server with --{name} URL, or its cluster with --profile NAME");
+        if self.is_rpk_address {
+            return Err(Failure::usage(text).with_remedy(remedy));
+        }
+        tell(&format!("warning: {text}; {remedy}"));
+        Ok(())
     }
 
     /// A profile's password must not reach another server than the profile's own unasked. If the profile has no address

@@ -30,6 +30,10 @@ pub struct Given {
     #[arg(skip)]
     pub settings: Pairs,
 
+    /// Whether `bootstrap_server` comes from rpk's `-X brokers=`.
+    #[arg(skip)]
+    pub is_rpk_address: bool,
+
     /// The `--registry` of a command that uses a registry. `arguments` collects it.
     #[arg(skip)]
     pub registry: Option<RegistryOption>,

@@ -77,6 +77,19 @@ pub fn take_settings(saved: &mut Pairs, told: &mut Pairs, addresses: Addresses) 
     saved
 }
 
+/// [`client`], after the check that the registry fits the command's brokers.
+///
+/// # Errors
+/// As [`client`] and [`crate::login::Saved::check_cluster`].
+pub fn checked_client(option: &RegistryOption, global: &Global) -> Result<RegistryClient, Failure> {
+    global.services.check_cluster(
+        REGISTRY,
+        option.registry.as_deref(),
+        global.registry.get(URL),
+    )?;
+    client(global)
+}
+
 /// A client with the command's settings. It has not connected yet.
 ///
 /// # Errors

@@ -58,6 +58,10 @@ fn depends_on(group: &GroupListing, topic: &str, kind: TopicKind) -> bool {
 /// The catalog of the server that `headwater sql` would use, if it serves this cluster. A server without a persistent
 /// query has no group.
 async fn catalog_of_server(admin: &AdminClient, global: &Global) -> Option<String> {
+    // The login for other brokers must not reach the profile's server.
+    if global.services.has_other_brokers {
+        return None;
+    }
     let server = login::client(SQL, None, global).ok()?;
     let answer = server.send(Call { timeout: PROBE_TIMEOUT, ..Call::get("/info") }).await.ok()?;
     let info: Value = serde_json::from_slice(&answer.body).ok()?;

@@ -103,8 +103,8 @@ impl Consume {
         let format = if is_json { Format::Json } else { global.output };
         self.read_committed |= global.client.get("isolation.level") == Some("read_committed");
         let settings = self.settings(&global.client)?;
-        if self.schemas.registry().is_some() {
-            self.converter = Some(Converter::new(registry::client(global)?));
+        if let Some(option) = self.schemas.registry() {
+            self.converter = Some(Converter::new(registry::checked_client(&option, global)?));
         }
         with_client(global, |client| self.consume(client, settings, format))
     }

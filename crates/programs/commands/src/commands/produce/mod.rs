@@ -44,8 +44,8 @@ impl Produce {
     }
 
     fn find_schemas(&mut self, global: &Global) -> Result<(), Failures> {
-        if self.schemas.registry().is_some() {
-            let registry = registry::client(global)?;
+        if let Some(option) = self.schemas.registry() {
+            let registry = registry::checked_client(&option, global)?;
             block_on(async {
                 self.writers = self.schemas.writers(&registry, &self.topic).await?.into();
                 Ok(())

@@ -241,23 +241,12 @@ fn chosen(
         Some(_) => (saved_address.clone(), address_variable),
         None => (address_variable, saved_address.clone()),
     };
-    let told_address = given.bootstrap_server.clone().or(told.bootstrap());
-    let address = told_address.clone().or(first).or(second);
+    let address = given.bootstrap_server.clone().or(told.bootstrap()).or(first).or(second);
     let default = Global::default();
     let brokers = address.as_ref().unwrap_or(&default.bootstrap_server);
     // An ignored address does no harm if a nearer option names the cluster.
-    for (settings, is_file, is_overruled) in [
-        (
-            &given.settings,
-            false,
-            given.bootstrap_server.is_some() || given.settings.bootstrap().is_some(),
-        ),
-        (&told, true, told_address.is_some() || given.profile.is_some()),
-        (&saved, true, address.is_some()),
-    ] {
-        if !is_overruled {
-            check_addresses(settings, is_file, brokers)?;
-        }
+    if given.bootstrap_server.is_none() && given.settings.bootstrap().is_none() {
+        check_addresses(&given.settings, brokers)?;
     }
     // A profile's password must not reach another cluster unasked, nor mix with another login.
     let is_elsewhere =
@@ -301,11 +290,12 @@ fn services(given: &Given, profile: &Profile, saved: &Pairs, told: &Pairs) -> Sa
     let logins = ["security.protocol", "sasl.jaas.config", "sasl.password"];
     let own = profile.bootstrap_server.clone().or(saved.bootstrap());
     let named = given.bootstrap_server.clone().or(told.bootstrap());
-    let is_other_cluster = own.zip(named).is_some_and(|(own, named)| {
+    let has_other_brokers = own.zip(named).is_some_and(|(own, named)| {
         !own.split(',').any(|one| named.split(',').any(|other| one.trim() == other.trim()))
     });
     Saved {
-        is_other_cluster,
+        has_other_brokers,
+        is_rpk_address: given.is_rpk_address,
         urls: Pairs(urls.collect()),
         is_profile_named: given.profile.is_some(),
         is_login_given: logins.iter().any(|name| told.get(name).is_some()),

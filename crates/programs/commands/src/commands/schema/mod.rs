@@ -53,9 +53,7 @@ impl Schema {
     /// # Errors
     /// A file cannot be used, or the registry refuses or cannot be reached.
     pub fn run(self, global: &Global) -> Result<(), Failures> {
-        let (option, url) = (self.address.registry.as_deref(), global.registry.get(registry::URL));
-        global.services.check_cluster(crate::login::REGISTRY, option, url)?;
-        let (registry, format) = (&registry::client(global)?, global.output);
+        let (registry, format) = (&registry::checked_client(&self.address, global)?, global.output);
         block_on(async {
             match self.command {
                 Command::List(command) => command.run(registry, format).await,
