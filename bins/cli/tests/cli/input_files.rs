@@ -172,6 +172,18 @@ async fn a_schema_gives_cells_their_types_and_consume_hints_at_it() {
 }
 
 #[test]
+fn a_rejected_record_gets_the_hint_for_its_cause() {
+    let (_port, registry) = closed_port();
+    let registry = format!("http://{registry}");
+    let broker = TestBroker::start_with([("confluent.schema.registry.url", registry.as_str())]);
+    let desk = Desk::at(broker.bootstrap());
+    desk.ok("topic create checked --config confluent.value.schema.validation=true", "");
+    desk.says("produce checked", "a\n", 1, "help: the topic validates schemas");
+    desk.ok("topic create schema --config cleanup.policy=compact", "");
+    desk.says("produce schema", "a\n", 1, "help: a compacted topic");
+}
+
+#[test]
 fn mistakes_in_json_files_are_named() {
     let (_port, address) = closed_port();
     let desk = Desk::at(&address).with("HEADWATER_CONNECT", &address);

@@ -12,6 +12,7 @@ use headwater_producer::{
     ConfigError, ProduceError, Producer, ProducerConfig, TransactionalConfig, TransactionalProducer,
 };
 use headwater_service::Signals;
+use headwater_types::ErrorCode;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
@@ -126,10 +127,25 @@ impl From<ProduceError> for Failure {
             true => Failure::unreachable(&error),
             false => Failure::failed(&error),
         };
-        match error.remedy() {
+        match remedy(&error) {
             Some(remedy) => failure.with_remedy(remedy),
             None => failure,
         }
+    }
+}
+
+/// Brokers use one code for a missing key and for schema validation, so only their message tells the two apart.
+fn remedy(error: &ProduceError) -> Option<&'static str> {
+    match error {
+        ProduceError::Refused(refusal) | ProduceError::RefusedWithOthers(refusal)
+            if refusal.error_code() == Some(ErrorCode::InvalidRecord)
+                && refusal.to_string().contains(" schema id") =>
+        {
+            Some(
+                "the topic validates schemas; `headwater produce --schemas` writes JSON with its latest schema",
+            )
+        }
+        _ => error.remedy(),
     }
 }
 
