@@ -160,7 +160,7 @@ fn a_client_logs_in_with_a_token_until_it_is_expired() {
     ]));
     for user in ["alice", "bob"] {
         let lines = security.client_properties(user).into_iter().map(|(a, b)| format!("{a}={b}\n"));
-        desk.save(user, &lines.collect::<String>());
+        desk.save(user, lines.collect::<String>());
     }
     let by = |user: &str, line: &str| format!("token {line} --command-config {user}");
     let created = desk.json(&by("alice", "create --renewer User:bob --max-lifetime 2h"));
@@ -199,7 +199,7 @@ fn a_client_logs_in_with_a_token_until_it_is_expired() {
     let setting = printed.lines().last().unwrap();
     let login =
         format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n{setting}");
-    desk.save("worker", &login);
+    desk.save("worker", login);
     desk.ok("topic list --command-config worker", "");
     desk.says(&by("worker", "create"), "", 1, "not with a token");
     let id = printed.lines().nth(1).unwrap().split(' ').next().unwrap();
