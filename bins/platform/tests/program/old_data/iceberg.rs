@@ -96,9 +96,9 @@ impl Lake {
         let worker = running.connect();
         let count = async || {
             assert_no_connector_failed(&worker);
-            self.count_rows()
+            count_rows(&ask(&self.address(), &format!("GET {TABLE}"), "", "").1.parse().unwrap())
         };
-        until(Some(input(round).end), count).await;
+        until(Some(input_through(round).count()), count).await;
         stop(running);
 
         let table = get(&self.address(), TABLE);
@@ -110,13 +110,12 @@ impl Lake {
         assert_eq!(output(&mut python).parse::<Value>().unwrap(), expected);
         location.to_owned()
     }
+}
 
-    /// Returns `None` until the table has a snapshot.
-    fn count_rows(&self) -> Option<i64> {
-        let table: Value = ask(&self.address(), &format!("GET {TABLE}"), "", "").1.parse().unwrap();
-        let mut snapshots = table["metadata"]["snapshots"].as_array()?.iter();
-        let current =
-            snapshots.find(|it| it["snapshot-id"] == table["metadata"]["current-snapshot-id"])?;
-        current["summary"]["total-records"].as_str()?.parse().ok()
-    }
+/// Takes a catalog's response for a table. Returns `None` until the table has a snapshot.
+pub fn count_rows(table: &Value) -> Option<usize> {
+    let mut snapshots = table["metadata"]["snapshots"].as_array()?.iter();
+    let current =
+        snapshots.find(|it| it["snapshot-id"] == table["metadata"]["current-snapshot-id"])?;
+    current["summary"]["total-records"].as_str()?.parse().ok()
 }

@@ -19,7 +19,11 @@ mod security;
 mod sorted_runs;
 mod sources;
 mod sql;
+mod sql_defaults;
 pub mod support;
+// It needs the connector, and a `/tmp` that is no symbolic link.
+#[cfg(all(target_os = "linux", feature = "iceberg"))]
+mod warehouse;
 
 /// These also run without a release, so that the scenarios still work when the next release needs them.
 mod each_scenario_starts_from_nothing {
@@ -48,6 +52,12 @@ mod each_scenario_starts_from_nothing {
         security: security::write,
         sorted_runs: sorted_runs::write,
         sql: sql::write,
+        sql_defaults: sql_defaults::write,
         standalone: files::write_standalone,
+    }
+
+    #[cfg(all(target_os = "linux", feature = "iceberg"))]
+    scenarios! {
+        warehouse: warehouse::write,
     }
 }

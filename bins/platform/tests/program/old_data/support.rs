@@ -14,7 +14,7 @@ use std::time::Instant;
 use tempfile::TempDir;
 
 /// The archives in `tests/old-data`.
-const FORMATS: [u32; 2] = [3, 4];
+const FORMATS: [u32; 3] = [3, 4, 5];
 
 pub const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
