@@ -26,7 +26,7 @@ fn add_group(desk: &Desk, group: &str) {
 }
 
 #[test]
-fn lists_mark_the_services_after_the_released_columns() {
+fn lists_mark_the_services_in_json_and_keep_their_columns_in_a_pipe() {
     let broker = TestBroker::start();
     let desk = Desk::at(broker.bootstrap());
     desk.ok("topic create orders _schemas connect-offsets vpn-status", "");
@@ -34,10 +34,7 @@ fn lists_mark_the_services_after_the_released_columns() {
         services(&desk.json("topic list")["topics"], "name"),
         ["_schemas registry", "connect-offsets connect", "orders -", "vpn-status -"]
     );
-    let table = desk.ok("topic list", "");
-    let rows: Vec<Vec<_>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
-    assert_eq!(rows[0], ["TOPIC", "PARTITIONS", "REPLICAS", "ID", "SERVICE"]);
-    assert_eq!([rows[1][0], rows[1][4], rows[3][4]], ["_schemas", "registry", "-"]);
+    assert!(desk.ok("topic list", "").lines().all(|line| line.split_whitespace().count() == 4));
 
     for group in ["billing", "connect-files", QUERY] {
         add_group(&desk, group);
@@ -46,7 +43,23 @@ fn lists_mark_the_services_after_the_released_columns() {
         services(&desk.json("group list")["groups"], "group"),
         [&format!("{QUERY} sql"), "billing -", "connect-files connect"]
     );
-    assert!(desk.ok("group list", "").lines().next().unwrap().ends_with("COORDINATOR  SERVICE"));
+    assert!(desk.ok("group list", "").lines().next().unwrap().ends_with("COORDINATOR"));
+}
+
+#[test]
+#[ignore = "needs the script program of util-linux"]
+fn lists_mark_the_services_on_a_terminal() {
+    let broker = TestBroker::start();
+    let desk = Desk::at(broker.bootstrap());
+    desk.ok("topic create orders _schemas", "");
+    add_group(&desk, "connect-files");
+    let last_column = |line: &str| {
+        let (_, screen) = desk.on_terminal(line, "");
+        let cells = screen.lines().filter_map(|row| row.split_whitespace().next_back());
+        cells.collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(last_column("NO_COLOR=1 headwater topic list"), "SERVICE registry -");
+    assert_eq!(last_column("NO_COLOR=1 headwater group list"), "SERVICE connect");
 }
 
 #[test]
@@ -54,7 +67,7 @@ fn lists_mark_the_services_after_the_released_columns() {
 fn a_terminal_is_asked_before_a_topic_of_a_service_is_deleted() {
     let broker = TestBroker::start();
     let desk = Desk::at(broker.bootstrap());
-    desk.ok("topic create orders plain _schemas connect-configs", "");
+    desk.ok("topic create orders plain _schemas connect-configs connect-offsets", "");
     let id = desk.json("topic list")["topics"][0]["id"].as_str().unwrap().to_owned();
     for (line, keys) in [
         ("headwater topic delete orders _schemas", "\n"),
@@ -67,7 +80,9 @@ fn a_terminal_is_asked_before_a_topic_of_a_service_is_deleted() {
         assert!(desk.has_topic("", "orders") && desk.has_topic("", "_schemas"), "{line}");
     }
     assert_eq!(desk.on_terminal("headwater topic delete _schemas", "y\n").0, 0);
-    for words in ["connect-configs --force", "plain", "_schemas --if-exists"] {
+    for words in
+        ["connect-configs --force", "connect-offsets > out", "plain", "_schemas --if-exists"]
+    {
         let (code, screen) = desk.on_terminal(&format!("headwater topic delete {words}"), "");
         assert!(code == 0 && !screen.contains(QUESTION), "{words}: {screen}");
     }

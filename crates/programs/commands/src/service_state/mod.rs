@@ -23,6 +23,11 @@ const ANSWER_BYTES_MAX: u64 = 100;
 /// The endings of the topics that a Connect cluster names after its group.
 const CONNECT_ENDINGS: [&str; 3] = ["-configs", "-offsets", "-status"];
 
+/// Whether a list's table gets the column SERVICE. In a pipe it does not, because scripts read the last column.
+pub fn has_column(mut services: impl Iterator<Item = Option<&'static str>>) -> bool {
+    io::stdout().is_terminal() && services.any(|service| service.is_some())
+}
+
 /// The services' topics among these. It asks the brokers only if a name may belong to a Connect cluster's group.
 pub async fn topic_kinds(admin: &AdminClient, topics: &[String]) -> BTreeMap<String, TopicKind> {
     let mut known = ServiceTopics::default();
@@ -182,9 +187,9 @@ fn confirm(losses: &[String], question: &str) -> Result<(), Failure> {
 }
 
 /// The terminal at which a person watches the command. It is not standard input, which `xargs` replaces.
-/// A background job has none, because a read would stop the job.
+/// A background job has none, because a read would stop the job. Neither has a script that captures the output.
 fn terminal() -> Option<File> {
-    if !io::stderr().is_terminal() {
+    if !io::stdout().is_terminal() || !io::stderr().is_terminal() {
         return None;
     }
     let terminal = File::open("/dev/tty").ok()?;

@@ -3,6 +3,7 @@
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{Table, conclude};
+use crate::service_state::has_column;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use headwater_client::AdminClient;
@@ -83,8 +84,9 @@ impl List {
         groups.sort_by(|one, other| one.group.cmp(&other.group));
         conclude(format, failures, &Report { groups }, |report, out| {
             let mut headings = vec!["GROUP", "TYPE", "STATE", "PROTOCOL", ">COORDINATOR"];
-            headings
-                .extend(report.groups.iter().any(|row| row.service.is_some()).then_some("SERVICE"));
+            headings.extend(
+                has_column(report.groups.iter().map(|row| row.service)).then_some("SERVICE"),
+            );
             let mut table = Table::new(headings);
             for row in &report.groups {
                 let texts = [&row.group, &row.kind, &row.state, &row.protocol_type];

@@ -3,7 +3,7 @@
 use crate::exit::Failures;
 use crate::options::Format;
 use crate::output::{Table, print};
-use crate::service_state::topic_kinds;
+use crate::service_state::{has_column, topic_kinds};
 use clap::Args;
 use headwater_client::AdminClient;
 use serde::Serialize;
@@ -54,9 +54,9 @@ impl List {
 }
 
 fn table(report: &Report, out: &mut dyn std::io::Write) -> std::io::Result<()> {
-    // Scripts count the columns from the left. A table drops the cells that have no heading.
+    // A table drops the cells that have no heading.
     let mut headings = vec!["TOPIC", ">PARTITIONS", ">REPLICAS", "ID"];
-    headings.extend(report.topics.iter().any(|row| row.service.is_some()).then_some("SERVICE"));
+    headings.extend(has_column(report.topics.iter().map(|row| row.service)).then_some("SERVICE"));
     let mut table = Table::new(headings);
     for row in &report.topics {
         table.row([
