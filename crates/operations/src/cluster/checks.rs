@@ -47,8 +47,7 @@ checks! {
         SEPARATE_CLUSTERS: Critical {
             kind: "separate_clusters",
             message: "the bootstrap servers belong to different clusters",
-            details: "The addresses in `-b` report different cluster ids. Pass every broker's address, so that the \
-                command can compare them.",
+            details: "Pass every broker's address to `-b`, so that the command can compare their cluster ids.",
             remedy: "correct the list of servers. If the nodes were meant to be one cluster, each may hold records \
                 that the others lack: see \"Startup errors\" in docs/operating/recovery.md",
         }
@@ -70,7 +69,9 @@ checks! {
             message: "brokers that are down",
             details: "",
             remedy: "start them. `headwater cluster drain ID` shows the plan to give one up, and `headwater cluster \
-                remove ID` removes one without replicas",
+                remove ID` removes one without replicas. A drain needs enough other brokers. An empty node with the \
+                same node.id can also take a dead one's place: see \"Replacing a dead broker\" in \
+                docs/operating/recovery.md",
         }
         BROKER_FENCED: Warning {
             kind: "broker_fenced",
@@ -106,7 +107,7 @@ checks! {
         BALANCER_BLOCKED: Advice {
             kind: "balancer_blocked",
             message: "problems that the balancer cannot solve",
-            details: "The balancer is enabled and needs an operator.",
+            details: "The check applies only while the balancer is enabled.",
             remedy: "`headwater cluster balancer` explains them",
         }
     }
@@ -152,7 +153,7 @@ checks! {
         REASSIGNING: Advice {
             kind: "reassigning",
             message: "partitions that move",
-            details: "A reassignment is running.",
+            details: "",
             remedy: "`headwater partition reassign` shows the progress",
         }
         THROTTLED: Advice {
@@ -170,9 +171,8 @@ checks! {
         WAITS_FOR_SYNCS: Advice {
             kind: "waits_for_syncs",
             message: "producers that spend most of their time waiting for the disk to sync one request",
-            details: "A producer with one request in flight, the default in Java's Connect, sends nothing while the \
-                disk syncs. The finding names up to 20 producers per broker. In Connect, prefix the settings with \
-                `producer.`.",
+            details: "They have one request in flight, which is the default in Java's Connect. There, the settings \
+                need the prefix `producer.`. The finding names up to 20 producers per broker.",
             remedy: "set their max.in.flight.requests.per.connection=5 with enable.idempotence=true, or raise their \
                 batch.size and linger.ms. A topic with durability=replicated waits for no disk: see \
                 docs/concepts/durability.md",
@@ -226,7 +226,7 @@ checks! {
         CERTIFICATE_REJECTED: Critical {
             kind: "certificate_rejected",
             message: "brokers whose certificate is not trusted",
-            details: "The command itself does not trust the certificate.",
+            details: "The command checks it against its own trust store.",
             remedy: "correct the listener's key store or trust store. The node loads it without a restart",
         }
         CERTIFICATE_EXPIRING: Warning {
@@ -315,8 +315,7 @@ checks! {
         TIER_PARTITION: Warning {
             kind: "tier_partition",
             message: "tiered partitions that fail to upload or read",
-            details: "An upload fails, or an object is missing or damaged. Reads of such an object get \
-                KAFKA_STORAGE_ERROR, and skip no record.",
+            details: "Reads of a missing or damaged object get KAFKA_STORAGE_ERROR, and skip no record.",
             remedy: "`headwater tier verify` checks all objects; see docs/operating/tiered-storage.md",
         }
         TIER_UPLOADS_LATE: Warning {
@@ -350,7 +349,7 @@ checks! {
         SHARE_STALLED: Warning {
             kind: "share_stalled",
             message: "partitions in which a share group waits for one old lock",
-            details: "The group is at its limit of locks, and the oldest lock is at least 15 s old. The finding \
+            details: "That lock is at least 15 s old, and the group is at its limit of locks. The finding \
                 shows the lag, the redeliveries and the lock's owner.",
             remedy: "check the lock's owner. Stopping it releases its records",
         }
@@ -405,7 +404,7 @@ checks! {
         CONNECTOR_FAILED: Warning {
             kind: "connector_failed",
             message: "connectors and tasks that have failed",
-            details: "Their state is `FAILED`.",
+            details: "",
             remedy: "`headwater connector describe NAME` shows the cause. Fix it, and run `headwater connector \
                 restart NAME --failed`",
         }
@@ -420,7 +419,7 @@ checks! {
         ICEBERG_UNSERVED: Warning {
             kind: "iceberg_unserved",
             message: "topics whose Iceberg table no worker writes",
-            details: "The topic has `headwater.iceberg.mode`, but no task writes its table.",
+            details: "The check covers the topics that have `headwater.iceberg.mode`.",
             remedy: "`headwater iceberg status` shows the cause. Each Connect worker needs iceberg.warehouse or \
                 iceberg.catalog.uri",
         }
@@ -455,7 +454,7 @@ checks! {
     "Only with `--before-stop`" {
         NEEDED_BY_QUORUM: Critical {
             kind: "needed_by_quorum",
-            message: "the quorum has no majority without voter",
+            message: "voters without which the quorum has no majority",
             details: "If all voters are up, waiting would not help, so it is only advice.",
             remedy: "start the other voters first; `headwater quorum describe` shows them",
         }

@@ -274,6 +274,10 @@ impl Survey {
                 voting.join(", ")
             );
         }
+        if down.iter().any(|&id| !is_empty(id)) {
+            remedy += ". A drain needs enough other brokers. An empty node with the same node.id can also take a \
+                dead one's place: see \"Replacing a dead broker\" in docs/operating/recovery.md";
+        }
         remedy
     }
 
@@ -441,6 +445,8 @@ mod tests {
             told(survey.findings()),
             ["Warning broker_down 3", "Warning voter_down 3", "Warning under_replicated t-0"]
         );
+        let remedy = survey.down_remedy(&[BrokerId(3)]);
+        assert!(remedy.contains("cluster drain 3") && remedy.contains("same node.id"), "{remedy}");
         assert_eq!(
             told(survey.before_stop(BrokerId(2))),
             ["Critical needed_by_quorum 2", "Critical needed_by_partitions t-0"]
