@@ -41,9 +41,10 @@ impl Page {
     /// `docs/reference/metrics.md`. The rows of its tables have a name, a type, the labels and a meaning.
     pub fn describe(&mut self, reference: &'static str) {
         for row in reference.lines().filter_map(|line| line.strip_prefix('|')) {
-            let cells: Vec<_> = row.split('|').map(str::trim).collect();
-            let [name, kind, _labels, help, ..] = *cells.as_slice() else { continue };
-            if let Some(family) = self.0.get_mut(name.trim_matches('`')) {
+            let mut cells = row.split('|').map(str::trim);
+            let name = cells.next().unwrap_or_default().trim_matches('`');
+            let Some(family) = self.0.get_mut(name) else { continue };
+            if let (Some(kind), Some(help)) = (cells.next(), cells.nth(1)) {
                 (family.kind, family.help) = (kind, help);
             }
         }

@@ -15,7 +15,7 @@ use axum::http::{HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use headwater_client::internal::METRICS_CONTENT_TYPE;
 use headwater_security::Principal;
-use headwater_settings::internal::full_name;
+use headwater_settings::internal::{full_name, uses_node_file};
 use hyper::body::{Body as _, Incoming};
 use std::borrow::Cow;
 use std::future::poll_fn;
@@ -87,9 +87,13 @@ pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> R
 
 /// Writes each HTTP setting in a message as the user must write it for this service.
 fn with_full_names(service: &str, message: &str) -> String {
+    if !uses_node_file(service) {
+        return message.to_owned();
+    }
+    let table = crate::settings::table();
     let write = |word: &str| {
         let name = word.trim_end_matches([' ', ')', ',', '.']);
-        let is_setting = name.contains('.') && crate::HttpSettings::knows(name);
+        let is_setting = name.contains('.') && table.iter().any(|it| it.has_name(name));
         if is_setting { full_name(service, word) } else { word.to_owned() }
     };
     message.split_inclusive([' ', '(']).map(write).collect()
