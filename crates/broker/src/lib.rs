@@ -8,6 +8,8 @@
 //!
 #![doc = include_str!("../manual/failover.md")]
 //!
+#![doc = include_str!("../manual/disks-and-damage.md")]
+//!
 //! # Internals
 //!
 //! The crate adds listeners, threads, timers and metrics to `headwater-node`, which handles the requests.

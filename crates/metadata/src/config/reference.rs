@@ -50,7 +50,7 @@ If Headwater cannot honour a setting that protects the cluster (Kerberos, a poli
 class), the broker does not start. Of `ssl.*` and `sasl.*`, only the key and trust stores change while it runs.
 
 Configs of topics, groups and client-metrics subscriptions, and the broker configs marked *while
-running*, are changed with `kafka-configs`, `headwater config alter` or any other admin client.
+running*, are changed with `headwater config alter` or any other admin client.
 
 ## The columns
 

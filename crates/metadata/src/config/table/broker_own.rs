@@ -5,8 +5,8 @@ use crate::config::spec::Check::*;
 configs! {
     ROWS =
     String "cluster.id" = null, Any, Low, ReadOnly, Works, own:
-        "The id that a new cluster gets, e.g. one of `kafka-storage random-uuid`; a random one where \
-         not set. A node with empty directories joins no cluster with another id. A cluster that exists \
+        "The id that a new cluster gets. If it is not set, the cluster picks a random one. \
+         A node with empty directories joins no cluster with another id. A cluster that exists \
          keeps its own.";
     Int "disk.hang.timeout.ms" = "5000", Between(3000, 3600000), Low, ReadOnly, Works, own:
         "A disk hangs if a small test write takes this long, or another sync twice as long. Its node \
