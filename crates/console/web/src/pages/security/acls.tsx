@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { link } from "../../address";
 import { call, useRead } from "../../api";
 import { command, counted } from "../../format";
-import { onCluster } from "../../permissions";
+import { onCluster, useDenial } from "../../permissions";
 import type { AclEntry } from "../../types";
 import { Action, Form } from "../../ui/action";
 import { Check, Choice, Field } from "../../ui/fields";
@@ -44,8 +44,10 @@ const matches = ({ kind, name, is_prefix }: AclEntry, topic: string): boolean =>
 /** All ACLs, or those that apply to one topic. */
 export function Acls({ topic }: { topic?: string }): JSX.Element {
   const chosen = (all: AclEntry[]): AclEntry[] => (topic === undefined ? all : all.filter((it) => matches(it, topic)));
+  // Repeating a denied call would fill the audit log.
+  const everyMs = useDenial(onCluster("DESCRIBE")) ? undefined : 5000;
   return (
-    <Loaded of={useRead("acls.list", {}, 5000)}>
+    <Loaded of={useRead("acls.list", {}, everyMs)}>
       {({ entries, operations }) => (entries ? <List entries={chosen(entries)} {...{ operations, topic }} /> : <NoAuthorizer />)}
     </Loaded>
   );
