@@ -85,13 +85,20 @@ pub enum Unroutable {
         partition: i32,
     },
     /// The group's coordinator is not known.
-    #[error("group {group} has no coordinator at the moment{}", code_text(.code))]
+    #[error("group {group} {}{}", coordinator_problem(.code), code_text(.code))]
     NoCoordinator {
         /// The group's id.
         group: String,
         /// The error code from FindCoordinator, if there was one.
         code: Option<i16>,
     },
+}
+
+fn coordinator_problem(code: &Option<i16>) -> &'static str {
+    match code.and_then(ErrorCode::from_code) {
+        Some(ErrorCode::GroupAuthorizationFailed) => "needs a permission that this user lacks",
+        _ => "has no coordinator at the moment",
+    }
 }
 
 fn code_text(code: &Option<i16>) -> String {
@@ -121,5 +128,20 @@ impl Unroutable {
                 _ => Some("`headwater topic describe __consumer_offsets` shows its leaders"),
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_denied_group_does_not_look_like_an_outage() {
+        let text = |code| Unroutable::NoCoordinator { group: "g".to_owned(), code }.to_string();
+        assert_eq!(text(None), "group g has no coordinator at the moment");
+        assert_eq!(
+            text(Some(30)),
+            "group g needs a permission that this user lacks [GROUP_AUTHORIZATION_FAILED]"
+        );
     }
 }

@@ -196,8 +196,8 @@ impl Permissions {
             _ => resource.to_string(),
         };
         let text = format!(
-            "{} lacks the permission {operation} on {place}. Add that ACL, or set {}=false to let \
-             every caller use this service's own permissions",
+            "{} lacks the permission {operation} on {place}. Add that ACL. Setting {}=false \
+             instead would give every caller all of this service's own permissions",
             self.principal,
             full_name(self.service, ENABLED)
         );

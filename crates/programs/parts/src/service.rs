@@ -90,7 +90,10 @@ pub(crate) fn check<S: Service>(service: &S, properties: &Properties) -> Result<
 
 /// A service that cannot start names its settings as its own file has them, so this adds the rule of the node's file.
 fn with_prefix_hint(part: &str, text: String) -> String {
-    if uses_node_file(part) && !text.contains(&format!(" {part}.")) {
+    // A full stop after the service's name ends a sentence, and starts no setting.
+    let prefix = format!(" {part}.");
+    let has_prefix = text.split(&prefix).skip(1).any(|rest| rest.starts_with(char::is_alphabetic));
+    if uses_node_file(part) && !has_prefix {
         format!("{text}\nin the node's file, write `{part}.` before each setting of this service")
     } else {
         text
