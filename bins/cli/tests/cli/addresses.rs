@@ -94,6 +94,14 @@ async fn a_further_address_of_the_cluster_keeps_the_services_of_the_profile() {
     let (code, output, errors) = desk.run(&format!("schema list -b {}", registry.bootstrap()), "");
     assert_eq!((code, output), (0, listed));
     assert!(errors.contains("warning: the brokers are not the profile's"), "{errors}");
+
+    let changes = ["delete t-value", "compatibility --set NONE", "compatibility t-value --unset"];
+    for change in changes {
+        desk.says(&format!("-b {} schema {change}", registry.bootstrap()), "", 2, "--profile NAME");
+    }
+    let desk = desk.with("HEADWATER_BOOTSTRAP_SERVER", registry.bootstrap());
+    desk.says("schema delete t-value", "", 2, "--profile NAME");
+    desk.ok("schema delete t-value --profile production", "");
 }
 
 /// The files are no PEM, so the error shows which one the client has opened.

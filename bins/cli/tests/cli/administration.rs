@@ -207,6 +207,7 @@ fn a_client_logs_in_with_a_token_until_it_is_expired() {
     desk.ok(&by("alice", &format!("expire {id}")), "");
     desk.says(&by("alice", &format!("expire {id}")), "", 1, "no token has this id");
     desk.says("topic list --command-config worker", "", 1, "SCRAM-SHA-256");
+    desk.says("topic list --command-config worker", "", 1, "may have expired");
 }
 
 #[test]
@@ -214,5 +215,24 @@ fn tokens_need_a_login() {
     let (_broker, desk) = start([]);
     for line in ["create", "list", "renew a", "expire a"] {
         desk.says(&format!("token {line}"), "", 1, "log in with SASL");
+    }
+}
+
+#[test]
+fn a_producer_with_its_own_address_keeps_the_login_of_the_profile() {
+    let security = TestSecurity::new().user("alice", "a");
+    let (broker, _) = start(security.settings());
+    let (desk, address) = (Desk::new(), broker.bootstrap());
+    let lines = security.client_properties("alice").into_iter().map(|(a, b)| format!("{a}={b}\n"));
+    desk.save("alice", lines.collect::<String>());
+    desk.ok(&format!("profile set own -b {address} --command-config alice"), "");
+    desk.ok("profile use own", "");
+    let other = format!("{address},{address}");
+    desk.ok(&format!("produce t -X bootstrap.servers={other}"), "a\n");
+    assert_eq!(desk.ok("consume t -e", ""), "a\n");
+    for line in
+        [format!("produce t -X brokers={other}"), format!("-X bootstrap.servers={other} produce t")]
+    {
+        desk.says(&line, "", 3, "SASL");
     }
 }

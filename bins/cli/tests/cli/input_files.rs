@@ -112,6 +112,7 @@ fn lines_stay_lines_and_get_one_hint() {
     desk.says("produce t", CSV, 0, "--csv");
     desk.says("produce t", ARRAY, 0, "--json-array");
     assert_eq!(desk.ok("consume t -e", ""), format!("{CSV}{ARRAY}"));
+    desk.says("produce t", r#"[{"id":1},null]"#, 0, "--json-array");
     desk.says("produce t", "[{\"a\": 1}, {\"a\": 2}]", 0, "--json-array");
     desk.save("a.csv", "1,2\n");
     assert_eq!(desk.run("produce t a.csv a.csv", "").2.matches("--csv").count(), 1);
@@ -202,4 +203,19 @@ fn mistakes_in_json_files_are_named() {
         desk.save("f", text);
         desk.says(line, "", 2, part);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tombstone_gets_a_hint_if_its_key_may_need_a_schema() {
+    let registry = headwater_registry::testing::start().await.unwrap();
+    let desk = Desk::at(registry.bootstrap());
+    desk.says("produce av -K: -Z", "2:\n", 0, "if the keys of av have a schema");
+
+    let desk = desk.with("HEADWATER_REGISTRY", registry.url());
+    desk.ok("produce av -K: -Z", "2:\n");
+    desk.save("id.avsc", "\"long\"");
+    desk.ok("schema register av-key id.avsc", "");
+    desk.ok("schema register av-value id.avsc", "");
+    desk.says("produce av -K: -Z", "2:\n", 0, "hint: the keys of av have a schema");
+    desk.ok("produce av -K: -Z --schemas", "2:\n");
 }

@@ -71,6 +71,8 @@ async fn a_mirror_from_the_dry_run_to_its_deletion() {
     assert!(refused(&target, "mirror delete old").contains("Stop mirroring it first"));
 
     assert!(printed(&target, "mirror stop old").contains("nothing was changed"));
+    let plan = printed(&target, "mirror stop old --fence-source");
+    assert!(plan.contains("cannot finish unless the source has an authorizer"), "{plan}");
     assert_eq!(json(&target, "mirror describe old")["topics"][0]["state"], "MIRRORING");
     let stopped = json(&target, "mirror stop old --topic a --execute");
     assert_eq!(stopped["topics"].as_array().unwrap().len(), 1);

@@ -137,12 +137,14 @@ async fn a_script_needs_force_only_while_the_service_runs() {
     for topic in ["_schemas", "shop-configs", "shop-offsets", catalog] {
         desk.says(&format!("topic delete {topic}"), "", 1, "--force");
         assert!(desk.has_topic("", topic), "{topic}");
+        desk.says(&format!("topic alter {topic} --partitions 99"), "", 1, "nothing was changed");
     }
     let groups = services(&desk.json("group list")["groups"], "group");
     assert_eq!(groups, ["schema-registry registry", "shop connect"]);
 
     worker.shutdown().await;
     sql.shutdown().await;
+    desk.says("topic alter shop-configs --partitions 2", "", 0, "warning");
     for topic in ["shop-configs", catalog] {
         desk.says(
             &format!("topic delete {topic}"),

@@ -25,6 +25,10 @@ fn the_common_spellings_work() {
 
     desk.ok("produce t -K :", "d:\n");
     assert_eq!(desk.ok("consume t -o -1 -e -f %S", ""), "0", "only -Z makes a tombstone");
+
+    desk.ok("produce t -H a:b:c -H d:e=f", "x\n");
+    let record = desk.ok("consume t -o -1 -e -f json", "");
+    assert!(record.contains(r#""b:c""#) && record.contains(r#""d:e""#), "{record}");
 }
 
 #[test]
@@ -35,7 +39,17 @@ fn the_others_get_our_spelling() {
         ("cluster info", "`headwater cluster describe`"),
         ("--profile topic cluster config set a b", "config alter --cluster"),
         ("topic add-partitions t -n 2", "with the new total"),
-        ("topic trim-prefix t -o 5", "--to-offset"),
+        ("topic trim-prefix t -o 5", "--to-offset OFFSET --execute"),
+        ("topic delete-records t -p 0 --to-offset -1", "leave out --to-offset"),
+        ("topic delete-records t -p 0 --to-offset end", "leave out --to-offset"),
+        ("schema compatibility s --level NONE", "`--set LEVEL`"),
+        ("schema delete s --schema-version 1", "`--version NUMBER`"),
+        ("schema delete s --version latest", "the version's number"),
+        ("feature describe", "feature list"),
+        ("feature upgrade --feature a=1", "feature set"),
+        ("feature downgrade", "--downgrade"),
+        ("feature set metadata.version=4.3-IV0", "not a release"),
+        ("topic list -X tls.enabled=false", "security.protocol=PLAINTEXT"),
         ("topic alter-config t --set a=b", "config alter --topic"),
         ("topic create t --replicas 3", "--replication-factor"),
         ("topic list --brokers a:1", "`-b HOST:PORT`"),

@@ -119,7 +119,7 @@ pub enum Command {
 pub fn run(arguments: Arguments) -> Result<(), Failures> {
     let registry = match &arguments.command {
         Command::Schema(command) => Some(command.address.clone()),
-        Command::Produce(command) => command.schemas.registry(),
+        Command::Produce(command) => command.registry(),
         Command::Consume(command) => command.schemas.registry(),
         _ => None,
     };
@@ -197,6 +197,7 @@ impl Arguments {
         let matches = matches.map_err(with_tip).map_err(spellings::with_tip)?;
         let mut arguments = Self::from_arg_matches(&matches)?;
         arguments.given.settings.0 = settings_in(&shape, &matches);
+        arguments.given.producer_address = producer_address(&shape, &matches);
         Ok(arguments)
     }
 
@@ -263,6 +264,17 @@ fn settings_in(command: &clap::Command, matches: &ArgMatches) -> Vec<(String, St
         .cloned()
         .chain(below.unwrap_or_default())
         .collect()
+}
+
+/// The last `bootstrap.servers` in the `-X` of a command that produces.
+fn producer_address(command: &clap::Command, matches: &ArgMatches) -> Option<String> {
+    if let Some((name, matches)) = matches.subcommand() {
+        return producer_address(command.find_subcommand(name)?, matches);
+    }
+    let id = setting_option(command).map(|option| option.get_id().as_str());
+    let given =
+        matches.try_get_many::<(String, String)>(id.filter(|id| *id != SETTING)?).ok()??;
+    given.rev().find(|(name, _)| name == "bootstrap.servers").map(|(_, it)| it.trim().to_owned())
 }
 
 /// Names `--from` to users of kcat and rpk, where `-o` is the offset.

@@ -73,6 +73,21 @@ where
     };
     global.client.apply(&mut config);
     block_on(async { command(Client::with_security(config, global.client.security.clone())).await })
+        .map_err(|failures| with_token_remedy(failures, global))
+}
+
+/// A broker refuses an expired delegation token in the same words as a wrong password.
+fn with_token_remedy(mut failures: Failures, global: &Global) -> Failures {
+    const REMEDY: &str = "the delegation token may have expired; its owner can check that with `headwater token list`, \
+                          and get a new one with `headwater token create`";
+    if let Failures::Each(each) = &mut failures
+        && crate::login::is_delegated(&global.client)
+    {
+        for failure in each.iter_mut().filter(|it| it.to_string().contains("invalid credentials")) {
+            *failure = failure.clone().with_remedy(REMEDY);
+        }
+    }
+    failures
 }
 
 /// Runs a command in a runtime of its own.

@@ -66,9 +66,10 @@ const ADDRESS_NAMES: [&str; 9] = [
     "profile",
 ];
 
-/// Whether a setting of `-X` concerns the whole command, and not only its producer.
+/// Whether a setting of `-X` concerns the whole command, and not only its producer. A producer's `bootstrap.servers`
+/// becomes [`Given::producer_address`].
 pub fn is_for_all_clients(name: &str) -> bool {
-    [BOOTSTRAP, BROKER_LIST, BROKERS, REGISTRY_HOSTS].contains(&name)
+    [BROKER_LIST, BROKERS, REGISTRY_HOSTS].contains(&name)
         || Security::reads(name)
         || RegistryClient::reads(name)
         || replacement(name).is_some()
@@ -92,7 +93,18 @@ pub fn translated(mut given: Given) -> Result<Given, Failure> {
     let mut brokers = None;
     for (name, value) in std::mem::take(&mut given.settings.0) {
         if let Some(ours) = replacement(&name) {
-            let remedy = format!("write {ours}");
+            let is_off = value.trim().eq_ignore_ascii_case("false");
+            let remedy = match name.to_ascii_lowercase().as_str() {
+                "tls.enabled" if is_off => {
+                    "write -X security.protocol=PLAINTEXT, or SASL_PLAINTEXT with a login"
+                        .to_owned()
+                }
+                "registry.tls.enabled" if is_off => "write --registry http://HOST:PORT".to_owned(),
+                name if is_off && name.ends_with("skip_verify") => {
+                    "leave it out, because certificates are always checked".to_owned()
+                }
+                _ => format!("write {ours}"),
+            };
             return Err(Failure::usage(format!("there is no setting {name}")).with_remedy(remedy));
         }
         match name.as_str() {
@@ -104,7 +116,8 @@ pub fn translated(mut given: Given) -> Result<Given, Failure> {
         }
     }
     let Some(brokers) = brokers else { return Ok(given) };
-    let others = [given.bootstrap_server.take(), given.settings.bootstrap()];
+    let others =
+        [given.bootstrap_server.take(), given.settings.bootstrap(), given.producer_address.take()];
     if others.into_iter().flatten().any(|other| other != brokers) {
         let text = "-X brokers and another option name different brokers";
         return Err(Failure::usage(text).with_remedy("name the cluster once"));

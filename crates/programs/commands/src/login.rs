@@ -57,16 +57,26 @@ pub struct Saved {
     pub is_login_given: bool,
     /// Whether the command line names brokers, and none of them is the profile's.
     pub has_other_brokers: bool,
-    /// Whether it names them with rpk's `-X brokers=`.
-    pub is_rpk_address: bool,
+    /// The same for `HEADWATER_BOOTSTRAP_SERVER`, if the command line names no brokers.
+    pub has_other_variable: bool,
+    /// Whether other brokers are an error, as with rpk's `-X brokers=`.
+    pub is_strict: bool,
+    /// The brokers to which the login belongs, if a producer has an address of its own.
+    pub login_brokers: Option<String>,
 }
 
 impl Saved {
+    /// Makes [`Self::check_cluster`] refuse all other brokers, also those of the environment.
+    pub fn make_strict(&mut self) {
+        self.has_other_brokers |= self.has_other_variable;
+        self.is_strict = true;
+    }
+
     /// Brokers select no service, so a command line with other brokers would still reach the profile's `url`. `-b` only
     /// gets a warning, because scripts pass further addresses of the profile's cluster.
     ///
     /// # Errors
-    /// `-X brokers=` names the other brokers, and `option` names no address.
+    /// The check is strict, the brokers are others, and `option` names no address.
     pub fn check_cluster(
         &self,
         service: Service,
@@ -82,7 +92,7 @@ impl Saved {
         let text = format!("the brokers are not the profile's, but the address for --{name} is");
         let remedy =
             format!("name the server with --{name} URL, or its cluster with --profile NAME");
-        if self.is_rpk_address {
+        if self.is_strict {
             return Err(Failure::usage(text).with_remedy(remedy));
         }
         tell(&format!("warning: {text}; {remedy}"));
@@ -183,15 +193,27 @@ impl KafkaLogin {
         }
         let modules = given.get("sasl.jaas.config").and_then(|line| jaas::parse_line(line).ok());
         let of_jaas = modules.iter().flatten().find_map(|module| {
-            let is_token =
-                module.option("tokenauth").is_some_and(|it| it.eq_ignore_ascii_case("true"));
-            module.option("username").zip(module.option("password")).filter(|_| !is_token)
+            module
+                .option("username")
+                .zip(module.option("password"))
+                .filter(|_| !is_token(module.option("tokenauth")))
         });
         let own = |name| given.get(name).filter(|value| !value.is_empty());
         let pair = own("sasl.username").zip(own("sasl.password")).or(of_jaas);
         let pair = pair.filter(|(user, _)| !user.contains(':'));
         Ok(pair.map(|(user, password)| Self::Password(format!("{user}:{password}"))))
     }
+}
+
+/// Whether the login is a delegation token.
+pub fn is_delegated(client: &ClientSettings) -> bool {
+    let line = client.security_settings.get("sasl.jaas.config");
+    let modules = line.and_then(|line| jaas::parse_line(line).ok());
+    modules.iter().flatten().any(|module| is_token(module.option("tokenauth")))
+}
+
+fn is_token(tokenauth: Option<&str>) -> bool {
+    tokenauth.is_some_and(|it| it.eq_ignore_ascii_case("true"))
 }
 
 /// Takes the token out of the first message of an OAUTHBEARER login (RFC 7628).

@@ -30,6 +30,10 @@ pub struct Given {
     #[arg(skip)]
     pub settings: Pairs,
 
+    /// The `-X bootstrap.servers=` behind a command that produces. It selects the brokers, but not the login.
+    #[arg(skip)]
+    pub producer_address: Option<String>,
+
     /// Whether `bootstrap_server` comes from rpk's `-X brokers=`.
     #[arg(skip)]
     pub is_rpk_address: bool,

@@ -121,13 +121,14 @@ fn inherited(global: &Global) -> Result<Vec<(String, String)>, Failure> {
         return Ok(Vec::new());
     };
     let has_login = has("auth.") || servers.iter().any(|one| one.login.is_some());
-    if has_login || !global.services.shares_login_with(REGISTRY, urls, &global.bootstrap_server) {
+    let brokers = global.services.login_brokers.as_ref().unwrap_or(&global.bootstrap_server);
+    if has_login || !global.services.shares_login_with(REGISTRY, urls, brokers) {
         return Ok(Vec::new());
     }
     let mut settings = Vec::new();
     let is_https = servers.iter().all(ServiceUrl::is_https);
     // A registry on another host may have a public certificate, and the brokers a private one.
-    let is_beside = crate::login::is_beside_brokers(urls, &global.bootstrap_server);
+    let is_beside = crate::login::is_beside_brokers(urls, brokers);
     if is_https && is_beside && !has("ssl.") && global.client.security.protocol().ends_with("SSL") {
         let tls = global.client.security_settings.0.iter().filter(|it| it.0.starts_with("ssl."));
         settings

@@ -38,7 +38,8 @@ const TIPS: &[(&str, &str)] = &[
 
     ("topic add-partitions", "use `headwater topic alter TOPIC --partitions COUNT`, with the new total"),
     ("topic alter-config", "use `headwater config alter --topic TOPIC --set NAME=VALUE`"),
-    ("topic trim-prefix|trim", "use `headwater topic delete-records TOPIC --partition 0 --to-offset OFFSET`"),
+    ("topic trim-prefix|trim", "use `headwater topic delete-records TOPIC --partition 0 --to-offset OFFSET --execute`"),
+    ("topic delete-records --to-offset", "give an offset from 0 on, or leave out --to-offset to delete all records"),
     ("topic describe-storage", "use `headwater tier status TOPIC`"),
     ("topic create --replicas", "use `--replication-factor COUNT`"),
     ("topic create --topic-config", "use `--config NAME=VALUE`"),
@@ -84,6 +85,14 @@ const TIPS: &[(&str, &str)] = &[
     ("cluster storage", "use `headwater tier status` and `headwater tier restore`"),
     ("cluster self-test", "use `headwater perf produce TOPIC`"),
 
+    ("feature describe", "use `headwater feature list`"),
+    ("feature upgrade", "use `headwater feature set FEATURE=LEVEL`"),
+    ("feature downgrade|disable", "use `headwater feature set FEATURE=LEVEL --downgrade`; level 0 turns a feature off"),
+
+    ("schema compatibility --level", "use `--set LEVEL`"),
+    ("schema delete --schema-version", "use `--version NUMBER`"),
+    ("schema delete --version",
+        "give the version's number, so that a repeated command deletes no other; `headwater schema list SUBJECT` shows them"),
     ("registry", "use `headwater schema`"),
     ("registry subject|schema list", "use `headwater schema list`"),
     ("registry subject|schema delete", "use `headwater schema delete SUBJECT`"),
@@ -152,7 +161,9 @@ pub fn with_tip(mut error: clap::Error) -> clap::Error {
     let option = named.split(' ').next().unwrap_or_default();
     let is_refused = match error.kind() {
         ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument => true,
-        ErrorKind::ValueValidation => ["-X", "--from"].contains(&option),
+        ErrorKind::ValueValidation => {
+            ["-X", "--from", "--to-offset", "--version"].contains(&option)
+        }
         _ => false,
     };
     let arguments = arguments();

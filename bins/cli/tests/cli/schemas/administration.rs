@@ -30,10 +30,12 @@ async fn a_level_is_set_inherited_and_removed() {
     desk.ok("schema check o tax.avsc", "");
     assert_eq!(level(" --set FULL"), "FULL");
     assert_eq!(level(" :.eu: --set FORWARD"), "FORWARD");
-    assert_eq!(
-        [" o", " other", " :.eu:o", " :.us:o"].map(level),
-        ["NONE", "FULL", "FORWARD", "BACKWARD"]
-    );
+    assert_eq!([" o", " :.eu:"].map(level), ["NONE", "FORWARD"]);
+    for (subject, inherited) in [("other", "FULL"), (":.eu:o", "FORWARD"), (":.us:o", "BACKWARD")] {
+        let (code, out, errors) = desk.run(&format!("schema compatibility {subject}"), "");
+        assert_eq!((code, out.split_whitespace().next_back()), (0, Some(inherited)));
+        assert!(errors.contains("does not exist, and this level is inherited"), "{errors}");
+    }
     for _ in 0..2 {
         assert_eq!(level(" o --unset"), "FULL");
     }
@@ -72,9 +74,9 @@ async fn a_permanent_deletion_takes_two_steps() {
             (format!("schema delete {which}"), format!("schema get --id {}", versions[0]));
         let permanent = format!("{soft} --permanent");
         let deleted = |permanent: bool| json!({ "subject": "o", "versions": versions, "permanent": permanent });
-        desk.fails(&permanent, "", 1, &["without --permanent first"]);
+        desk.fails(&permanent, "", 1, &["not soft-deleted yet\n", "without --permanent first"]);
         assert_eq!(desk.json(&soft), deleted(false));
-        desk.fails(&soft, "", 1, &["--permanent removes it"]);
+        desk.fails(&soft, "", 1, &["already soft-deleted\n", "--permanent removes it"]);
         desk.ok(&id, "");
         assert_eq!(desk.json(&permanent), deleted(true));
         desk.fails(&permanent, "", 1, &["headwater schema list"]);

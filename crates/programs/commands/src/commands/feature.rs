@@ -137,7 +137,10 @@ impl Set {
 fn parse_level(text: &str) -> Result<(String, i16), &'static str> {
     let level = |(name, level): (String, String)| Some((name, level.trim().parse().ok()?));
     let parsed = parse_pair(text).ok().and_then(level).filter(|(_, level)| *level >= 0);
-    parsed.ok_or("must be FEATURE=LEVEL with a number from 0 on, e.g. share.version=1")
+    parsed.ok_or(match text.starts_with("metadata.version=") {
+        true => "the level is a number, not a release such as 4.3-IV0; `headwater feature list` shows the supported levels",
+        false => "must be FEATURE=LEVEL with a number from 0 on, e.g. share.version=1",
+    })
 }
 
 /// The supported and the finalised features, by name.

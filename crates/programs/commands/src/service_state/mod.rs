@@ -72,26 +72,42 @@ pub async fn guard_deletion(
     topics: &[String],
 ) -> Result<(), Failure> {
     let kinds = existing(admin, topics).await;
+    refuse_if_in_use(admin, global, &kinds, "deleted").await?;
+    confirm(&losses(&kinds), "Delete that state?")
+}
+
+/// Stops a script that would destroy the state of a running service.
+async fn refuse_if_in_use(
+    admin: &AdminClient,
+    global: &Global,
+    kinds: &BTreeMap<String, TopicKind>,
+    verb: &str,
+) -> Result<(), Failure> {
     if terminal().is_none()
-        && let Some((topic, kind)) = running::first_in_use(admin, global, &kinds).await
+        && let Some((topic, kind)) = running::first_in_use(admin, global, kinds).await
     {
         let (content, service) = (content(kind), kind.service());
         let text = format!(
-            "nothing was deleted, because {service} is running, and topic {topic} holds {content}"
+            "nothing was {verb}, because {service} is running, and topic {topic} holds {content}"
         );
         return Err(Failure::failed(text)
             .with_remedy(format!("stop {service} first, or pass --force to lose that state")));
     }
-    confirm(&losses(&kinds), "Delete that state?")
+    Ok(())
 }
 
 /// Guards new partitions, which send the keys of a service's state elsewhere.
 ///
 /// # Errors
-/// The person declines.
-pub async fn guard_partitions(admin: &AdminClient, topics: &[String]) -> Result<(), Failure> {
+/// The person declines, or a script would break the state of a running service.
+pub async fn guard_partitions(
+    admin: &AdminClient,
+    global: &Global,
+    topics: &[String],
+) -> Result<(), Failure> {
     let mut kinds = existing(admin, topics).await;
     kinds.retain(|_, kind| *kind != TopicKind::SqlLog);
+    refuse_if_in_use(admin, global, &kinds, "changed").await?;
     confirm(&losses(&kinds), "More partitions can make that state unusable. Add them?")
 }
 

@@ -121,7 +121,9 @@ impl Stop {
             );
         }
         let source = match self.fence_source {
-            true => "An ACL will deny writes to them at the source.",
+            true => {
+                "The cut-over will wait until it has denied writes to them by an ACL at the source. It cannot finish unless the source has an authorizer, and each topic already has an ACL there."
+            }
             false => "Nothing will change at the source.",
         };
         format!(

@@ -91,8 +91,8 @@ pub struct Produce {
     #[arg(long, conflicts_with = "key_separator")]
     whole_files: bool,
 
-    /// A header of every record; may be given several times
-    #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = parse_pair)]
+    /// A header of every record, also as NAME:VALUE; may be given several times
+    #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = parse_header)]
     header: Vec<(String, String)>,
 
     /// The partition, instead of one by the key
@@ -205,6 +205,13 @@ impl Produce {
         }
         was_read(reading).await?;
         printed
+    }
+
+    /// Whether it may write tombstones whose keys are plain text.
+    pub(super) fn deletes_plain_keys(&self) -> bool {
+        let has_keys =
+            self.key.is_some() || self.key_separator.is_some() || self.key_field.is_some();
+        self.tombstone && (has_keys || self.json_lines) && self.schemas.registry().is_none()
     }
 
     fn is_typed(&self) -> bool {
@@ -375,6 +382,11 @@ impl Outcomes {
         written.records += 1;
         written.last_offset = offset.or(written.last_offset);
     }
+}
+
+/// Also reads rpk's `NAME:VALUE`. An `=` counts first, because a name may have a colon.
+fn parse_header(text: &str) -> Result<(String, String), String> {
+    if text.contains('=') { parse_pair(text) } else { parse_pair(&text.replacen(':', "=", 1)) }
 }
 
 /// Reads the text between a key and its value; `\t` is a tab, as in `headwater consume --format`.

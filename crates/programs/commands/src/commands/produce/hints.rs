@@ -33,8 +33,8 @@ impl Start {
         let is_unfinished =
             || serde_json::from_slice::<IgnoredAny>(line).is_err_and(|it| it.is_eof());
         let is_table = || {
-            serde_json::from_slice::<Vec<BTreeMap<String, IgnoredAny>>>(line)
-                .is_ok_and(|rows| !rows.is_empty())
+            serde_json::from_slice::<Vec<Option<BTreeMap<String, IgnoredAny>>>>(line)
+                .is_ok_and(|rows| rows.iter().any(Option::is_some))
         };
         match line.first() {
             Some(b'[') => return (is_unfinished() || is_table()).then_some(ARRAY),

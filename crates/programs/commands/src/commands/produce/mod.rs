@@ -9,6 +9,7 @@ mod input;
 mod json;
 mod parsed;
 mod schemas;
+mod tombstones;
 mod transactions;
 
 pub use command::Produce;
@@ -16,7 +17,8 @@ pub use command::Produce;
 use crate::connect::{block_on, with_admin};
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
-use crate::registry;
+use crate::registry::{self, RegistryOption};
+use headwater_client::AdminClient;
 use headwater_producer::TransactionalConfig;
 use parsed::Parsed;
 
@@ -36,11 +38,28 @@ impl Produce {
             let config =
                 TransactionalConfig::from_properties(properties).map_err(Failure::usage)?;
             self.find_schemas(global)?;
-            return with_admin(global, |admin| self.write_transactions(admin, config, global));
+            return with_admin(global, |admin| async move {
+                self.hint(&admin, global).await;
+                self.write_transactions(admin, config, global).await
+            });
         }
         let config = self.settings.config(global)?;
         self.find_schemas(global)?;
-        with_admin(global, |admin| self.write(admin, config, global))
+        with_admin(global, |admin| async move {
+            self.hint(&admin, global).await;
+            self.write(admin, config, global).await
+        })
+    }
+
+    /// The registry that converts the records, or that knows whether tombstones need that.
+    pub fn registry(&self) -> Option<RegistryOption> {
+        self.schemas.registry().or(self.deletes_plain_keys().then(RegistryOption::default))
+    }
+
+    async fn hint(&self, admin: &AdminClient, global: &Global) {
+        if self.deletes_plain_keys() {
+            tombstones::hint(admin, global, &self.topic).await;
+        }
     }
 
     fn find_schemas(&mut self, global: &Global) -> Result<(), Failures> {

@@ -223,7 +223,7 @@ fn chosen(
     let mut told = Pairs::of_own_client(given.command_config.as_deref())?;
     told.0.extend(given.settings.0.clone());
     let mut saved = profile.client_settings()?;
-    let services = services(given, &profile, &saved, &told);
+    let mut services = services(given, &profile, &saved, &told, address_variable.as_deref());
     // A profile with a registry has its settings on purpose, so other commands do not warn of them.
     let mut registry = Pairs::default();
     if given.registry.is_some() || profile.registry.is_some() {
@@ -245,7 +245,10 @@ fn chosen(
     let default = Global::default();
     let brokers = address.as_ref().unwrap_or(&default.bootstrap_server);
     // An ignored address does no harm if a nearer option names the cluster.
-    if given.bootstrap_server.is_none() && given.settings.bootstrap().is_none() {
+    if given.bootstrap_server.is_none()
+        && given.settings.bootstrap().is_none()
+        && given.producer_address.is_none()
+    {
         check_addresses(&given.settings, brokers)?;
     }
     // A profile's password must not reach another cluster unasked, nor mix with another login.
@@ -269,6 +272,10 @@ fn chosen(
             .with_better_remedy(is_missing.then(|| places.to_owned()))
     })?;
     let saved_timeout = profile.timeout()?.filter(|_| !is_time_told);
+    // Scripts give a producer another address of the same cluster, so it changes no login.
+    services.login_brokers =
+        given.producer_address.as_ref().map(|_| client.security.without_scheme(brokers));
+    let address = given.bootstrap_server.clone().or(given.producer_address.clone()).or(address);
     Ok(Global {
         bootstrap_server: client
             .security
@@ -282,20 +289,30 @@ fn chosen(
 }
 
 /// `saved` has the profile's settings, and `told` those of the command line.
-fn services(given: &Given, profile: &Profile, saved: &Pairs, told: &Pairs) -> Saved {
+fn services(
+    given: &Given,
+    profile: &Profile,
+    saved: &Pairs,
+    told: &Pairs,
+    address_variable: Option<&str>,
+) -> Saved {
     let url = |url: &Option<Hidden>| url.clone().map(|url| url.0);
     let registry = url(&profile.registry).or(saved.get(registry::URL).map(str::to_owned));
     let urls = [(REGISTRY, registry), (CONNECT, url(&profile.connect)), (SQL, url(&profile.sql))];
     let urls = urls.into_iter().filter_map(|(service, url)| Some((service.name.to_owned(), url?)));
     let logins = ["security.protocol", "sasl.jaas.config", "sasl.password"];
     let own = profile.bootstrap_server.clone().or(saved.bootstrap());
-    let named = given.bootstrap_server.clone().or(told.bootstrap());
-    let has_other_brokers = own.zip(named).is_some_and(|(own, named)| {
-        !own.split(',').any(|one| named.split(',').any(|other| one.trim() == other.trim()))
-    });
+    let named =
+        given.bootstrap_server.clone().or(given.producer_address.clone()).or(told.bootstrap());
+    let is_other = |named: &str| {
+        let is_named = |one: &str| named.split(',').any(|other| one.trim() == other.trim());
+        own.as_ref().is_some_and(|own| !own.split(',').any(is_named))
+    };
     Saved {
-        has_other_brokers,
-        is_rpk_address: given.is_rpk_address,
+        has_other_brokers: named.as_deref().is_some_and(is_other),
+        has_other_variable: named.is_none() && address_variable.is_some_and(is_other),
+        is_strict: given.is_rpk_address,
+        login_brokers: None,
         urls: Pairs(urls.collect()),
         is_profile_named: given.profile.is_some(),
         is_login_given: logins.iter().any(|name| told.get(name).is_some()),

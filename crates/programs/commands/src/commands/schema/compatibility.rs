@@ -2,10 +2,11 @@
 
 use crate::exit::Failures;
 use crate::options::Format;
+use crate::outages::tell;
 use crate::output::{Table, print};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use headwater_registry_client::{Compatibility, Config, RegistryClient, RegistryError};
+use headwater_registry_client::{Compatibility, Config, Deleted, RegistryClient, RegistryError};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -31,6 +32,10 @@ struct Shown<'a> {
 }
 
 impl Level {
+    pub fn is_change(&self) -> bool {
+        self.set.is_some() || self.unset
+    }
+
     pub async fn run(self, registry: &RegistryClient, format: Format) -> Result<(), Failures> {
         let subject = self.subject.as_deref();
         if self.unset {
@@ -40,11 +45,25 @@ impl Level {
             Some(level) => registry.set_config(subject, &level.into()).await.map(|()| level)?,
             None => registry.compatibility(subject).await?,
         };
+        if let Some(subject) = subject.filter(|name| !self.is_change() && !name.ends_with(':')) {
+            hint_if_missing(registry, subject).await;
+        }
         print(format, &Shown { subject, compatibility }, |_, out| {
             let mut table = Table::new(["SUBJECT", "COMPATIBILITY"]);
             table.row([subject.unwrap_or("<default>").to_owned(), compatibility.to_string()]);
             table.write(out)
         })
+    }
+}
+
+/// A registry reports a level for any name, also for a misspelt one.
+async fn hint_if_missing(registry: &RegistryClient, subject: &str) {
+    if registry.versions(subject, Deleted::Hidden).await.is_err_and(|error| error.is_not_found()) {
+        let is_inherited = matches!(registry.config(Some(subject)).await, Ok(None));
+        let level = if is_inherited { ", and this level is inherited" } else { "" };
+        tell(&format!(
+            "hint: subject {subject} does not exist{level}; `headwater schema list` shows the subjects"
+        ));
     }
 }
 

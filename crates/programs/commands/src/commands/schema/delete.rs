@@ -41,7 +41,8 @@ impl Delete {
             Some(one) => registry.delete_version(&subject, one, deletion).await.map(|()| vec![one]),
             None => registry.delete_subject(&subject, deletion).await,
         };
-        let deleted = Deleted { subject, versions: versions.map_err(failure)?, permanent };
+        let versions = versions.map_err(|error| failure(error, &subject, version))?;
+        let deleted = Deleted { subject, versions, permanent };
         print(format, &deleted, |deleted, out| {
             let status = if permanent { "permanently deleted" } else { "soft-deleted" };
             let mut table = Table::new(["SUBJECT", "VERSIONS", "STATUS"]);
@@ -51,14 +52,22 @@ impl Delete {
     }
 }
 
-fn failure(error: RegistryError) -> Failure {
-    let remedy = match error.code() {
-        Some(40404 | 40406) => {
-            Some("--permanent removes it for good; records with its schemas become unreadable")
-        }
-        Some(40405 | 40407) => Some("run the command without --permanent first"),
-        Some(42206) => Some("delete the schemas that refer to it first"),
-        _ => None,
+/// The registry's own words for the order of deletions name HTTP parameters.
+fn failure(error: RegistryError, subject: &str, version: Option<i32>) -> Failure {
+    let name = match version {
+        Some(version) => format!("version {version} of subject {subject}"),
+        None => format!("subject {subject}"),
     };
-    Failure::from(error).with_better_remedy(remedy.map(str::to_owned))
+    match error.code() {
+        Some(40404 | 40406) => Failure::failed(format!("{name} is already soft-deleted"))
+            .with_remedy(
+                "--permanent removes it for good; records with its schemas become unreadable",
+            ),
+        Some(40405 | 40407) => Failure::failed(format!("{name} is not soft-deleted yet"))
+            .with_remedy("run the command without --permanent first"),
+        Some(42206) => {
+            Failure::from(error).with_remedy("delete the schemas that refer to it first")
+        }
+        _ => error.into(),
+    }
 }

@@ -53,7 +53,15 @@ impl Schema {
     /// # Errors
     /// A file cannot be used, or the registry refuses or cannot be reached.
     pub fn run(self, global: &Global) -> Result<(), Failures> {
-        let (registry, format) = (&registry::checked_client(&self.address, global)?, global.output);
+        let mut global = global.clone();
+        // Released scripts run the other commands with further addresses of the profile's cluster.
+        match &self.command {
+            Command::Delete(_) => global.services.make_strict(),
+            Command::Compatibility(level) if level.is_change() => global.services.make_strict(),
+            _ => {}
+        }
+        let (registry, format) =
+            (&registry::checked_client(&self.address, &global)?, global.output);
         block_on(async {
             match self.command {
                 Command::List(command) => command.run(registry, format).await,

@@ -2,7 +2,7 @@
 
 use super::assignment::Assignment;
 use crate::exit::Failures;
-use crate::options::Format;
+use crate::options::Global;
 use crate::output::{JsonError, Table, conclude, noted};
 use crate::service_state::guard_partitions;
 use clap::Args;
@@ -29,7 +29,7 @@ pub struct Alter {
     #[arg(long)]
     validate_only: bool,
 
-    /// Do not ask, even if a service keeps its state in the topic
+    /// Also alter a topic in which a service keeps its state, without a question
     #[arg(long)]
     force: bool,
 }
@@ -49,9 +49,9 @@ struct Row {
 }
 
 impl Alter {
-    pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+    pub async fn run(self, admin: &AdminClient, global: &Global) -> Result<(), Failures> {
         if !self.force && !self.validate_only {
-            guard_partitions(admin, &self.topics).await?;
+            guard_partitions(admin, global, &self.topics).await?;
         }
         let more = MorePartitions {
             total: self.partitions,
@@ -72,7 +72,7 @@ impl Alter {
                 error: outcome.err().map(|error| noted(&mut failures, error)),
             });
         }
-        conclude(format, failures, &report, table)
+        conclude(global.output, failures, &report, table)
     }
 }
 

@@ -23,7 +23,7 @@ pub struct DeleteRecords {
     partition: Vec<i32>,
 
     /// Delete only the records before this offset, which becomes the partition's first
-    #[arg(long, value_name = "OFFSET", requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
+    #[arg(long, value_name = "OFFSET", requires = "partition", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
 
     /// Also empty a topic in which a service keeps its state

@@ -41,7 +41,7 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
             Command::Create(command) => command.run(&admin, format).await,
             Command::List(command) => command.run(&admin, format).await,
             Command::Describe(command) => command.run(&admin, format).await,
-            Command::Alter(command) => command.run(&admin, format).await,
+            Command::Alter(command) => command.run(&admin, global).await,
             Command::Delete(command) => command.run(&admin, global).await,
             Command::DeleteRecords(command) => command.run(&admin, format).await,
         }
