@@ -26,7 +26,6 @@
 //! - The registry parses no schema at startup.
 //!
 #![doc = include_str!("../manual/from-confluent.md")]
-
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod api;

@@ -18,7 +18,6 @@
 //! - Only `tls/legacy.rs` accepts certificates that rustls refuses.
 //!
 #![doc = include_str!("../manual/details.md")]
-
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 pub mod acl;
