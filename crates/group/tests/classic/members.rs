@@ -86,7 +86,7 @@ impl Coordinator {
     }
 
     /// Sends a heartbeat, and returns its error code.
-    fn beat(&mut self, member_id: &str, generation_id: i32) -> ErrorCode {
+    fn classic_beat(&mut self, member_id: &str, generation_id: i32) -> ErrorCode {
         let request = HeartbeatRequest {
             group_id: "g".into(),
             member_id: member_id.into(),
@@ -155,7 +155,7 @@ fn two_members_get_their_assignments_from_the_leader() {
         coordinator.sync(&leader, &[(&first, "one"), (&second, "two"), ("ghost", "x")]);
     assert_eq!(coordinator.synced(leader_sync).expect("assigned").assignment, "one");
     assert_eq!(coordinator.synced(follower_sync).expect("assigned").assignment, "two");
-    assert_eq!(coordinator.beat(&second, 1), ErrorCode::None);
+    assert_eq!(coordinator.classic_beat(&second, 1), ErrorCode::None);
 }
 
 #[test]
@@ -213,13 +213,13 @@ fn a_new_member_makes_the_others_rejoin() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let (second, second_join) = coordinator.join_as_new_member();
     assert_eq!(coordinator.joined(second_join), None);
-    assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::RebalanceInProgress);
+    assert_eq!(coordinator.classic_beat(&leader.member_id, 1), ErrorCode::RebalanceInProgress);
     let rejoin = coordinator.join(joining(&leader.member_id));
     let again = coordinator.joined(rejoin).expect("all are there");
     assert_eq!((again.generation_id, again.members.len()), (2, 2));
     let newcomer = coordinator.joined(second_join).expect("all are there");
     assert_eq!((newcomer.generation_id, &newcomer.member_id), (2, &second));
-    assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::IllegalGeneration);
+    assert_eq!(coordinator.classic_beat(&leader.member_id, 1), ErrorCode::IllegalGeneration);
     let early = coordinator.sync(&leader, &[]);
     assert_eq!(
         coordinator.synced(early).expect("old").error_code,
@@ -233,24 +233,24 @@ fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let (_, join) = coordinator.join_as_new_member();
     for _ in 0..59 {
         coordinator.advance_time(1_000);
-        assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::RebalanceInProgress);
+        assert_eq!(coordinator.classic_beat(&leader.member_id, 1), ErrorCode::RebalanceInProgress);
     }
     assert_eq!(coordinator.joined(join), None);
     coordinator.advance_time(1_000);
     let alone = coordinator.joined(join).expect("the rebalance timeout is over");
     assert_eq!((alone.members.len(), &alone.leader), (1, &alone.member_id));
-    assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::UnknownMemberId);
+    assert_eq!(coordinator.classic_beat(&leader.member_id, 1), ErrorCode::UnknownMemberId);
 }
 
 #[test]
 fn a_silent_member_expires_exactly_at_its_session_timeout() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     coordinator.advance_time(9_999);
-    assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::None);
+    assert_eq!(coordinator.classic_beat(&leader.member_id, 1), ErrorCode::None);
     coordinator.advance_time(9_999);
-    assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::None);
+    assert_eq!(coordinator.classic_beat(&leader.member_id, 1), ErrorCode::None);
     coordinator.advance_time(10_000);
-    assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::UnknownMemberId);
+    assert_eq!(coordinator.classic_beat(&leader.member_id, 1), ErrorCode::UnknownMemberId);
 }
 
 #[test]
@@ -263,16 +263,16 @@ fn a_member_that_never_syncs_is_removed_after_the_rebalance_timeout() {
     assert!(coordinator.synced(sync).is_some());
     for _ in 0..59 {
         coordinator.advance_time(1_000);
-        assert_eq!(coordinator.beat(&leader.member_id, 2), ErrorCode::None);
+        assert_eq!(coordinator.classic_beat(&leader.member_id, 2), ErrorCode::None);
         assert_eq!(
-            coordinator.beat(&idle, 2),
+            coordinator.classic_beat(&idle, 2),
             ErrorCode::None,
             "heartbeats do not replace the sync"
         );
     }
     coordinator.advance_time(1_000);
-    assert_eq!(coordinator.beat(&idle, 2), ErrorCode::UnknownMemberId);
-    assert_eq!(coordinator.beat(&leader.member_id, 2), ErrorCode::RebalanceInProgress);
+    assert_eq!(coordinator.classic_beat(&idle, 2), ErrorCode::UnknownMemberId);
+    assert_eq!(coordinator.classic_beat(&leader.member_id, 2), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
@@ -332,7 +332,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
     assert!(fixed.member_id.starts_with("disk-1-"));
     let sync = coordinator.sync(&leader, &[(&fixed.member_id, "its part")]);
     assert!(coordinator.synced(sync).is_some());
-    assert_eq!(coordinator.beat(&fixed.member_id, 2), ErrorCode::None);
+    assert_eq!(coordinator.classic_beat(&fixed.member_id, 2), ErrorCode::None);
 
     // The member restarts, and knows only its instance id.
     let ticket = coordinator.join(joining_as("disk-1"));
@@ -341,8 +341,12 @@ fn a_static_member_comes_back_without_a_rebalance() {
     assert_ne!(back.member_id, fixed.member_id);
     let sync = coordinator.sync(&back, &[]);
     assert_eq!(coordinator.synced(sync).expect("stable").assignment, "its part");
-    assert_eq!(coordinator.beat(&leader.member_id, 2), ErrorCode::None, "nobody else notices");
-    assert_eq!(coordinator.beat(&fixed.member_id, 2), ErrorCode::UnknownMemberId);
+    assert_eq!(
+        coordinator.classic_beat(&leader.member_id, 2),
+        ErrorCode::None,
+        "nobody else notices"
+    );
+    assert_eq!(coordinator.classic_beat(&fixed.member_id, 2), ErrorCode::UnknownMemberId);
     let fenced = HeartbeatRequest {
         group_id: "g".into(),
         generation_id: 2,
@@ -408,7 +412,7 @@ fn a_returning_static_leader_skips_the_assignment() {
         assert_eq!(back.members.len(), usize::from(leads));
         // The static member's new member id was written to the log, so it is still valid after a coordinator failover.
         coordinator.fail_over(0);
-        assert_eq!(coordinator.beat(&back.member_id, 1), ErrorCode::None);
+        assert_eq!(coordinator.classic_beat(&back.member_id, 1), ErrorCode::None);
     }
 }
 
@@ -423,7 +427,7 @@ fn static_members_stay_through_a_rebalance_without_joining_again() {
     let (_, join) = coordinator.join_as_new_member();
     for _ in 0..60 {
         coordinator.advance_time(1_000);
-        coordinator.beat(&fixed.member_id, 1);
+        coordinator.classic_beat(&fixed.member_id, 1);
     }
     let leader = coordinator.joined(join).expect("the rebalance timeout is over");
     assert_eq!(leader.leader, leader.member_id, "the other one has not joined");
@@ -447,9 +451,9 @@ fn leave_group_reports_a_result_for_each_member() {
         (&fixed.member_id, None),
     ]);
     assert_eq!(outcome, [unknown, unknown, fenced, 0, unknown]);
-    assert_eq!(coordinator.beat(&leader.member_id, 2), ErrorCode::RebalanceInProgress);
+    assert_eq!(coordinator.classic_beat(&leader.member_id, 2), ErrorCode::RebalanceInProgress);
     assert_eq!(coordinator.leave(&[(&leader.member_id, None)]), [0]);
-    assert_eq!(coordinator.beat(&leader.member_id, 2), ErrorCode::UnknownMemberId);
+    assert_eq!(coordinator.classic_beat(&leader.member_id, 2), ErrorCode::UnknownMemberId);
     let (_, join) = coordinator.join_as_new_member();
     coordinator.advance_time(0);
     assert_eq!(coordinator.joined(join).expect("alone").generation_id, 4, "3 was the empty one");
@@ -492,7 +496,7 @@ fn a_full_group_rejects_new_members() {
     let asked = coordinator.join(joining(""));
     let answer = coordinator.joined(asked).expect("refused");
     assert_eq!(answer.error_code, ErrorCode::GroupMaxSizeReached.code());
-    assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::None);
+    assert_eq!(coordinator.classic_beat(&leader.member_id, 1), ErrorCode::None);
 }
 
 #[test]
@@ -506,7 +510,7 @@ fn a_group_over_a_lowered_size_limit_shrinks_after_a_restart() {
 
     coordinator.cluster.settings.group_max_size = 1;
     coordinator.fail_over(0);
-    assert_eq!(coordinator.beat(&second, 2), ErrorCode::RebalanceInProgress);
+    assert_eq!(coordinator.classic_beat(&second, 2), ErrorCode::RebalanceInProgress);
     let first = coordinator.join(joining(&second));
     let last = coordinator.join(joining(&leader.member_id));
     let answer = coordinator.joined(last).expect("refused");
@@ -535,7 +539,7 @@ fn invalid_requests_get_the_same_errors_as_in_kafka() {
     assert_eq!(refused(&mut coordinator, no_protocol), ErrorCode::InconsistentGroupProtocol);
     let elsewhere = JoinGroupRequest { group_id: "other".into(), ..joining("somebody") };
     assert_eq!(refused(&mut coordinator, elsewhere), ErrorCode::UnknownMemberId);
-    assert_eq!(coordinator.beat("somebody", 0), ErrorCode::UnknownMemberId);
+    assert_eq!(coordinator.classic_beat("somebody", 0), ErrorCode::UnknownMemberId);
     assert_eq!(coordinator.leave(&[("somebody", None)]), [ErrorCode::UnknownMemberId.code()]);
 }
 
@@ -552,7 +556,7 @@ fn a_static_member_that_dies_while_waiting_for_its_assignment_expires() {
     for _ in 0..20 {
         coordinator.advance_time(1_000);
         assert_eq!(
-            coordinator.beat(&leader.member_id, 1),
+            coordinator.classic_beat(&leader.member_id, 1),
             ErrorCode::None,
             "it has not assigned yet"
         );

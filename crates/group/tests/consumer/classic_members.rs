@@ -62,13 +62,13 @@ pub fn read_assignment(bytes: &bytes::Bytes) -> Partitions {
 }
 
 impl Coordinator {
-    pub fn join(&mut self, request: JoinGroupRequest) -> JoinGroupResponse {
+    pub fn classic_join(&mut self, request: JoinGroupRequest) -> JoinGroupResponse {
         let Response::JoinGroup(answer) = self.request(Api::JoinGroup(request)) else { panic!() };
         answer
     }
 
     /// Sends a SyncGroup, and returns the member's assignment or the error.
-    pub fn sync(&mut self, request: SyncGroupRequest) -> Result<Partitions, ErrorCode> {
+    pub fn classic_sync(&mut self, request: SyncGroupRequest) -> Result<Partitions, ErrorCode> {
         let Response::SyncGroup(answer) = self.request(Api::SyncGroup(request)) else { panic!() };
         match ErrorCode::from_code(answer.error_code).unwrap() {
             ErrorCode::None => Ok(read_assignment(&answer.assignment)),
@@ -93,17 +93,17 @@ impl Coordinator {
 fn mixed() -> Coordinator {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining("new", &["a"]));
-    let joined = coordinator.join(join("old", &["a"], &Partitions::new()));
+    let joined = coordinator.classic_join(join("old", &["a"], &Partitions::new()));
     assert_eq!((joined.error_code, joined.generation_id), (0, 2));
     assert_eq!(joined.protocol_name.as_deref(), Some("cooperative-sticky"));
-    assert_eq!(coordinator.sync(sync("old", 2)), Ok(Partitions::new()));
+    assert_eq!(coordinator.classic_sync(sync("old", 2)), Ok(Partitions::new()));
     let kept = coordinator.beat(alive("new", 1)).1.unwrap();
     assert_eq!(coordinator.classic_heartbeat("old", 2), ErrorCode::None, "nothing is free yet");
     let owned = coordinator.owned(&[("a", &kept["a"])]);
     coordinator.beat(ConsumerGroupHeartbeatRequest { topic_partitions: owned, ..alive("new", 1) });
     assert_eq!(coordinator.classic_heartbeat("old", 2), ErrorCode::RebalanceInProgress);
-    coordinator.join(join("old", &["a"], &Partitions::new()));
-    assert_eq!(coordinator.sync(sync("old", 2)).unwrap()["a"].len(), 1);
+    coordinator.classic_join(join("old", &["a"], &Partitions::new()));
+    assert_eq!(coordinator.classic_sync(sync("old", 2)).unwrap()["a"].len(), 1);
     assert_eq!(coordinator.state(), "Stable");
     coordinator
 }
@@ -121,7 +121,7 @@ fn a_classic_member_gets_its_share() {
 #[test]
 fn a_classic_member_revokes_before_its_epoch_advances() {
     let mut coordinator = mixed();
-    let has = coordinator.sync(sync("old", 2)).unwrap();
+    let has = coordinator.classic_sync(sync("old", 2)).unwrap();
     // The other member switches to a new topic, which bumps the group epoch.
     coordinator.cluster.put_topic("b", 3);
     let more = ConsumerGroupHeartbeatRequest {
@@ -130,16 +130,16 @@ fn a_classic_member_revokes_before_its_epoch_advances() {
     };
     coordinator.beat(more);
     assert_eq!(coordinator.classic_heartbeat("old", 2), ErrorCode::RebalanceInProgress);
-    let joined = coordinator.join(join("old", &["a"], &has));
-    assert!(coordinator.sync(sync("old", joined.generation_id)).is_ok());
+    let joined = coordinator.classic_join(join("old", &["a"], &has));
+    assert!(coordinator.classic_sync(sync("old", joined.generation_id)).is_ok());
     assert_eq!(joined.generation_id, 3);
 
     // The classic member changes its subscription to `b`, but reports that it still owns partitions of `a`.
-    let joined = coordinator.join(join("old", &["b"], &has));
+    let joined = coordinator.classic_join(join("old", &["b"], &has));
     assert_eq!(joined.generation_id, 3, "it has not given it up");
-    assert_eq!(coordinator.sync(sync("old", 3)), Ok(Partitions::new()));
+    assert_eq!(coordinator.classic_sync(sync("old", 3)), Ok(Partitions::new()));
     assert_eq!(coordinator.classic_heartbeat("old", 3), ErrorCode::RebalanceInProgress);
-    assert_eq!(coordinator.join(join("old", &["b"], &Partitions::new())).generation_id, 4);
+    assert_eq!(coordinator.classic_join(join("old", &["b"], &Partitions::new())).generation_id, 4);
 }
 
 #[test]
@@ -148,25 +148,25 @@ fn invalid_requests_of_classic_members_get_the_right_errors() {
     assert_eq!(coordinator.classic_heartbeat("old", 1), ErrorCode::IllegalGeneration);
     assert_eq!(coordinator.classic_heartbeat("who", 2), ErrorCode::UnknownMemberId);
     assert_eq!(coordinator.classic_heartbeat("new", 2), ErrorCode::UnknownMemberId);
-    assert_eq!(coordinator.sync(sync("old", 1)), Err(ErrorCode::IllegalGeneration));
+    assert_eq!(coordinator.classic_sync(sync("old", 1)), Err(ErrorCode::IllegalGeneration));
     let other = SyncGroupRequest { protocol_name: Some("range".into()), ..sync("old", 2) };
-    assert_eq!(coordinator.sync(other), Err(ErrorCode::InconsistentGroupProtocol));
+    assert_eq!(coordinator.classic_sync(other), Err(ErrorCode::InconsistentGroupProtocol));
 
     let nobody = join("", &["a"], &Partitions::new());
-    let refused = coordinator.join(nobody.clone());
+    let refused = coordinator.classic_join(nobody.clone());
     assert_eq!(refused.error_code, ErrorCode::MemberIdRequired.code());
     assert!(!refused.member_id.is_empty());
     let foreign = JoinGroupRequest { protocol_type: "connect".into(), ..nobody.clone() };
     let inconsistent = ErrorCode::InconsistentGroupProtocol.code();
-    assert_eq!(coordinator.join(foreign).error_code, inconsistent);
+    assert_eq!(coordinator.classic_join(foreign).error_code, inconsistent);
     let mut illegible = join("x", &["a"], &Partitions::new());
     illegible.protocols[0].metadata = bytes::Bytes::from_static(b"\0");
-    assert_eq!(coordinator.join(illegible).error_code, inconsistent);
+    assert_eq!(coordinator.classic_join(illegible).error_code, inconsistent);
     let mut stranger = join("x", &["a"], &Partitions::new());
     stranger.protocols.iter_mut().for_each(|protocol| protocol.name = "mine".into());
-    assert_eq!(coordinator.join(stranger).error_code, inconsistent);
+    assert_eq!(coordinator.classic_join(stranger).error_code, inconsistent);
     coordinator.cluster.settings.group_consumer_max_size = 2;
-    let one_more = coordinator.join(join("x", &["a"], &Partitions::new()));
+    let one_more = coordinator.classic_join(join("x", &["a"], &Partitions::new()));
     assert_eq!(one_more.error_code, ErrorCode::GroupMaxSizeReached.code());
 }
 
@@ -178,15 +178,15 @@ fn a_classic_member_that_does_not_sync_or_rejoin_in_time_is_removed() {
         ..join("old", &["a"], &Partitions::new())
     };
     // The member joins, but sends no SyncGroup.
-    coordinator.join(quick.clone());
+    coordinator.classic_join(quick.clone());
     coordinator.advance_time(9_000);
     assert_eq!(coordinator.classic_heartbeat("old", 2), ErrorCode::None);
     coordinator.advance_time(6_000);
     assert_eq!(coordinator.classic_heartbeat("old", 2), ErrorCode::UnknownMemberId);
 
     // The member is told to rejoin but only sends heartbeats, so it is removed after the rebalance timeout.
-    let generation = coordinator.join(quick).generation_id;
-    coordinator.sync(sync("old", generation)).unwrap();
+    let generation = coordinator.classic_join(quick).generation_id;
+    coordinator.classic_sync(sync("old", generation)).unwrap();
     coordinator.beat(joining("newer", &["a"]));
     for _ in 0..2 {
         let told = coordinator.classic_heartbeat("old", generation);
@@ -214,19 +214,19 @@ fn leave_group_removes_members_of_both_protocols() {
 #[test]
 fn a_removed_member_learns_that_it_has_lost_its_partitions() {
     let mut coordinator = mixed();
-    let has = coordinator.sync(sync("old", 2)).unwrap();
+    let has = coordinator.classic_sync(sync("old", 2)).unwrap();
     let mut id = "old".to_owned();
     // The second round checks that the member id issued in the first round is also rejected after its removal.
     for _ in 0..2 {
         let members = vec![MemberIdentity { member_id: id.as_str().into(), ..Default::default() }];
         let removal = LeaveGroupRequest { group_id: "group".into(), members, ..Default::default() };
         coordinator.request(Api::LeaveGroup(removal));
-        let refused = coordinator.join(join(&id, &["a"], &has));
+        let refused = coordinator.classic_join(join(&id, &["a"], &has));
         assert_eq!(refused.error_code, ErrorCode::UnknownMemberId.code());
         assert_eq!(coordinator.describe().members.len(), 1);
 
         // The client still reports its old partitions when it joins with a new member id.
-        id = coordinator.join(join("", &["a"], &has)).member_id.to_string();
-        assert_eq!(coordinator.join(join(&id, &["a"], &has)).error_code, 0);
+        id = coordinator.classic_join(join("", &["a"], &has)).member_id.to_string();
+        assert_eq!(coordinator.classic_join(join(&id, &["a"], &has)).error_code, 0);
     }
 }

@@ -133,7 +133,7 @@ fn client_hosts_are_formatted_as_in_java() {
     let mut coordinator = coordinator(&[("a", 1)]);
     coordinator.host = std::net::IpAddr::V6(std::net::Ipv6Addr::LOCALHOST);
     coordinator.beat(joining("m1", &["a"]));
-    coordinator.join(classic_members::join("m2", &["a"], &Partitions::new()));
+    coordinator.classic_join(classic_members::join("m2", &["a"], &Partitions::new()));
     for member in coordinator.describe().members {
         assert_eq!(&*member.client_host, "/0:0:0:0:0:0:0:1");
     }

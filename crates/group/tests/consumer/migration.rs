@@ -44,7 +44,8 @@ fn lead(
     let assignment = writer.into_bytes().unwrap();
     let own =
         SyncGroupRequestAssignment { member_id: member.into(), assignment, ..Default::default() };
-    coordinator.sync(SyncGroupRequest { assignments: vec![own], ..sync(member, generation) })
+    coordinator
+        .classic_sync(SyncGroupRequest { assignments: vec![own], ..sync(member, generation) })
 }
 
 /// The id of the only classic member.
@@ -61,12 +62,12 @@ fn the_first_consumer_protocol_member_upgrades_a_classic_group() {
         let old = old(&mut coordinator);
         assert_eq!(coordinator.classic_heartbeat(&old, 1), ErrorCode::RebalanceInProgress);
         let all = partitions(&[("a", &[0, 1])]);
-        let joined = coordinator.join(join(&old, &["a"], &all));
+        let joined = coordinator.classic_join(join(&old, &["a"], &all));
         assert_eq!(joined.generation_id, 1, "it must give something up first");
-        let kept = coordinator.sync(sync(&old, 1)).unwrap();
+        let kept = coordinator.classic_sync(sync(&old, 1)).unwrap();
         assert_eq!(kept["a"].len(), 1);
-        assert_eq!(coordinator.join(join(&old, &["a"], &kept)).generation_id, 2);
-        assert_eq!(coordinator.sync(sync(&old, 2)), Ok(kept));
+        assert_eq!(coordinator.classic_join(join(&old, &["a"], &kept)).generation_id, 2);
+        assert_eq!(coordinator.classic_sync(sync(&old, 2)), Ok(kept));
         assert_eq!(coordinator.beat(alive("new", 2)).1.unwrap()["a"].len(), 1);
         coordinator.fail_over(0);
         assert_eq!(coordinator.state(), "Stable");
@@ -88,10 +89,10 @@ fn an_empty_group_adopts_the_protocol_of_the_joining_member() {
     let mut coordinator = classic(MigrationPolicy::Disabled);
     coordinator.advance_time(20_000);
     assert_eq!(coordinator.beat(joining("new", &["a"])).1, Some(partitions(&[("a", &[0, 1])])));
-    let refused = coordinator.join(join("old", &["a"], &Partitions::new()));
+    let refused = coordinator.classic_join(join("old", &["a"], &Partitions::new()));
     assert_eq!(refused.error_code, ErrorCode::InconsistentGroupProtocol.code());
     coordinator.beat(alive("new", -1));
-    let joined = coordinator.join(join("", &["a"], &Partitions::new()));
+    let joined = coordinator.classic_join(join("", &["a"], &Partitions::new()));
     assert_eq!(joined.error_code, ErrorCode::MemberIdRequired.code());
     let ticket =
         coordinator.send(Api::JoinGroup(join(&joined.member_id, &["a"], &Partitions::new())));
@@ -105,13 +106,13 @@ fn an_empty_group_adopts_the_protocol_of_the_joining_member() {
 #[test]
 fn an_upgrade_makes_waiting_classic_members_rejoin() {
     let mut coordinator = classic(MigrationPolicy::Bidirectional);
-    let id = coordinator.join(join("", &["a"], &Partitions::new())).member_id;
+    let id = coordinator.classic_join(join("", &["a"], &Partitions::new())).member_id;
     let waiting = coordinator.send(Api::JoinGroup(join(&id, &["a"], &Partitions::new())));
     assert_eq!(coordinator.take_response(waiting), None);
     coordinator.beat(joining("new", &["a"]));
     let Some(Response::JoinGroup(answer)) = coordinator.take_response(waiting) else { panic!() };
     assert_eq!(answer.error_code, ErrorCode::RebalanceInProgress.code());
-    assert_eq!(coordinator.join(join(&id, &["a"], &Partitions::new())).error_code, 0);
+    assert_eq!(coordinator.classic_join(join(&id, &["a"], &Partitions::new())).error_code, 0);
 }
 
 #[test]
@@ -145,7 +146,7 @@ fn a_downgraded_group_accepts_a_member_that_shares_only_the_second_protocol() {
     coordinator.beat(alive("new", -1));
     let mut request = join("", &["a"], &Partitions::new());
     request.protocols.remove(0);
-    assert_eq!(coordinator.join(request).error_code, ErrorCode::MemberIdRequired.code());
+    assert_eq!(coordinator.classic_join(request).error_code, ErrorCode::MemberIdRequired.code());
 }
 
 #[test]
@@ -175,7 +176,7 @@ fn a_static_member_that_returns_with_the_classic_protocol_downgrades_its_group()
         protocols: join("", &["a"], &Partitions::new()).protocols.split_off(1),
         ..join("", &["a"], &Partitions::new())
     };
-    let joined = coordinator.join(request);
+    let joined = coordinator.classic_join(request);
     assert_eq!((joined.error_code, joined.protocol_name.as_deref()), (0, Some("range")));
     assert_eq!(coordinator.describe().error_code, ErrorCode::GroupIdNotFound.code());
 }

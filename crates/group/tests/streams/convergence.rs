@@ -37,7 +37,7 @@ fn beat(group: &mut Coordinator, name: &str, member: &mut Member, is_lost: bool)
         0 => joining(name),
         epoch => having(name, epoch, &member.active, &member.standby),
     };
-    let answer = group.heartbeat(request).response;
+    let answer = group.streams_heartbeat(request).response;
     match ErrorCode::from_code(answer.error_code).unwrap() {
         ErrorCode::None if is_lost => {}
         ErrorCode::None => {
@@ -73,20 +73,20 @@ proptest! {
         for step in steps {
             match step {
                 Step::Beat { seat, is_lost, write_fails } => {
-                    let before = group.describe();
+                    let before = group.streams_describe();
                     group.append_error = write_fails.then_some(ErrorCode::KafkaStorageError);
                     beat(&mut group, NAMES[seat], &mut members[seat], is_lost);
                     group.append_error = None;
-                    prop_assert!(!write_fails || group.describe() == before);
+                    prop_assert!(!write_fails || group.streams_describe() == before);
                 }
                 Step::Leave(seat) => {
                     members[seat] = Member::default();
-                    group.heartbeat(alive(NAMES[seat], -1));
+                    group.streams_heartbeat(alive(NAMES[seat], -1));
                 }
                 Step::Move => {
-                    let before = group.describe();
+                    let before = group.streams_describe();
                     group.fail_over(0);
-                    prop_assert_eq!(group.describe(), before);
+                    prop_assert_eq!(group.streams_describe(), before);
                 }
             }
             prop_assert!(active(&members).is_sorted_by(|one, other| one < other), "{:?}", members);
@@ -96,7 +96,7 @@ proptest! {
                 beat(&mut group, name, member, false);
             }
         }
-        prop_assert_eq!(group.state(), "Stable");
+        prop_assert_eq!(group.streams_state(), "Stable");
         prop_assert_eq!(active(&members), Vec::from_iter(0..TASKS));
         prop_assert_eq!(members.iter().flat_map(|one| &one.standby).count(), 5);
     }

@@ -13,7 +13,7 @@ use headwater_types::ErrorCode;
 /// Creates a group whose only member, `a`, has both tasks. Returns the coordinator and the member's epoch.
 fn group_of_one() -> (Coordinator, i32) {
     let mut group = coordinator(&[("in", 2), ("store", 2)]);
-    let (epoch, tasks) = group.beat(joining("a"));
+    let (epoch, tasks) = group.streams_beat(joining("a"));
     assert_eq!(tasks, Some(vec![0, 1]));
     (group, epoch)
 }
@@ -48,44 +48,53 @@ fn delete(group: &mut Coordinator) -> ErrorCode {
 #[test]
 fn a_task_moves_after_its_member_has_revoked_it() {
     let (mut group, first) = group_of_one();
-    assert_eq!(group.beat(joining("b")), (first + 1, Some(vec![])));
-    assert_eq!(group.beat(alive("a", first)), (first, Some(vec![0])));
-    assert_eq!((group.beat(alive("b", first + 1)).1, &*group.state()), (None, "Reconciling"));
+    assert_eq!(group.streams_beat(joining("b")), (first + 1, Some(vec![])));
+    assert_eq!(group.streams_beat(alive("a", first)), (first, Some(vec![0])));
+    assert_eq!(
+        (group.streams_beat(alive("b", first + 1)).1, &*group.streams_state()),
+        (None, "Reconciling")
+    );
     assert_eq!(commit(&mut group, "a", first, 1), ErrorCode::None);
-    assert_eq!(group.beat(having("a", first, &[0], &[])).0, first + 1);
-    assert_eq!((group.beat(alive("b", first + 1)).1, &*group.state()), (Some(vec![1]), "Stable"));
+    assert_eq!(group.streams_beat(having("a", first, &[0], &[])).0, first + 1);
+    assert_eq!(
+        (group.streams_beat(alive("b", first + 1)).1, &*group.streams_state()),
+        (Some(vec![1]), "Stable")
+    );
     assert_eq!(commit(&mut group, "a", first, 0), ErrorCode::None);
     assert_eq!(commit(&mut group, "a", first, 1), ErrorCode::StaleMemberEpoch);
     assert_eq!(commit(&mut group, "", -1, 1), ErrorCode::UnknownMemberId);
-    assert_eq!(group.refusal(having("a", first, &[0, 1], &[])), ErrorCode::FencedMemberEpoch);
+    assert_eq!(
+        group.streams_refusal(having("a", first, &[0, 1], &[])),
+        ErrorCode::FencedMemberEpoch
+    );
 }
 
 #[test]
 fn a_member_that_is_silent_or_does_not_revoke_is_removed_even_after_a_failover() {
     let (mut group, first) = group_of_one();
-    group.beat(joining("b"));
-    group.beat(alive("a", first));
+    group.streams_beat(joining("b"));
+    group.streams_beat(alive("a", first));
     group.fail_over(0);
     group.advance_time(9_999);
-    assert_eq!(group.describe().members.len(), 2);
+    assert_eq!(group.streams_describe().members.len(), 2);
     group.advance_time(1);
-    assert_eq!(group.refusal(alive("a", first)), ErrorCode::UnknownMemberId);
-    assert_eq!(group.beat(alive("b", first + 1)).1, Some(vec![0, 1]));
+    assert_eq!(group.streams_refusal(alive("a", first)), ErrorCode::UnknownMemberId);
+    assert_eq!(group.streams_beat(alive("b", first + 1)).1, Some(vec![0, 1]));
     group.advance_time(45_000);
-    assert_eq!(group.state(), "Empty");
+    assert_eq!(group.streams_state(), "Empty");
 }
 
 #[test]
 fn a_new_group_waits_for_more_members() {
     let mut group = coordinator(&[("in", 2), ("store", 2)]);
     group.cluster.streams.initial_rebalance_delay_ms = 3_000;
-    let first = group.heartbeat(joining("a")).response;
+    let first = group.streams_heartbeat(joining("a")).response;
     assert_eq!((first.status.unwrap()[0].status_code, first.heartbeat_interval_ms), (5, 3_000));
-    let (epoch, _) = group.beat(joining("b"));
+    let (epoch, _) = group.streams_beat(joining("b"));
     assert!(epoch > 0, "epoch 0 would make the next heartbeat a join");
     group.advance_time(3_000);
-    assert_eq!(group.beat(alive("a", first.member_epoch)).1, Some(vec![0]));
-    assert_eq!(group.beat(alive("b", epoch)).1, Some(vec![1]));
+    assert_eq!(group.streams_beat(alive("a", first.member_epoch)).1, Some(vec![0]));
+    assert_eq!(group.streams_beat(alive("b", epoch)).1, Some(vec![1]));
 }
 
 #[test]
@@ -93,21 +102,23 @@ fn the_threads_of_an_instance_share_its_endpoint() {
     let mut group = coordinator(&[("in", 2), ("store", 2)]);
     group.cluster.streams.initial_rebalance_delay_ms = 1;
     let user_endpoint = Some(Endpoint { host: "a".into(), port: 80, ..Default::default() });
-    let [(first, _), (second, _)] = ["a1", "a2"]
-        .map(|name| group.beat(Beat { user_endpoint: user_endpoint.clone(), ..joining(name) }));
+    let [(first, _), (second, _)] = ["a1", "a2"].map(|name| {
+        group.streams_beat(Beat { user_endpoint: user_endpoint.clone(), ..joining(name) })
+    });
     group.advance_time(1);
-    group.beat(alive("a1", first));
-    let told = group.heartbeat(alive("a2", second)).response.partitions_by_user_endpoint.unwrap();
+    group.streams_beat(alive("a1", first));
+    let told =
+        group.streams_heartbeat(alive("a2", second)).response.partitions_by_user_endpoint.unwrap();
     assert_eq!((told.len(), &told[0].active_partitions[0].partitions[..]), (1, &[0, 1][..]));
 }
 
 #[test]
 fn a_shutdown_request_reaches_all_members_and_ends_when_the_group_is_empty() {
     let (mut group, epoch) = group_of_one();
-    group.beat(joining("b"));
-    group.beat(Beat { shutdown_application: true, ..alive("b", -1) });
+    group.streams_beat(joining("b"));
+    group.streams_beat(Beat { shutdown_application: true, ..alive("b", -1) });
     assert_eq!(group.statuses(alive("a", epoch)), [4]);
-    group.beat(alive("a", -1));
+    group.streams_beat(alive("a", -1));
     assert_eq!(group.statuses(joining("c")), [0; 0]);
 }
 
@@ -116,11 +127,11 @@ fn a_deleted_group_leaves_nothing() {
     let (mut group, epoch) = group_of_one();
     assert_eq!(commit(&mut group, "a", epoch, 0), ErrorCode::None);
     assert_eq!(delete(&mut group), ErrorCode::NonEmptyGroup);
-    group.beat(alive("a", -1));
+    group.streams_beat(alive("a", -1));
     assert_eq!(commit(&mut group, "", -1, 1), ErrorCode::None);
     assert_eq!(delete(&mut group), ErrorCode::None);
     group.fail_over(0);
-    assert_eq!(group.describe().error_code, ErrorCode::GroupIdNotFound.code());
+    assert_eq!(group.streams_describe().error_code, ErrorCode::GroupIdNotFound.code());
     assert!(!group.state_contains("app"));
 }
 
@@ -139,8 +150,8 @@ fn invalid_heartbeats_are_rejected() {
         (Beat { instance_id: Some("i".into()), ..joining("a") }, ErrorCode::InvalidRequest),
         (Beat { group_id: "other".into(), ..alive("a", epoch) }, ErrorCode::GroupIdNotFound),
     ] {
-        assert_eq!(group.refusal(request.clone()), error, "{request:?}");
+        assert_eq!(group.streams_refusal(request.clone()), error, "{request:?}");
     }
     group.cluster.streams.is_enabled = false;
-    assert_eq!(group.refusal(alive("a", epoch)), ErrorCode::UnsupportedVersion);
+    assert_eq!(group.streams_refusal(alive("a", epoch)), ErrorCode::UnsupportedVersion);
 }

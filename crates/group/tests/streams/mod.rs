@@ -79,7 +79,7 @@ fn coordinator(topics: &[(&str, i32)]) -> Coordinator {
 }
 
 impl Coordinator {
-    fn heartbeat(&mut self, request: Beat) -> StreamsHeartbeatAnswer {
+    fn streams_heartbeat(&mut self, request: Beat) -> StreamsHeartbeatAnswer {
         match self.request(Api::StreamsGroupHeartbeat(Box::new(request))) {
             Response::StreamsGroupHeartbeat(answer) => *answer,
             other => panic!("{other:?}"),
@@ -88,26 +88,26 @@ impl Coordinator {
 
     /// Sends a heartbeat and asserts that it succeeds. Returns the member epoch, and the active tasks if the response
     /// has them.
-    fn beat(&mut self, request: Beat) -> (i32, Option<Vec<i32>>) {
-        let answer = self.heartbeat(request).response;
+    fn streams_beat(&mut self, request: Beat) -> (i32, Option<Vec<i32>>) {
+        let answer = self.streams_heartbeat(request).response;
         assert_eq!((answer.error_code, answer.error_message), (0, None));
         (answer.member_epoch, numbers(answer.active_tasks))
     }
 
     fn statuses(&mut self, request: Beat) -> Vec<i8> {
-        let answer = self.heartbeat(request).response;
+        let answer = self.streams_heartbeat(request).response;
         answer.status.unwrap().iter().map(|status| status.status_code).collect()
     }
 
     /// Sends a heartbeat that must be rejected without writing any record, and returns its error.
-    fn refusal(&mut self, request: Beat) -> ErrorCode {
+    fn streams_refusal(&mut self, request: Beat) -> ErrorCode {
         let writes = self.writes();
-        let answer = self.heartbeat(request).response;
+        let answer = self.streams_heartbeat(request).response;
         assert_eq!(self.writes(), writes);
         ErrorCode::from_code(answer.error_code).unwrap()
     }
 
-    fn describe(&mut self) -> DescribedGroup {
+    fn streams_describe(&mut self) -> DescribedGroup {
         let request =
             StreamsGroupDescribeRequest { group_ids: vec!["app".into()], ..Default::default() };
         match self.request(Api::StreamsGroupDescribe(request)) {
@@ -116,7 +116,7 @@ impl Coordinator {
         }
     }
 
-    fn state(&mut self) -> String {
-        self.describe().group_state.to_string()
+    fn streams_state(&mut self) -> String {
+        self.streams_describe().group_state.to_string()
     }
 }

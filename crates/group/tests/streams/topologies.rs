@@ -34,13 +34,13 @@ fn joining_with(subtopologies: Vec<Subtopology>) -> Beat {
 #[test]
 fn a_group_is_not_ready_until_its_topics_fit() {
     let mut group = coordinator(&[("in", 3)]);
-    let answer = group.heartbeat(joining_with(join())).response;
+    let answer = group.streams_heartbeat(joining_with(join())).response;
     assert_eq!(&*answer.status.unwrap()[0].status_detail, "Source topics left are missing.");
-    assert_eq!(group.state(), "NotReady");
+    assert_eq!(group.streams_state(), "NotReady");
 
     group.cluster.put_topic("left", 5);
     group.topics_changed();
-    let answer = group.heartbeat(alive("a", answer.member_epoch));
+    let answer = group.streams_heartbeat(alive("a", answer.member_epoch));
     let missing: Vec<_> =
         answer.missing_topics.iter().map(|it| (&*it.name, it.partitions)).collect();
     assert_eq!(missing, [("keyed", 3), ("store", 3)]);
@@ -48,21 +48,22 @@ fn a_group_is_not_ready_until_its_topics_fit() {
     group.cluster.put_topic("keyed", 3);
     group.cluster.put_topic("store", 3);
     group.topics_changed();
-    let (epoch, tasks) = group.beat(alive("a", answer.response.member_epoch));
-    assert_eq!((tasks, &*group.state()), (Some(vec![0, 1, 2, 0, 1, 2, 3, 4]), "Stable"));
+    let (epoch, tasks) = group.streams_beat(alive("a", answer.response.member_epoch));
+    assert_eq!((tasks, &*group.streams_state()), (Some(vec![0, 1, 2, 0, 1, 2, 3, 4]), "Stable"));
 
     group.cluster.put_topic("in", 4);
     group.topics_changed();
     assert_eq!(group.statuses(alive("a", epoch)), [2]);
-    assert_eq!(group.state(), "NotReady");
+    assert_eq!(group.streams_state(), "NotReady");
 }
 
 #[test]
 fn a_fixed_partition_count_of_a_repartition_topic_must_match_its_copartition_group() {
     let mut subtopologies = join();
     subtopologies[1].repartition_source_topics[0].partitions = 2;
-    let answer =
-        coordinator(&[("in", 3), ("left", 1)]).heartbeat(joining_with(subtopologies)).response;
+    let answer = coordinator(&[("in", 3), ("left", 1)])
+        .streams_heartbeat(joining_with(subtopologies))
+        .response;
     let told = &answer.status.unwrap()[0].status_detail;
     assert!(
         told.starts_with("Number of partitions [2] of repartition topic [keyed] doesn't match"),
@@ -90,7 +91,7 @@ fn invalid_topologies_are_rejected_and_create_no_group() {
         join(),
     ] {
         assert_eq!(
-            group.refusal(joining_with(subtopologies.clone())),
+            group.streams_refusal(joining_with(subtopologies.clone())),
             ErrorCode::StreamsInvalidTopology,
             "{subtopologies:?}"
         );
@@ -101,7 +102,7 @@ fn invalid_topologies_are_rejected_and_create_no_group() {
 #[test]
 fn a_group_keeps_its_first_topology() {
     let mut group = coordinator(&[("in", 3), ("left", 1)]);
-    group.beat(joining_with(join()));
-    group.beat(joining_with(join().into_iter().rev().collect()));
-    assert_eq!(group.refusal(joining("b")), ErrorCode::InvalidRequest);
+    group.streams_beat(joining_with(join()));
+    group.streams_beat(joining_with(join().into_iter().rev().collect()));
+    assert_eq!(group.streams_refusal(joining("b")), ErrorCode::InvalidRequest);
 }
