@@ -201,6 +201,8 @@ async fn a_failing_registry_is_an_error_and_the_group_keeps_its_place() {
         std::io::BufRead::lines(std::io::BufReader::new(&first))
             .find(|line| line.as_ref().unwrap().is_empty());
         first.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}").unwrap();
+        // The client would reuse an open connection, and wait for its timeout.
+        drop(first);
         listener.incoming().for_each(drop);
     });
     let (code, out, errors) = desk.run(&format!("consume t -e -g g {failing}"), "");
