@@ -159,7 +159,7 @@ fn sentence(text: &str) -> String {
 
 #[test]
 fn the_reference_page_is_fresh_for_findings() {
-    let row = |Check { severity, kind, message, details, remedy }: &Check| {
+    let row = |Check { severity, kind, message, details, remedy, .. }: &Check| {
         let severity = format!("{severity:?}").to_lowercase();
         let meaning = format!("{} {details}", sentence(message));
         format!("| `{kind}` | {severity} | {} | {} |\n", meaning.trim_end(), sentence(remedy))

@@ -4,6 +4,7 @@ use super::findings::{Finding, Severity};
 
 /// One kind of finding.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Check {
     /// The usual severity.
     pub severity: Severity,
