@@ -4,6 +4,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 /// Cargo's option that also builds the tests and programs that need librdkafka.
@@ -85,9 +86,15 @@ pub fn metadata(dependencies: bool) -> Result<Value> {
 ///
 /// As [`metadata`].
 pub fn target_folder() -> Result<PathBuf> {
+    // The gate asks once for each step, and cargo takes a moment to answer.
+    static KNOWN: OnceLock<PathBuf> = OnceLock::new();
+    if let Some(known) = KNOWN.get() {
+        return Ok(known.clone());
+    }
     let metadata = metadata(false)?;
     let folder = metadata.get("target_directory").and_then(Value::as_str);
-    Ok(folder.context("`cargo metadata` names no target directory")?.into())
+    let folder = folder.context("`cargo metadata` names no target directory")?;
+    Ok(KNOWN.get_or_init(|| folder.into()).clone())
 }
 
 /// Builds examples of `foreign-clients`, and returns their directory.
