@@ -235,8 +235,8 @@ fn check_source(
     if common.text(EXACTLY_ONCE) == "required" {
         if !worker.is_exactly_once {
             let setting = full_name("connect", "exactly.once.source.support");
-            let cure = format!("the worker needs {setting}=enabled, in distributed mode");
-            checked.refuse(EXACTLY_ONCE.name, cure);
+            let reason = format!("the worker needs {setting}=enabled, in distributed mode");
+            checked.refuse(EXACTLY_ONCE.name, reason);
         } else if own.is_some_and(|own| !source.is_exactly_once(own)) {
             let reason = "the connector cannot deliver exactly once with this config";
             checked.refuse(EXACTLY_ONCE.name, reason);
