@@ -10,7 +10,7 @@ use headwater_protocol::Request;
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::metadata::MetadataRequest;
 use headwater_types::{BrokerId, ErrorCode};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
@@ -230,11 +230,19 @@ async fn broker<B: Brokers>(brokers: &B, id: BrokerId) -> Result<B::Link, CallEr
     brokers.open(Peer::Broker(id), &address).await
 }
 
-/// A connection to any broker. Tries an open connection first, then the known brokers, then the bootstrap servers.
+/// A connection to any broker. Prefers one that is open.
 async fn any_connection<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     if let Some(connection) = brokers.connected() {
         return Ok(connection);
     }
+    let result = connect_to_any(brokers).await;
+    let now_ms = brokers.now_ms();
+    brokers.with_repeats(|repeats| repeats.note_attempt(None, now_ms));
+    result
+}
+
+/// The known brokers, then the bootstrap servers. A broker may also be a bootstrap server, but each address appears once.
+fn candidates<B: Brokers>(brokers: &B) -> Vec<(Peer, Address)> {
     let cluster = brokers.cluster();
     let known = cluster.brokers().map(|broker| (Peer::Broker(broker.id), address_of(broker)));
     // Start at a random broker, so that the clients of a cluster do not all contact the same one first.
@@ -245,13 +253,23 @@ async fn any_connection<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     }
     let bootstrap = brokers.config().bootstrap.iter().enumerate();
     candidates.extend(bootstrap.map(|(at, address)| (Peer::Bootstrap(at), address.clone())));
-    // A broker may also be a bootstrap server, so try each address only once.
+    let mut seen = BTreeSet::new();
+    candidates.retain(|(_, address)| seen.insert(address.clone()));
+    candidates
+}
+
+/// Tries each candidate once. It starts behind one that has left an earlier call without an answer.
+async fn connect_to_any<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
+    let mut candidates: Vec<_> = candidates(brokers).into_iter().enumerate().collect();
+    let now_ms = brokers.now_ms();
+    let first = brokers.with_repeats(|repeats| repeats.first_candidate(now_ms));
+    let first = first.checked_rem(candidates.len()).unwrap_or(0);
+    candidates.rotate_left(first);
     let mut tried = BTreeMap::new();
     let (mut spoke, mut strange) = (None, None);
-    for (peer, address) in candidates {
-        if tried.contains_key(&address) {
-            continue;
-        }
+    for (position, (peer, address)) in candidates {
+        let now_ms = brokers.now_ms();
+        brokers.with_repeats(|repeats| repeats.note_attempt(Some(position), now_ms));
         match brokers.open(peer, &address).await {
             Ok(connection) => return Ok(connection),
             Err(CallError::Connect { broker, reason }) => {

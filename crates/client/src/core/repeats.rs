@@ -19,6 +19,9 @@ const REPEATS_MS_MIN: u64 = 2_000;
 /// How long a client avoids a suspect broker, in ms. This is longer than the default retry backoff.
 const SUSPECT_MS: u64 = 5_000;
 
+/// How long a broker may leave a connection attempt unanswered before later calls start with the next broker, in ms.
+const SILENCE_MS_MAX: u64 = 1_000;
+
 /// Counts consecutive responses that left the cached metadata unchanged.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Repeats {
@@ -30,6 +33,8 @@ pub struct Repeats {
     /// id the client does not know.
     suspect: Option<BrokerId>,
     suspect_until_ms: u64,
+    /// The unfinished search for any broker: the position of the address that it tries, and since when.
+    attempt: Option<(usize, u64)>,
 }
 
 impl Repeats {
@@ -48,6 +53,21 @@ impl Repeats {
         }
         (self.count, self.rotations) = (0, self.rotations.wrapping_add(1));
         Some(self.rotations)
+    }
+
+    /// The position of the address that a search for any broker tries first. A call can time out before its connection
+    /// attempt does, so the next call must not start with the same silent address.
+    pub(crate) fn first_candidate(&self, now_ms: u64) -> usize {
+        self.attempt.map_or(0, |(position, since_ms)| {
+            position.saturating_add(usize::from(now_ms.saturating_sub(since_ms) >= SILENCE_MS_MAX))
+        })
+    }
+
+    /// Records the position of the address that a search tries now, or `None` when the search ends.
+    pub(crate) fn note_attempt(&mut self, position: Option<usize>, now_ms: u64) {
+        if self.attempt.map(|(known, _)| known) != position {
+            self.attempt = position.map(|position| (position, now_ms));
+        }
     }
 
     /// Marks a broker as possibly isolated.

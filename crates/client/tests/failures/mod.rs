@@ -4,6 +4,7 @@ use super::{DESCRIBE, SECOND, broker, client, config, described};
 use crate::fake::{MemoryTransport, Reply, handler};
 use headwater_client::internal::BrokerMeter;
 use headwater_client::{BrokerId, Client, Destination, MetadataRequestFor};
+use headwater_protocol::ApiKey;
 use headwater_protocol::messages::describe_cluster::DescribeClusterRequest;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -72,4 +73,26 @@ async fn each_broker_has_its_own_statistics() {
     assert_eq!(values("broker-connection-error-total"), [1.0, 0.0, 1.0]);
     assert_eq!(values("broker-connection-count"), [1.0, 1.0, 0.0]);
     assert!(values("broker-incoming-byte-total").iter().all(|&bytes| bytes > 0.0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_time_out_on_silent_brokers_reach_the_bootstrap_server() {
+    let working = broker(DESCRIBE, |received| described(received, "c"));
+    let seed = handler(move |received| match (received.connection, received.api) {
+        (0, ApiKey::DescribeCluster) => Reply::Close,
+        _ => working(received),
+    });
+    let brokers = MemoryTransport::default()
+        .with("seed:9", seed)
+        .with("one:1", handler(|_| Reply::Silence))
+        .with("two:2", handler(|_| Reply::Silence));
+    let client = client(&brokers, &["seed:9"]);
+    client.refresh(&MetadataRequestFor::NoTopics).await.unwrap();
+    let request = DescribeClusterRequest::default();
+    let mut outcomes = Vec::new();
+    for _ in 0..4 {
+        let call = tokio::time::timeout(2 * SECOND, client.call(&Destination::AnyBroker, &request));
+        outcomes.push(call.await.ok().map(|response| response.is_ok()));
+    }
+    assert_eq!(outcomes, [Some(false), None, None, Some(true)]);
 }

@@ -152,8 +152,6 @@ struct Task {
     config: Option<(MirrorSettings, Config)>,
     /// The admin clients for the source and for our own cluster.
     clients: Option<(AdminClient, AdminClient)>,
-    /// The clients of an earlier pass that did not reach the source.
-    spare_clients: Option<(AdminClient, AdminClient)>,
     /// The brokers that the client for the source has met.
     brokers: KnownBrokers,
     stray_producers: StrayProducers,
@@ -216,7 +214,7 @@ impl Task {
         let config = match self.config.take() {
             Some((settings, config)) if settings == mirror.settings => config,
             _ => {
-                (self.clients, self.spare_clients) = (None, None);
+                self.clients = None;
                 Config::parse(&mirror.settings)?
             }
         };
@@ -227,11 +225,7 @@ impl Task {
         if clients.is_err() && had_clients && self.clients.is_none() {
             clients = self.checked_clients(shared, mirror).await;
         }
-        // Old and new clients take turns. The old ones could spend each call's whole timeout on a silent address, and the
-        // new ones know only `bootstrap.servers`, whose brokers may have been removed.
-        let (source, local) =
-            clients.inspect_err(|_| std::mem::swap(&mut self.clients, &mut self.spare_clients))?;
-        self.spare_clients = None;
+        let (source, local) = clients?;
         let listing = topics::list(&source).await.map_err(|error| error.to_string())?;
         let pass = Pass { shared, mirror, config: &config, source: &source, local: &local };
         self.copy(&pass, &listing, findings).await;
