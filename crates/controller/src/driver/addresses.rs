@@ -134,7 +134,7 @@ impl Addresses {
         if may_move { self.record_reported(response) } else { self.update_from_request(response) }
     }
 
-    fn record_reported(&mut self, report: &Report) {
+    pub(super) fn record_reported(&mut self, report: &Report) {
         if let Some(address) = report.address()
             && self.reported.len() < MEMBERS_MAX
         {

@@ -99,6 +99,7 @@ impl<T> Driver<T> {
             checked = self.check_move(sender, request, raft_id);
             if checked.is_ok() {
                 self.introductions.addresses.update_from_request(request);
+                self.follow_move(sender, request, raft_id);
             }
             if !is_verified || checked.is_err() {
                 self.request_check(request.node);

@@ -31,6 +31,9 @@ const HELD_TICKS_MAX: u64 = 20;
 /// addresses, so it may be a copy that found the member restarting.
 const OLD_RELEASE_WAIT_TICKS: u16 = 150;
 
+/// Without a leader, a member counts as moved once its known address has been silent for this many ticks.
+const MOVE_WAIT_TICKS: u64 = 30;
+
 /// The random id of one run of a node's process. The default marks a tool, which is no member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Incarnation(pub(crate) u64);
@@ -61,6 +64,8 @@ pub(super) struct Peers {
     unchecked: BTreeSet<BrokerId>,
     /// The controllers that were asked during this tick.
     asked: BTreeSet<BrokerId>,
+    /// The members that call from a new address, each with the tick since which its known address has not answered.
+    moving: BTreeMap<BrokerId, u64>,
     ticks: u64,
 }
 
@@ -98,6 +103,7 @@ impl Peers {
 
     /// Records the process that has answered at a controller's known address.
     pub(super) fn record_controller(&mut self, node: BrokerId, process: Option<Incarnation>) {
+        self.moving.remove(&node);
         if self.controllers.len() < MEMBERS_MAX || self.controllers.contains_key(&node) {
             self.controllers.insert(node, process);
         }
@@ -249,6 +255,27 @@ impl<T> Driver<T> {
         let is_of_tool =
             matches!(command, OpenCommand::Plain(Command::AdoptTopic(_) | Command::DescribeQuorum));
         (is_of_tool && sender.is_none()) || self.accepts_calls_from(sender)
+    }
+
+    /// Follows a member to its new address while there is no leader, because the election may need that member. The
+    /// request must have passed [`Driver::check_move`].
+    pub(super) fn follow_move(
+        &mut self,
+        sender: Option<Incarnation>,
+        request: &Report,
+        raft_id: u64,
+    ) {
+        let addresses = &mut self.introductions.addresses;
+        let is_new = addresses.route(request.node) != request.address().as_deref();
+        let is_peer = sender.is_some() && raft_id != self.raft_id && self.core.is_member(raft_id);
+        if !is_new || !is_peer || self.core.leadership().1.is_some() {
+            return;
+        }
+        let Peers { moving, ticks, .. } = &mut self.peers;
+        if *ticks - *moving.entry(request.node).or_insert(*ticks) >= MOVE_WAIT_TICKS {
+            moving.remove(&request.node);
+            addresses.record_reported(request);
+        }
     }
 
     /// Refuses an introduction that may come from a copy. A member that has really moved hears no leader, because no

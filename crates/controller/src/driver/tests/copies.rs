@@ -212,6 +212,21 @@ fn nodes_move_one_by_one_and_all_at_once() {
 }
 
 #[test]
+fn a_node_that_the_election_needs_may_move() {
+    let mut cluster = running();
+    cluster.cut_power(3);
+    for (id, peer) in [(1, "host:2"), (2, "second:1")] {
+        cluster.cut_power(id);
+        place(&mut cluster, id, "second", &[peer]);
+        cluster.run_for(4_000);
+        cluster.after(0, Event::Start(id));
+        cluster.run_for(12_000);
+        assert_eq!(cluster.driver(id).not_ready_reason(), None, "node {id}");
+    }
+    assert_eq!(hosts(&cluster)[..2], ["second"; 2]);
+}
+
+#[test]
 fn nodes_of_the_old_release_upgrade_one_by_one_and_may_move_meanwhile() {
     let mut cluster = Cluster::new(3, 1, NO_FAULTS);
     for id in 1..=3 {
