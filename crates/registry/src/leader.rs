@@ -10,7 +10,7 @@ use crate::failover::Failover;
 use crate::reservation;
 use crate::shared::{Decided, Shared};
 use crate::store::NOOP_KEY;
-use headwater_client::AdminClient;
+use headwater_client::{AdminClient, ErrorCode};
 use headwater_membership::{Event, GroupOptions, Membership};
 use headwater_settings::internal::full_name;
 use headwater_state_topic::{Error as TopicError, Fencing, WriteError, Writer};
@@ -173,6 +173,9 @@ impl Leader {
             Role::Leaderless(reason) => tracing::warn!(reason, "this registry refuses changes"),
         }
         (self.is_elected, self.writer) = (role == Role::Leader, None);
+        if matches!(role, Role::Follower(_)) {
+            self.shared.is_write_denied.store(false, Ordering::Relaxed);
+        }
         if role != Role::Undecided {
             self.has_led.store(self.is_elected, Ordering::Relaxed);
         }
@@ -274,7 +277,11 @@ impl Leader {
         let encoded = self.shared.store().encode(&records);
         let encoded = encoded.map_err(|error| Failure::Refused(Code::Store.because(error)))?;
         let count = encoded.len() as u64;
-        match writer.write(encoded).await {
+        let written = writer.write(encoded).await;
+        if written.is_ok() {
+            self.shared.is_write_denied.store(false, Ordering::Relaxed);
+        }
+        match written {
             // The records have offsets that this registry has read before.
             Ok(()) if self.shared.store().applied == decided.applied => {
                 self.shared.report_rollback();
@@ -301,6 +308,11 @@ impl Leader {
             )));
         }
         tracing::warn!(%error, "a write to the registry's topic has failed");
+        if let WriteError::Refused(TopicError::Produce(cause)) = error
+            && cause.error_code() == Some(ErrorCode::TopicAuthorizationFailed)
+        {
+            self.shared.is_write_denied.store(true, Ordering::Relaxed);
+        }
         let message = format!("The write to the registry's topic has failed: {error}");
         if !self.writer.as_ref().is_some_and(Writer::is_settled) {
             self.shared.role.send_replace(Role::Undecided);

@@ -10,6 +10,7 @@ use headwater_state_topic::{Entry, State, StateTopic};
 use parking_lot::Mutex;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Semaphore, watch};
 
 /// The requests that parse or compare schemas at one time. Each may take a thread and much memory.
@@ -58,6 +59,8 @@ pub(crate) struct Shared {
     pub unsafe_topic: Mutex<Option<String>>,
     /// The topic has lost records of the store. The text tells the operator what to do, and stays until a restart.
     pub loss: watch::Sender<Option<String>>,
+    /// Whether the brokers have denied the last write. It is no obstacle, because only a write shows that it has ended.
+    pub is_write_denied: AtomicBool,
     policy: Arc<Policy>,
     parsing: Arc<Semaphore>,
 }
@@ -76,6 +79,7 @@ impl Shared {
             role: watch::Sender::new(Role::Undecided),
             unsafe_topic: Mutex::new(None),
             loss: watch::Sender::new(None),
+            is_write_denied: AtomicBool::new(false),
             policy: Arc::new(policy),
             parsing: Arc::new(Semaphore::new(PARSING_MAX)),
         }
@@ -116,6 +120,7 @@ impl Shared {
     pub(crate) fn obstacle_kind(&self) -> Option<&'static str> {
         let loss = self.loss.borrow().as_ref().map(|_| "topic_lost");
         loss.or_else(|| self.unsafe_topic.lock().as_ref().map(|_| "topic_unsafe"))
+            .or_else(|| self.is_write_denied.load(Ordering::Relaxed).then_some("write_denied"))
     }
 
     pub(crate) fn check_topic_is_safe(&self) -> Result<(), Refusal> {

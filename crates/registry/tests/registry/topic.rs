@@ -1,7 +1,7 @@
 //! The registry and the state of its topic and its broker.
 
 use crate::{broker, call, get, register, schema, start, until};
-use headwater_broker::testing::TestBroker;
+use headwater_broker::testing::{Api, ErrorCode, TestBroker};
 use headwater_client::admin::{CreateTopics, DeleteTopics, NewTopic, TopicKey};
 use headwater_client::protocol::messages::describe_groups::DescribeGroupsRequest;
 use headwater_client::{AdminClient, Destination};
@@ -65,19 +65,33 @@ async fn a_registry_keeps_serving_the_schemas_of_a_deleted_topic() {
         status == 500 && answer["message"].as_str().unwrap().contains("schema export"),
         "{answer}"
     );
-    // `cluster health` reads the members' metadata.
-    let groups = vec!["schema-registry".into()];
-    let request = DescribeGroupsRequest { groups, ..Default::default() };
-    let (admin, group) = (admin(&broker), "schema-registry".to_owned());
+    until(async || announcement(&broker).await.contains(r#""refuses_changes":"topic_lost""#)).await;
+}
+
+/// The members' metadata, which `cluster health` reads.
+#[cfg(test)]
+async fn announcement(broker: &TestBroker) -> String {
+    let group = "schema-registry".to_owned();
+    let request =
+        DescribeGroupsRequest { groups: vec![group.as_str().into()], ..Default::default() };
     let coordinator = Destination::Coordinator { group };
-    until(async || {
-        let described = admin.client().call(&coordinator, &request).await.unwrap();
-        described.groups[0].members.iter().any(|it| {
-            String::from_utf8_lossy(&it.member_metadata)
-                .contains(r#""refuses_changes":"topic_lost""#)
-        })
-    })
-    .await;
+    let described = admin(broker).client().call(&coordinator, &request).await.unwrap();
+    let members = described.groups.iter().flat_map(|group| &group.members);
+    members.map(|it| String::from_utf8_lossy(&it.member_metadata)).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registry_reports_a_denied_write_until_the_next_one_succeeds() {
+    let broker = broker();
+    let registry = start(&broker, &[]).await.unwrap();
+    assert_eq!(register(&registry, "a").await, 1);
+    broker.refuse(Api::Produce, ErrorCode::TopicAuthorizationFailed, 1);
+    assert_eq!(call(&registry, "POST /subjects/b/versions", schema("b")).await.0, 500);
+    until(async || announcement(&broker).await.contains(r#""refuses_changes":"write_denied""#))
+        .await;
+    assert_eq!(register(&registry, "b").await, 2);
+    let is_clear = |text: String| text.contains("host") && !text.contains("refuses_changes");
+    until(async || is_clear(announcement(&broker).await)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

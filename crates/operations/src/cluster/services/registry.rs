@@ -34,6 +34,7 @@ fn refusal(member: &DescribedGroupMember) -> Option<String> {
     let reason = match own.as_str() {
         Some("topic_lost") => "its topic was deleted, or has lost records",
         Some("topic_unsafe") => "its topic is unreadable, or is not only compacted",
+        Some("write_denied") => "its last write was denied, so it needs WRITE on its topic",
         Some(other) => other,
         None if error == DUPLICATE_URL => "another registry has the same host.name and port",
         None if error == 0 && field(assignment, "/master").is_null() => {
