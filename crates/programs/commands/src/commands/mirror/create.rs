@@ -161,10 +161,12 @@ async fn await_read_only(
     let mut progressed = Instant::now();
     loop {
         let mirror = match mirror::describe(admin, name).await {
-            // A user who may not describe the mirror cannot wait for it.
             Err(Error::Admin(error))
                 if error.error_code() == Some(ErrorCode::ClusterAuthorizationFailed) =>
             {
+                remark(
+                    "without DESCRIBE on the cluster, this command cannot wait until the topics are read-only",
+                );
                 return Ok(());
             }
             described => described.ok(),
