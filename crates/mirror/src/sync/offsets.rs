@@ -14,6 +14,7 @@ use headwater_client::admin::{
 use headwater_client::calls::InFlightCalls;
 use headwater_metadata::extension::MirrorTopic;
 use headwater_protocol::extension::mirror::finding;
+use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -219,11 +220,42 @@ async fn run(
         return Some(EmptyGroups::new());
     }
     let topics: TopicNames = Arc::new(topics.iter().map(|topic| topic.name.clone()).collect());
-    let source = read_source(pass, &topics, mode != Mode::Copy, findings).await;
+    let mut source = read_source(pass, &topics, mode != Mode::Copy, findings).await;
     let empty_groups = source.empty_groups();
+    if mode != Mode::Copy {
+        add_unlisted(pass, &mut source, &topics, findings).await;
+    }
     shares::run(pass, &source, &topics, ends, mode, findings).await;
     run_consumer_groups(pass, source, topics, ends, mode, findings).await;
     empty_groups
+}
+
+/// Adds the source's offsets of the groups that have offsets here, but are missing from the source's list. No broker
+/// lists a group while its coordinator moves.
+async fn add_unlisted(
+    pass: &Pass<'_>,
+    source: &mut SourceGroups,
+    topics: &TopicNames,
+    findings: &mut Findings,
+) {
+    let (local, error) = groups::list(pass.local).await;
+    check(Side::Local, "list groups", error, findings);
+    let names = local.into_iter().filter(|one| one.kind != GroupType::Share).map(|one| one.group);
+    let is_listed =
+        |name: &String| source.offsets.contains_key(name) || source.shares.contains(name);
+    let names = Vec::from_iter(names.filter(|it| pass.config.includes_group(it) && !is_listed(it)));
+    let (ours, error) = groups::offsets(pass.local, &names, topics, false).await;
+    check(Side::Local, "read the offsets of groups", error, findings);
+    let names = Vec::from_iter(ours.into_iter().filter(|it| !it.1.is_empty()).map(|it| it.0));
+    let (mut theirs, error) = groups::offsets(pass.source, &names, topics, true).await;
+    // The source does not list a group that the mirror may not see.
+    let error = error.filter(|it| it.error_code() != Some(ErrorCode::GroupAuthorizationFailed));
+    check(Side::Source, "read the offsets of groups", error, findings);
+    theirs.retain(|_, offsets| !offsets.is_empty());
+    for (group, offsets) in theirs {
+        tracing::debug!(mirror = %pass.mirror.name, group, "the source has not listed a group");
+        source.offsets.insert(group, offsets);
+    }
 }
 
 async fn run_consumer_groups(
