@@ -43,7 +43,7 @@ pub(crate) fn reconcile(
     leader_epoch: LeaderEpoch,
     manifest: &mut Manifest,
 ) -> Result<Standing, Error> {
-    let (events, stored_epoch) = (&local.events, manifest.leader_epoch);
+    let (events, mut stored_epoch) = (&local.events, manifest.leader_epoch);
     if stored_epoch > leader_epoch {
         return Ok(behind(&format!("the store has the later leader epoch {stored_epoch}")));
     }
@@ -51,6 +51,11 @@ pub(crate) fn reconcile(
         && stored_epoch <= epoch
         && start > manifest.start
     {
+        // The offsets between the end and such a start are not from the manifest's last writer. The leader that chose
+        // the start would have claimed the manifest, if the store had let it.
+        if start > manifest.end().next() {
+            (manifest.leader_epoch, stored_epoch) = (epoch, epoch);
+        }
         decide::move_start(manifest, start);
     }
     let cuts = events.cuts.iter().filter(|(_, epoch)| *epoch > stored_epoch);

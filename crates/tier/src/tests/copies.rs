@@ -152,3 +152,13 @@ fn a_full_store_is_read_and_emptied_only_after_the_start_was_recorded() {
     last.settle(&store);
     assert_eq!(load(&store, &test_location()).unwrap().start, Offset(20));
 }
+
+#[test]
+fn a_recorded_start_beyond_the_stores_end_does_not_make_the_log_an_older_copy() {
+    let (store, mut first) = (new_store(), Leader::first(&[10]));
+    first.settle(&store);
+    let mut next = Leader::new(2, first.log.clone());
+    next.log.fill(&[20, 30]);
+    next.log.local.events.start = Some((Offset(20), LeaderEpoch(2)));
+    assert_eq!(spans(&next.settle(&store).segments), [(20, 30)]);
+}
