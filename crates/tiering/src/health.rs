@@ -26,7 +26,8 @@ const UNPROVEN_CHECK_EVERY_MS: u64 = 500;
 
 /// The status of such a broker.
 pub(super) const UNPROVEN: &str = "this broker has a new address or new disks, so it only reads the store until it \
-                                   knows that no other copy of the cluster runs. That takes up to a minute";
+                                   knows that no other copy of the cluster runs. That takes up to a minute, if \
+                                   the store takes writes";
 
 /// The progress of comparing a leader's logs with their manifests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

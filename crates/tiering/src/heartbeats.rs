@@ -9,7 +9,8 @@ use super::{Tier, stopping};
 use crate::host::Shared;
 use headwater_metadata::image::{BrokerImage, Image};
 use headwater_tier::internal::{
-    Access, Error, ErrorKind, Guard, Heartbeat, Member, Metadata, NAMED_TOPICS_MAX, Origin, Signs,
+    Access, Error, ErrorKind, Guard, Heartbeat, Liveness, Member, Metadata, NAMED_TOPICS_MAX,
+    Origin, Signs, check_writable,
 };
 use parking_lot::Mutex;
 use std::sync::atomic::AtomicBool;
@@ -154,22 +155,33 @@ impl Tier {
         if self.heartbeats.first_generation.get().is_some_and(|it| *it != generation_of(&image)) {
             return Ok(true);
         }
-        let is_listed = |broker: &Member| {
-            let is_active = image.brokers().any(|one| one.id.0 == broker.id && one.is_active());
-            is_active
-                && heartbeat
-                    .brokers
-                    .iter()
-                    .any(|it| (it.id, &it.address) == (broker.id, &broker.address))
+        // The entries of this cluster's active brokers.
+        let entries = || {
+            let is_active = |id| image.brokers().any(|one| one.id.0 == id && one.is_active());
+            brokers.iter().filter(move |it| is_active(it.id)).filter_map(|broker| {
+                let is_it = |it: &&Member| (it.id, &it.address) == (broker.id, &broker.address);
+                Some((broker, heartbeat.brokers.iter().find(is_it)?))
+            })
         };
+        let has_joined = entries().any(|(broker, entry)| broker.incarnation == entry.incarnation);
         match heartbeat.origin_of(&me) {
             Origin::Same => Ok(true),
-            Origin::Moved => {
+            // The owner lists this broker at once, unless the store is full. A copied registration would not stay
+            // active for so long.
+            _ if has_joined => {
                 let needed_ms = signs.silence_ms(store)?;
                 Ok(self.heartbeats.watch.lock().silent_ms(signs, read) >= Some(needed_ms))
             }
-            // This broker has joined the owner, which will list it.
-            Origin::Other if brokers.iter().any(is_listed) => Ok(false),
+            Origin::Moved => {
+                let needed_ms = signs.silence_ms(store)?;
+                let liveness = self.heartbeats.watch.lock().liveness(signs, read, needed_ms);
+                if liveness.is_none() && check_writable(store, self).is_ok() {
+                    self.heartbeats.watch.lock().wrote(self.now_ms());
+                }
+                Ok(liveness == Some(Liveness::Gone))
+            }
+            // A restarted broker of the owner will list this one.
+            Origin::Other if entries().next().is_some() => Ok(false),
             Origin::Other => {
                 let addresses =
                     Vec::from_iter(heartbeat.brokers.iter().map(|it| it.address.as_str()));

@@ -43,6 +43,8 @@ struct FaultyStore {
     inner: Arc<dyn Store>,
     state: Mutex<State>,
     changed: Condvar,
+    /// The number of test writes that a full bucket has refused.
+    refused_tests: Mutex<usize>,
 }
 
 impl Bucket {
@@ -53,8 +55,8 @@ impl Bucket {
         let dir = tempfile::tempdir().unwrap();
         let [url, file] = ["test", "file"].map(|it| format!("{it}://{}", dir.path().display()));
         let inner = open_file_store(&StoreSettings { url: file, ..Default::default() }).unwrap();
-        let store =
-            Arc::new(FaultyStore { inner, state: Mutex::default(), changed: Condvar::new() });
+        let (state, changed, refused_tests) = Default::default();
+        let store = Arc::new(FaultyStore { inner, state, changed, refused_tests });
         STORES.lock().insert(url.clone(), Arc::clone(&store));
         Self { folder: dir, url, store }
     }
@@ -94,6 +96,10 @@ impl Bucket {
 
     pub fn state(&self) -> State {
         *self.store.state.lock()
+    }
+
+    pub fn refused_tests(&self) -> usize {
+        *self.store.refused_tests.lock()
     }
 
     /// The sorted keys below `dir` that end in `suffix`.
@@ -157,6 +163,8 @@ impl Store for FaultyStore {
             *state = State::Frozen;
             self.changed.wait_while(&mut state, |state| *state == State::Frozen);
         }
+        *self.refused_tests.lock() +=
+            usize::from(*state == State::Full && key.starts_with("check-"));
         drop(state);
         let written = self.writable()?.put_if(key, bytes, expected);
         if is_frozen {

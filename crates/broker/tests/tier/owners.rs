@@ -2,7 +2,7 @@
 
 use crate::mirror::support::{Side, UNCOMMITTED, same};
 use crate::tier::backups::{ALL_REMOTE, copy, delete_topic, objects, restore, with_backup};
-use crate::tier::bucket::Bucket;
+use crate::tier::bucket::{Bucket, State};
 use crate::tier::support::{TOPIC, numbered, start, until, until_positive};
 use headwater_broker::testing::TestBroker;
 use headwater_consumer::StartAt;
@@ -118,7 +118,12 @@ async fn a_copy_of_a_stopped_cluster_changes_nothing_but_a_moved_cluster_goes_on
     std::fs::remove_dir_all(second.log_dir()).unwrap();
     std::fs::rename(original.log_dir(), second.log_dir()).unwrap();
     std::fs::create_dir(original.log_dir()).unwrap();
+    // A full bucket would silence a running original too.
+    bucket.set(State::Full);
     second.restart();
+    until("two test writes", async || same(bucket.refused_tests() >= 2, true)).await;
+    side.until_status("it only reads the store").await;
+    bucket.set(State::Up);
     side.set("local.retention.bytes", "0").await;
     side.fill(23..60).await;
     side.expect(&numbered(0..60)).await;
