@@ -32,6 +32,7 @@ mod decide;
 mod error;
 mod file;
 mod format;
+mod former;
 mod guard;
 mod heartbeat;
 mod index;
@@ -64,6 +65,7 @@ pub mod internal {
     pub use crate::error::{Error, ErrorKind};
     pub use crate::file::open_file_store;
     pub use crate::format::load;
+    pub use crate::former::FormerOwners;
     pub use crate::guard::Guard;
     pub use crate::heartbeat::{
         Heartbeat, Liveness, Member, NAMED_TOPICS_MAX, Origin, OwnerDescription, OwnerReport,
@@ -87,7 +89,7 @@ pub mod internal {
     };
     pub use crate::topics::{
         ORIGIN_CONFIG, delete_topic, missing_segments, partition_locations, recreate_manifest,
-        resume_manifest, stored_manifests, stored_topics, take_over_topic,
+        stored_manifests, stored_topics, take_over_topic,
     };
     pub use crate::uploader::{Access, LogMessage, Step, Uploader};
 }

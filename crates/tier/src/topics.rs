@@ -91,7 +91,7 @@ pub fn take_over_topic(
 }
 
 /// Prepares a manifest for a cluster that resumes. Its next leader then resolves a difference by `precedence`.
-pub fn resume_manifest(
+pub(crate) fn resume_manifest(
     store: &dyn Store,
     cluster_id: &str,
     location: &RemoteLocation,
@@ -138,7 +138,7 @@ pub fn recreate_manifest(
 }
 
 /// Changes a manifest that a leader may still write. It writes nothing if `change` changes nothing.
-fn update(
+pub(crate) fn update(
     store: &dyn Store,
     location: &RemoteLocation,
     change: impl Fn(&mut Manifest),

@@ -8,8 +8,8 @@ use headwater_metadata::extension::{MirrorTopic, TierChange, TierTopic};
 use headwater_metadata::image::{Image, TopicImage};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_tier::internal::{
-    Error, ErrorKind, Manifest, Precedence, RemoteLocation, SavedOffset, keep_backup, load,
-    newer_store, partition_locations, recreate_manifest, resume_manifest, resume_store,
+    Error, ErrorKind, FormerOwners, Manifest, Precedence, RemoteLocation, SavedOffset, keep_backup,
+    load, newer_store, partition_locations, recreate_manifest, resume_store,
 };
 use headwater_types::{LeaderEpoch, PartitionIndex};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +30,13 @@ impl Tier {
         let (store, mut lost) = (&**self.store()?, Vec::new());
         let permit = &mut || self.permit_take_over(request);
         resume_store(store, self, request.takes_over, permit, &mut |precedence| {
-            let mut ends = Ends::new();
+            let (mut ends, owners) = (Ends::new(), FormerOwners::read(store, self)?);
             for tier in image.tier_topics() {
                 let Some(topic) = image.topic(tier.topic_id) else { continue };
                 if precedence.is_some() || request.topics.iter().any(|name| **name == *topic.name) {
                     // The manifests come first, because a leader reads its own as soon as the topic resumes.
-                    let manifests = self.prepare_manifests(topic, tier, precedence, &mut lost)?;
+                    let manifests =
+                        self.prepare_manifests(topic, tier, precedence, &owners, &mut lost)?;
                     self.resume_topic(image, topic, &manifests)?;
                     let stored = manifests.iter().map(|it| (it.location.partition.0, it.end().0));
                     ends.insert(topic.id.to_string(), stored.collect());
@@ -58,6 +59,7 @@ impl Tier {
         topic: &TopicImage,
         tier: &TierTopic,
         precedence: Option<Precedence>,
+        owners: &FormerOwners,
         lost: &mut Vec<String>,
     ) -> Result<Vec<Manifest>, Error> {
         let (store, cluster_id, mut manifests) = (&**self.store()?, self.cluster_id(), Vec::new());
@@ -71,7 +73,7 @@ impl Tier {
         locations.extend(topic.partitions().map(|(partition, _)| location(partition)));
         for location in locations {
             let found = match precedence {
-                Some(precedence) => resume_manifest(store, cluster_id, &location, precedence),
+                Some(precedence) => owners.prepare(store, cluster_id, &location, precedence),
                 None => load(store, &location),
             };
             let (partition, keeps_log) =

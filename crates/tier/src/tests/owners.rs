@@ -6,11 +6,13 @@ use super::{CLUSTER, Leader, new_store, read_all, spans, test_location};
 use crate::decide;
 use crate::format::{load_with_version, save};
 use crate::internal::{
-    Error, ErrorKind, Heartbeat, Member, Origin, Precedence, Signs, Standing, Store, check_current,
-    delete_topic, load, missing_segments, position, recreate_manifest, renew, resume_manifest,
+    Error, ErrorKind, FormerOwners, Heartbeat, Member, Origin, Precedence, Signs, Standing, Store,
+    check_current, delete_topic, load, missing_segments, position, recreate_manifest, renew,
     resume_store, take_over_store,
 };
+use crate::topics::resume_manifest;
 use headwater_types::{LeaderEpoch, Offset};
+use std::sync::Arc;
 
 fn member(id: i32, address: &str, disk: &str, incarnation: &str) -> Member {
     let disks = Vec::from_iter((!disk.is_empty()).then(|| disk.to_owned()));
@@ -190,6 +192,43 @@ fn a_former_owner_keeps_its_log_and_cuts_the_takers_records() {
             assert!(load(&store, &test_location()).unwrap().configs.is_empty());
         }
     }
+}
+
+#[test]
+fn a_former_owner_gets_the_uploaded_records_back_that_a_copy_has_cut() {
+    let (store, mut former) = (new_store(), Leader::first(&[10]));
+    let (owner, copy) = (owner_of(&store), MemoryMetadata::of(CLUSTER));
+    former.metadata = Arc::new(owner);
+    let mut taker = Leader::new(1_001, former.log.clone());
+    taker.metadata = Arc::new(copy);
+    while taker.log.local.end.0 < 15 {
+        taker.log.append(b"of the copy");
+    }
+    taker.log.fill(&[40]);
+    former.log.fill(&[20, 30]);
+    former.settle(&store);
+    former.log.local.start = Offset(30);
+    let resume = |leader: &mut Leader| {
+        let metadata = &*leader.metadata;
+        let prepare = &mut |precedence: Option<Precedence>| {
+            let owners = FormerOwners::read(&store, metadata)?;
+            // An interrupted resume repeats this.
+            (0..2).try_for_each(|_| {
+                owners.prepare(&store, CLUSTER, &test_location(), precedence.unwrap()).map(drop)
+            })
+        };
+        resume_store(&store, metadata, true, &mut || Ok(()), prepare).unwrap();
+    };
+    resume(&mut taker);
+    assert_eq!(read_all(&store, &taker.settle(&store)).unwrap(), taker.log.bytes(0, 40));
+
+    resume(&mut former);
+    let metadata = former.metadata;
+    let mut former = Leader::new(3_000, former.log);
+    former.metadata = metadata;
+    let manifest = former.settle(&store);
+    assert_eq!(read_all(&store, &manifest).unwrap(), former.log.bytes(0, 30));
+    assert_eq!(spans(&manifest.cut).last().unwrap().1, 40);
 }
 
 #[test]
