@@ -145,6 +145,8 @@ impl Operator {
         let ledger = self.uploaded();
         self.history.borrow_mut().ledger = ledger.clone();
         (self.may_diverge, self.was_restored, self.backup) = (true, true, None);
+        let was_taken = with_bucket(site.index, |bucket| bucket.ownership.was_taken);
+        context::with(|context| context.has_restored_copy |= was_taken);
         act(Action::Wipe(site.index)).await;
         act(Action::Start(site.index)).await;
         let restore = async || -> Result<(), Error> {

@@ -1,7 +1,7 @@
 //! The invariants on data. They judge what plain fetches return, and use none of the product's comparisons.
 
 use crate::context::{self, Checked, ensure, pause, violation};
-use crate::load::{FIRST_DELETED_KEY, FIRST_FOREIGN_VALUE, GROUPS, Ledger, SharedHistory};
+use crate::load::{FIRST_DELETED_KEY, GROUPS, Ledger, SharedHistory, copy_of};
 use crate::site::{Entry, Log, Logs, Site};
 use crate::topics::{AGING, CONSUMED, LOSSY, TABLE, may_be_tiered};
 use headwater_client::admin::PartitionKey;
@@ -68,10 +68,12 @@ pub async fn check_site(site: Site, history: &SharedHistory, ledger: &Ledger) ->
 
 /// Checks that no record of a copy has reached a site. Only the owner of a bucket may add records to tiered topics.
 fn check_origin(logs: &Logs) -> Checked {
-    let was_taken = context::with(|it| it.buckets.iter().any(|bucket| bucket.ownership.was_taken));
-    for (key, log) in logs.iter().filter(|(key, _)| !(was_taken && may_be_tiered(&key.topic))) {
-        let is_foreign = |entry: &Entry| {
-            matches!(entry, Entry::Record { value: Some(FIRST_FOREIGN_VALUE..), .. })
+    let owners = context::with(|context| context.former_owners.clone());
+    for (key, log) in logs {
+        let is_foreign = |entry: &Entry| match entry {
+            Entry::Record { value: Some(value), .. } => copy_of(*value)
+                .is_some_and(|copy| !(owners.contains(&copy) && may_be_tiered(&key.topic))),
+            Entry::Record { .. } | Entry::Marker(_) => false,
         };
         let foreign = log.entries.iter().find(|(_, entry)| is_foreign(entry));
         ensure(foreign.is_none(), OWN_RECORDS, || format!("{key} has {foreign:?}"))?;

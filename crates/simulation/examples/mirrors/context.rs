@@ -73,6 +73,14 @@ pub struct Context {
     pub buckets: [Bucket; CLUSTERS],
     /// The records that a drill must restore.
     pub drill_ledger: Ledger,
+    pub has_copy: bool,
+    /// Whether the copy's operator has not finished the check of its drill.
+    pub is_checking_drill: bool,
+    /// The number of copies so far, and the serial numbers of those that have owned a bucket.
+    pub copies: u64,
+    pub former_owners: BTreeSet<u64>,
+    /// Whether a site was restored from a bucket that a copy has owned, and so may have the copy's topics.
+    pub has_restored_copy: bool,
     /// The highest offset of any DeleteRecords request, by partition.
     pub deleted_before: BTreeMap<PartitionKey, i64>,
     /// The topics that have an added partition at the active site.
@@ -93,6 +101,11 @@ thread_local! {
         random: Random::new(0),
         buckets: Default::default(),
         drill_ledger: Ledger::new(),
+        has_copy: false,
+        is_checking_drill: false,
+        copies: 0,
+        former_owners: BTreeSet::new(),
+        has_restored_copy: false,
         deleted_before: BTreeMap::new(),
         grown_topics: BTreeSet::new(),
         has_reused_epochs: false,

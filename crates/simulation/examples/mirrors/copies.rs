@@ -63,6 +63,10 @@ pub struct CopyPlan {
     pub has_voter_list: bool,
     /// Whether the bucket has segments that the backup does not know.
     pub is_outdated: bool,
+    /// Whether it is a drill whose nodes all start, and whose restore is checked before any other command.
+    pub is_checked: bool,
+    /// The number of copies before this one.
+    pub serial: u64,
 }
 
 impl CopyPlan {
@@ -118,17 +122,36 @@ impl Operator {
         let size = if kind.needs_backup() { original.size } else { pick(&[1, 1, 3]).unwrap_or(1) };
         let is_outdated = matches!(kind, Kind::Files | Kind::Blocks)
             && with_bucket(original.index, |bucket| bucket.has_grown);
-        let plan =
-            CopyPlan { kind, original, other, size, has_voter_list: chance(200), is_outdated };
+        let (has_voter_list, is_checked) = (chance(200), kind.is_drill() && chance(500));
+        let serial = context::with(|context| {
+            context.is_checking_drill = is_checked;
+            context.copies += 1;
+            context.copies - 1
+        });
+        let plan = CopyPlan {
+            kind,
+            original,
+            other,
+            size,
+            has_voter_list,
+            is_outdated,
+            is_checked,
+            serial,
+        };
         act(Action::CreateCopy(plan)).await;
         self.copy = Some(plan);
         // The copy's operator may start the missing machines later.
         let missing = below(2 * size as u64);
-        let is_present = |start: &(Micros, usize, usize)| start.2 as u64 != missing && chance(900);
+        let is_present = |start: &(Micros, usize, usize)| {
+            is_checked || (start.2 as u64 != missing && chance(900))
+        };
         starts.extend(draw_starts(plan.site()).into_iter().filter(is_present));
         self.start_load();
         start_all(starts).await;
         pause(below(SETTLING_TIME)).await;
+        while context::with(|context| context.is_checking_drill) {
+            pause(SECOND).await;
+        }
         context::count(if kind.is_drill() { "drills" } else { "copies beside their original" });
         Ok(())
     }
@@ -185,8 +208,8 @@ impl Operator {
     /// Gives a site's machines new addresses, all at once or in turn. They keep their disks.
     pub async fn move_site(&mut self) -> Checked {
         let site = if chance(700) { self.active } else { self.standby };
-        // A running node does not read changed settings, so only a majority that stays can admit a moved node.
-        if self.plan.site(site.index).has_voter_list || chance(500) || site.size == 2 {
+        // A running node does not read a changed list of voters.
+        if self.plan.site(site.index).has_voter_list || chance(500) {
             act(if chance(500) { Action::Stop(site.index) } else { Action::PowerOff(site.index) })
                 .await;
             for index in 0..site.size {
@@ -194,12 +217,15 @@ impl Operator {
             }
             start_all(draw_starts(site)).await;
         } else {
+            let waits = chance(500);
             for index in 0..site.size {
                 for action in [Action::StopBroker, Action::Move, Action::StartBroker] {
                     act(action(site.index, index)).await;
                 }
                 pause(below(6 * SECOND)).await;
-                site.wait_for_broker(index).await?;
+                if waits {
+                    site.wait_for_broker(index).await?;
+                }
             }
         }
         context::count("moves");

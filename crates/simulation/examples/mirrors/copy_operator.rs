@@ -2,13 +2,13 @@
 
 use crate::addresses::COPY;
 use crate::backups::{HEALTH_IS_TRUE, check_health};
-use crate::checks::{SETTLING_TIME, check_ledger};
+use crate::checks::{SETTLING_TIME, check_ledger, confirmed};
 use crate::context::{self, Action, Checked, act, draw, ensure, pause};
 use crate::copies::CopyPlan;
 use crate::load::{GROUPS, History, SharedHistory, write_once};
 use crate::mirrors::{NAME, STOP_TIMEOUT};
 use crate::ownership::resume;
-use crate::site::{self, Attempt, Logs, Site, all_ok};
+use crate::site::{Attempt, Site, all_ok, retry};
 use crate::store::with_bucket;
 use crate::topics::{self, CONSUMED, LASTING, PLAIN, TIERED, may_be_tiered};
 use headwater_client::admin::{
@@ -98,16 +98,17 @@ fn pick<T: Copy>(all: &[T]) -> Option<T> {
 
 /// Runs commands until the copy is removed.
 pub async fn run(plan: CopyPlan) -> Checked {
-    if plan.kind.is_drill() && chance(600) {
-        match check_drill(plan.site()).await {
-            Ok(checked) => checked?,
-            Err(error) => tracing::info!("COPY cannot check the drill: {error}"),
-        }
+    if plan.is_checked {
+        check_drill(plan.site()).await?;
+        context::with(|context| context.is_checking_drill = false);
     }
     let chosen = COMMANDS.into_iter().filter(|_| chance(700));
     let commands = chosen.flat_map(|(command, weight)| vec![command; weight]).collect();
-    let operator =
-        CopyOperator { plan, history: Rc::new(RefCell::new(History::of_copy())), commands };
+    let operator = CopyOperator {
+        plan,
+        history: Rc::new(RefCell::new(History::of_copy(plan.serial))),
+        commands,
+    };
     for _ in 1..TERMINALS {
         spawn_local(operator.clone().repeat());
     }
@@ -125,27 +126,31 @@ pub async fn restore(site: Site, takes_over: bool, force: bool) -> Attempt {
     Ok(plan.execute(&admin, takes_over, None).await?)
 }
 
-/// Runs the command `drill restore`, and returns whether it has reported no problem.
-async fn restore_drill(site: Site) -> Attempt<bool> {
+/// Runs the command `drill restore`, and returns its problems.
+async fn restore_drill(site: Site) -> Attempt<Vec<String>> {
     let options = drill::Options { wait: Duration::from_micros(DRILL_TIME), verifies: chance(300) };
     let report = drill::restore(&site.admin(), &options, |_, _| {}).await?;
     tracing::info!("COPY finds {:?}", report.problems);
-    Ok(report.problems.is_empty())
+    Ok(report.problems)
 }
 
-/// Restores a drill that no other command has changed, and checks its records if that succeeds.
-async fn check_drill(site: Site) -> Attempt<Checked> {
+/// Restores a drill that no other command has changed until it has no problem, and checks its records.
+async fn check_drill(site: Site) -> Checked {
     let ledger = context::with(|context| std::mem::take(&mut context.drill_ledger));
-    if !restore_drill(site).await? {
-        return Err("it has problems".into());
-    }
-    let (mut logs, admin) = (Logs::new(), site.admin());
-    let topics = admin.list_topics().await?;
-    for key in ledger.keys().filter(|key| topics.iter().any(|topic| topic.name == key.topic)) {
-        logs.insert(key.clone(), site::read(&admin, key, 0).await?);
-    }
+    let restore = async || -> Attempt {
+        let mut problems = restore_drill(site).await?;
+        // The original may have had no topic yet, or none in its bucket.
+        let has_records = ledger.values().any(|entries| !entries.is_empty());
+        problems.retain(|text| has_records || text != "the drill has no topic");
+        if problems.is_empty() { Ok(()) } else { Err(problems.join("; ").into()) }
+    };
+    retry("pass a drill", restore).await?;
+    let check = async || {
+        let logs = site.read_topics(|topic| ledger.keys().any(|key| key.topic == topic)).await?;
+        check_ledger(DRILL_IS_TRUE, &ledger, &logs)
+    };
     context::count("drills checked");
-    Ok(check_ledger(DRILL_IS_TRUE, &ledger, &logs))
+    confirmed(check).await
 }
 
 impl CopyOperator {
@@ -180,7 +185,7 @@ impl CopyOperator {
             with_bucket(self.plan.original.index, |it| it.ownership.has_copy_deleted |= is_stored);
         }
         match command {
-            Command::Produce => write_once(site, &self.history, topic).await,
+            Command::Produce => write_once(site, &self.history, topic).await?,
             Command::Commit => {
                 let (group, topic) = pick(&GROUPS).zip(pick(&CONSUMED)).ok_or("no group")?;
                 let offsets =

@@ -1,14 +1,15 @@
 //! The applications: a producer, a transactional producer and two groups. They record what the cluster has promised.
 
-use crate::context::{self, pause};
+use crate::context::{self, Checked, ensure, pause};
 use crate::site::{self, Attempt, Entries, Entry, Site, all_ok};
+use crate::store::with_bucket;
 use crate::topics::{CONSUMED, LASTING, PARTITIONS, TABLE};
 use headwater_client::AdminClient;
 use headwater_client::admin::{AlterGroupOffsets, CommittedOffset, PartitionKey};
 use headwater_producer::{
     Delivery, Producer, ProducerConfig, Record, TransactionalConfig, TransactionalProducer,
 };
-use headwater_simulation::agenda::{MS, Micros};
+use headwater_simulation::agenda::{MS, Micros, SECOND};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -21,7 +22,17 @@ pub const FIRST_DELETED_KEY: u8 = 8;
 const KEYS: u64 = 16;
 
 /// The values from this one on are written to a copy of a cluster.
-pub const FIRST_FOREIGN_VALUE: u64 = 1 << 62;
+const FIRST_FOREIGN_VALUE: u64 = 1 << 62;
+const VALUES_PER_COPY: u64 = 1 << 32;
+
+const STAYS_AVAILABLE: &str = "a copy does not delay the writes of a site without faults";
+/// The longest time that such a site takes for a round of writes.
+const WRITE_TIME_MAX: Micros = 3 * SECOND;
+
+/// The serial number of the copy that a value was written to.
+pub fn copy_of(value: u64) -> Option<u64> {
+    Some(value.checked_sub(FIRST_FOREIGN_VALUE)? / VALUES_PER_COPY)
+}
 
 /// The acknowledged records of each partition.
 pub type Ledger = BTreeMap<PartitionKey, Entries>;
@@ -42,8 +53,8 @@ pub struct History {
 
 impl History {
     /// The history of the applications that use a copy of a cluster.
-    pub fn of_copy() -> Self {
-        Self { last_value: FIRST_FOREIGN_VALUE, ..Self::default() }
+    pub fn of_copy(serial: u64) -> Self {
+        Self { last_value: FIRST_FOREIGN_VALUE + serial * VALUES_PER_COPY, ..Self::default() }
     }
 }
 
@@ -112,9 +123,25 @@ impl Application {
         let producer = Producer::new(producer_config(self.site))?;
         while self.continues_after(400 * MS).await {
             let topics: Vec<_> = (0..3).filter_map(|_| pick(&LASTING)).collect();
-            write(&self.history, &topics, async |record| Ok(producer.send(record).await?)).await?;
+            let (began, send) =
+                (context::now(), async |it: Record<'_>| Ok(producer.send(it).await?));
+            let outcome = write(&self.history, &topics, send).await;
+            self.check_availability(began, &outcome).unwrap_or_else(context::report);
+            outcome?;
         }
         Ok(())
+    }
+
+    fn check_availability(&self, began: Micros, outcome: &Attempt) -> Checked {
+        let is_calm = with_bucket(self.site.index, |it| it.ownership.is_undisturbed_since(began));
+        if !is_calm || !context::with(|context| context.has_copy) {
+            return Ok(());
+        }
+        context::count("writes timed beside a copy");
+        let time = context::now() - began;
+        ensure(outcome.is_ok() && time <= WRITE_TIME_MAX, STAYS_AVAILABLE, || {
+            format!("site {} answers {outcome:?} after {} ms", self.site.index, time / MS)
+        })
     }
 
     async fn transact(&self) -> Attempt {
@@ -192,14 +219,12 @@ fn producer_config(site: Site) -> ProducerConfig {
 }
 
 /// Writes a few records to a topic with a new producer.
-pub async fn write_once(site: Site, history: &SharedHistory, topic: &str) {
+pub async fn write_once(site: Site, history: &SharedHistory, topic: &str) -> Attempt {
     let attempt = async || {
         let producer = Producer::new(producer_config(site))?;
         write(history, &[topic; 3], async |record| Ok(producer.send(record).await?)).await
     };
-    if attempt().await.is_err() {
-        history.borrow_mut().has_unknown_outcome = true;
-    }
+    attempt().await.inspect_err(|_| history.borrow_mut().has_unknown_outcome = true)
 }
 
 /// Writes a few records to one partition of each topic, and adds the acknowledged ones to the ledger.

@@ -235,6 +235,19 @@ impl Operator {
         Ok(report)
     }
 
+    /// Waits until the mirror counts the groups as stopped, which commit without members. They must have missed two
+    /// commits, and no pause between their commits was longer than the run.
+    pub async fn wait_for_jobs(&self) -> Checked {
+        let deadline = 3 * context::now();
+        let is_job = |it: &Finding| it.is_blocker && it.kind == finding::ACTIVE_JOB;
+        while context::now() < deadline
+            && self.describe().await?.is_some_and(|report| report.findings.iter().any(is_job))
+        {
+            pause(2 * SECOND).await;
+        }
+        Ok(())
+    }
+
     /// Follows the manual to make the standby a current copy.
     pub async fn repair(&mut self) -> Checked {
         let source_id = self.active.cluster_id().await?;

@@ -296,7 +296,7 @@ impl Operator {
             // A broker may still know the old topic.
             context::calm(SECOND);
             pause(SECOND).await;
-            write_once(self.active, &self.history, PASSING).await;
+            drop(write_once(self.active, &self.history, PASSING).await);
             context::count("topics replaced");
         }
         Ok(())
@@ -381,6 +381,7 @@ impl Operator {
                 self.discard_copies().await?;
             }
             self.repair().await?;
+            self.wait_for_jobs().await?;
             match self.cut_over().await? {
                 Ok(()) => return Ok(()),
                 Err(found) => blockers = found,

@@ -48,11 +48,18 @@ pub struct Ownership {
 impl Ownership {
     pub fn begin_copy(&mut self, is_drill: bool) {
         (self.is_drill, self.has_copy_deleted) = (is_drill, false);
+        self.disturb_until(self.tolerated_until);
         (self.forced_until, self.tolerated_until) = (0, 0);
     }
 
     pub fn disturb_until(&mut self, time: Micros) {
         self.disturbed_until = self.disturbed_until.max(time);
+    }
+
+    /// Whether no fault, outage or take-over excuses the site for a request that began at `time`.
+    pub fn is_undisturbed_since(&self, time: Micros) -> bool {
+        let end = self.disturbed_until.max(self.tolerated_until).max(self.forced_until);
+        !(self.has_outage || self.is_taken || self.is_taking_back) && time >= end + RECOVERY_TIME
     }
 
     pub fn set_outage(&mut self, has_outage: bool, now: Micros) {
@@ -79,14 +86,18 @@ impl Ownership {
         } else if !may_take && !is_late {
             return Err("a copy of a running owner");
         }
-        // A probe shows whether the bucket takes writes, and is deleted at once.
-        if !key.starts_with("check-") {
+        if !is_probe(key) {
             self.is_taken |= !is_late || key == "cluster.json";
             self.was_taken = true;
             self.was_purged |= self.has_copy_deleted;
         }
         Ok(())
     }
+}
+
+/// A probe shows whether the bucket takes writes, and is deleted at once.
+fn is_probe(key: &str) -> bool {
+    key.starts_with("check-")
 }
 
 fn with<T>(site: usize, work: impl FnOnce(&mut Ownership) -> T) -> T {
@@ -97,6 +108,9 @@ pub fn check_change_by_copy(site: usize, verb: &str, key: &str) -> Checked {
     let now = context::now();
     let right = with(site, |it| it.record_change_by_copy(key, now));
     right.map_err(|who| violation(ONLY_OWNER, format!("{who} {verb} {key}")))?;
+    if !is_probe(key) {
+        context::with(|context| context.former_owners.extend(context.copies.checked_sub(1)));
+    }
     if with(site, |it| it.was_purged) {
         // The owner of a bucket may delete its records.
         for topic in LASTING.into_iter().chain([PASSING]).filter(|topic| may_be_tiered(topic)) {

@@ -46,6 +46,8 @@ pub struct Bucket {
     pub may_cut: bool,
     pub may_delete: bool,
     pub ownership: Ownership,
+    /// The manifests that a copy has written, and to which the site has added no segment since. The site may cut them.
+    foreign_manifests: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,6 +166,9 @@ impl Client {
         tracing::debug!(site = self.site, "STORE {verb} {key}");
         let (life, now) = (self.life.as_ref(), context::now());
         if is_of_copy {
+            if location_of(key).is_some_and(|location| key == location.manifest_key()) {
+                with_bucket(self.site, |bucket| bucket.foreign_manifests.insert(key.to_owned()));
+            }
             if self.site != COPY {
                 ownership::check_change_by_copy(self.site, verb, key)
                     .unwrap_or_else(context::report);
@@ -193,7 +198,11 @@ impl Client {
             bucket.has_grown |= after.end() > before.end() && !after.segments.is_empty();
             bucket.uploaded.insert(key.clone(), after.end().0);
             bucket.unwritten_starts.retain(|at, start| *at != key || start.covers(after.start));
-            bucket.may_cut || bucket.ownership.was_taken
+            let manifest = after.location.manifest_key();
+            if after.end() > before.end() {
+                bucket.foreign_manifests.remove(&manifest);
+            }
+            bucket.may_cut || bucket.foreign_manifests.contains(&manifest)
         });
         let keeps_start = after.start.0 <= before.start.0.max(deleted.unwrap_or(0));
         ensure(keeps_start && (may_cut || after.end() >= before.end()), KEEPS_RECORDS, || {

@@ -170,7 +170,7 @@ impl Process {
             ..LogDirOptions::new(server.node_id, None, Uuid::from_random(random.bytes()))
         })
         .map_err(|error| error.to_string())?;
-        let cluster_id = match opened.cluster_id {
+        let cluster_id = match opened.cluster_id.or_else(|| server.cluster_id.clone()) {
             Some(id) => id,
             None => Uuid::from_random(random.bytes()).to_string(),
         };

@@ -9,9 +9,11 @@ use crate::empty_fetches::take_frame;
 use bytes::{Bytes, BytesMut};
 use headwater_controller::QuorumStatus;
 use headwater_metadata::image::Image;
-use headwater_protocol::ApiKey;
+use headwater_protocol::extension::mirror::action;
 use headwater_protocol::header::RequestHeader;
+use headwater_protocol::messages::mirror::MirrorRequest;
 use headwater_protocol::wire::Reader;
+use headwater_protocol::{ApiKey, Message};
 use headwater_simulation::machine::{Machine, Observed};
 use headwater_simulation::network::{Ends, MachineId, Party, PipeId};
 use headwater_types::{EndOffset, TopicPartition};
@@ -43,8 +45,6 @@ pub(super) struct Isolation {
 
 struct Client {
     server: MachineId,
-    /// Whether the program has a broker's mirror tasks, which describe the mirrors of their source.
-    is_broker: bool,
     requests: BytesMut,
 }
 
@@ -115,8 +115,8 @@ impl World {
 
 impl Isolation {
     /// Watches a connection from a program of the copy to a site's broker.
-    pub fn watch_client(&mut self, pipe: PipeId, server: MachineId, is_broker: bool) {
-        self.clients.insert(pipe, Client { server, is_broker, requests: BytesMut::new() });
+    pub fn watch_client(&mut self, pipe: PipeId, server: MachineId) {
+        self.clients.insert(pipe, Client { server, requests: BytesMut::new() });
     }
 
     pub fn forget(&mut self, pipe: PipeId) {
@@ -128,9 +128,14 @@ impl Isolation {
         let Some(client) = self.clients.get_mut(&pipe) else { return };
         client.requests.extend_from_slice(bytes);
         while let Some(frame) = take_frame(&mut client.requests) {
-            let header = RequestHeader::decode(&mut Reader::new(frame)).ok();
-            let Some(key) = header.and_then(|it| ApiKey::from_code(it.api_key)) else { continue };
-            let is_harmless = only_reads(key) || (client.is_broker && key == ApiKey::Mirror);
+            let mut reader = Reader::new(frame);
+            let Ok(header) = RequestHeader::decode(&mut reader) else { continue };
+            let Some(key) = ApiKey::from_code(header.api_key) else { continue };
+            let is_harmless = only_reads(key)
+                || (key == ApiKey::Mirror
+                    && MirrorRequest::decode(&mut reader, header.api_version).is_ok_and(|it| {
+                        [action::DESCRIBE, action::DESCRIBE_TOPICS].contains(&it.action)
+                    }));
             let what = || format!("{} gets {key:?}", client.server.host());
             ensure(is_harmless, NO_CLIENTS, what).unwrap_or_else(context::report);
         }
@@ -156,7 +161,9 @@ impl Isolation {
         let mut endpoints = brokers.chain(image.members().filter_map(|it| it.endpoint.as_ref()));
         let problem = if endpoints.any(|it| MachineId::of_host(&it.host).is_some_and(is_copy)) {
             "an address of the copy"
-        } else if image.topic_named(OWN_TOPIC).is_some() {
+        } else if image.topic_named(OWN_TOPIC).is_some()
+            && !context::with(|context| context.has_restored_copy)
+        {
             "a topic of the copy"
         } else if images.entry(end).or_insert_with(|| Arc::clone(image)) != image {
             "other metadata than its peers"

@@ -182,6 +182,7 @@ impl World {
         };
         self.create_cluster(COPY, site, plan, &more);
         self.set_disks(COPY, disks);
+        context::with(|context| context.has_copy = true);
         with_bucket(COPY, |scratch| *scratch = Bucket::default());
         with_bucket(site, |bucket| bucket.ownership.begin_copy(copy.kind.is_drill()));
         self.start_program(Some(self.machine(COPY, 0)), None, copy_operator::run(copy));
@@ -205,6 +206,7 @@ impl World {
     }
 
     fn remove_copy(&mut self) {
+        context::with(|context| context.has_copy = false);
         let clients = self.programs.iter().filter(|(_, it)| it.machine.is_some_and(is_copy));
         for id in clients.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.end_program(id);

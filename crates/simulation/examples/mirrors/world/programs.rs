@@ -100,7 +100,7 @@ impl World {
                         self.proxies.insert(pipe, Proxy::default());
                     }
                     if machine.is_some_and(is_copy) && !is_copy(server) {
-                        self.isolation.watch_client(pipe, server, broker.is_some());
+                        self.isolation.watch_client(pipe, server);
                     }
                 }
                 NetworkAction::Send(pipe, bytes) => {
