@@ -142,6 +142,11 @@ impl Addresses {
         }
     }
 
+    /// Whether the newest trusted list has the address that a node reports.
+    pub(super) fn is_recorded(&self, report: &Report) -> bool {
+        self.trusted.controllers.get(&report.node) == report.address().as_ref()
+    }
+
     /// The list for this node's own report. Each receiver decides whether to trust it.
     pub(super) fn newest(&self) -> &AddressList {
         if self.stored.applied > self.trusted.applied { &self.stored } else { &self.trusted }

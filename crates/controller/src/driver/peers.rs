@@ -257,8 +257,8 @@ impl<T> Driver<T> {
         (is_of_tool && sender.is_none()) || self.accepts_calls_from(sender)
     }
 
-    /// Follows a member to its new address while there is no leader, because the election may need that member. The
-    /// request must have passed [`Driver::check_move`].
+    /// Follows a member to its new address while there is no leader, because the election may need that member. It also
+    /// follows a member back to its recorded address. The request must have passed [`Driver::check_move`].
     pub(super) fn follow_move(
         &mut self,
         sender: Option<Incarnation>,
@@ -268,7 +268,8 @@ impl<T> Driver<T> {
         let addresses = &mut self.introductions.addresses;
         let is_new = addresses.route(request.node) != request.address().as_deref();
         let is_peer = sender.is_some() && raft_id != self.raft_id && self.core.is_member(raft_id);
-        if !is_new || !is_peer || self.core.leadership().1.is_some() {
+        let may_follow = self.core.leadership().1.is_none() || addresses.is_recorded(request);
+        if !is_new || !is_peer || !may_follow {
             return;
         }
         let Peers { moving, ticks, .. } = &mut self.peers;
