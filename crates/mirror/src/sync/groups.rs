@@ -86,12 +86,22 @@ pub(super) async fn offsets(
     topics: &TopicNames,
     require_stable: bool,
 ) -> (BTreeMap<String, GroupOffsets>, Option<AdminError>) {
+    existing(offsets_by_group(admin, names, topics, require_stable).await)
+}
+
+/// Like [`offsets`], with each group's own error.
+pub(super) async fn offsets_by_group(
+    admin: &AdminClient,
+    names: &[String],
+    topics: &TopicNames,
+    require_stable: bool,
+) -> Outcomes<String, GroupOffsets> {
     let mut outcomes = Outcomes::new();
     for groups in names.chunks(GROUPS_AT_ONCE_MAX) {
         let all = ListGroupOffsets { groups: groups.to_vec(), require_stable };
         outcomes.extend(admin.run(ListOffsetsIn { all, topics: Arc::clone(topics) }).await);
     }
-    existing(outcomes)
+    outcomes
 }
 
 /// As [`split_outcomes`], but a group that does not exist is no error.

@@ -247,9 +247,12 @@ async fn add_unlisted(
     let (ours, error) = groups::offsets(pass.local, &names, topics, false).await;
     check(Side::Local, "read the offsets of groups", error, findings);
     let names = Vec::from_iter(ours.into_iter().filter(|it| !it.1.is_empty()).map(|it| it.0));
-    let (mut theirs, error) = groups::offsets(pass.source, &names, topics, true).await;
+    let mut outcomes = groups::offsets_by_group(pass.source, &names, topics, true).await;
     // The source does not list a group that the mirror may not see.
-    let error = error.filter(|it| it.error_code() != Some(ErrorCode::GroupAuthorizationFailed));
+    let is_denied =
+        |error: &AdminError| error.error_code() == Some(ErrorCode::GroupAuthorizationFailed);
+    outcomes.retain(|_, outcome| !outcome.as_ref().is_err_and(is_denied));
+    let (mut theirs, error) = groups::existing(outcomes);
     check(Side::Source, "read the offsets of groups", error, findings);
     theirs.retain(|_, offsets| !offsets.is_empty());
     for (group, offsets) in theirs {
