@@ -308,7 +308,8 @@ impl Leader {
             )));
         }
         tracing::warn!(%error, "a write to the registry's topic has failed");
-        if let WriteError::Refused(TopicError::Produce(cause)) = error
+        if let WriteError::Refused(TopicError::Produce(cause))
+        | WriteError::InDoubt(TopicError::Produce(cause)) = error
             && cause.error_code() == Some(ErrorCode::TopicAuthorizationFailed)
         {
             self.shared.is_write_denied.store(true, Ordering::Relaxed);
