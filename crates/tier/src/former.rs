@@ -1,27 +1,24 @@
 //! Gives a former owner its uploaded segments back.
 //!
 //! A cluster that takes the store over with its own records cuts the segments that conflict with them. Their owner may
-//! have no local copy any more. So the take-over saves the manifest as `former.json`, with the tokens of the clusters
-//! that lose the store. That object has the manifest's format.
+//! have no local copy any more. So the take-over saves the manifest as `former-TOKEN.json`, under the last token of each
+//! cluster that has lost the store. That object has the manifest's format, and stays until its cluster returns.
 
 use crate::decide;
 use crate::error::{Error, ErrorKind, if_found};
 use crate::format::{MANIFEST_BYTES_MAX, decode, encode};
 use crate::manifest::{Manifest, RemoteLocation, Segment};
-use crate::owner::{self, Metadata};
+use crate::owner::{self, Metadata, unless_conflict};
 use crate::store::Store;
 use crate::take_over::Precedence;
 use crate::topics::{resume_manifest, update};
-
-const NAME: &str = "former.json";
-/// The entry of the saved manifest's `configs` with the tokens, separated by commas.
-const TOKENS_CONFIG: &str = "headwater.former.owners";
+use headwater_types::Uuid;
 
 /// The tokens of the cluster that resumes, and of the store's other former owners.
 #[derive(Debug)]
 pub struct FormerOwners {
-    own: Vec<String>,
-    others: Vec<String>,
+    own: Vec<Uuid>,
+    others: Vec<Uuid>,
 }
 
 impl FormerOwners {
@@ -31,13 +28,14 @@ impl FormerOwners {
             Err(error) if error.kind == ErrorKind::Damaged => Vec::new(),
             found => found?.map(|(owner, _)| owner.replaced).unwrap_or_default(),
         };
-        let known = metadata.identity()?.generation.map(|it| [it.token, it.previous_token]);
-        let own = Vec::from_iter(known.iter().flatten().map(ToString::to_string));
-        let others = replaced.iter().map(ToString::to_string).filter(|it| !own.contains(it));
-        Ok(Self { others: others.collect(), own })
+        let known = metadata.identity()?.generation;
+        let is_own =
+            |token: &Uuid| known.is_some_and(|it| [it.token, it.previous_token].contains(token));
+        let (own, others) = replaced.into_iter().partition(is_own);
+        Ok(Self { own, others })
     }
 
-    /// Prepares a manifest for the cluster that resumes, and saves the other cluster's if a part of it may be cut.
+    /// Prepares a manifest for the cluster that resumes. It first saves the manifest, if a part of it may be cut.
     pub fn prepare(
         &self,
         store: &dyn Store,
@@ -45,43 +43,43 @@ impl FormerOwners {
         location: &RemoteLocation,
         precedence: Precedence,
     ) -> Result<Manifest, Error> {
-        let taken = resume_manifest(store, cluster_id, location, precedence)?;
+        let mut manifest = resume_manifest(store, cluster_id, location, precedence)?;
         if precedence == Precedence::Store {
-            return Ok(taken);
+            return Ok(manifest);
         }
-        let key = location.prefix() + NAME;
-        let (bytes, version) = if_found(store.get(&key, MANIFEST_BYTES_MAX))?.unzip();
-        let former = bytes.and_then(|bytes| decode(&bytes, location).ok());
-        let manifest = match former.filter(|it| self.is_own(it)) {
-            Some(former) => update(store, location, |manifest| put_back(manifest, &former))?,
-            None => taken.clone(),
-        };
-        let configs = [(TOKENS_CONFIG.to_owned(), self.others.join(","))].into();
-        store.put_if(&key, encode(&Manifest { configs, ..taken }), version.as_ref())?;
+        let key = |token: &Uuid| format!("{}former-{token}.json", location.prefix());
+        for key in self.others.iter().map(key) {
+            // An existing object is from the moment at which that cluster lost the store.
+            unless_conflict(store.put_if(&key, encode(&manifest), None))?;
+        }
+        for key in self.own.iter().map(key) {
+            let Some((bytes, _)) = if_found(store.get(&key, MANIFEST_BYTES_MAX))? else { continue };
+            // After damage the segments stay set aside.
+            if let Ok(former) = decode(&bytes, location) {
+                manifest = update(store, location, |manifest| put_back(manifest, &former))?;
+            }
+            store.delete(&key)?;
+        }
         Ok(manifest)
-    }
-
-    fn is_own(&self, former: &Manifest) -> bool {
-        let mut tokens = former.configs.get(TOKENS_CONFIG).into_iter().flat_map(|it| it.split(','));
-        tokens.any(|token| self.own.iter().any(|own| own == token))
     }
 }
 
-/// Lists the cut segments of `former` again, and cuts those that have replaced them. Deleted segments stay deleted.
+/// Lists the cut segments of `former` again, and cuts those that have replaced them. Deleted records stay deleted,
+/// whichever cluster has deleted them.
 fn put_back(manifest: &mut Manifest, former: &Manifest) {
     let is_listed = |one: &&Segment| {
         manifest.segment_of(one.base).is_some_and(|it| (it.name(), it.end) == (one.name(), one.end))
     };
-    let kept = former.segments.iter().filter(|one| one.end.covers(manifest.start));
+    let start = manifest.start.max(former.start);
+    let kept = former.segments.iter().filter(|one| one.end.covers(start));
     let cut = Vec::from_iter(kept.skip_while(is_listed).copied());
-    let Some(first) = cut.first() else { return };
-    if !cut.iter().all(|one| manifest.references(one.name())) {
-        return;
+    if let Some(first) = cut.first()
+        && cut.iter().all(|one| manifest.references(one.name()))
+    {
+        decide::truncate(manifest, first.base.max(manifest.start));
+        manifest.cut.retain(|one| cut.iter().all(|it| it.name() != one.name()));
+        manifest.segments.extend(cut);
+        manifest.epochs.clone_from(&former.epochs);
     }
-    decide::truncate(manifest, first.base.max(manifest.start));
-    manifest.cut.retain(|one| cut.iter().all(|it| it.name() != one.name()));
-    manifest.segments.extend(cut);
-    manifest.epochs.clone_from(&former.epochs);
-    // The other cluster may have lowered the start for its own records.
-    decide::move_start(manifest, manifest.start.max(former.start));
+    decide::move_start(manifest, start);
 }

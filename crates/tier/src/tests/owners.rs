@@ -220,6 +220,7 @@ fn a_former_owner_gets_the_uploaded_records_back_that_a_copy_has_cut() {
         resume_store(&store, metadata, true, &mut || Ok(()), prepare).unwrap();
     };
     resume(&mut taker);
+    renew(&store, &*taker.metadata, 0).unwrap();
     assert_eq!(read_all(&store, &taker.settle(&store)).unwrap(), taker.log.bytes(0, 40));
 
     resume(&mut former);
@@ -229,6 +230,11 @@ fn a_former_owner_gets_the_uploaded_records_back_that_a_copy_has_cut() {
     let manifest = former.settle(&store);
     assert_eq!(read_all(&store, &manifest).unwrap(), former.log.bytes(0, 30));
     assert_eq!(spans(&manifest.cut).last().unwrap().1, 40);
+
+    // The copy has become a former owner too.
+    resume(&mut taker);
+    let manifest = load(&store, &test_location()).unwrap();
+    assert_eq!(read_all(&store, &manifest).unwrap(), taker.log.bytes(0, 40));
 }
 
 #[test]
