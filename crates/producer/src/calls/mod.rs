@@ -42,7 +42,21 @@ pub async fn send<B: Brokers>(
     brokers: &B,
     dispatch: &mut Dispatch,
 ) -> Result<Sent<B::Link>, CallError> {
+    send_unless(brokers, dispatch, || false).await
+}
+
+/// Like [`send`], but sends nothing if a batch `has_expired` by the time that the connection is open. Its records were
+/// reported as failed, and a few connection attempts can take minutes.
+pub(crate) async fn send_unless<B: Brokers>(
+    brokers: &B,
+    dispatch: &mut Dispatch,
+    has_expired: impl FnOnce() -> bool,
+) -> Result<Sent<B::Link>, CallError> {
     let connection = connection(brokers, Route::Broker(dispatch.broker())).await?;
+    if has_expired() {
+        let reason = "no connection was open within delivery.timeout.ms".to_owned();
+        return Err(CallError::Connect { broker: connection.broker().clone(), reason });
+    }
     dispatch.seal();
     let version = connection.version::<ProduceRequest>()?.min(dispatch.version_max());
     let request = dispatch.request(version);

@@ -28,6 +28,9 @@ pub struct Dispatch {
     pub(super) broker: BrokerId,
     pub(super) acks: Acks,
     pub(super) timeout_ms: u64,
+    /// When the delivery timeout of its oldest batch ends.
+    #[cfg_attr(not(feature = "net"), allow(dead_code, reason = "only the shell needs it"))]
+    pub(crate) expires_ms: u64,
     /// The batches to send, sorted by topic so that the request lists each topic once.
     pub(super) batches: Vec<OutgoingBatch>,
     pub(super) sealed: Sealed,

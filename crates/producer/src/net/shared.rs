@@ -57,7 +57,7 @@ pub(super) struct Shared {
     shares_metadata: bool,
     /// Whether a broker may create a missing topic for this producer.
     pub creates_topics: AtomicBool,
-    started: Instant,
+    pub started: Instant,
     /// Wakes the timer task when its deadline has moved earlier.
     timer_changed: Notify,
     /// Notified after a metadata refresh, and when batches complete.

@@ -75,10 +75,13 @@ impl<T: Clone> Producer<T> {
                 break;
             }
             queue.requests += 1;
+            let waited_ms = batches.iter().map(|batch| batch.waited_ms).max().unwrap_or(0);
+            let opened_ms = now_ms.saturating_sub(waited_ms);
             self.actions.push(Action::Send(Dispatch {
                 broker,
                 acks: self.config.acks,
                 timeout_ms: millis(self.config.request_timeout),
+                expires_ms: opened_ms.saturating_add(self.settings.delivery_timeout_ms),
                 batches,
                 sealed: Sealed::default(),
                 transaction: self.transaction.as_ref().map(|open| (open.id.clone(), open.protocol)),

@@ -7,7 +7,9 @@ mod fake;
 
 use fake::{MemoryTransport, ReceivedRequest, Reply, api_versions, handler};
 use headwater_client::core::admin::{CreateTopics, NewTopic};
-use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
+use headwater_client::{
+    Address, AdminClient, Client, ClientConfig, ConnectFuture, Transport, parse_bootstrap,
+};
 use headwater_producer::{
     Producer, ProducerConfig, Record, TransactionalConfig, TransactionalProducer,
 };
@@ -22,6 +24,8 @@ use headwater_protocol::messages::produce::{
     PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
 };
 use headwater_types::ErrorCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -161,4 +165,38 @@ async fn an_admin_client_reaches_the_controller_through_another_broker() {
             assert_eq!(create().await, Ok(()));
         }
     }
+}
+
+/// Opens the connections to the host `broker` only after eight seconds.
+struct Slow(MemoryTransport);
+
+impl Transport for Slow {
+    fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
+        Box::pin(async move {
+            if address.host == "broker" {
+                tokio::time::sleep(Duration::from_secs(8)).await;
+            }
+            self.0.connect(address, timeout).await
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_expires_while_its_connection_opens_is_not_sent() {
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&requests);
+    let broker = handler(move |received| {
+        counter.fetch_add(usize::from(received.api == ApiKey::Produce), Ordering::Relaxed);
+        answer(1, received, 0)
+    });
+    let brokers =
+        MemoryTransport::default().with("broker:1", broker.clone()).with("alias:1", broker);
+    let config = ProducerConfig::new("alias:1")
+        .request_timeout(Duration::from_secs(2))
+        .delivery_timeout(Duration::from_secs(5));
+    let producer = Producer::with_transport(config, Box::new(Slow(brokers))).unwrap();
+    let write = async || producer.send(Record::to("t").value("v")).await.unwrap().await;
+    write().await.unwrap_err();
+    write().await.unwrap();
+    assert_eq!(requests.load(Ordering::Relaxed), 1);
 }
