@@ -182,7 +182,9 @@ pub async fn check_equal(
 
 fn difference(key: &PartitionKey, original: &Log, copy: &Log) -> Option<String> {
     if copy.end > original.end {
-        return Some("the copy is longer".to_owned());
+        let (last, more) =
+            (original.entries.last_key_value(), copy.entries.range(original.end..).next());
+        return Some(format!("the copy has {more:?} after {last:?}"));
     }
     if key.topic == TABLE {
         let (theirs, ours) = (table_of(original), table_of(copy));
