@@ -54,9 +54,11 @@ impl FormerOwners {
         }
         for key in self.own.iter().map(key) {
             let Some((bytes, _)) = if_found(store.get(&key, MANIFEST_BYTES_MAX))? else { continue };
-            // After damage the segments stay set aside.
-            if let Ok(former) = decode(&bytes, location) {
-                manifest = update(store, location, |manifest| put_back(manifest, &former))?;
+            match decode(&bytes, location) {
+                Ok(former) => manifest = update(store, location, |it| put_back(it, &former))?,
+                // The segments stay set aside.
+                Err(error) if error.kind == ErrorKind::Damaged => {}
+                Err(error) => return Err(error),
             }
             store.delete(&key)?;
         }
