@@ -25,7 +25,7 @@ use headwater_protocol::messages::produce::{
 };
 use headwater_types::ErrorCode;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -199,4 +199,46 @@ async fn a_record_that_expires_while_its_connection_opens_is_not_sent() {
     write().await.unwrap_err();
     write().await.unwrap();
     assert_eq!(requests.load(Ordering::Relaxed), 1);
+}
+
+/// Refuses the first connection to the host `broker` after a second.
+struct Refusing(MemoryTransport, AtomicBool);
+
+impl Transport for Refusing {
+    fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
+        Box::pin(async move {
+            if address.host == "broker" && !self.1.swap(true, Ordering::Relaxed) {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                return Err(std::io::ErrorKind::ConnectionRefused.into());
+            }
+            self.0.connect(address, timeout).await
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queued_request_does_not_overtake_one_whose_connection_has_failed() {
+    let sizes = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let received_sizes = Arc::clone(&sizes);
+    let broker = handler(move |received| {
+        if received.api == ApiKey::Produce {
+            received_sizes.lock().push(received.body.len());
+        }
+        answer(1, received, 0)
+    });
+    let brokers =
+        MemoryTransport::default().with("broker:1", broker.clone()).with("alias:1", broker);
+    let mut config = ProducerConfig::new("alias:1");
+    (config.idempotence, config.batch_bytes) = (false, 1);
+    let transport = Box::new(Refusing(brokers, AtomicBool::new(false)));
+    let producer = Producer::with_transport(config, transport).unwrap();
+    let mut deliveries = Vec::new();
+    for value in ["a", "bb", "ccc"] {
+        deliveries.push(producer.send(Record::to("t").value(value)).await.unwrap());
+    }
+    for delivery in deliveries {
+        delivery.await.unwrap();
+    }
+    let sizes = sizes.lock();
+    assert!(sizes.len() == 3 && sizes.is_sorted(), "{sizes:?}");
 }
