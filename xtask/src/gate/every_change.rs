@@ -1,9 +1,11 @@
 //! The steps that each change must pass. They need no foreign client, no server and no optimised build.
 
 use super::{chore, script, step};
-use crate::commands::cargo;
+use crate::commands::{self, cargo};
 use crate::steps::{Lane, Step};
 use anyhow::Result;
+use std::path::Path;
+use std::process::Command;
 
 /// The seed of all property tests.
 const PROPERTY_SEED: &str = "20241223";
@@ -30,7 +32,17 @@ pub fn steps() -> Result<Vec<Step>> {
         step("smoke tests", Lane::Tests, FAST, cargo(&["smoke"])?),
         step("tests", Lane::Tests, FAST, tests),
         step("scripts", Lane::Cores, &["linters", "demo build"], script("xtask/lint/run", &[])?),
-        step("docs and released API", Lane::Cores, FAST, chore(&["api"])?),
+        step("docs and released API", Lane::Cores, FAST, api_check()?),
         step("clippy", Lane::Cores, FAST, clippy),
     ])
+}
+
+/// rustdoc needs a type check of each library. With the variables that `cargo clippy -- -D warnings` sets, that check is clippy's,
+/// so the step "clippy" need not repeat it.
+fn api_check() -> Result<Command> {
+    let sysroot = commands::output(Command::new("rustc").args(["--print", "sysroot"]))?;
+    let mut api = chore(&["api"])?;
+    api.env("RUSTC_WORKSPACE_WRAPPER", Path::new(sysroot.trim()).join("bin/clippy-driver"));
+    api.env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__");
+    Ok(api)
 }
