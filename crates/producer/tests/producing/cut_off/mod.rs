@@ -24,9 +24,11 @@ use headwater_protocol::messages::produce::{
     PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
 };
 use headwater_types::ErrorCode;
+use parking_lot::Mutex;
+use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// Two bootstrap addresses for broker 1: its advertised name and an alias.
@@ -167,58 +169,26 @@ async fn an_admin_client_reaches_the_controller_through_another_broker() {
     }
 }
 
-/// Opens the connections to the host `broker` only after eight seconds.
-struct Slow(MemoryTransport);
+/// Holds the first connection to the host `broker` until it gets that connection's outcome.
+struct Held(MemoryTransport, Mutex<Option<oneshot::Receiver<io::Result<()>>>>);
 
-impl Transport for Slow {
+impl Transport for Held {
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
+        let outcome = self.1.lock().take_if(|_| address.host == "broker");
         Box::pin(async move {
-            if address.host == "broker" {
-                tokio::time::sleep(Duration::from_secs(8)).await;
+            if let Some(outcome) = outcome {
+                outcome.await.map_err(io::Error::other)??;
             }
             self.0.connect(address, timeout).await
         })
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_record_that_expires_while_its_connection_opens_is_not_sent() {
-    let requests = Arc::new(AtomicUsize::new(0));
-    let counter = Arc::clone(&requests);
-    let broker = handler(move |received| {
-        counter.fetch_add(usize::from(received.api == ApiKey::Produce), Ordering::Relaxed);
-        answer(1, received, 0)
-    });
-    let brokers =
-        MemoryTransport::default().with("broker:1", broker.clone()).with("alias:1", broker);
-    let config = ProducerConfig::new("alias:1")
-        .request_timeout(Duration::from_secs(2))
-        .delivery_timeout(Duration::from_secs(5));
-    let producer = Producer::with_transport(config, Box::new(Slow(brokers))).unwrap();
-    let write = async || producer.send(Record::to("t").value("v")).await.unwrap().await;
-    write().await.unwrap_err();
-    write().await.unwrap();
-    assert_eq!(requests.load(Ordering::Relaxed), 1);
-}
+/// The sizes of the Produce requests that have arrived.
+type Sizes = Arc<Mutex<Vec<usize>>>;
 
-/// Refuses the first connection to the host `broker` after a second.
-struct Refusing(MemoryTransport, AtomicBool);
-
-impl Transport for Refusing {
-    fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
-        Box::pin(async move {
-            if address.host == "broker" && !self.1.swap(true, Ordering::Relaxed) {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                return Err(std::io::ErrorKind::ConnectionRefused.into());
-            }
-            self.0.connect(address, timeout).await
-        })
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_queued_request_does_not_overtake_one_whose_connection_has_failed() {
-    let sizes = Arc::new(parking_lot::Mutex::new(Vec::new()));
+fn held_producer(config: ProducerConfig) -> (Producer, oneshot::Sender<io::Result<()>>, Sizes) {
+    let sizes = Sizes::default();
     let received_sizes = Arc::clone(&sizes);
     let broker = handler(move |received| {
         if received.api == ApiKey::Produce {
@@ -228,14 +198,34 @@ async fn a_queued_request_does_not_overtake_one_whose_connection_has_failed() {
     });
     let brokers =
         MemoryTransport::default().with("broker:1", broker.clone()).with("alias:1", broker);
-    let mut config = ProducerConfig::new("alias:1");
+    let (connection, outcome) = oneshot::channel();
+    let transport = Box::new(Held(brokers, Mutex::new(Some(outcome))));
+    (Producer::with_transport(config, transport).unwrap(), connection, sizes)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_expires_while_its_connection_opens_is_not_sent() {
+    let config = ProducerConfig::new("alias:1")
+        .request_timeout(Duration::from_secs(2))
+        .delivery_timeout(Duration::from_secs(5));
+    let (producer, connection, sizes) = held_producer(config);
+    let write = async || producer.send(Record::to("t").value("v")).await.unwrap().await;
+    write().await.unwrap_err();
+    connection.send(Ok(())).unwrap();
+    write().await.unwrap();
+    assert_eq!(sizes.lock().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queued_request_does_not_overtake_one_whose_connection_has_failed() {
+    let mut config = ProducerConfig::new("alias:1").linger(Duration::ZERO);
     (config.idempotence, config.batch_bytes) = (false, 1);
-    let transport = Box::new(Refusing(brokers, AtomicBool::new(false)));
-    let producer = Producer::with_transport(config, transport).unwrap();
+    let (producer, connection, sizes) = held_producer(config);
     let mut deliveries = Vec::new();
     for value in ["a", "bb", "ccc"] {
         deliveries.push(producer.send(Record::to("t").value(value)).await.unwrap());
     }
+    connection.send(Err(io::ErrorKind::ConnectionRefused.into())).unwrap();
     for delivery in deliveries {
         delivery.await.unwrap();
     }
