@@ -45,7 +45,7 @@ test("the overview shows the demo at work", async ({ page, demo }) => {
 test("the overview does not call unchecked services healthy", async ({ page, demo }) => {
   const findings = [{ severity: "advice", kind: "services_unchecked", message: "the services were not fully checked", subjects: ["connect-status"], count: 1, remedy: "run the check again" }];
   let isOk = true;
-  await page.route("**/api/cluster.health", (route) => route.fulfill({ json: { is_ok: isOk, findings } }));
+  await page.route("**/api/cluster.health", (route) => route.fulfill({ json: { is_ok: isOk, unchecked: ["services"], findings } }));
   await page.goto(demo.url);
   await expect(health(page).getByRole("heading")).toHaveText("The brokers are healthy, but the health of the services is unknown.");
   isOk = false;
