@@ -113,7 +113,8 @@ def records_keep_their_offsets_through_kills_on_both_sides() -> None:
             wait_for_progress(mirror)
             say("SIGKILL to Apache Kafka")
             kafka.__exit__()
-            cluster.start(1)
+            # A cluster is not healthy while its mirror's source is down.
+            cluster.start(1, health=["--brokers-only"])
             kafka.__enter__()
             wait_for_progress(mirror)
             cluster.stop(2, signal.SIGKILL)

@@ -47,14 +47,14 @@ class Cluster:
         return {**settings, "process.roles": "broker,controller", "log.dirs": self.folder / f"node-{node}" / "data",
                 "listener.security.protocol.map": f"PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,ONLY{node}:PLAINTEXT"}
 
-    def start(self, *nodes):
+    def start(self, *nodes, health=()):
         say(f"start of {nodes}")
         for node in nodes:
             self.running[node] = self.at_end.enter_context(member(self.folder, node, self.settings(node)))
         for node in nodes:
             self.running[node].serving()
         eventually(lambda: equal(self.brokers(), dict.fromkeys(PORTS, "active")), PATIENCE_S)
-        self.wait_for_health()
+        self.wait_for_health(*health)
 
     def stop(self, node, number=signal.SIGTERM):
         say(f"{number.name} to node {node}")
