@@ -148,7 +148,7 @@ impl Pipeline {
                 self.in_flight.push_back((dispatch, now, Box::pin(sent.answer())));
             }
             // The queued requests fail too, so that none overtakes the retry of this one.
-            Err(error @ CallError::Connect { .. }) => {
+            Err(error @ (CallError::Connect { .. } | CallError::Connection { .. })) => {
                 let queued = std::mem::take(&mut queue.lock().dispatches);
                 for dispatch in std::iter::once(dispatch).chain(queued) {
                     self.finished.push((dispatch, ProduceOutcome::NotSent(error.clone())));

@@ -169,17 +169,20 @@ async fn an_admin_client_reaches_the_controller_through_another_broker() {
     }
 }
 
-/// Holds the first connection to the host `broker` until it gets that connection's outcome.
-struct Held(MemoryTransport, Mutex<Option<oneshot::Receiver<io::Result<()>>>>);
+/// Holds the first connection to the host `broker` until it gets an error, or the host that takes the connection.
+struct Held(MemoryTransport, Mutex<Option<oneshot::Receiver<Outcome>>>);
+
+type Outcome = io::Result<&'static str>;
 
 impl Transport for Held {
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
         let outcome = self.1.lock().take_if(|_| address.host == "broker");
         Box::pin(async move {
+            let mut address = address.clone();
             if let Some(outcome) = outcome {
-                outcome.await.map_err(io::Error::other)??;
+                address.host = outcome.await.map_err(io::Error::other)??.into();
             }
-            self.0.connect(address, timeout).await
+            self.0.connect(&address, timeout).await
         })
     }
 }
@@ -187,7 +190,7 @@ impl Transport for Held {
 /// The sizes of the Produce requests that have arrived.
 type Sizes = Arc<Mutex<Vec<usize>>>;
 
-fn held_producer(config: ProducerConfig) -> (Producer, oneshot::Sender<io::Result<()>>, Sizes) {
+fn held_producer(config: ProducerConfig) -> (Producer, oneshot::Sender<Outcome>, Sizes) {
     let sizes = Sizes::default();
     let received_sizes = Arc::clone(&sizes);
     let broker = handler(move |received| {
@@ -198,6 +201,7 @@ fn held_producer(config: ProducerConfig) -> (Producer, oneshot::Sender<io::Resul
     });
     let brokers =
         MemoryTransport::default().with("broker:1", broker.clone()).with("alias:1", broker);
+    let brokers = brokers.with("closing:1", handler(|_| Reply::Close));
     let (connection, outcome) = oneshot::channel();
     let transport = Box::new(Held(brokers, Mutex::new(Some(outcome))));
     (Producer::with_transport(config, transport).unwrap(), connection, sizes)
@@ -211,13 +215,18 @@ async fn a_record_that_expires_while_its_connection_opens_is_not_sent() {
     let (producer, connection, sizes) = held_producer(config);
     let write = async || producer.send(Record::to("t").value("v")).await.unwrap().await;
     write().await.unwrap_err();
-    connection.send(Ok(())).unwrap();
+    connection.send(Ok("broker")).unwrap();
     write().await.unwrap();
     assert_eq!(sizes.lock().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_queued_request_does_not_overtake_one_whose_connection_has_failed() {
+    keeps_order_after(Err(io::ErrorKind::ConnectionRefused.into())).await;
+    keeps_order_after(Ok("closing")).await;
+}
+
+async fn keeps_order_after(outcome: Outcome) {
     let mut config = ProducerConfig::new("alias:1").linger(Duration::ZERO);
     (config.idempotence, config.batch_bytes) = (false, 1);
     let (producer, connection, sizes) = held_producer(config);
@@ -225,7 +234,7 @@ async fn a_queued_request_does_not_overtake_one_whose_connection_has_failed() {
     for value in ["a", "bb", "ccc"] {
         deliveries.push(producer.send(Record::to("t").value(value)).await.unwrap());
     }
-    connection.send(Err(io::ErrorKind::ConnectionRefused.into())).unwrap();
+    connection.send(outcome).unwrap();
     for delivery in deliveries {
         delivery.await.unwrap();
     }
