@@ -1,7 +1,8 @@
 //! The free space that a log directory keeps, so that a full disk can be cleaned up while the broker runs.
 //!
 //! Each kind of write stops at its own amount of free space: see [`SpaceUse`]. Transaction markers, checkpoints and the
-//! metadata log have no limit. The reserve is not a file, so another program can still take the space.
+//! metadata log have no limit. Some inodes are kept too. The reserve is not a file, so
+//! another program can still take the space.
 
 use crate::disk::{Disk, DiskError, Space};
 use parking_lot::Mutex;
@@ -23,6 +24,11 @@ const UNMEASURED_DIVISOR: u64 = 8;
 const BLOCK_BYTES: u64 = 4096;
 /// Space is low with less room than this, which is two steps of the journal's preallocation.
 const LOW_ROOM_BYTES: u64 = 8 << 20;
+
+/// The most inodes that new records leave free. It is less on a small file system.
+const INODES_MAX: u64 = 1_000;
+/// A new segment takes a few inodes. They last at least for this many bytes of records each.
+const BYTES_PER_INODE: u64 = 256 << 10;
 
 /// The purpose of a write, which decides how much of the reserve it may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +62,8 @@ struct State {
     /// `None` selects the default.
     configured_bytes: Option<u64>,
     space: Space,
+    /// The free inodes beyond the reserved ones, if there is a limit.
+    spare_inodes: Option<u64>,
     is_full: bool,
 }
 
@@ -75,15 +83,23 @@ impl State {
         self.bytes().saturating_add(self.bytes() / RESUME_DIVISOR)
     }
 
+    fn lacks_inodes(&self) -> bool {
+        self.spare_inodes == Some(0) && self.bytes() > 0
+    }
+
     fn room_bytes(&self) -> u64 {
-        if self.is_full { 0 } else { self.space.usable_bytes.saturating_sub(self.bytes()) }
+        if self.is_full || self.lacks_inodes() {
+            0
+        } else {
+            self.space.usable_bytes.saturating_sub(self.bytes())
+        }
     }
 
     fn fits(&self, usage: SpaceUse, bytes: u64) -> bool {
         // A larger reserve gives more space to commits and compactions, and does not stop them earlier.
         let base = self.bytes().min(self.default_bytes());
         let kept = match usage {
-            SpaceUse::Records if self.is_full => return false,
+            SpaceUse::Records if self.is_full || self.lacks_inodes() => return false,
             SpaceUse::Records => self.bytes(),
             SpaceUse::AcceptedRecords | SpaceUse::Compaction => base / 4,
             SpaceUse::Coordinator => base / 8,
@@ -98,7 +114,12 @@ impl Reserve {
         Self {
             disk,
             path: path.to_owned(),
-            state: Mutex::new(State { configured_bytes: Some(0), space: UNKNOWN, is_full: false }),
+            state: Mutex::new(State {
+                configured_bytes: Some(0),
+                space: UNKNOWN,
+                spare_inodes: None,
+                is_full: false,
+            }),
             unmeasured_bytes: AtomicU64::new(0),
             is_low: AtomicBool::new(false),
         }
@@ -134,11 +155,14 @@ impl Reserve {
         if state.fits(usage, bytes) {
             return Ok(());
         }
-        let text = format!(
-            "the disk is full: {} bytes are free, and log.dir.reserved.bytes keeps {}",
-            state.space.usable_bytes,
-            state.bytes()
-        );
+        let text = match state.lacks_inodes() {
+            true => "the disk is full: only the reserved inodes are free".to_owned(),
+            false => format!(
+                "the disk is full: {} bytes are free, and log.dir.reserved.bytes keeps {}",
+                state.space.usable_bytes,
+                state.bytes()
+            ),
+        };
         Err(DiskError::new(
             "write to",
             &self.path,
@@ -149,12 +173,16 @@ impl Reserve {
     /// Measures the space, and decides whether the directory is full for `records_bytes` of new records.
     fn measure(&self, records_bytes: u64) -> State {
         let space = self.disk.space(&self.path).ok().filter(|space| space.total_bytes > 0);
+        let inodes = self.disk.inodes(&self.path);
         let state = &mut *self.state.lock();
         state.space = space.unwrap_or(UNKNOWN);
+        state.spare_inodes = inodes
+            .map(|(total, free)| free.saturating_sub((total / DEFAULT_DIVISOR).min(INODES_MAX)));
         state.is_full = !state.fits(SpaceUse::Records, records_bytes)
             && state.space.usable_bytes < state.resume_bytes();
         let room = state.room_bytes().saturating_sub(records_bytes);
-        self.unmeasured_bytes.store(room / UNMEASURED_DIVISOR, Relaxed);
+        let lasting = state.spare_inodes.unwrap_or(u64::MAX).saturating_mul(BYTES_PER_INODE);
+        self.unmeasured_bytes.store(room.min(lasting) / UNMEASURED_DIVISOR, Relaxed);
         self.is_low.store(state.bytes() > 0 && room < LOW_ROOM_BYTES, Relaxed);
         *state
     }
@@ -200,6 +228,17 @@ mod tests {
             reserve.configure(None);
             assert_eq!(reserve.bytes(), bytes);
             assert!(reserve.admit(Records, 1).is_ok());
+        }
+    }
+
+    #[test]
+    fn without_spare_inodes_only_new_records_stop() {
+        let space = Space { total_bytes: 1 << 30, usable_bytes: 1 << 29 };
+        for (spare, has_room) in [(Some(0), false), (Some(1), true), (None, true)] {
+            let state =
+                State { configured_bytes: None, space, spare_inodes: spare, is_full: false };
+            assert_eq!((state.fits(Records, 1), state.room_bytes() > 0), (has_room, has_room));
+            assert!(state.fits(Coordinator, 1));
         }
     }
 

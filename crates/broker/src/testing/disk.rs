@@ -185,6 +185,10 @@ impl Disk for FaultyDisk {
         self.inner.spare_handles()
     }
 
+    fn inodes(&self, path: &Path) -> Option<(u64, u64)> {
+        self.inner.inodes(path)
+    }
+
     fn space(&self, path: &Path) -> Result<Space, DiskError> {
         let Some(total_bytes) = self.faults.state.lock().size_bytes else {
             return self.inner.space(path);

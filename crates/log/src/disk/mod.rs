@@ -12,9 +12,11 @@ mod bulk;
 mod commit_speed;
 mod locks;
 mod memory;
+mod names;
 mod queue;
 mod real;
 mod slice;
+mod speculative;
 mod throttle;
 
 pub(crate) use blocks::BlockAppender;
@@ -112,6 +114,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// # Errors
     /// The file system cannot report its space.
     fn space(&self, path: &Path) -> Result<Space, DiskError>;
+
+    /// The total and the free inodes of that file system, if it has a limit.
+    #[doc(hidden)]
+    fn inodes(&self, _path: &Path) -> Option<(u64, u64)> {
+        None
+    }
 
     /// Takes an advisory lock on a file, creating the file if it is missing. The lock is held until the returned guard
     /// is dropped.
@@ -353,6 +361,13 @@ impl DiskError {
                     | io::ErrorKind::QuotaExceeded
                     | io::ErrorKind::FileTooLarge
             )
+    }
+
+    /// Whether the operating system itself has found no space, inode or quota.
+    #[doc(hidden)]
+    pub fn is_out_of_space(&self) -> bool {
+        let codes = [Errno::NOSPC, Errno::DQUOT].map(|errno| Some(errno.raw_os_error()));
+        codes.contains(&self.cause.raw_os_error())
     }
 
     /// Whether the operation may be retried once space is available. A failed sync must never be retried.

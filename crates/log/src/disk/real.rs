@@ -1,7 +1,9 @@
 //! The real file system, with a few I/O threads for slow tasks.
 
 use super::commit_speed::CommitSpeed;
+use super::names::Aliases;
 use super::queue::TaskQueue;
+use super::speculative::{Speculative, is_xfs};
 use super::throttle::SyncTracker;
 use super::{
     Completion, CompletionSink, DirEntry, Disk, DiskError, DiskFile, DiskTask, LockError,
@@ -90,18 +92,34 @@ pub struct RealDisk {
 struct SharedFileState {
     /// The number of open files.
     handles: AtomicUsize,
-    /// The sync counters, by device.
-    syncs: Mutex<BTreeMap<u64, Arc<SyncTracker>>>,
+    devices: Mutex<BTreeMap<u64, Device>>,
+    aliases: Aliases,
     /// How many file syncs have begun. It provides each sync's sequence number.
     syncs_begun: AtomicU64,
     /// The paths of the files being synced, keyed by each sync's sequence number, so that the oldest sync comes first.
     syncing: Mutex<BTreeMap<u64, Arc<Path>>>,
 }
 
+/// The state that the files of one file system share.
+#[derive(Clone, Debug)]
+struct Device {
+    syncs: Arc<SyncTracker>,
+    speculative: Option<Arc<Speculative>>,
+}
+
 impl SharedFileState {
-    fn syncs_of(&self, file: &File) -> Arc<SyncTracker> {
-        let device = file.metadata().map_or(0, |metadata| metadata.dev());
-        Arc::clone(self.syncs.lock().entry(device).or_default())
+    fn device_of(&self, file: &File) -> Device {
+        let id = file.metadata().map_or(0, |metadata| metadata.dev());
+        let new = || Device { syncs: Arc::default(), speculative: is_xfs(file).then(Arc::default) };
+        self.devices.lock().entry(id).or_insert_with(new).clone()
+    }
+
+    /// The space that the file system of `path` counts as used, but gives back on demand.
+    fn speculative_bytes(&self, path: &Path, free_bytes: u64) -> Option<u64> {
+        self.devices.lock().values().find(|device| device.speculative.is_some())?;
+        let id = fs::metadata(path).ok()?.dev();
+        let speculative = self.devices.lock().get(&id)?.speculative.clone()?;
+        Some(speculative.bytes(free_bytes))
     }
 }
 
@@ -130,8 +148,10 @@ impl RealDisk {
         for index in 0..options.threads.max(1) {
             let (queue, shared) = (Arc::clone(&disk.queue), Arc::clone(&disk.shared));
             let (speed, sink) = (Arc::clone(&disk.speed), Arc::clone(&options.sink));
-            let thread = std::thread::Builder::new().name(format!("disk-{index}"));
-            disk.threads.push(thread.spawn(move || run_io_thread(&queue, &shared, &speed, &sink))?);
+            let common = Arc::clone(&disk.common);
+            let run = move || run_io_thread(&queue, &shared, &common.aliases, &speed, &sink);
+            disk.threads
+                .push(std::thread::Builder::new().name(format!("disk-{index}")).spawn(run)?);
         }
         Ok(disk)
     }
@@ -161,11 +181,12 @@ impl Drop for RealDisk {
 fn run_io_thread(
     queue: &TaskQueue,
     shared: &Mutex<SharedHandles>,
+    aliases: &Aliases,
     speed: &CommitSpeed,
     sink: &CompletionSink,
 ) {
     while let Some((token, task)) = queue.pop() {
-        let result = speed.measure(&task, || run_freeing_handles(&task, shared));
+        let result = speed.measure(&task, || run_freeing_handles(&task, shared, aliases));
         drop(task);
         sink(Completion { token, result });
     }
@@ -173,44 +194,83 @@ fn run_io_thread(
 
 /// Runs a task. A directory sync must open the directory. If that fails for lack of file handles, the sync has not
 /// started, so it is safe to drop the cached handles and retry.
-fn run_freeing_handles(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result<(), DiskError> {
+fn run_freeing_handles(
+    task: &DiskTask,
+    shared: &Mutex<SharedHandles>,
+    aliases: &Aliases,
+) -> Result<(), DiskError> {
     let of_sync = matches!(task, DiskTask::Sync { .. } | DiskTask::SyncFolder(_));
-    match run_task(task, shared) {
+    match run_task(task, shared, aliases) {
         Err(error) if of_sync && error.is_retriable_full() => {
             shared.lock().by_path.clear();
-            run_task(task, shared)
+            run_task(task, shared, aliases)
         }
         result => result,
     }
 }
 
 /// Renames a file or directory, and drops the cached handles under both paths, so that later opens get the right file.
-fn rename(from: &Path, to: &Path, shared: &Mutex<SharedHandles>) -> Result<(), DiskError> {
-    fs::rename(from, to).map_err(|error| DiskError::new("rename", from, error))?;
+fn rename(
+    from: &Path,
+    to: &Path,
+    shared: &Mutex<SharedHandles>,
+    aliases: &Aliases,
+) -> Result<(), DiskError> {
+    rename_or_move(&aliases.resolve(from), &aliases.resolve(to))
+        .map_err(|error| DiskError::new("rename", from, error))?;
     let mut shared = shared.lock();
     shared.remove_within(from);
     shared.remove_within(to);
     Ok(())
 }
 
-fn run_task(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result<(), DiskError> {
+/// overlayfs cannot rename a directory of a container's image, but it can rename the files in it.
+fn rename_or_move(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices && from.is_dir() => {
+            move_entries(from, to)
+        }
+        renamed => renamed,
+    }
+}
+
+/// The topic id moves last, so that the next start can tell whose files a crash has left behind.
+fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    let names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.sort_by_key(|name| name == "partition.metadata");
+    names.iter().try_for_each(|name| rename_or_move(&from.join(name), &to.join(name)))?;
+    File::open(to)?.sync_all()?;
+    fs::remove_dir(from)
+}
+
+fn run_task(
+    task: &DiskTask,
+    shared: &Mutex<SharedHandles>,
+    aliases: &Aliases,
+) -> Result<(), DiskError> {
+    let sync_dir = |dir: &Path| {
+        let synced = File::open(aliases.resolve(dir)).and_then(|dir| dir.sync_all());
+        synced.map_err(|error| DiskError::new("sync", dir, error))
+    };
     match task {
         DiskTask::Sync { files, folders: dirs } => {
             sync_files(files)?;
             dirs.iter().try_for_each(|dir| sync_dir(dir))
         }
         DiskTask::SyncFolder(dir) => sync_dir(dir),
-        DiskTask::SyncFileSystem(dir) => File::open(dir)
+        DiskTask::SyncFileSystem(dir) => File::open(aliases.resolve(dir))
             .and_then(|dir| platform::sync_file_system(&dir))
             .map_err(|error| DiskError::new("sync", dir, error)),
-        DiskTask::Rename { from, to } => rename(from, to, shared),
-        DiskTask::Unlink(path) => match fs::remove_file(path) {
+        DiskTask::Rename { from, to } => rename(from, to, shared, aliases),
+        DiskTask::Unlink(path) => match fs::remove_file(aliases.resolve(path)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(DiskError::new("remove", path, error))
             }
             _ => Ok(()),
         },
-        DiskTask::RemoveFolder(path) => match fs::remove_dir_all(path) {
+        DiskTask::RemoveFolder(path) => match fs::remove_dir_all(aliases.resolve(path)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(DiskError::new("remove", path, error))
             }
@@ -248,12 +308,6 @@ fn sync_files(files: &[Arc<dyn DiskFile>]) -> Result<(), DiskError> {
     })
 }
 
-fn sync_dir(dir: &Path) -> Result<(), DiskError> {
-    File::open(dir)
-        .and_then(|dir| dir.sync_all())
-        .map_err(|error| DiskError::new("sync", dir, error))
-}
-
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn DiskFile>, DiskError> {
         RealFile::open(path, mode, &self.common).map(|file| file as Arc<dyn DiskFile>)
@@ -275,7 +329,7 @@ impl Disk for RealDisk {
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, DiskError> {
         let wrap = |error| DiskError::new("list", dir, error);
         let mut entries = Vec::new();
-        for entry in fs::read_dir(dir).map_err(wrap)? {
+        for entry in fs::read_dir(self.common.aliases.resolve(dir)).map_err(wrap)? {
             let entry = entry.map_err(wrap)?;
             // A file may be removed between the listing and this call.
             let metadata = match entry.metadata() {
@@ -295,20 +349,22 @@ impl Disk for RealDisk {
                 length: metadata.len(),
             });
         }
+        self.common.aliases.observe(dir, entries.iter_mut().map(|entry| &mut entry.name));
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
 
     fn create_folder(&self, dir: &Path) -> Result<(), DiskError> {
-        fs::create_dir_all(dir).map_err(|error| DiskError::new("create", dir, error))
+        fs::create_dir_all(self.common.aliases.resolve(dir))
+            .map_err(|error| DiskError::new("create", dir, error))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
-        rename(from, to, &self.shared)
+        rename(from, to, &self.shared, &self.common.aliases)
     }
 
     fn run(&self, task: &DiskTask) -> Result<(), DiskError> {
-        self.speed.measure(task, || run_freeing_handles(task, &self.shared))
+        self.speed.measure(task, || run_freeing_handles(task, &self.shared, &self.common.aliases))
     }
 
     fn submit(&self, token: u64, task: DiskTask) -> Result<(), QueueFull> {
@@ -336,12 +392,19 @@ impl Disk for RealDisk {
     }
 
     fn space(&self, path: &Path) -> Result<Space, DiskError> {
-        let stat = rustix::fs::statvfs(path)
+        let stat = rustix::fs::statvfs(&*self.common.aliases.resolve(path))
             .map_err(|error| DiskError::new("measure the space of", path, error))?;
+        let free_bytes = stat.f_bavail.saturating_mul(stat.f_frsize);
+        let speculative_bytes = self.common.speculative_bytes(path, free_bytes).unwrap_or(0);
         Ok(Space {
             total_bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
-            usable_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
+            usable_bytes: free_bytes.saturating_add(speculative_bytes),
         })
+    }
+
+    fn inodes(&self, path: &Path) -> Option<(u64, u64)> {
+        let stat = rustix::fs::statvfs(path).ok().filter(|stat| stat.f_files > 0)?;
+        Some((stat.f_files, stat.f_favail))
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>, LockError> {
@@ -357,7 +420,11 @@ impl Disk for RealDisk {
             |operation| rustix::fs::fcntl_lock(&file, operation),
         );
         match locked {
-            Ok(()) => Ok(Box::new(FileLock { file })),
+            Ok(()) => {
+                // The listing finds the aliases of a log directory before its logs are used.
+                let _ = path.parent().map(|dir| self.list(dir));
+                Ok(Box::new(FileLock { file }))
+            }
             Err(Errno::WOULDBLOCK | Errno::ACCESS) => {
                 Err(LockError::Held { path: path.to_owned() })
             }
@@ -434,10 +501,10 @@ impl SharedHandles {
 
 #[derive(Debug)]
 struct RealFile {
-    file: File,
+    file: Arc<File>,
     path: Arc<Path>,
     common: Arc<SharedFileState>,
-    syncs: Arc<SyncTracker>,
+    device: Device,
     /// The error of the first failed sync. The mutex is held during each sync, because the kernel reports a write-back
     /// error to only one caller.
     failure: Mutex<Option<DiskError>>,
@@ -469,12 +536,17 @@ impl RealFile {
                 options.write(true).create(true).truncate(true);
             }
         }
-        match options.open(path) {
+        match options.open(common.aliases.resolve(path)).map(Arc::new) {
             Ok(file) => {
                 common.handles.fetch_add(1, Ordering::Relaxed);
-                let (syncs, common) = (common.syncs_of(&file), Arc::clone(common));
+                let (device, common) = (common.device_of(&file), Arc::clone(common));
+                if let Some(speculative) =
+                    device.speculative.as_ref().filter(|_| mode != OpenMode::Read)
+                {
+                    speculative.add(&file);
+                }
                 let (path, failure) = (Arc::from(path), Mutex::default());
-                Ok(Arc::new(Self { file, path, common, syncs, failure }))
+                Ok(Arc::new(Self { file, path, common, device, failure }))
             }
             Err(error) => Err(DiskError::new("open", path, error)),
         }
@@ -509,6 +581,9 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, pieces: &[&[u8]], mut position: u64) -> Result<(), DiskError> {
+        if let Some(speculative) = &self.device.speculative {
+            speculative.record_write(pieces.iter().map(|piece| piece.len() as u64).sum());
+        }
         if let [only] = pieces {
             return self
                 .file
@@ -520,7 +595,7 @@ impl DiskFile for RealFile {
         IoSlice::advance_slices(&mut left, 0);
         while !left.is_empty() {
             let now = left.get(..WRITE_PIECES_MAX).unwrap_or(left);
-            match rustix::io::pwritev(&self.file, now, position) {
+            match rustix::io::pwritev(&*self.file, now, position) {
                 Ok(0) => return Err(self.error("write", io::ErrorKind::WriteZero)),
                 Ok(written) => {
                     position = position.saturating_add(written as u64);
@@ -552,7 +627,7 @@ impl DiskFile for RealFile {
     }
 
     fn syncs_count(&self) -> u64 {
-        self.syncs.count()
+        self.device.syncs.count()
     }
 
     fn length(&self) -> Result<u64, DiskError> {
@@ -567,7 +642,7 @@ impl DiskFile for RealFile {
         if let Some(failure) = &*failure {
             return Err(failure.clone());
         }
-        let synced = self.with_watchdog(|| self.syncs.track(|| platform::sync(&self.file)));
+        let synced = self.with_watchdog(|| self.device.syncs.track(|| platform::sync(&self.file)));
         synced.map_err(|error| failure.insert(self.error("sync", error)).clone())
     }
 
@@ -576,6 +651,7 @@ impl DiskFile for RealFile {
     }
 
     fn reserve(&self, length: u64) -> Result<(), DiskError> {
+        self.device.speculative.iter().for_each(|speculative| speculative.remove(&self.file));
         platform::reserve(&self.file, length).map_err(|error| self.error("reserve", error))
     }
 
@@ -706,6 +782,30 @@ mod tests {
         file.sync().unwrap();
         *file.failure.lock() = Some(file.error("sync", Errno::IO));
         assert!(file.sync().unwrap_err().is_sync_failure());
+    }
+
+    #[test]
+    fn a_directory_that_cannot_be_renamed_is_moved_file_by_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let [from, to] = ["a", "b"].map(|name| dir.path().join(name));
+        fs::create_dir_all(from.join("inner")).unwrap();
+        fs::write(from.join("inner/f"), b"x").unwrap();
+        move_entries(&from, &to).unwrap();
+        assert_eq!((from.exists(), fs::read(to.join("inner/f")).unwrap()), (false, b"x".to_vec()));
+    }
+
+    #[test]
+    fn a_log_directory_with_an_alias_works_on_any_file_system() {
+        let (dir, disk) = disk();
+        let alias = format!("ORDERS-0+{:08x}", crc32fast::hash(b"ORDERS-0"));
+        fs::create_dir(dir.path().join(&alias)).unwrap();
+        let _lock = disk.lock(&dir.path().join(".lock")).unwrap();
+        let [log, deleted] = ["ORDERS-0", "gone"].map(|name| dir.path().join(name));
+        disk.open(&log.join("f"), OpenMode::Create).unwrap();
+        assert_eq!(disk.list(dir.path()).unwrap()[1].name, "ORDERS-0");
+        disk.run(&DiskTask::SyncFolder(log.clone())).unwrap();
+        disk.rename(&log, &deleted).unwrap();
+        assert!(deleted.join("f").exists() && !dir.path().join(alias).exists());
     }
 
     #[test]

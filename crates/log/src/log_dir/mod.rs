@@ -42,7 +42,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const LOCK: &str = ".lock";
+pub(crate) const LOCK: &str = ".lock";
 pub(crate) const META: &str = "meta.properties";
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// The name of the controller's metadata log, which is not a real topic.
@@ -528,7 +528,7 @@ pub(crate) mod parts {
         DirName, is_truncated_from, parse_kept_name, truncated_at_ms, truncated_name, was_retired,
     };
     pub(crate) use super::properties::MetaProperties;
-    pub(crate) use super::{CLEAN_SHUTDOWN, META, METADATA_TOPIC};
+    pub(crate) use super::{CLEAN_SHUTDOWN, LOCK, META, METADATA_TOPIC};
 }
 
 impl State {
