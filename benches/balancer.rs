@@ -21,6 +21,8 @@ fn cluster(topics: i32, filled: i32, dead: Option<i32>) -> Cluster {
         rack: Some(format!("rack-{}", id % 5)),
         is_active: Some(id) != dead,
         is_cordoned: false,
+        is_emptied: false,
+        is_in_maintenance: false,
         directories: vec![Directory { usable_bytes: Some(1 << 44), is_cordoned: false }],
     };
     let mut random = SplitMix64::new(1);
@@ -50,6 +52,7 @@ fn cluster(topics: i32, filled: i32, dead: Option<i32>) -> Cluster {
             id: Uuid(i128::from(number).to_be_bytes()),
             is_internal: false,
             is_tiered: false,
+            retention: None,
             partitions: (0..PARTITIONS / topics).map(partition).collect(),
         }
     };

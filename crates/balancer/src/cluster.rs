@@ -23,6 +23,10 @@ pub struct Broker {
     pub is_active: bool,
     /// Whether it must get no new replicas.
     pub is_cordoned: bool,
+    /// Whether an operator has emptied it. It gets no new replicas either.
+    pub is_emptied: bool,
+    /// Whether an operator has marked it so. It gets no new replicas, and its own are not rebuilt.
+    pub is_in_maintenance: bool,
     /// Its working log directories. Empty if the broker has not reported its loads.
     pub directories: Vec<Directory>,
 }
@@ -48,8 +52,23 @@ pub struct Topic {
     pub is_internal: bool,
     /// Whether it has tiered storage. A new replica then starts almost empty, so it is balanced by count.
     pub is_tiered: bool,
+    /// `None` if it is unknown.
+    pub retention: Option<Retention>,
     /// Its partitions.
     pub partitions: Vec<Partition>,
+}
+
+/// The configs that decide how much the size of a partition varies.
+#[derive(Clone, Copy, Debug)]
+pub struct Retention {
+    /// `retention.bytes`, if it applies.
+    pub bytes: Option<u64>,
+    /// `segment.bytes`.
+    pub segment_bytes: u64,
+    /// `segment.ms`.
+    pub segment_time: Duration,
+    /// `log.retention.check.interval.ms`.
+    pub check_interval: Duration,
 }
 
 /// A partition.
@@ -65,6 +84,10 @@ pub struct Partition {
     pub reassignment: Option<Reassignment>,
     /// Whether an operator has placed it or excluded its topic. The balancer then moves it only to heal.
     pub is_pinned: bool,
+    /// The replicas that it had before it was healed, if it is pinned and has not returned to them.
+    pub placement: Option<Vec<BrokerId>>,
+    /// With fewer replicas in sync it commits nothing.
+    pub min_in_sync: usize,
     /// The smoothed rate of producers, or 0 if it is unknown.
     pub bytes_in_per_second: u64,
     /// The smoothed rate of consumers, or 0 if it is unknown.

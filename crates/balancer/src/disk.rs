@@ -21,6 +21,8 @@ pub(crate) struct Disk {
     pub incoming: Amount,
     /// The bytes that producers add to those partitions during the copy.
     pub growth: Amount,
+    /// The bytes that its partitions gain before retention shrinks them again.
+    pub headroom: Amount,
     pub is_cordoned: bool,
 }
 
@@ -42,7 +44,12 @@ impl Disk {
 
     /// Whether the moves copy more than it can hold.
     pub fn overflows(&self) -> bool {
-        self.usable.is_some_and(|usable| self.incoming > usable)
+        self.passes(100)
+    }
+
+    /// Whether the moves take its load beyond `percent`.
+    pub fn passes(&self, percent: Amount) -> bool {
+        self.capacity().is_some_and(|all| (self.used + self.incoming) * 100 > all * percent)
     }
 
     /// The bytes above `percent` after all moves. `freed` may be missing from the reported free space.
@@ -84,6 +91,7 @@ impl Storage {
             kept: sum.kept + disk.kept,
             incoming: sum.incoming + disk.incoming,
             growth: sum.growth + disk.growth,
+            headroom: sum.headroom + disk.headroom,
             is_cordoned: false,
         };
         index.map_or_else(

@@ -14,8 +14,10 @@ use std::time::Duration;
 const START_TIME_MAX: Duration = Duration::from_secs(30);
 /// A move whose new replicas keep their size for this long is reported.
 const STALL_TIME: Duration = Duration::from_secs(5 * 60);
+/// The rest of a target doubles with each failure, up to this many times the first.
+const TARGET_REST_FACTOR_MAX: u32 = 16;
 
-type Key = (TopicId, i32);
+pub(crate) type Key = (TopicId, i32);
 
 #[derive(Debug, Default)]
 pub(crate) struct History {
@@ -24,6 +26,8 @@ pub(crate) struct History {
     /// The rests that began until then keep no replica in place.
     released_until: Option<Duration>,
     recent: VecDeque<Move>,
+    /// The targets of failed moves: the end of each one's last rest, and its length as a multiple of the first.
+    failed_targets: BTreeMap<BrokerId, (Duration, u32)>,
 }
 
 #[derive(Debug)]
@@ -43,7 +47,7 @@ struct Rest {
     size: Option<Amount>,
 }
 
-fn key(part: &Part<'_>) -> Key {
+pub(crate) fn key(part: &Part<'_>) -> Key {
     (part.topic.id, part.input.index)
 }
 
@@ -88,6 +92,28 @@ impl History {
                 // All reported sizes may be from the middle of the copy.
                 part.bytes = part.bytes.max(rest.size);
             }
+        }
+    }
+
+    /// Starts a rest for the nodes that have `failed` as targets, and marks all resting nodes.
+    pub fn rest_targets(
+        &mut self,
+        model: &mut Model<'_>,
+        failed: &[usize],
+        rest: Duration,
+        now: Duration,
+    ) {
+        let memory = rest.saturating_mul(TARGET_REST_FACTOR_MAX);
+        self.failed_targets.retain(|_, (until, _)| now.saturating_sub(*until) < memory);
+        for &node in failed {
+            let (until, factor) = self.failed_targets.entry(model.nodes[node].id).or_default();
+            if *until <= now {
+                *factor = (*factor * 2).clamp(1, TARGET_REST_FACTOR_MAX);
+                *until = now.saturating_add(rest.saturating_mul(*factor));
+            }
+        }
+        for node in &mut model.nodes {
+            node.is_resting = self.failed_targets.get(&node.id).is_some_and(|one| one.0 > now);
         }
     }
 

@@ -3,7 +3,7 @@
 //! The goals, in order. A lower one never harms a higher one.
 //!
 //! 1. Replace the replicas of dead brokers and failed log directories.
-//! 2. Spread each partition over the racks.
+//! 2. Return pinned partitions to their placement, and spread each partition over the racks.
 //! 3. Keep each log directory below the disk limit.
 //! 4. Even out traffic by changing preferred leaders. Replicas never move for traffic.
 //! 5. Even out bytes, and then the numbers of replicas and leaders.
@@ -30,10 +30,12 @@
 
 mod cluster;
 mod disk;
+mod downtime;
 mod even;
 mod history;
 mod manual;
 mod model;
+mod peaks;
 mod problems;
 mod repair;
 mod rounds;
@@ -50,8 +52,10 @@ use internal::{
 #[doc(hidden)]
 pub mod internal {
     pub use crate::cluster::{
-        Broker, Cluster, Directory, Log, Partition, Reassignment, Replica, Settings, Topic,
+        Broker, Cluster, Directory, Log, Partition, Reassignment, Replica, Retention, Settings,
+        Topic,
     };
+    pub use crate::downtime::Downtime;
     pub use crate::manual::{Refusal, balance, check_room, drain, preview_loss, resize};
     pub use crate::rounds::{Balancer, Round};
     pub use crate::status::{BrokerLoad, Move, Problem, ProblemKind, Reason, Status};

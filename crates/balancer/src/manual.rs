@@ -113,7 +113,7 @@ pub fn resize(
             }
             let grown = (before..wanted).try_for_each(|_| {
                 let part = &model.parts[index];
-                let node = model.choose_target(part, &part.to, wanted, &counts)?;
+                let node = model.choose_target(part, Reason::Manual, &part.to, wanted, &counts)?;
                 model.assign(index, Reason::Manual, |to| to.push(node));
                 counts[node] += 1;
                 Ok(())

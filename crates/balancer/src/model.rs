@@ -30,6 +30,11 @@ pub(crate) struct Node {
     pub rack: Option<usize>,
     pub is_active: bool,
     pub is_open: bool,
+    pub is_in_maintenance: bool,
+    /// Whether it has been down lately. It then gets no partition for itself.
+    pub is_unstable: bool,
+    /// Whether a move to it has failed lately. It then gets only replicas that a partition needs to commit.
+    pub is_resting: bool,
     pub has_loads: bool,
     pub storage: Storage,
 
@@ -66,6 +71,8 @@ pub(crate) struct Part<'a> {
     pub to: Vec<usize>,
     /// The size of its largest replica.
     pub bytes: Option<Amount>,
+    /// The bytes that it gains before retention shrinks it again.
+    pub headroom: Amount,
     /// Whether it counts for an even load. It always counts for disk space.
     pub is_selected: bool,
     /// Whether goals other than healing may change it.
@@ -87,7 +94,7 @@ impl<'a> Part<'a> {
 
     /// The bytes that count for an even load.
     pub fn weight(&self) -> Amount {
-        if self.topic.is_tiered { 0 } else { self.size() }
+        if self.topic.is_tiered { 0 } else { self.size() + self.headroom }
     }
 
     pub fn traffic(&self) -> Amount {
@@ -178,6 +185,7 @@ impl<'a> Model<'a> {
             input,
             to: input.target().filter_map(|id| self.node(id)).collect(),
             bytes: input.bytes().map(Amount::from),
+            headroom: 0,
             is_selected: true,
             is_movable: true,
             resting: Vec::new(),
@@ -237,6 +245,7 @@ impl<'a> Model<'a> {
             disk.kept += sign * log.map_or(0, |log| Amount::from(log.bytes));
             disk.incoming += sign * lack;
             disk.growth += sign * growth;
+            disk.headroom += sign * part.headroom;
         }
         if let Some(&leader) = part.to.first() {
             self.nodes[leader].leaders.add(part, part.traffic(), sign);
@@ -256,6 +265,22 @@ impl<'a> Model<'a> {
         lack <= node.room(part) && node.disk(part).takes(lack + self.growth(part, lack), percent)
     }
 
+    /// Like `fits`, whichever log directory the broker chooses.
+    pub fn fits_anywhere(&self, part: &Part<'_>, node: usize, percent: Amount) -> bool {
+        let bytes = part.size() + self.growth(part, part.size());
+        self.fits(part, node, percent)
+            && (!self.is_stepwise || self.nodes[node].storage.takes_anywhere(bytes, percent))
+    }
+
+    /// Whether a node may get a replica that could also stay where it is. It must fit when retention is at its peak.
+    pub fn accepts(&self, part: &Part<'_>, node: usize, percent: Amount) -> bool {
+        let (target, peak) = (&self.nodes[node], part.size() + part.headroom);
+        let disk = target.disk(part);
+        !target.is_resting
+            && self.fits_anywhere(part, node, percent)
+            && (disk.headroom + part.headroom == 0 || disk.takes(disk.headroom + peak, percent))
+    }
+
     /// How many of `replicas` are in the rack of `node`, apart from the one on `except`.
     pub fn in_rack(&self, replicas: &[usize], node: usize, except: usize) -> usize {
         let rack = self.nodes[node].rack;
@@ -267,11 +292,9 @@ impl<'a> Model<'a> {
         !part.to.contains(&to)
             && self.in_rack(&part.to, to, from) <= self.in_rack(&part.to, from, from)
             && ![from, to].iter().any(|&node| part.resting.contains(&self.nodes[node].id))
-            && self.fits(part, to, percent)
-            && (!self.is_stepwise
-                || self.nodes[to]
-                    .storage
-                    .takes_anywhere(part.size() + self.growth(part, part.size()), percent))
+            && (!self.nodes[to].is_unstable
+                || part.to.iter().any(|&node| node != from && !self.nodes[node].is_unstable))
+            && self.accepts(part, to, percent)
     }
 
     /// The replicas in sync that a new one can copy from.
@@ -299,10 +322,11 @@ impl<'a> Model<'a> {
             |part: &&Part<'_>| part.reason.is_some() && self.ids(part).ne(part.input.target());
         let mut changed: Vec<_> = self.parts.iter().filter(differs).collect();
         changed.sort_by_cached_key(|part| {
-            let copies = (part.reason == Some(Reason::Heal)).then(|| self.copies(part));
+            let urgency = (part.reason == Some(Reason::Heal))
+                .then(|| (self.copies(part), !part.topic.is_internal, part.size()));
             // A tiered partition takes seconds, so it does not wait for the long copies.
             let is_quick = part.reason == Some(Reason::Count) && part.topic.is_tiered;
-            (if is_quick { Some(Reason::Leader) } else { part.reason }, copies)
+            (if is_quick { Some(Reason::Leader) } else { part.reason }, urgency)
         });
         changed
     }
@@ -366,8 +390,13 @@ fn nodes(cluster: &Cluster) -> Vec<Node> {
             id,
             rack: rack.and_then(|_| brokers.values().position(|one| one.rack.as_ref() == rack)),
             is_active: broker.is_some_and(|one| one.is_active),
-            is_open: broker.is_some_and(|one| one.is_active && !one.is_cordoned)
-                && (directories.is_empty() || directories.iter().any(|one| !one.is_cordoned)),
+            is_open: broker.is_some_and(|one| {
+                one.is_active && !one.is_cordoned && !one.is_emptied && !one.is_in_maintenance
+            }) && (directories.is_empty()
+                || directories.iter().any(|one| !one.is_cordoned)),
+            is_in_maintenance: broker.is_some_and(|one| one.is_in_maintenance),
+            is_unstable: false,
+            is_resting: false,
             has_loads: !directories.is_empty(),
             storage: Storage {
                 disks: (0..directories.len().max(1)).map(disk).collect(),

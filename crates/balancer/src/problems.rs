@@ -1,7 +1,7 @@
 //! Collects the obstacles of a plan, and puts each kind into words once.
 
 use crate::model::{Model, Node, Part};
-use crate::{Problem, ProblemKind};
+use crate::{Cluster, Problem, ProblemKind};
 use std::collections::BTreeMap;
 
 /// If a larger share of the brokers is down, the cause is probably the network, and copying would overload the rest.
@@ -77,6 +77,52 @@ impl Problems {
     }
 }
 
+/// Tells which partitions and brokers the balancer leaves alone, and how to change that.
+pub(crate) fn notes(cluster: &Cluster, model: &Model<'_>) -> Vec<String> {
+    let mut notes = Vec::new();
+    let pinned = model.parts.iter().filter(|part| part.input.is_pinned);
+    let healed = pinned.clone().filter(|part| part.input.placement.is_some()).count();
+    if let count @ 1.. = pinned.count() {
+        notes.push(format!(
+            "Partitions that are pinned or excluded, and move only to heal: {count}. `headwater topic describe` shows \
+             the pins, and `headwater partition reassign --balance` removes them."
+        ));
+    }
+    if healed > 0 {
+        notes.push(format!("Healed partitions that will return to their brokers: {healed}."));
+    }
+    let has_racks = cluster.brokers.iter().any(|one| one.rack.is_some());
+    let mut by_text: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for broker in &cluster.brokers {
+        let Some(node) = model.node(broker.id).map(|node| &model.nodes[node]) else { continue };
+        let release = " `headwater cluster balancer --release` lets them take part again.";
+        let exclusion = match node {
+            _ if broker.is_in_maintenance => Some(("are in maintenance", release)),
+            _ if broker.is_emptied => Some(("were emptied, and get no replicas", release)),
+            Node { is_active: false, .. } => None,
+            Node { is_open: false, .. } => {
+                Some(("are cordoned or full, or were cut off from their followers", ""))
+            }
+            Node { is_resting: true, .. } => Some(("rest after a failed move", "")),
+            Node { is_unstable: true, .. } => {
+                Some(("were down lately, and get no only copy yet", ""))
+            }
+            _ => None,
+        };
+        let lacks_rack = (has_racks && broker.rack.is_none()).then_some((
+            "have no broker.rack",
+            " Racks are repaired only if all brokers have one.",
+        ));
+        for text in exclusion.into_iter().chain(lacks_rack) {
+            by_text.entry(text).or_default().push(broker.id.to_string());
+        }
+    }
+    for ((state, remedy), ids) in by_text {
+        notes.push(format!("Brokers that {state}: {}.{remedy}", ids.join(", ")));
+    }
+    notes
+}
+
 fn message(kind: ProblemKind, subjects: &str) -> String {
     let (cause, remedy) = match kind {
         ProblemKind::Outage => (
@@ -94,7 +140,7 @@ fn message(kind: ProblemKind, subjects: &str) -> String {
         }
         ProblemKind::NoRoom => (
             "No broker has room to rebuild replicas",
-            "Add a broker or disk space, or delete records",
+            "Add a broker or disk space, delete records, or raise confluent.balancer.disk.max.load",
         ),
         ProblemKind::DiskLimit => (
             "Log directories stay above confluent.balancer.disk.max.load",
@@ -103,6 +149,10 @@ fn message(kind: ProblemKind, subjects: &str) -> String {
         ProblemKind::Stalled => (
             "Moves make no progress",
             "Check their brokers and the throttle, or cancel them with `headwater partition reassign --cancel`",
+        ),
+        ProblemKind::Resting => (
+            "The only brokers with room for these replicas rest after a failed move",
+            "Healing continues afterwards",
         ),
         ProblemKind::Down => (
             "Brokers are down or have a failed log directory",

@@ -5,15 +5,18 @@ use crate::even::SMALL_BYTES_MAX;
 use crate::model::{Model, Node, Part};
 use crate::problems::Problems;
 use crate::{ProblemKind, Reason, Refusal};
+use headwater_types::BrokerId;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// A replica that must move goes to another rack before it fills a disk beyond this, because a full disk stops writes.
+/// No healing fills a disk beyond this, because a full disk stops writes. An operator's move uses a rack twice first.
 const NEARLY_FULL_PERCENT: Amount = 95;
 
 impl Model<'_> {
     /// Takes back the automatic moves whose target is lost, cordoned or out of space. The goals then choose another.
-    pub fn redirect(&mut self, is_overdue: impl Fn(&Node) -> bool) {
+    /// Returns the targets that have failed.
+    pub fn redirect(&mut self, is_overdue: impl Fn(&Node) -> bool) -> Vec<usize> {
+        let mut failed = Vec::new();
         for index in 0..self.parts.len() {
             let Some(running) = self.parts[index].input.automatic_move() else { continue };
             for place in 0..self.parts[index].to.len() {
@@ -23,7 +26,7 @@ impl Model<'_> {
                     true => is_overdue(node),
                     false => {
                         part.replica(node.id).is_some_and(|one| !one.is_in_sync)
-                            && (!node.is_open || node.disk(part).overflows())
+                            && (!node.is_open || node.disk(part).passes(self.nearly_full()))
                     }
                 };
                 let old = running.removing.iter().filter_map(|&id| self.node(id));
@@ -35,11 +38,17 @@ impl Model<'_> {
                     && self.copies(part) > 0
                     && let Some(old) = old
                 {
+                    failed.extend((node.is_open || !node.is_active).then_some(part.to[place]));
                     self.assign(index, Reason::Redirect, |to| to[place] = old);
                     self.parts[index].is_movable = false;
                 }
             }
         }
+        failed
+    }
+
+    fn nearly_full(&self) -> Amount {
+        NEARLY_FULL_PERCENT.max(self.disk_percent_max)
     }
 
     /// Replaces the replicas that are lost on the nodes that are overdue. It needs no loads.
@@ -51,11 +60,18 @@ impl Model<'_> {
                 && model.copies(part) > 0
         });
         for (index, refusal) in refusals {
+            let part = &self.parts[index];
+            let will_do = |&node: &usize| {
+                self.nodes[node].is_resting
+                    && !part.to.contains(&node)
+                    && self.fits(part, node, self.disk_percent_max)
+            };
             let kind = match refusal {
+                _ if self.open.iter().any(will_do) => ProblemKind::Resting,
                 Refusal::TooFewBrokers { .. } => ProblemKind::TooFewBrokers,
                 Refusal::NoRoom { .. } => ProblemKind::NoRoom,
             };
-            problems.note_partition(kind, &self.parts[index]);
+            problems.note_partition(kind, part);
         }
         for part in self.parts.iter().filter(|part| part.input.has_manual_move()) {
             let mut nodes = part.to.iter().map(|&node| &self.nodes[node]);
@@ -106,6 +122,12 @@ impl Model<'_> {
         }
         // The partitions with the fewest copies get the free space first.
         due.sort_unstable();
+        if reason == Reason::Heal {
+            // Internal and small partitions come next, because they restore the most for the least.
+            due.sort_by_key(|&(copies, _, index)| {
+                (copies, !self.parts[index].topic.is_internal, Reverse(index))
+            });
+        }
         let mut refusals = Vec::new();
         for of_topic in due.chunk_by(|one, other| one.1 == other.1) {
             let mut counts = self.topic_counts(self.topics[of_topic[0].1].clone(), usize::MAX);
@@ -116,7 +138,8 @@ impl Model<'_> {
                 let mut kept: Vec<_> = part.to.iter().copied().filter(|node| !goes(node)).collect();
                 let places: Vec<_> = (0..wanted).filter(|&place| goes(&part.to[place])).collect();
                 let outcome = places.into_iter().try_for_each(|place| {
-                    let node = self.choose_target(&self.parts[index], &kept, wanted, &counts)?;
+                    let node =
+                        self.choose_target(&self.parts[index], reason, &kept, wanted, &counts)?;
                     // The new replica inherits the place, so that leaders stay as even as they were.
                     self.assign(index, reason, |to| to[place] = node);
                     kept.push(node);
@@ -129,10 +152,30 @@ impl Model<'_> {
         refusals
     }
 
-    /// The best node for a replica beside `kept`. The replica must exist, so it may pass the disk limit.
+    /// Whether healing may put a replica beside `kept` on a node. Only a partition that cannot commit, or is tiny, may
+    /// pass the disk limit.
+    fn may_heal(&self, part: &Part<'_>, kept: &[usize], node: usize) -> bool {
+        let is_new = |&&one: &&usize| {
+            let id = self.nodes[one].id;
+            part.replica(id).is_none_or(|replica| !replica.is_in_sync && part.input.adds(id))
+        };
+        if self.copies(part) + kept.iter().filter(is_new).count() < part.input.min_in_sync {
+            return self.fits(part, node, self.nearly_full());
+        }
+        let is_tiny = part.bytes.is_some_and(|bytes| bytes <= SMALL_BYTES_MAX);
+        let percent = if is_tiny { self.nearly_full() } else { self.disk_percent_max };
+        let Node { is_resting, has_loads, .. } = self.nodes[node];
+        // A broker that has missed one report must not get all that the others have no room for.
+        let is_known =
+            has_loads || is_tiny || self.open.iter().all(|&one| !self.nodes[one].has_loads);
+        !is_resting && is_known && self.fits_anywhere(part, node, percent)
+    }
+
+    /// The best node for a replica beside `kept`. An operator's move may pass the disk limit.
     pub fn choose_target(
         &self,
         part: &Part<'_>,
+        reason: Reason,
         kept: &[usize],
         wanted: usize,
         topic_counts: &[Amount],
@@ -145,11 +188,15 @@ impl Model<'_> {
         };
         let room = |node: usize| self.nodes[node].room(part);
         let fitting = free().filter(|&node| part.lack(self.nodes[node].id) <= room(node));
-        let best = fitting.min_by_key(|&node| {
-            let is_nearly_full =
-                !self.fits(part, node, NEARLY_FULL_PERCENT.max(self.disk_percent_max));
-            let is_doubtful =
-                !self.nodes[node].has_loads || !self.fits(part, node, self.disk_percent_max);
+        let allowed =
+            fitting.filter(|&node| reason != Reason::Heal || self.may_heal(part, kept, node));
+        let best = allowed.min_by_key(|&node| {
+            let is_nearly_full = !self.fits(part, node, self.nearly_full());
+            let Node { has_loads, is_resting, is_unstable, .. } = self.nodes[node];
+            let is_doubtful = !has_loads
+                || is_resting
+                || is_unstable
+                || !self.fits(part, node, self.disk_percent_max);
             let in_rack = self.in_rack(kept, node, node);
             let load = self.rank(part, node, topic_counts);
             let will_lead = part.to.first().is_some_and(|leader| !kept.contains(leader));
@@ -196,6 +243,45 @@ impl Model<'_> {
         [load, topic_counts[node], tally.counts[part.class()]]
     }
 
+    /// Returns healed partitions to the brokers that an operator has chosen, once those are stable.
+    pub fn restore_placements(&mut self) {
+        for index in 0..self.parts.len() {
+            let input = self.parts[index].input;
+            let Some(placement) = input.placement.as_ref().filter(|_| input.reassignment.is_none())
+            else {
+                continue;
+            };
+            let home: Vec<_> = placement.iter().filter_map(|&id| self.node(id)).collect();
+            for (place, &node) in home.iter().enumerate() {
+                let (part, target) = (&self.parts[index], &self.nodes[node]);
+                let substitutes = (0..part.to.len()).filter(|&at| !home.contains(&part.to[at]));
+                if let Some(at) = substitutes.min_by_key(|&at| at != place)
+                    && !part.to.contains(&node)
+                    && target.is_open
+                    && !target.is_unstable
+                    && self.copies(part) > 0
+                    && self.accepts(part, node, self.disk_percent_max)
+                {
+                    self.assign(index, Reason::Placement, |to| to[at] = node);
+                }
+            }
+            let to = &self.parts[index].to;
+            if *to != home && to.len() == home.len() && to.iter().all(|node| home.contains(node)) {
+                self.assign(index, Reason::Placement, |to| *to = home);
+            }
+        }
+    }
+
+    /// Whether a replica of a pinned partition stands in for a broker that is not about to take it back.
+    fn is_lasting_substitute(&self, part: &Part<'_>, node: usize) -> bool {
+        let is_back = |id: &BrokerId| {
+            self.node(*id).is_some_and(|one| self.nodes[one].is_open && !part.to.contains(&one))
+        };
+        part.input.placement.as_ref().is_some_and(|placement| {
+            !placement.contains(&self.nodes[node].id) && !placement.iter().any(is_back)
+        })
+    }
+
     /// Moves replicas from a rack that has several of a partition to one that has fewer.
     pub fn spread_over_racks(&mut self) {
         let rack = |node: &usize| self.nodes[*node].rack;
@@ -217,7 +303,7 @@ impl Model<'_> {
     fn rack_move(&self, part: &Part<'_>, counts: &[Amount]) -> Option<(usize, usize)> {
         let moves = part.to.iter().enumerate().filter_map(|(place, &from)| {
             let neighbours = self.in_rack(&part.to, from, from);
-            if neighbours == 0 || !part.is_movable {
+            if neighbours == 0 || !part.is_movable && !self.is_lasting_substitute(part, from) {
                 return None;
             }
             let to = self.optional_target(part, from, counts)?;

@@ -1,10 +1,12 @@
 //! The automatic balancer. Each round plans from the cluster as it is, and starts only the first few moves.
 
 use crate::disk::{Amount, Storage};
+use crate::downtime::{Condition, Downtime, Downtimes};
 use crate::even::{Goal, Reach};
 use crate::history::History;
 use crate::model::{Model, Node, Part};
-use crate::problems::Problems;
+use crate::peaks::Peaks;
+use crate::problems::{Problems, notes};
 use crate::status::LISTED_MOVES_MAX;
 use crate::{Cluster, Move, Problem, ProblemKind, Reason, Settings, Status};
 use headwater_types::BrokerId;
@@ -19,8 +21,8 @@ const TARGET_DOWN_TIME_MAX: Duration = Duration::from_secs(60);
 /// The memory between rounds. It holds no plan, so another broker can take over with a new one at any time.
 #[derive(Debug, Default)]
 pub struct Balancer {
-    /// When this balancer first saw each broker down (`false`), or active with a failed log directory (`true`).
-    down_since: BTreeMap<(BrokerId, bool), Duration>,
+    downtimes: Downtimes,
+    peaks: Peaks,
     /// The brokers that have taken part in balancing, and have not been emptied since.
     members: BTreeSet<BrokerId>,
     /// The goals that are not met.
@@ -50,6 +52,16 @@ pub struct Round {
 }
 
 impl Balancer {
+    /// The counts that the next balancer needs to heal in time.
+    pub fn downtimes(&self) -> Vec<(BrokerId, Downtime)> {
+        self.downtimes.all()
+    }
+
+    /// Continues a count of an earlier balancer. It has no effect after the first round.
+    pub fn inherit(&mut self, broker: BrokerId, downtime: Downtime) {
+        self.downtimes.inherit(broker, downtime);
+    }
+
     /// Plans one round. `now` is a monotonic time with any origin.
     pub fn step(&mut self, cluster: &Cluster, settings: &Settings, now: Duration) -> Round {
         if let Some(time) = now.checked_sub(settings.rest) {
@@ -94,17 +106,20 @@ impl Balancer {
             planned_count: due.len() + later.len(),
             recent: self.history.recent(),
             problems,
+            notes: notes(cluster, &model),
         };
         Round { moves, new_problems, status }
     }
 
     fn model<'a>(&mut self, cluster: &'a Cluster, settings: &Settings, now: Duration) -> Model<'a> {
+        self.peaks.begin_model();
         let mut model = Model::new(cluster, settings, |part| {
             let input = part.input;
             part.is_movable =
                 !input.is_pinned && input.leader.is_some() && !input.has_manual_move();
             part.keeps_leader = part.topic.is_internal;
             self.history.restrict(part, now);
+            self.peaks.estimate(part);
         });
         self.history.count_freed(&mut model);
         model.is_stepwise = true;
@@ -120,27 +135,38 @@ impl Balancer {
         now: Duration,
     ) {
         problems.note_leaderless(model);
-        if problems.note_outage(model) {
-            // The brokers return one by one, and the last ones get the whole time too.
-            self.down_since.clear();
+        // After an outage the brokers return one by one, and the last ones get the whole time too.
+        let is_outage = problems.note_outage(model);
+        let conditions = conditions(model, is_outage);
+        let ids = model.nodes.iter().map(|node| node.id);
+        self.downtimes.update(ids.zip(conditions.iter().copied()), settings, now);
+        if is_outage {
             return;
         }
-        self.watch_brokers(model, problems, now);
-        let is_down_for = |node: &Node, time| {
-            let since = self.down_since.get(&(node.id, node.is_active));
-            since.is_some_and(|&since| now.saturating_sub(since) >= time)
+        for node in &mut model.nodes {
+            node.is_unstable = self.downtimes.of(node.id).is_some();
+        }
+        let down_for = |node: &Node| {
+            let time = self.downtimes.of(node.id).unwrap_or_default();
+            if node.is_active { time.log_dir } else { time.broker }
         };
         let threshold = settings.heal_after.unwrap_or(Duration::MAX);
-        model.redirect(|node| is_down_for(node, threshold.min(TARGET_DOWN_TIME_MAX)));
-        model.heal(problems, |node| is_down_for(node, threshold));
-        let is_healing = model.make_way_for_healing();
-        let may_return =
-            |node: &Node| is_down_for(node, Duration::ZERO) && !is_down_for(node, threshold);
-        if is_healing || model.nodes.iter().any(may_return) || problems.has(ProblemKind::NoLoads) {
+        let may_return = note_brokers(model, &conditions, problems, |node| {
+            Some(settings.heal_after?.saturating_sub(down_for(node)))
+        });
+        let failed = model.redirect(|node| {
+            node.is_in_maintenance || down_for(node) >= threshold.min(TARGET_DOWN_TIME_MAX)
+        });
+        self.history.rest_targets(model, &failed, settings.rest, now);
+        model.heal(problems, |node| !node.is_in_maintenance && down_for(node) >= threshold);
+        if model.make_way_for_healing() || may_return || problems.has(ProblemKind::NoLoads) {
             return;
         }
         let unrest = [ProblemKind::Down, ProblemKind::CatchingUp, ProblemKind::ManualMove];
         let is_calm = !unrest.into_iter().any(|kind| problems.has(kind));
+        if is_calm {
+            model.restore_placements();
+        }
         // While a rolling restart adds racks, the rack of the remaining brokers is unknown.
         if is_calm && model.open.iter().all(|&node| model.nodes[node].rack.is_some()) {
             model.spread_over_racks();
@@ -151,36 +177,6 @@ impl Balancer {
         if is_calm {
             self.even_out(model, settings, problems, now);
         }
-    }
-
-    /// Notes which brokers are down or behind.
-    fn watch_brokers(&mut self, model: &Model<'_>, problems: &mut Problems, now: Duration) {
-        let (mut down, mut behind) = (BTreeSet::new(), BTreeSet::new());
-        for part in &model.parts {
-            for replica in &part.input.replicas {
-                if replica.is_failed || !model.is_active(replica.broker) {
-                    down.insert(replica.broker);
-                } else if !replica.is_in_sync && part.input.keeps(replica.broker) {
-                    behind.insert(replica.broker);
-                }
-            }
-            if part.input.has_manual_move() {
-                problems.note_partition(ProblemKind::ManualMove, part);
-            }
-        }
-        let nodes = || model.nodes.iter();
-        let down = || nodes().filter(|node| down.contains(&node.id));
-        problems.note_brokers(ProblemKind::Down, down());
-        problems.note_brokers(
-            ProblemKind::CatchingUp,
-            nodes().filter(|node| behind.contains(&node.id)),
-        );
-        problems.note_brokers(
-            ProblemKind::NoLoads,
-            nodes().filter(|node| node.is_active && !node.has_loads),
-        );
-        let since = |key| (key, self.down_since.get(&key).copied().unwrap_or(now));
-        self.down_since = down().map(|node| since((node.id, node.is_active))).collect();
     }
 
     /// Returns whether an empty broker has joined. It may have a few replicas already, such as those of a new topic.
@@ -249,6 +245,61 @@ impl Balancer {
             self.uneven.retain(|_, phase| *phase != Phase::Rebalancing);
         }
     }
+}
+
+/// The state of each node.
+fn conditions(model: &Model<'_>, is_outage: bool) -> Vec<Condition> {
+    let of_node = |node: &Node| Condition {
+        is_down: !node.is_active,
+        is_excused: is_outage || node.is_in_maintenance,
+        ..Condition::default()
+    };
+    let mut conditions: Vec<_> = model.nodes.iter().map(of_node).collect();
+    for input in model.parts.iter().map(|part| part.input) {
+        for replica in &input.replicas {
+            let Some(node) = model.node(replica.broker) else { continue };
+            let condition = &mut conditions[node];
+            condition.has_replicas = true;
+            condition.has_failed_log_dir |= replica.is_failed;
+            condition.is_behind |= !replica.is_in_sync
+                && !replica.is_failed
+                && !condition.is_down
+                && input.keeps(replica.broker);
+        }
+    }
+    conditions
+}
+
+/// Notes which brokers are down or behind. `heals_in` gives the time until a node is healed. Returns whether balancing
+/// must wait for a broker's return.
+fn note_brokers(
+    model: &Model<'_>,
+    conditions: &[Condition],
+    problems: &mut Problems,
+    heals_in: impl Fn(&Node) -> Option<Duration>,
+) -> bool {
+    let mut may_return = false;
+    for (node, condition) in model.nodes.iter().zip(conditions) {
+        if condition.is_down && condition.has_replicas || condition.has_failed_log_dir {
+            let outlook = match heals_in(node).map(|time| time.as_millis().div_ceil(1_000)) {
+                _ if node.is_in_maintenance => "in maintenance".to_owned(),
+                None => "healing is off".to_owned(),
+                Some(0) => "healing has started".to_owned(),
+                Some(seconds @ ..120) => format!("healing starts in {seconds} s"),
+                Some(seconds) => format!("healing starts in {} min", seconds.div_ceil(60)),
+            };
+            problems.note(ProblemKind::Down, || format!("broker {} ({outlook})", node.id));
+            may_return |= !node.is_in_maintenance && heals_in(node) != Some(Duration::ZERO);
+        }
+    }
+    let behind = model.nodes.iter().zip(conditions).filter(|(_, one)| one.is_behind);
+    problems.note_brokers(ProblemKind::CatchingUp, behind.map(|(node, _)| node));
+    let silent = model.nodes.iter().filter(|node| node.is_active && !node.has_loads);
+    problems.note_brokers(ProblemKind::NoLoads, silent);
+    for part in model.parts.iter().filter(|part| part.input.has_manual_move()) {
+        problems.note_partition(ProblemKind::ManualMove, part);
+    }
+    may_return
 }
 
 /// Splits the plan into the moves that can start now and the rest. Copying slows producers down on both its ends.

@@ -32,6 +32,8 @@ pub enum Reason {
     Heal,
     /// It cancels a running move whose target is down, cordoned or full, or that delays healing.
     Redirect,
+    /// It returns a pinned partition to the brokers that it had before it was healed.
+    Placement,
     /// It spreads the partition over more racks.
     Rack,
     /// It relieves a log directory that is above the limit.
@@ -54,6 +56,7 @@ impl Reason {
         match self {
             Self::Heal => "heal",
             Self::Redirect => "redirect",
+            Self::Placement => "placement",
             Self::Rack => "rack",
             Self::Disk => "disk",
             Self::Leader => "leader",
@@ -91,6 +94,8 @@ pub enum ProblemKind {
     DiskLimit,
     /// A move makes no progress.
     Stalled,
+    /// The only brokers with room rest after a failed move.
+    Resting,
     /// A broker or log directory is down.
     Down,
     /// A broker has replicas that are out of sync.
@@ -113,6 +118,7 @@ impl ProblemKind {
             Self::NoRoom => "no-room",
             Self::DiskLimit => "disk-limit",
             Self::Stalled => "stalled",
+            Self::Resting => "resting",
             Self::Down => "down",
             Self::CatchingUp => "catching-up",
             Self::NoLoads => "no-loads",
@@ -163,6 +169,8 @@ pub struct Status {
     pub recent: Vec<Move>,
     /// The obstacles, the worst first.
     pub problems: Vec<Problem>,
+    /// The partitions and brokers that it leaves alone. They name no topic.
+    pub notes: Vec<String>,
 }
 
 impl Status {
@@ -195,6 +203,7 @@ impl Status {
             "running": moves(&self.running), "running_count": self.running_count,
             "planned": moves(&self.planned), "planned_count": self.planned_count,
             "recent": moves(&self.recent), "problems": problems.collect::<Value>(),
+            "notes": self.notes,
         });
         status.to_string()
     }

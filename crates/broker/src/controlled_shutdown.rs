@@ -6,6 +6,7 @@ use crate::metadata::submit_with_retries;
 use crate::shared::Shared;
 use headwater_metadata::command::{BrokerStateChange, ChangeBrokerState, Command};
 use headwater_node::internal::PeerConnection;
+use headwater_node::{Node, Outbox};
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
 use headwater_types::{BrokerId, EndOffset};
 use std::sync::Arc;
@@ -44,6 +45,7 @@ pub(crate) async fn controlled_shutdown(shared: &Arc<Shared>) {
     if !view.settings.controlled_shutdown_enable {
         return;
     }
+    drain(shared, grace).await;
     // Retrying this command is safe, because it is idempotent.
     let leaving = Command::ChangeBrokerState(ChangeBrokerState {
         broker: own.id,
@@ -72,6 +74,21 @@ pub(crate) async fn controlled_shutdown(shared: &Arc<Shared>) {
             tracing::warn!(%error, "the partitions of this broker were not handed over");
         }
         Err(_) => tracing::warn!("the partitions of this broker were not handed over in time"),
+    }
+}
+
+/// Waits until the followers have the records that this broker has acknowledged with `acks=1`.
+async fn drain(shared: &Arc<Shared>, grace: Duration) {
+    let mut out = Outbox::new();
+    shared.node.begin_drain(shared.clock.now(), &mut out);
+    shared.deliver(&mut out);
+    let replicated = async {
+        while shared.node.has_unreplicated_records() {
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+    };
+    if timeout(Duration::from_millis(Node::DRAIN_MAX_MS) + grace, replicated).await.is_err() {
+        tracing::warn!("a follower has not caught up in time: records with acks=1 may be lost");
     }
 }
 

@@ -47,6 +47,8 @@ pub(crate) fn client_id(me: BrokerId, connection: PeerConnection) -> String {
         PeerConnection::Records => format!("{replica}{me}"),
         PeerConnection::Reports => format!("{replica}{me}-reports"),
         PeerConnection::Loads => format!("{replica}{me}-loads"),
+        PeerConnection::Probes => format!("{replica}{me}-probes"),
+        PeerConnection::Comparisons => format!("{replica}{me}-comparisons"),
         PeerConnection::Verifications => format!("{verifications}{me}"),
         PeerConnection::Markers => format!("{markers}{me}"),
         PeerConnection::TransactionalIds => format!("{ids}{me}"),

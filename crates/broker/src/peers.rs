@@ -69,7 +69,10 @@ impl Peers {
         let traffic = match request.id.connection {
             PeerConnection::Records => Traffic::Records(request.id.broker),
             connection if connection.is_for_share_groups() => Traffic::Shares,
-            PeerConnection::Loads | PeerConnection::ConsumerLag => Traffic::Loads,
+            PeerConnection::Loads
+            | PeerConnection::ConsumerLag
+            | PeerConnection::Probes
+            | PeerConnection::Comparisons => Traffic::Loads,
             _ => Traffic::Other,
         };
         let (requests, _) = match threads.running.entry(traffic) {
@@ -330,6 +333,9 @@ async fn send(to: &Connection, request: &OutboundRequest) -> Result<PeerResponse
         }
         PeerRequest::ListOffsets(it) => call(to, it, timeout).await.map(PeerResponse::ListOffsets),
         PeerRequest::Produce(it) => call(to, it, timeout).await.map(PeerResponse::Produce),
+        PeerRequest::OffsetForLeaderEpoch(it) => {
+            call(to, it, timeout).await.map(PeerResponse::OffsetForLeaderEpoch)
+        }
         PeerRequest::DescribeLogDirs(it) => {
             call(to, it, timeout).await.map(PeerResponse::DescribeLogDirs)
         }

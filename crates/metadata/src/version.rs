@@ -32,8 +32,17 @@ pub const RECOVERY: i16 = 5;
 #[doc(hidden)]
 pub const BALANCER: i16 = 6;
 
+/// The feature level that allows the recorded placement of a pinned partition. The cluster upgrades to it when the
+/// balancer first heals one.
+#[doc(hidden)]
+pub const PLACEMENTS: i16 = 7;
+
 /// The feature levels that this release supports.
-pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: BALANCER };
+pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: PLACEMENTS };
+
+/// A broker registers this feature if its leaders transfer their leadership on request. It is never finalised.
+#[doc(hidden)]
+pub const LEADER_TRANSFER: &str = "headwater.leader.transfer";
 
 /// Kafka's feature flag for share groups (KIP-932). Level 1 enables both share groups and their dead-letter topics.
 #[doc(hidden)]

@@ -302,15 +302,23 @@ pub(crate) struct AwaitCommand<T, F> {
     response: PhantomData<fn() -> T>,
 }
 
-impl<T: 'static, F> AwaitCommand<T, F>
-where
-    F: FnMut(&mut Call<'_>, Wake) -> T + Send + 'static,
-{
+impl<T: 'static> AwaitCommand<T, ()> {
     /// Parks a request until its command is decided. `finish` is called once: with [`Wake::Command`], or with
     /// [`Wake::Deadline`] if the controller does not reply in time.
-    pub fn park(deadline_ms: Option<u64>, finish: F) -> HandlerResult<T> {
+    pub fn park(
+        deadline_ms: Option<u64>,
+        mut finish: impl FnMut(&mut Call<'_>, Wake) -> T + Send + 'static,
+    ) -> HandlerResult<T> {
+        Self::park_then(deadline_ms, move |call, wake| HandlerResult::Now(finish(call, wake)))
+    }
+
+    /// Like `park`, for a request that may wait again.
+    pub fn park_then(
+        deadline_ms: Option<u64>,
+        finish: impl FnMut(&mut Call<'_>, Wake) -> HandlerResult<T> + Send + 'static,
+    ) -> HandlerResult<T> {
         HandlerResult::Later {
-            parked: Box::new(Self { finish, response: PhantomData }),
+            parked: Box::new(AwaitCommand { finish, response: PhantomData }),
             deadline_ms,
         }
     }
@@ -318,7 +326,7 @@ where
 
 impl<T, F> Parked for AwaitCommand<T, F>
 where
-    F: FnMut(&mut Call<'_>, Wake) -> T + Send,
+    F: FnMut(&mut Call<'_>, Wake) -> HandlerResult<T> + Send,
 {
     type Response = T;
 
@@ -326,10 +334,10 @@ where
         match wake {
             Wake::Deadline if has_lost_quorum(call.node) => {
                 let error = CommandError::new(ErrorCode::RequestTimedOut, NO_QUORUM);
-                Progress::Done((self.finish)(call, Wake::Command(Box::new(Err(error)))))
+                Progress::Handled((self.finish)(call, Wake::Command(Box::new(Err(error)))))
             }
             Wake::Deadline | Wake::Command(_) | Wake::Job(_) => {
-                Progress::Done((self.finish)(call, wake))
+                Progress::Handled((self.finish)(call, wake))
             }
             _ => Progress::Pending,
         }

@@ -287,6 +287,8 @@ pub(crate) struct NodeEvents {
     full: Mutex<BTreeMap<PathBuf, u64>>,
     /// Whether `full` has entries, so that each append can check that without taking the lock.
     any_full: AtomicBool,
+    /// When the operating system last refused a write in a log directory. A quota does not show in the free space.
+    out_of_space: Mutex<BTreeMap<PathBuf, u64>>,
 }
 
 #[derive(Debug, Default)]
@@ -334,10 +336,19 @@ impl NodeEvents {
     /// Records that an append failed for lack of space.
     pub fn record_full(&self, error: &DiskError, log_dir: &Path, now: Now) {
         self.any_full.store(true, Ordering::Release);
+        if error.is_out_of_space() {
+            self.out_of_space.lock().insert(log_dir.to_owned(), now.monotonic_ms);
+        }
         if self.full.lock().insert(log_dir.to_owned(), now.monotonic_ms).is_none() {
             let problem = error.to_string();
             self.record(NodeEvent::FolderFull { folder: log_dir.to_owned(), problem });
         }
+    }
+
+    /// Whether the operating system has just refused a write in a log directory.
+    pub fn was_out_of_space(&self, log_dir: &Path, now: Now) -> bool {
+        let at_ms = self.out_of_space.lock().get(log_dir).copied();
+        at_ms.is_some_and(|at_ms| now.monotonic_ms.saturating_sub(at_ms) < SPACE_RECOVERED_AFTER_MS)
     }
 
     /// Records that an append had enough disk space. A full log directory counts as recovered if no write was refused

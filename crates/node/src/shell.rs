@@ -5,7 +5,7 @@
 
 use crate::node::Node;
 use crate::outbox::{Effect, JobOutcome, Outbox, Pool, Task, Wake};
-use crate::peers::{OutboundRequest, RequestId};
+use crate::peers::{OutboundRequest, PeerConnection, RequestId};
 use headwater_metadata::command::{AlterPartition, Command};
 use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_types::{BrokerId, Now, Ticket};
@@ -59,6 +59,9 @@ pub enum Timer {
     /// The shell cannot send this request to another broker, so the node fails it.
     #[doc(hidden)]
     FailRequest(RequestId),
+    /// A planned change of leader can make progress.
+    #[doc(hidden)]
+    LeaderTransfers,
 }
 
 /// The part of the node that waits for the controller's answer.
@@ -134,8 +137,13 @@ impl Node {
             }
             Timer::FailRequest(id) => {
                 let error = "the shell cannot send this kind of request".to_owned();
-                self.handle_peer_response(id, Err(error), now, out);
+                // This says nothing against the other broker, and no probe can clear it.
+                if id.connection == PeerConnection::Probes {
+                    self.replication.reachability.record(id, true, now);
+                }
+                self.route_peer_response(id, Err(error), now, out);
             }
+            Timer::LeaderTransfers => self.poll_transfers(now, out),
             Timer::SchemaLookups => {}
             Timer::Shares => {
                 self.shares.partitions.poll(self, now, out);

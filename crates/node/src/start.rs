@@ -13,6 +13,7 @@ use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, TableRules}
 use headwater_metadata::decide::{DEFAULT_REPLICATION_FACTOR_MAX, Policy};
 use headwater_metadata::image::{Endpoint, FeatureRange};
 use headwater_metadata::version;
+use headwater_metadata::version::LEADER_TRANSFER;
 use headwater_types::{DirectoryId, TopicId, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -379,13 +380,14 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
         let range = FeatureRange { min_level: feature.min_level, max_level: feature.max_level };
         (feature.name.to_owned(), range)
     });
+    let transfers = (LEADER_TRANSFER.to_owned(), FeatureRange { min_level: 0, max_level: 1 });
     let working = node.log_dirs().iter().filter(|dir| !dir.has_failed());
     RegisterBroker {
         broker: node.me(),
         cluster_id: None,
         incarnation_id,
         endpoints,
-        features: supported.collect(),
+        features: supported.chain([transfers]).collect(),
         rack: node.server().rack.clone(),
         log_dirs: working.map(|dir| dir.id()).collect(),
         fenced: false,

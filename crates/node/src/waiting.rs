@@ -11,11 +11,15 @@ use std::sync::Arc;
 /// How long a request waits for a job at most, in ms.
 const JOB_WAIT_MAX_MS: i64 = 300_000;
 
+const POLL_EVERY_MS: i64 = 10;
+
 /// A state of a partition that a request can wait for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Condition {
     /// The log is open.
     Open,
+    /// The producers' pause for a change of leader has ended.
+    Resumed,
     /// The given number of bytes can be read from the given offset immediately. No background task has to load or
     /// validate them first.
     Warm(Offset, usize),
@@ -73,6 +77,20 @@ pub(crate) fn wait_for<T: 'static>(
         .park(call, wait_ms)
 }
 
+/// Calls `then` once `is_done` holds, or at `until_ms`. For a rare request that no partition of this broker can wake.
+pub(crate) fn poll_until<T: 'static>(
+    call: &mut Call<'_>,
+    until_ms: u64,
+    is_done: impl Fn(&Call<'_>) -> bool + Send + 'static,
+    then: impl FnOnce(&mut Call<'_>) -> T + Send + 'static,
+) -> HandlerResult<T> {
+    if until_ms <= call.now.monotonic_ms || is_done(call) {
+        return HandlerResult::Now(then(call));
+    }
+    let again = move |call: &mut Call<'_>, _| poll_until(call, until_ms, is_done, then);
+    Waiter { partitions: None, then: Some(Box::new(again)) }.park(call, POLL_EVERY_MS)
+}
+
 /// Runs `job` on an I/O thread, and calls `then` with its result, or with the reason why there is none.
 pub(crate) fn after_job<R: Send + 'static, T: 'static>(
     call: &mut Call<'_>,
@@ -99,6 +117,7 @@ fn keeps_waiting(
 ) -> bool {
     match condition {
         Condition::Open => partition.is_being_opened(),
+        Condition::Resumed => partition.wait_for_pause(ticket),
         Condition::Warm(from, bytes) => partition.wait_for_warm(from, bytes, ticket, call.out),
         Condition::WarmTime(at_ms) => partition.wait_for_warm_time(at_ms, ticket, call.out),
         Condition::Committed(end) => {

@@ -1,5 +1,6 @@
 //! Describes topics: their configs, replicas, offsets and compaction.
 
+use crate::reassign::pinning;
 use crate::report::noted;
 use crate::{Error, ItemError};
 use headwater_client::AdminClient;
@@ -10,6 +11,9 @@ use headwater_client::core::admin::{
 use headwater_types::{BrokerId, ErrorCode};
 use serde::Serialize;
 use std::collections::BTreeMap;
+
+/// The most topics whose pins are read at a time.
+const PIN_TOPICS_MAX: usize = 1_000;
 
 /// The partitions and the details that a report has.
 #[derive(Clone, Debug, Default)]
@@ -74,6 +78,9 @@ pub struct Partition {
     pub last_known_elr: Option<Vec<i32>>,
     /// Replicas whose broker or log folder is down.
     pub offline_replicas: Vec<i32>,
+    /// Whether an operator has placed it, so that the balancer moves it only to heal.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub pinned: bool,
     /// Present if [`Options::offsets`] is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offsets: Option<Offsets>,
@@ -156,6 +163,7 @@ pub async fn describe(
     }
     add_configs(admin, &mut report, &mut errors).await;
     add_compaction(admin, &mut report, &mut errors).await;
+    add_pins(admin, &mut report).await;
     if options.offsets {
         add_offsets(admin, &mut report, &mut errors).await;
     }
@@ -190,6 +198,7 @@ fn partition(partition: &PartitionDescription) -> Partition {
         elr: partition.eligible.as_deref().map(ids),
         last_known_elr: partition.last_known_eligible.as_deref().map(ids),
         offline_replicas: ids(&partition.offline),
+        pinned: false,
         offsets: None,
         compaction: None,
     }
@@ -221,6 +230,20 @@ async fn add_configs(admin: &AdminClient, report: &mut Report, errors: &mut Vec<
                 }
             }
             Err(error) => errors.push(error.into()),
+        }
+    }
+}
+
+/// Apache Kafka and older brokers have no pins, and may not know the request.
+async fn add_pins(admin: &AdminClient, report: &mut Report) {
+    for topics in report.topics.chunks_mut(PIN_TOPICS_MAX) {
+        let known = topics.iter().filter(|topic| topic.error.is_none());
+        let pins = pinning::pinned(admin, known.map(|topic| topic.name.as_str())).await;
+        for topic in topics {
+            for partition in &mut topic.partitions {
+                partition.pinned =
+                    pins.contains(&PartitionKey::new(&topic.name, partition.partition));
+            }
         }
     }
 }

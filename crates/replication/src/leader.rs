@@ -8,6 +8,7 @@
 //! never passes the leader's own log end.
 
 mod hand_over;
+mod transfer;
 
 use crate::follower::{EpochEnd, FollowerFetch, LogPosition};
 use crate::in_sync::{IsrLimits, IsrMetadata, IsrProposal, IsrResponse, IsrState};

@@ -102,13 +102,17 @@ fn any_cluster_settles_within_its_disks_and_racks() {
                     world.cluster.topics.iter().find(|topic| topic.name == one.topic).unwrap();
                 assert!(!topic.partitions[one.partition as usize].is_pinned, "{one:?}");
             }
-            // Only healing may pass the limit.
-            if world.moves.iter().all(|one| one.reason != Reason::Heal) {
-                for ((used, before), size) in
-                    world.used().concat().into_iter().zip(before).zip(world.disks.concat())
-                {
-                    assert!(used <= before || used * 100 <= size * 85, "{used} of {size}");
-                }
+            // Only the healing of tiny partitions may pass the limit, because all can still commit.
+            let limit =
+                if world.moves.iter().all(|one| one.reason != Reason::Heal) { 85 } else { 86 };
+            for ((used, before), size) in
+                world.used().concat().into_iter().zip(before).zip(world.disks.concat())
+            {
+                let is_tiny = limit > 85 && used < before + MIB;
+                assert!(
+                    used <= before || is_tiny || used * 100 <= size * limit,
+                    "{used} of {size}"
+                );
             }
             round
         });

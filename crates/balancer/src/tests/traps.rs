@@ -131,13 +131,131 @@ fn healing_needs_no_loads_and_passes_impossible_moves() {
 }
 
 #[test]
-fn healing_passes_the_disk_limit_if_the_bytes_fit() {
+fn healing_passes_the_disk_limit_only_to_restore_commits() {
+    for (min_in_sync, load) in [(1, 84), (2, 93)] {
+        let mut world = World::even("aaaa", 40, 3);
+        world.disks = vec![vec![390 * MIB]; 4];
+        world.partitions_mut().for_each(|one| one.min_in_sync = min_in_sync + 1);
+        world.set_active(3, false);
+        assert_eq!(kinds(&world.settle())[0], ProblemKind::NoRoom);
+        let loads: Vec<_> = world.bytes().iter().map(|bytes| bytes * 100 / (390 * MIB)).collect();
+        assert!(loads[..3].iter().all(|one| (load..load + 2).contains(one)), "{loads:?}");
+    }
+}
+
+#[test]
+fn internal_and_small_partitions_heal_first() {
     let mut world = World::new("aaa");
-    world.topic([([0, 1], 900 * MIB), ([2, 0], 60 * MIB), ([2, 0], 20 * MIB)]);
-    world.disks = vec![vec![1_000 * MIB], vec![921 * MIB], vec![1_000 * MIB]];
-    world.set_active(2, false);
-    assert_eq!(kinds(&world.settle())[0], ProblemKind::NoRoom);
-    assert_eq!(world.bytes()[1], 920 * MIB);
+    for (bytes, is_internal) in [(9 * MIB, false), (MIB, false), (5 * MIB, true)] {
+        world.topic([([0, 1], bytes)]).is_internal = is_internal;
+    }
+    world.settings.moves_per_broker_max = 1;
+    world.set_active(1, false);
+    world.settle();
+    let healed = world.moves.iter().filter(|one| one.reason == Reason::Heal);
+    assert_eq!(healed.map(|one| &one.topic).collect::<Vec<_>>(), ["t2", "t1", "t0"]);
+}
+
+#[test]
+fn a_broker_that_is_mostly_down_is_healed_whoever_plans() {
+    for (down_rounds, is_healed) in [(3, true), (1, false)] {
+        let mut world = World::even("aaaa", 8, 3);
+        for round in 0..40 {
+            world.set_active(3, round % 4 >= down_rounds);
+            world.round();
+            if round % 4 == 1 {
+                let downtimes = world.balancer.downtimes();
+                world.take_over();
+                downtimes.into_iter().for_each(|(id, time)| world.balancer.inherit(id, time));
+                world.round();
+            }
+        }
+        assert_eq!(world.moves.iter().any(|one| one.reason == Reason::Heal), is_healed);
+    }
+}
+
+#[test]
+fn the_status_tells_when_healing_starts_and_maintenance_stops_it() {
+    let mut world = World::even("aaaa", 8, 3);
+    world.set_active(3, false);
+    world.round();
+    assert!(world.round().status.problems[0].message.contains("3 (healing starts in 14 min)"));
+    world.cluster.brokers[3].is_in_maintenance = true;
+    assert!(world.settle().notes[0].starts_with("Brokers that are in maintenance: 3."));
+    world.cluster.brokers[3].is_in_maintenance = false;
+    assert!(world.round().moves.is_empty() && world.moves.is_empty());
+}
+
+#[test]
+fn an_emptied_broker_gets_nothing_until_it_is_released() {
+    let mut world = with_new_broker(&[1 << 40]);
+    world.cluster.brokers[3].is_emptied = true;
+    assert!(world.settle().notes[0].contains("emptied") && world.moves.is_empty());
+    world.cluster.brokers[3].is_emptied = false;
+    assert!(!world.round().moves.is_empty());
+}
+
+#[test]
+fn a_returned_broker_gets_an_only_copy_once_it_is_stable() {
+    let mut world = World::even("aaaa", 8, 2);
+    world.set_active(3, false);
+    world.settle();
+    world.topic((0..12).map(|first| ([first % 3], 10 * MIB)));
+    world.set_active(3, true);
+    for _ in 0..9 {
+        world.round();
+    }
+    assert!(world.counts(0, ALL)[3] > 0 && world.counts(1, ALL)[3] == 0);
+    world.topic((0..12).map(|first| ([first % 3], 10 * MIB)));
+    world.settle();
+    assert!(world.counts(1, ALL)[3] + world.counts(2, ALL)[3] > 0);
+}
+
+#[test]
+fn a_target_that_keeps_failing_rests_longer_each_time() {
+    let mut world = with_new_broker(&[1 << 40]);
+    world.speed = 0;
+    let mut attempts = 0;
+    for _ in 0..100 {
+        attempts += usize::from(world.round().moves.iter().any(|one| one.reason == Reason::Bytes));
+        world.replicas_on(3).for_each(|one| one.is_failed = true);
+    }
+    assert!((2..=6).contains(&attempts), "{attempts}");
+}
+
+#[test]
+fn a_healed_partition_returns_to_its_placement_or_to_its_racks() {
+    for (returns, expected) in [(true, [0, 1, 2]), (false, [0, 1, 4])] {
+        let mut world = World::new("abca");
+        let partition = &mut world.topic([([0, 1, 2], MIB)]).partitions[0];
+        (partition.is_pinned, partition.placement) = (true, Some(ids(&[0, 1, 2])));
+        world.set_active(2, false);
+        world.settle();
+        world.join('c', &[1 << 40]);
+        world.set_active(2, returns);
+        world.settle();
+        assert_eq!((world.moves.len(), &world.moves[1].to), (2, &ids(&expected)));
+    }
+}
+
+#[test]
+fn the_cycles_of_retention_move_nothing() {
+    for (bytes, rounds_to_learn) in [(Some(2 * MIB), 0), (None, 20)] {
+        let mut world = World::even("aaaaaa", 12, 3);
+        let (segment_time, check_interval) = (Duration::from_secs(1 << 20), Duration::ZERO);
+        world.cluster.topics[0].retention =
+            Some(Retention { bytes, segment_bytes: 20 * MIB, segment_time, check_interval });
+        for round in 0..100 {
+            world.settings.balances_any_load = round >= rounds_to_learn;
+            for one in world.partitions_mut() {
+                let bytes = (2 + (round + one.index as u64 * 3) % 20) * MIB;
+                one.replicas.iter_mut().for_each(|it| it.log = Some(Log { directory: 0, bytes }));
+                one.bytes_in_per_second = MIB / 100;
+            }
+            world.round();
+        }
+        assert_eq!(world.moves, []);
+    }
 }
 
 #[test]

@@ -62,6 +62,8 @@ impl World {
             rack,
             is_active: true,
             is_cordoned: false,
+            is_emptied: false,
+            is_in_maintenance: false,
             directories: Vec::new(),
         });
         self.disks.push(disks.to_vec());
@@ -82,7 +84,8 @@ impl World {
                 }
             };
             let replicas: Vec<_> = ids(brokers.as_ref()).iter().map(replica).collect();
-            Partition { index, leader: Some(replicas[0].broker), replicas, ..Partition::default() }
+            let (leader, min_in_sync) = (Some(replicas[0].broker), replicas.len().div_ceil(2));
+            Partition { index, leader, min_in_sync, replicas, ..Partition::default() }
         });
         let number = self.cluster.topics.len();
         let (name, id) = (format!("t{number}"), Uuid((number as u128).to_be_bytes()));
@@ -91,6 +94,7 @@ impl World {
             id,
             is_internal: false,
             is_tiered: false,
+            retention: None,
             partitions: partitions.collect(),
         };
         self.cluster.topics.push(topic);

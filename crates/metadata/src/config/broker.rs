@@ -131,6 +131,8 @@ typed_config! {
         balancer_disk_load_max: f64 = "confluent.balancer.disk.max.load";
         balancer_excluded_topics: Vec<String> = "confluent.balancer.exclude.topic.names", list;
         balancer_excluded_prefixes: Vec<String> = "confluent.balancer.exclude.topic.prefixes", list;
+        balancer_emptied_brokers: Vec<String> = "balancer.emptied.brokers", list;
+        balancer_maintenance_brokers: Vec<String> = "balancer.maintenance.brokers", list;
         /// `None` means never.
         balancer_heal_after_ms: Option<u64> = "confluent.balancer.heal.broker.failure.threshold.ms",
             |from, name| from.get::<i64>(name).try_into().ok();

@@ -14,7 +14,10 @@ use super::tiering;
 use crate::command::CommandError;
 use crate::decide::ConfigRules;
 use crate::extension::ScramChange;
-use crate::image::{ConfigResource, ConfigResourceKind, Configs};
+use crate::image::{
+    BALANCER_ENABLE, ConfigResource, ConfigResourceKind, Configs, EMPTIED_BROKERS,
+    MAINTENANCE_BROKERS,
+};
 use headwater_settings::internal::parse_terms;
 use std::collections::BTreeMap;
 
@@ -61,6 +64,7 @@ impl ConfigRules for TableRules {
                 let scope = BrokerScope::of(&resource.name);
                 validate_broker_configs(scope, configs)
                     .and_then(|()| check_protections(configs, existing))
+                    .and_then(|()| check_balancer(scope, configs, existing))
                     .and_then(|()| self.check_cleaners(configs))
                     .and_then(|()| check_min_insync(scope, configs, existing))
             }
@@ -294,6 +298,27 @@ fn validate_broker_value(name: &str, text: &str) -> Result<(), ConfigProblem> {
         }
         _ => Ok(()),
     }
+}
+
+/// Rejects a change that looks as if it held the balancer back, and would not.
+fn check_balancer(
+    scope: BrokerScope,
+    wanted: &Overrides,
+    existing: &Overrides,
+) -> Result<(), ConfigProblem> {
+    let changed = |name: &str| wanted.get(name).filter(|text| existing.get(name) != Some(*text));
+    if changed("confluent.balancer.enabled").is_some() {
+        return Err(ConfigProblem::request(format!("The setting's name is {BALANCER_ENABLE}.")));
+    }
+    for name in [EMPTIED_BROKERS, MAINTENANCE_BROKERS] {
+        let Some(list) = changed(name) else { continue };
+        let is_id = |id: &str| id.trim().is_empty() || id.trim().parse::<u32>().is_ok();
+        if scope != BrokerScope::ClusterDefault || !list.split(',').all(is_id) {
+            let text = format!("{name} is a list of broker ids, and is set for the whole cluster.");
+            return Err(ConfigProblem::request(text));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects a dynamic security setting that would have no effect. Unchanged values are not checked, so one that an

@@ -31,7 +31,7 @@ impl Cluster {
     }
 
     fn pinned(replicas: &[&[i32]]) -> Self {
-        Self::start(true, version::BALANCER, replicas)
+        Self::start(true, version::PLACEMENTS, replicas)
     }
 
     fn start(is_new: bool, max_level: i16, replicas: &[&[i32]]) -> Self {
@@ -110,12 +110,42 @@ impl Cluster {
     }
 
     fn catch_up(&mut self, index: i32) {
+        self.propose(index, &self.state(index).replicas);
+    }
+
+    /// Registers the brokers again, as those of a release that transfers its leaderships.
+    fn with_transfers(mut self) -> Self {
+        for id in 1..=6 {
+            let features = [version::FEATURE, version::LEADER_TRANSFER];
+            let features = features.map(|name| (name.into(), version::SUPPORTED)).to_vec();
+            self.run(Command::RegisterBroker(RegisterBroker { features, ..broker(id) }));
+        }
+        self
+    }
+
+    /// The leader and the next leader of partition 0.
+    fn leaders(&self) -> [Option<i32>; 2] {
+        let state = partitions::find(&self.0.image, self.id(0)).unwrap();
+        [state.image.leader, state.next_leader].map(|id| Some(id?.0))
+    }
+
+    fn elect(&mut self, election: ElectionType) -> bool {
+        let command = ElectLeaders { election, partitions: Some(vec![self.id(0)]) };
+        let reply = self.try_run(Command::ElectLeaders(command));
+        matches!(reply, Ok(CommandReply::LeadersElected(results)) if results[0].1.is_ok())
+    }
+
+    fn reassign(&mut self, replicas: Option<&[i32]>) {
+        self.run(Command::ReassignPartitions(reassignment(replicas)));
+    }
+
+    fn propose(&mut self, index: i32, isr: &[BrokerId]) {
         let state = self.state(index);
         let partitions = vec![PartitionAlteration {
             partition: self.id(index),
             leader_epoch: state.leader_epoch,
             partition_epoch: state.partition_epoch,
-            new_isr: state.replicas.iter().map(|&id| (id, -1)).collect(),
+            new_isr: isr.iter().map(|&id| (id, -1)).collect(),
             leader_recovering: false,
         }];
         let broker = state.leader.unwrap();
@@ -153,7 +183,7 @@ fn a_mark_ends_with_its_move_or_its_topic() {
     cluster.catch_up(0);
     assert_eq!(cluster.state(0).replicas, ids(&[1, 3]));
     assert!(!cluster.is_marked(0));
-    cluster.run(Command::ReassignPartitions(reassignment(Some(&[1, 3]))));
+    cluster.reassign(Some(&[1, 3]));
     assert_eq!(cluster.balance(0, &[1, 4]), ErrorCode::PolicyViolation, "it is pinned");
     cluster.run(Command::FenceBroker(BrokerId(3)));
     assert_eq!((cluster.balance(0, &[1, 4]), cluster.is_pinned(0)), (OK, true), "but it heals");
@@ -265,4 +295,94 @@ fn the_level_rises_only_if_the_balancer_is_on_and_all_nodes_know_it() {
     upgraded.set(ConfigResource::all_brokers(), "confluent.balancer.enable", "true");
     upgraded.run(reassign());
     assert_eq!((upgraded.level(), upgraded.is_pinned(0)), (version::BALANCER, true));
+}
+
+#[test]
+fn a_preferred_election_waits_for_the_leader_and_keeps_the_isr() {
+    let mut cluster = Cluster::new(&[&[1, 2, 3]]).with_transfers();
+    cluster.reassign(Some(&[2, 1, 3]));
+    assert!(cluster.elect(ElectionType::Preferred) && cluster.elect(ElectionType::Preferred));
+    assert_eq!(cluster.leaders(), [Some(1), Some(2)]);
+    cluster.propose(0, &ids(&[1, 2]));
+    assert_eq!(cluster.leaders(), [Some(1), Some(2)], "an ordinary change of the ISR");
+    cluster.propose(0, &ids(&[2]));
+    assert_eq!((cluster.leaders(), cluster.state(0).isr), ([Some(2), None], ids(&[1, 2])));
+}
+
+#[test]
+fn a_move_of_the_leader_ends_with_its_transfer_or_its_failure() {
+    for fails in [false, true] {
+        let mut cluster = Cluster::new(&[&[1, 2]]).with_transfers();
+        cluster.balance(0, &[3, 2]);
+        cluster.catch_up(0);
+        assert_eq!((cluster.leaders(), cluster.is_marked(0)), ([Some(1), Some(3)], true));
+        match fails {
+            true => cluster.run(Command::FenceBroker(BrokerId(1))),
+            false => cluster.propose(0, &ids(&[2, 3])),
+        }
+        assert_eq!((cluster.leaders(), cluster.state(0).replicas), ([Some(3), None], ids(&[3, 2])));
+    }
+}
+
+#[test]
+fn a_failed_successor_leaves_the_leader_in_place() {
+    let mut cluster = Cluster::new(&[&[1, 2]]).with_transfers();
+    cluster.balance(0, &[2, 1]);
+    assert_eq!(cluster.leaders(), [Some(1), Some(2)]);
+    cluster.run(Command::FenceBroker(BrokerId(2)));
+    assert_eq!(cluster.leaders(), [Some(1), None]);
+}
+
+#[test]
+fn a_new_replica_that_leads_is_removed_only_after_its_transfer() {
+    for target in [None, Some(&[1, 2][..])] {
+        let mut cluster = Cluster::new(&[&[1, 2]]).with_transfers();
+        cluster.reassign(Some(&[3, 4]));
+        cluster.propose(0, &ids(&[1, 2, 3]));
+        cluster.elect(ElectionType::Preferred);
+        cluster.propose(0, &ids(&[2, 3]));
+        cluster.run(Command::FenceBroker(BrokerId(2)));
+        cluster.reassign(target);
+        assert_eq!(cluster.leaders(), [Some(3), Some(1)]);
+        cluster.propose(0, &ids(&[1]));
+        assert_eq!((cluster.leaders(), cluster.state(0).replicas), ([Some(1), None], ids(&[1, 2])));
+    }
+}
+
+#[test]
+fn an_unclean_election_takes_an_incomplete_copy_only_if_the_source_is_gone_for_good() {
+    let mut cluster = Cluster::new(&[&[1]]);
+    cluster.balance(0, &[2]);
+    cluster.run(Command::FenceBroker(BrokerId(1)));
+    assert!(!cluster.elect(ElectionType::Unclean));
+    cluster.run(Command::UnregisterBroker(BrokerId(1)));
+    assert!(cluster.elect(ElectionType::Unclean));
+}
+
+#[test]
+fn a_healed_partition_may_return_to_its_placement_and_go_nowhere_else() {
+    let mut cluster = Cluster::pinned(&[&[1, 2]]);
+    cluster.run(Command::FenceBroker(BrokerId(2)));
+    cluster.balance(0, &[1, 3]);
+    cluster.propose(0, &ids(&[1, 3]));
+    assert_eq!(cluster.0.image.placement(cluster.id(0)), Some(&*ids(&[1, 2])));
+    cluster.run(Command::UnfenceBroker(BrokerId(2)));
+    assert_eq!(cluster.balance(0, &[4, 3]), ErrorCode::PolicyViolation);
+    assert_eq!(cluster.balance(0, &[1, 2]), OK);
+    cluster.catch_up(0);
+    assert_eq!(cluster.0.image.placement(cluster.id(0)), None);
+}
+
+#[test]
+fn an_emptied_broker_gets_nothing_until_it_is_needed() {
+    let mut cluster = Cluster::new(&[&[1, 2], &[1, 3]]);
+    let is_excluded = |cluster: &Cluster, id| cluster.0.image.is_excluded(BrokerId(id));
+    cluster.reassign(Some(&[3, 4]));
+    assert_eq!([1, 2].map(|id| is_excluded(&cluster, id)), [false, true]);
+    assert_eq!(cluster.balance(1, &[1, 2]), ErrorCode::IneligibleReplica);
+    for (name, replication_factor, stays) in [("five", 5, true), ("six", 6, false)] {
+        let topics = vec![NewTopic { partitions: 12, replication_factor, ..create(name) }];
+        cluster.run(Command::CreateTopics(CreateTopics { topics, validate_only: false }));
+        assert_eq!(is_excluded(&cluster, 2), stays);
+    }
 }

@@ -5,7 +5,7 @@ use super::log_dirs::{handle_broker_start, handle_failed_log_dirs};
 use super::partitions::check_broker_epoch;
 use super::reassignments::grow_internal_topics;
 use super::transition::change_partitions;
-use super::{DecideContext, Emitter};
+use super::{DecideContext, Emitter, emptied};
 use crate::command::{
     BrokerStateChange, ChangeBrokerState, CommandError, CommandReply, RegisterBroker,
 };
@@ -139,6 +139,7 @@ pub(super) fn unregister(
     registered(out.image(), broker)?;
     out.emit(Kind::RemoveBroker(RemoveBrokerRecord { broker_id: broker.0 }))?;
     uncordon(out, broker)?;
+    emptied::release(out, [broker])?;
     change_partitions(
         out,
         context,

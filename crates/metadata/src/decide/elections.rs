@@ -6,7 +6,7 @@ use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{CommandError, CommandReply, ElectLeaders, ElectionType, ItemResult};
 use crate::image::{Image, PartitionState};
 use crate::record::Kind;
-use headwater_types::{ErrorCode, TopicPartition};
+use headwater_types::{BrokerId, ErrorCode, TopicPartition};
 
 pub(super) fn elect(
     out: &mut Emitter,
@@ -29,7 +29,8 @@ pub(super) fn elect(
             // As in Kafka, if the request covers all partitions, the response omits those that need no election.
             Err(error) if all && error.code == ErrorCode::ElectionNotNeeded => continue,
             Err(error) => Err(error),
-            Ok(new) => {
+            Ok(None) => Ok(()),
+            Ok(Some(new)) => {
                 out.emit(Kind::Partition(new.to_record(partition.topic, partition.partition)))?;
                 Ok(())
             }
@@ -48,12 +49,13 @@ fn all_partitions(image: &Image) -> Vec<TopicPartition> {
         .collect()
 }
 
+/// Returns the new state, unless the leader has been asked already to make way for the preferred one.
 fn plan(
     image: &Image,
     topic_partition: TopicPartition,
     election: ElectionType,
     context: &DecideContext<'_>,
-) -> ItemResult<PartitionState> {
+) -> ItemResult<Option<PartitionState>> {
     let unknown = |text: String| CommandError::new(ErrorCode::UnknownTopicOrPartition, text);
     let topic = image
         .topic(topic_partition.topic)
@@ -76,9 +78,20 @@ fn plan(
     transition.elect_preferred = election == ElectionType::Preferred;
     transition.rules.unclean = election == ElectionType::Unclean;
     if election == ElectionType::Unclean {
+        // An operator who has lost a broker for good can unregister it, or take the move over.
+        let may_return = |id: &BrokerId| image.broker(*id).is_some_and(|one| !one.is_active());
+        transition.is_automatic_move = image.is_automatic_move(topic_partition)
+            && state.image.original_replicas().iter().any(may_return);
         recreate_missing_replica(&mut transition);
     }
-    transition.finish().filter(is_done).ok_or_else(|| match election {
+    let new = transition.finish();
+    let result = new.as_ref().unwrap_or(state);
+    if is_done(result)
+        || result.next_leader.is_some_and(|id| result.image.replicas.starts_with(&[id]))
+    {
+        return Ok(new);
+    }
+    Err(match election {
         ElectionType::Preferred => ErrorCode::PreferredLeaderNotAvailable.into(),
         ElectionType::Unclean => ErrorCode::EligibleLeadersNotAvailable.into(),
     })

@@ -10,6 +10,7 @@ mod brokers;
 mod configs;
 pub(crate) mod dispatch;
 mod elections;
+mod emptied;
 mod extensions;
 #[cfg(test)]
 mod feature_tests;
@@ -240,6 +241,18 @@ impl Emitter {
     /// Removes the limit on how many metadata records this command may emit. Only the cluster's size then bounds them.
     fn lift_limit(&mut self) {
         self.records_max = usize::MAX;
+    }
+
+    /// Emits records outside the limit per command, so that a request that fits in Apache Kafka also fits here.
+    fn uncounted(
+        &mut self,
+        emit: impl FnOnce(&mut Self) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        let capacity = self.remaining_capacity();
+        self.lift_limit();
+        emit(self)?;
+        self.records_max = self.records.len().saturating_add(capacity);
+        Ok(())
     }
 
     /// Discards all records, for a command with `validate_only`.

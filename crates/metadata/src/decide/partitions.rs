@@ -42,7 +42,12 @@ fn alter_one(
     };
     let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
     transition.is_automatic_move = image.is_automatic_move(proposal.partition);
-    transition.new.isr = proposal.new_isr.iter().map(|(id, _)| *id).collect();
+    let names = |broker| proposal.new_isr.iter().any(|(id, _)| Some(*id) == broker);
+    // A leader confirms a transfer by leaving itself out. It stays in sync.
+    transition.is_transferred = names(state.next_leader) && !names(state.image.leader);
+    if !transition.is_transferred {
+        transition.new.isr = proposal.new_isr.iter().map(|(id, _)| *id).collect();
+    }
     transition.new.leader_recovering = proposal.leader_recovering;
     let old_leader = state.image.leader;
     // Bump the partition epoch even if the ISR is unchanged. A leader proposes the current ISR when it does not know

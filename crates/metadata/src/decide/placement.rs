@@ -3,7 +3,7 @@
 //! The replicas of a partition go to as many racks as possible. Within that rule, leaders and followers are spread
 //! evenly. So are the followers of each leader, because they take over its load if it stops. Active brokers are
 //! preferred to fenced ones, and only an active one leads. A broker whose log directories are all cordoned gets no
-//! replica (KIP-1066). A full broker gets one only if the replication factor needs it.
+//! replica (KIP-1066). A broker that is full, emptied or in maintenance gets one only if the replication factor needs it.
 
 use crate::command::CommandError;
 use crate::image::{BrokerImage, ConfigResource, Image};
@@ -25,7 +25,7 @@ struct Candidate {
     id: BrokerId,
     rack: Option<Arc<str>>,
     is_active: bool,
-    is_full: bool,
+    is_avoided: bool,
     /// The number of replicas on this broker, both existing and newly placed.
     replicas: usize,
     /// The number of partitions for which the placer made this broker the preferred leader.
@@ -61,7 +61,7 @@ impl Placer {
             id,
             rack: rack.map(Arc::from),
             is_active: true,
-            is_full: false,
+            is_avoided: false,
             replicas: 0,
             leaders: 0,
             followers_by_leader: BTreeMap::new(),
@@ -76,7 +76,7 @@ impl Placer {
         let Self { mut brokers } = Self::among(open.map(|one| (one.id, one.rack.as_deref())));
         for broker in &mut brokers {
             broker.is_active = image.is_active(broker.id);
-            broker.is_full = image.is_full(broker.id);
+            broker.is_avoided = image.is_full(broker.id) || image.is_excluded(broker.id);
         }
         let start = usize::from(u16::from_be_bytes([seed[0], seed[1]])).checked_rem(brokers.len());
         brokers.rotate_left(start.unwrap_or(0));
@@ -126,7 +126,8 @@ impl Placer {
     /// [`Placer::check`] would fail.
     pub(super) fn place(&mut self, replication_factor: usize) -> Vec<BrokerId> {
         let active = self.brokers.iter_mut().filter(|broker| broker.is_active);
-        let Some(leader) = active.min_by_key(|one| (one.is_full, one.leaders, one.replicas)) else {
+        let Some(leader) = active.min_by_key(|one| (one.is_avoided, one.leaders, one.replicas))
+        else {
             return Vec::new();
         };
         let mut replicas = vec![leader.id];
@@ -180,7 +181,7 @@ impl Placer {
             let rank = |one: &Candidate| {
                 let shared = leader.and_then(|id| one.followers_by_leader.get(&id)).unwrap_or(&0);
                 (
-                    one.is_full,
+                    one.is_avoided,
                     in_rack.get(&one.rack),
                     !one.is_active,
                     one.replicas + shared,

@@ -9,12 +9,12 @@ use super::placement::Placer;
 use super::topic_changes::INTERNAL_TOPICS;
 use super::topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment};
 use super::transition::{Transition, change_topic};
-use super::{DecideContext, Emitter, check_item_count};
+use super::{DecideContext, Emitter, check_item_count, emptied};
 use crate::command::{CommandError, CommandReply, ItemResult, ReassignPartitions, Reassignment};
 use crate::image::{Image, PartitionImage, PartitionState};
 use crate::record::Kind;
 use headwater_types::{BrokerId, ErrorCode, TopicId, TopicPartition};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings that say how many replicas the [`INTERNAL_TOPICS`] have.
 const INTERNAL_REPLICATION_FACTORS: [&str; INTERNAL_TOPICS.len()] = [
@@ -41,14 +41,26 @@ pub(super) fn reassign_and_pin(
     check_item_count(command.partitions.len())?;
     let mut accepted: BTreeMap<TopicId, Vec<_>> = BTreeMap::new();
     let mut results = Vec::with_capacity(command.partitions.len());
+    let (mut left, mut joined) = (BTreeSet::new(), BTreeSet::new());
     for request in &command.partitions {
         let planned = plan(out.image(), command, request, context);
         if let Ok((topic, Some(new))) = &planned {
+            let old = out.image().topic(*topic).and_then(|it| it.partition(request.partition));
+            let before = old.map(PartitionImage::target_replicas).unwrap_or_default();
+            let after = new.image.target_replicas();
+            joined.extend(after.iter().filter(|id| !before.contains(id)));
+            // A cancellation says nothing about the future of the move's target.
+            left.extend(
+                before.iter().filter(|id| !after.contains(id) && request.replicas.is_some()),
+            );
             out.emit(Kind::Partition(new.to_record(*topic, request.partition)))?;
         }
         if let Ok((topic, _)) = planned {
             let partition = request.partition;
             balancer::mark_move(out, TopicPartition { topic, partition }, false)?;
+            if is_pinned.is_some() || request.replicas.is_some() {
+                balancer::set_placement(out, TopicPartition { topic, partition }, Vec::new())?;
+            }
             accepted.entry(topic).or_default().push(partition);
         }
         results.push(planned.map(drop));
@@ -58,6 +70,8 @@ pub(super) fn reassign_and_pin(
             balancer::set_pins(out, topic, partitions, is_pinned, context)?;
         }
     }
+    emptied::release(out, joined)?;
+    emptied::record(out, left, context)?;
     Ok(results)
 }
 
@@ -100,9 +114,14 @@ pub(super) fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
     let in_sync = original.iter().filter(|id| old.isr.contains(id)).count();
     let is_short = in_sync < old.min_in_sync(transition.rules.min_in_sync);
     let mut removing = old.replicas.clone();
-    removing.retain(|id| {
-        !target.contains(id) && (original.contains(id) || is_short && is_electable(old, id))
-    });
+    let needed = |id: &BrokerId| original.contains(id) || is_short && is_electable(old, id);
+    // A new replica that has become the leader stays until its transfer.
+    let leader = transition.running_leader().filter(|id| !needed(id));
+    removing.retain(|id| !target.contains(id) && (needed(id) || leader == Some(*id)));
+    transition.next_leader = None;
+    if leader.is_some_and(|id| !target.contains(&id)) {
+        transition.request_transfer(target);
+    }
     adding.sort_unstable();
     removing.sort_unstable();
     transition.set_replicas([target, &removing].concat());
@@ -124,8 +143,19 @@ fn cancel(
     let is_complete = |id: &BrokerId| old.isr.contains(id) || old.elr.contains(id);
     let copies = original.iter().filter(|id| is_complete(id)).count();
     let ElectionRules { unclean: allows_loss, min_in_sync, .. } = transition.rules;
-    transition.set_replicas(original);
-    let is_short = copies < transition.new.min_in_sync(min_in_sync);
+    let restored = PartitionImage { replicas: original.clone(), ..PartitionImage::default() };
+    let is_short = copies < restored.min_in_sync(min_in_sync);
+    let has_successor = original.iter().any(|id| old.isr.contains(id));
+    let leaves = transition.running_leader().filter(|id| !original.contains(id));
+    transition.next_leader = None;
+    match leaves.filter(|_| has_successor && !is_short) {
+        Some(leader) => {
+            transition.set_replicas([original.as_slice(), &[leader]].concat());
+            transition.new.removing_replicas = vec![leader];
+            transition.request_transfer(&original);
+        }
+        None => transition.set_replicas(original),
+    }
     let new = transition.finish();
     if !old.adding_replicas.iter().any(|id| is_electable(old, id)) {
         return Ok(new);

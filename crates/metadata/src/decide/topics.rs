@@ -3,7 +3,7 @@
 use super::configs::ElectionRules;
 use super::extensions::{balancer, tiers};
 use super::placement::Placer;
-use super::{DecideContext, Emitter, check_item_count};
+use super::{DecideContext, Emitter, check_item_count, emptied};
 use crate::command::{
     CommandError, CommandReply, CreateTopics, CreatedTopic, ItemResult, NewTopic,
 };
@@ -392,6 +392,7 @@ fn emit_topic(
     emit_records(out, id, &topic.name, &plan.configs, &plan.partitions)?;
     let assigned = topic.assignments.iter().map(|(index, _)| *index).collect();
     balancer::set_pins(out, id, assigned, true, context)?;
+    emptied::release(out, plan.partitions.iter().flat_map(|one| one.replicas.iter().copied()))?;
     tiers::handle_config_change(out, &topic.name, context)?;
     Ok(CreatedTopic {
         id,

@@ -7,12 +7,15 @@
 //! - An unclean election prefers the replica that was most recently in the ISR and still has its log. Apache Kafka
 //!   takes the first live replica, even an empty one.
 //! - A reassignment completes in the same change that brings its new replicas into the ISR (KIP-455).
+//! - A planned change never takes the leadership from a running leader. It names the next leader, and waits until the
+//!   old one confirms that this replica has all acknowledged records. Apache Kafka elects at once, and loses some.
 
 use super::configs::ElectionRules;
 use super::{DecideContext, Emitter};
 use crate::command::CommandError;
 use crate::image::{Image, PartitionImage, PartitionState, TopicImage};
 use crate::record::Kind;
+use crate::version;
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, TopicPartition};
 
 /// Builds a change to one partition's state.
@@ -30,6 +33,12 @@ pub(super) struct Transition<'a> {
     pub(super) rules: ElectionRules,
     /// If set, the preferred replica takes over if it can lead. Otherwise the current leader stays as long as it can.
     pub(super) elect_preferred: bool,
+    /// The replica to which the leader is asked to transfer its leadership.
+    pub(super) next_leader: Option<BrokerId>,
+    /// The value of `next_leader` before the change.
+    old_next_leader: Option<BrokerId>,
+    /// The leader has confirmed that `next_leader` can take over.
+    pub(super) is_transferred: bool,
     /// An operator has asked for this election.
     pub(super) is_requested: bool,
     /// The balancer is moving the partition. An unclean election then skips the incomplete copies, because they would
@@ -53,6 +62,9 @@ impl<'a> Transition<'a> {
             new: old.image.clone(),
             rules,
             elect_preferred: false,
+            next_leader: old.next_leader,
+            old_next_leader: old.next_leader,
+            is_transferred: false,
             is_requested: false,
             is_automatic_move: false,
             restart_leader: false,
@@ -120,6 +132,7 @@ impl<'a> Transition<'a> {
             self.new.elr.clear();
         }
         let former_isr = self.former_isr();
+        let next_leader = self.next_leader.filter(|id| self.is_successor(*id));
         let Self { old, mut new, lost, .. } = self;
         let last_leader = match (new.leader, old.leader) {
             (Some(_), _) => None,
@@ -128,7 +141,8 @@ impl<'a> Transition<'a> {
         };
         let last_leader = last_leader.filter(|id| lost != Some(*id) && new.replicas.contains(id));
         new.last_known_elr = last_leader.into_iter().collect();
-        if new == *old && former_isr == self.old_former_isr && !self.restart_leader {
+        let is_same = former_isr == self.old_former_isr && next_leader == self.old_next_leader;
+        if new == *old && is_same && !self.restart_leader {
             return None;
         }
         // A removed replica deletes its log. Bump the leader epoch, so that its earlier fetches do not count if it is
@@ -138,7 +152,32 @@ impl<'a> Transition<'a> {
             new.leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(1));
         }
         new.partition_epoch = old.partition_epoch.saturating_add(1);
-        Some(PartitionState { image: new, former_isr })
+        Some(PartitionState { image: new, former_isr, next_leader })
+    }
+
+    /// The leader, if only a transfer may replace it. One that has failed, or is of an older release, is replaced at once.
+    pub(super) fn running_leader(&self) -> Option<BrokerId> {
+        self.old.leader.filter(|&id| {
+            let broker = self.image.broker(id);
+            !self.is_transferred
+                && self.new.isr.contains(&id)
+                && self.can_lead(id)
+                && broker.is_some_and(|one| one.features.contains_key(version::LEADER_TRANSFER))
+        })
+    }
+
+    fn is_successor(&self, id: BrokerId) -> bool {
+        self.running_leader().is_some_and(|leader| leader != id)
+            && self.new.isr.contains(&id)
+            && self.can_lead(id)
+    }
+
+    /// Asks the leader to transfer its leadership to the best of these replicas.
+    pub(super) fn request_transfer(&mut self, among: &[BrokerId]) {
+        let able = among.iter().copied().filter(|id| self.is_successor(*id));
+        self.next_leader = able.min_by_key(|id| {
+            (self.image.is_replica_full(&self.new, *id), self.next_leader != Some(*id))
+        });
     }
 
     /// Completes a reassignment by removing the old replicas, once the ISR contains all added replicas and enough
@@ -149,13 +188,23 @@ impl<'a> Transition<'a> {
             return;
         }
         let target = new.target_replicas();
-        let needed = if new.adding_replicas.len() < new.removing_replicas.len() {
+        let awaits_only_transfer = self.next_leader.is_some()
+            && new.adding_replicas.is_empty()
+            && new.removing_replicas == self.old.leader.as_slice();
+        let needed = if awaits_only_transfer {
+            let remaining = PartitionImage { replicas: target.clone(), ..Default::default() };
+            remaining.min_in_sync(self.rules.min_in_sync)
+        } else if new.adding_replicas.len() < new.removing_replicas.len() {
             target.len()
         } else {
             new.min_in_sync(self.rules.min_in_sync)
         };
-        if target.iter().filter(|id| new.isr.contains(id)).count() >= needed {
-            self.set_replicas(target);
+        if target.iter().filter(|id| new.isr.contains(id)).count() < needed {
+            return;
+        }
+        match self.running_leader() {
+            Some(leader) if !target.contains(&leader) => self.request_transfer(&target),
+            _ => self.set_replicas(target),
         }
     }
 
@@ -170,6 +219,9 @@ impl<'a> Transition<'a> {
     }
 
     fn elect(&mut self) {
+        let preferred = self.new.replicas.first().copied().filter(|_| self.elect_preferred);
+        let preferred = preferred.filter(|id| !self.image.is_replica_full(&self.new, *id));
+        self.next_leader = preferred.filter(|id| self.is_successor(*id)).or(self.next_leader);
         self.new.leader = self.clean_leader();
         if let Some(leader) = self.new.leader {
             if self.new.isr.is_empty() {
@@ -190,11 +242,13 @@ impl<'a> Transition<'a> {
     fn clean_leader(&self) -> Option<BrokerId> {
         let new = &self.new;
         let complete = if new.isr.is_empty() { &new.elr } else { &new.isr };
-        let preferred = new.replicas.first().filter(|_| self.elect_preferred);
+        let elects_now = self.elect_preferred && self.running_leader().is_none();
+        let preferred = new.replicas.first().filter(|_| elects_now);
         // A full replica becomes the leader only if no other can.
         let has_room = |id: &&BrokerId| !self.image.is_replica_full(new, **id);
         let others = new.replicas.iter().filter(has_room).chain(&new.replicas);
-        let ranked = preferred.filter(has_room).into_iter().chain(&self.old.leader).chain(others);
+        let next = self.next_leader.iter().filter(|_| self.is_transferred);
+        let ranked = next.chain(preferred.filter(has_room)).chain(&self.old.leader).chain(others);
         ranked.copied().find(|id| complete.contains(id) && self.can_lead(*id))
     }
 

@@ -27,7 +27,7 @@ use crate::record::Kind;
 use crate::version;
 use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::{ScramCredential, ScramHash};
-use headwater_types::{PartitionIndex, TopicId, TopicPartition, Uuid};
+use headwater_types::{BrokerId, PartitionIndex, TopicId, TopicPartition, Uuid};
 
 /// A stored metadata record, with any extension unwrapped from its config record. New records are added to [`Record`].
 pub(crate) enum OpenKind<'a> {
@@ -163,6 +163,11 @@ pub(crate) enum Record {
         partitions: Vec<PartitionIndex>,
         is_set: bool,
     },
+    /// The replicas to which a healed partition shall return. An empty list forgets them, and so does the return.
+    Placement {
+        partition: TopicPartition,
+        replicas: Vec<BrokerId>,
+    },
 }
 
 impl Record {
@@ -190,6 +195,7 @@ impl Record {
             | Self::TierDeletion(_)
             | Self::RemoveTierDeletion(_) => version::TIERS,
             Self::MoveMark { .. } | Self::Pins { .. } => version::BALANCER,
+            Self::Placement { .. } => version::PLACEMENTS,
         }
     }
 }

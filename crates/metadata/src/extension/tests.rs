@@ -339,6 +339,13 @@ fn records_keep_their_bytes() {
             Record::Pins { topic: ID, partitions: vec![PartitionIndex(3)], is_set: true },
             "ugEXChABAQEBAQEBAQEBAQEBAQEBEgEDGAE",
         ),
+        (
+            Record::Placement {
+                partition: PARTITION,
+                replicas: vec![headwater_types::BrokerId(3)],
+            },
+            "wgEZChQKEAEBAQEBAQEBAQEBAQEBAQEQARIBAw",
+        ),
     ] {
         assert_eq!(record.stored_value(), expected, "{record:?}");
         let kind = record.wrap();

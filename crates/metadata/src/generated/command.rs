@@ -630,7 +630,7 @@ pub mod extension_reply {
 pub struct ExtensionRecord {
     #[prost(
         oneof = "extension_record::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 14, 15, 16, 17, 22, 23"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 14, 15, 16, 17, 22, 23, 24"
     )]
     pub kind: ::core::option::Option<extension_record::Kind>,
 }
@@ -680,6 +680,8 @@ pub mod extension_record {
         MoveMark(super::MoveMark),
         #[prost(message, tag = "23")]
         Pins(super::Pins),
+        #[prost(message, tag = "24")]
+        Placement(super::Placement),
     }
 }
 /// An ACL or a filter, with Kafka's numbers. Only a filter may lack a text.
@@ -1162,4 +1164,12 @@ pub struct Pins {
     pub partitions: ::prost::alloc::vec::Vec<i32>,
     #[prost(bool, tag = "3")]
     pub is_set: bool,
+}
+/// It exists from `headwater.version` 7 on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Placement {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<Partition>,
+    #[prost(int32, repeated, tag = "2")]
+    pub replicas: ::prost::alloc::vec::Vec<i32>,
 }

@@ -267,7 +267,7 @@ impl ImageBuilder {
         let partition = PartitionState::from_record(record);
         if !partition.image.is_reassigning() {
             let key = TopicPartition { topic: id, partition: PartitionIndex(record.partition) };
-            self.image.extensions.balancer.mark_move(key, false);
+            self.image.extensions.balancer.end_move(key, &partition.image.replicas);
         }
         let topic = self.topic_mut(id)?;
         let count = topic.partitions.len();

@@ -1,4 +1,5 @@
-//! The balancer's durable state: its running moves, the pinned partitions, and whether it is on by default.
+//! The balancer's durable state: its running moves, the pinned partitions, the excluded brokers, and whether it is on by
+//! default.
 
 use super::{ConfigResource, ConfigResourceKind, Image, PartitionImage};
 use crate::extension::Record;
@@ -10,6 +11,10 @@ use std::collections::BTreeSet;
 /// The setting that turns the balancer on or off.
 pub(crate) const BALANCER_ENABLE: &str = "confluent.balancer.enable";
 
+/// The settings that list the brokers which get no new replicas.
+pub(crate) const EMPTIED_BROKERS: &str = "balancer.emptied.brokers";
+pub(crate) const MAINTENANCE_BROKERS: &str = "balancer.maintenance.brokers";
+
 /// The broker resource with the defaults that the cluster was created with. No request can name it, because it is not a
 /// broker id. Earlier releases keep it too, so it needs no `headwater.version`.
 const INITIAL_DEFAULTS: &str = "initial-defaults";
@@ -20,6 +25,8 @@ pub(super) struct Marks {
     moves: RedBlackTreeSetSync<TopicPartition>,
     /// No set is empty.
     pins: RedBlackTreeMapSync<TopicId, BTreeSet<PartitionIndex>>,
+    /// The operator's placement of each pinned partition that healing has moved away from it.
+    placements: RedBlackTreeMapSync<TopicPartition, Vec<BrokerId>>,
 }
 
 impl Marks {
@@ -28,6 +35,23 @@ impl Marks {
             self.moves.insert_mut(partition);
         } else if self.moves.contains(&partition) {
             self.moves.remove_mut(&partition);
+        }
+    }
+
+    /// Records a placement, or forgets it if `replicas` is empty.
+    pub fn place(&mut self, partition: TopicPartition, replicas: Vec<BrokerId>) {
+        if replicas.is_empty() {
+            self.placements.remove_mut(&partition);
+        } else {
+            self.placements.insert_mut(partition, replicas);
+        }
+    }
+
+    /// Notes that no reassignment of a partition runs, and that it has these replicas.
+    pub fn end_move(&mut self, partition: TopicPartition, replicas: &[BrokerId]) {
+        self.mark_move(partition, false);
+        if self.placements.get(&partition).is_some_and(|placement| placement == replicas) {
+            self.placements.remove_mut(&partition);
         }
     }
 
@@ -52,12 +76,18 @@ impl Marks {
         for partition in self.moves.clone().iter().filter(|one| one.topic == topic) {
             self.moves.remove_mut(partition);
         }
+        for partition in self.placements.clone().keys().filter(|one| one.topic == topic) {
+            self.placements.remove_mut(partition);
+        }
     }
 
     pub fn to_records(&self) -> impl Iterator<Item = Record> {
         let moves =
             self.moves.iter().map(|&partition| Record::MoveMark { partition, is_set: true });
-        moves.chain(self.pins.iter().map(|(&topic, pins)| Record::Pins {
+        let placements = self.placements.iter();
+        let placements = placements
+            .map(|(&partition, ids)| Record::Placement { partition, replicas: ids.clone() });
+        moves.chain(placements).chain(self.pins.iter().map(|(&topic, pins)| Record::Pins {
             topic,
             partitions: pins.iter().copied().collect(),
             is_set: true,
@@ -92,6 +122,32 @@ impl Image {
     /// Whether an operator has chosen this partition's replicas.
     pub fn is_pinned(&self, id: TopicPartition) -> bool {
         self.extensions.balancer.pins.get(&id.topic).is_some_and(|all| all.contains(&id.partition))
+    }
+
+    /// The replicas that a pinned partition had before it was healed, until it has returned to them.
+    pub fn placement(&self, id: TopicPartition) -> Option<&[BrokerId]> {
+        self.extensions.balancer.placements.get(&id).map(Vec::as_slice)
+    }
+
+    /// The brokers that a cluster-wide setting lists.
+    pub(crate) fn listed_brokers(&self, setting: &str) -> impl Iterator<Item = BrokerId> {
+        let list = self.configs(&ConfigResource::all_brokers()).and_then(|all| all.get(setting));
+        let ids = list.into_iter().flat_map(|list| list.split(','));
+        ids.filter_map(|id| id.trim().parse().ok().map(BrokerId))
+    }
+
+    /// Whether a broker was emptied, or is in maintenance.
+    pub(crate) fn is_excluded(&self, broker: BrokerId) -> bool {
+        let lists = [EMPTIED_BROKERS, MAINTENANCE_BROKERS];
+        lists.into_iter().any(|setting| self.listed_brokers(setting).any(|id| id == broker))
+    }
+
+    /// Whether the balancer is turned off in the dynamic configs of a registered broker.
+    pub fn has_broker_without_balancer(&self) -> bool {
+        let overrides =
+            self.brokers().filter_map(|one| self.configs(&ConfigResource::broker(one.id)));
+        let mut values = overrides.filter_map(|all| all.get(BALANCER_ENABLE));
+        values.any(|value| value.trim().eq_ignore_ascii_case("false"))
     }
 
     /// Whether the cluster was created with the balancer on by default.

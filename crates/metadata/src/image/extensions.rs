@@ -60,6 +60,7 @@ impl Extensions {
             Record::TierDeletion(one) => self.tiers.deletions.insert_mut(one.tier_id, one),
             Record::RemoveTierDeletion(id) => _ = self.tiers.deletions.remove_mut(&id),
             Record::MoveMark { partition, is_set } => self.balancer.mark_move(partition, is_set),
+            Record::Placement { partition, replicas } => self.balancer.place(partition, replicas),
             Record::Pins { topic, partitions, is_set } => {
                 self.balancer.pin(topic, partitions, is_set)
             }

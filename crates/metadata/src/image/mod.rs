@@ -19,7 +19,7 @@ mod tiers;
 mod topic;
 
 pub use apply::{ApplyError, ImageBuilder, apply};
-pub(crate) use balancer::BALANCER_ENABLE;
+pub(crate) use balancer::{BALANCER_ENABLE, EMPTIED_BROKERS, MAINTENANCE_BROKERS};
 pub use broker::{BrokerImage, Endpoint, FeatureRange, SecurityProtocol};
 pub use configs::{ConfigResource, ConfigResourceKind, Configs};
 pub use delta::{Changes, Delta, TopicChange, delta};

@@ -2,7 +2,8 @@
 //!
 //! A record's `last_known_elr` holds the last leader, followed by `-1 - id` for each formerly in-sync replica. Release
 //! 0.1.1 ignores the negative entries. It would mistake a plain id for the last leader, and elect it even with unclean
-//! elections disabled. No other module knows this encoding.
+//! elections disabled. A negative entry that names a replica in the ISR is the next leader, which releases up to 0.1.3
+//! drop with their next change. No other module knows this encoding.
 
 use super::PartitionImage;
 use crate::record::PartitionRecord;
@@ -19,6 +20,8 @@ pub(crate) struct PartitionState {
     /// The replicas that have left the ISR and the ELR and still have their logs. The last one to leave comes first,
     /// because it has the most committed records. An unclean election tries them in this order.
     pub former_isr: Vec<BrokerId>,
+    /// The in-sync replica to which the leader is asked to transfer its leadership.
+    pub next_leader: Option<BrokerId>,
 }
 
 impl PartitionState {
@@ -42,12 +45,17 @@ impl PartitionState {
             partition_epoch: record.partition_epoch,
             leader_recovering: record.leader_recovering,
         };
-        Self { image, former_isr: former_isr.into_iter().map(|id| BrokerId(-1 - id)).collect() }
+        let mut former_isr: Vec<_> = former_isr.into_iter().map(|id| BrokerId(-1 - id)).collect();
+        let next_leader = former_isr.pop_if(|id| image.isr.contains(id));
+        Self { image, former_isr, next_leader }
     }
 
     pub fn to_record(&self, topic: TopicId, index: PartitionIndex) -> PartitionRecord {
         let mut record = self.image.to_record(topic, index);
-        record.last_known_elr.extend(self.former_isr.iter().map(|id| -1 - id.0));
+        let next_leader = self.next_leader.filter(|id| self.image.isr.contains(id));
+        record
+            .last_known_elr
+            .extend(self.former_isr.iter().chain(&next_leader).map(|id| -1 - id.0));
         record
     }
 

@@ -38,6 +38,12 @@ impl TopicImage {
         self.partition_states().map(|(index, state)| (index, &state.image))
     }
 
+    /// The replica to which a partition's leader is asked to transfer its leadership.
+    #[doc(hidden)]
+    pub fn next_leader(&self, index: PartitionIndex) -> Option<BrokerId> {
+        self.partition_state(index)?.next_leader
+    }
+
     /// The full state of one partition.
     pub(crate) fn partition_state(&self, index: PartitionIndex) -> Option<&PartitionState> {
         self.partitions.get(usize::try_from(index.0).ok()?)

@@ -8,7 +8,7 @@ use crate::node::{Node, View};
 use crate::partition::{FutureStatus, Partition};
 use crate::storage::log_dir::BrokerLogDir;
 use crate::waiting::after_job;
-use headwater_protocol::extension::balancer::{BalancerState, Reserve, Traffic};
+use headwater_protocol::extension::balancer::{BalancerState, Downtime, Reserve, Traffic};
 use headwater_protocol::extension::monitoring::NodeHealth;
 use headwater_protocol::extension::{Compaction, WaitingProducer};
 use headwater_protocol::messages::describe_log_dirs::{
@@ -32,7 +32,7 @@ pub(super) fn handle(
     let partitions = requested_partitions(call, &request);
     let now = call.now;
     let details = match call.api_version {
-        _ if is_balancer => Details::Traffic(now),
+        _ if is_balancer => Details::Traffic,
         Compaction::FROM_VERSION.. => Details::Compaction(now),
         _ => Details::None,
     };
@@ -47,7 +47,12 @@ pub(super) fn handle(
     if BalancerState::is_requested(&request.unknown_tagged_fields) {
         call.node.balancer_state(&call.view).add_to(&mut response.unknown_tagged_fields);
     }
-    let measure = measure_job(call.node, &call.view, partitions, details);
+    if is_balancer {
+        let counted = Downtime::find_all(&request.unknown_tagged_fields);
+        let earlier = call.node.balancer.exchange_downtimes(counted, now);
+        Downtime::add_all(&earlier, &mut response.unknown_tagged_fields);
+    }
+    let measure = measure_job(call.node, &call.view, partitions, details, now);
     let job = move || DescribeLogDirsResponse { results: measure(), ..response };
     after_job(call, job, |_, response| HandlerResult::Now(response.unwrap_or_else(error_response)))
 }
@@ -58,7 +63,7 @@ enum Details {
     /// The request's version has no tagged fields.
     None,
     Compaction(Now),
-    Traffic(Now),
+    Traffic,
 }
 
 /// Returns a job that measures this broker's loads for its own balancer.
@@ -71,7 +76,8 @@ pub(crate) fn measure_log_dirs(
         node,
         view,
         view.partitions.values().map(Arc::clone).collect(),
-        Details::Traffic(now),
+        Details::Traffic,
+        now,
     )
 }
 
@@ -80,10 +86,11 @@ fn measure_job(
     view: &View,
     partitions: Vec<Arc<Partition>>,
     details: Details,
+    now: Now,
 ) -> impl FnOnce() -> Vec<DescribeLogDirsResult> + use<> {
-    let log_dirs = node.log_dirs().to_vec();
+    let (log_dirs, events) = (node.log_dirs().to_vec(), Arc::clone(node.events()));
     // The balancer must give no leaders to a broker that its followers did not reach.
-    let is_cut_off = matches!(details, Details::Traffic(now) if node.was_cut_off(now));
+    let is_cut_off = matches!(details, Details::Traffic) && node.was_cut_off(now);
     let cordoned: Vec<bool> = log_dirs
         .iter()
         .map(|log_dir| is_cut_off || node.is_cordoned(log_dir, &view.settings))
@@ -105,8 +112,9 @@ fn measure_job(
             }
         }
         let results = found.into_iter().zip(cordoned).map(|(found, is_cordoned)| {
-            let reserve =
-                Reserve { bytes: found.log_dir.reserved_bytes(), is_full: found.log_dir.is_full() };
+            let is_full =
+                found.log_dir.is_full() || events.was_out_of_space(found.log_dir.path(), now);
+            let reserve = Reserve { bytes: found.log_dir.reserved_bytes(), is_full };
             let mut result = DescribeLogDirsResult { is_cordoned, ..found.result() };
             if result.error_code == 0 && !matches!(details, Details::None) {
                 reserve.add_to(&mut result.unknown_tagged_fields);
@@ -154,7 +162,7 @@ impl<'a> LogDirReplicas<'a> {
                     compaction.add_to(fields);
                 }
             }
-            Details::Traffic(_) => {
+            Details::Traffic => {
                 let counters = partition.status().counters;
                 Traffic { bytes_in: counters.bytes_in, bytes_out: counters.bytes_out }
                     .add_to(fields);

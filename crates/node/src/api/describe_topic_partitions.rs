@@ -7,12 +7,13 @@ use crate::call::{Call, HandlerResult};
 use crate::topic_name::{is_internal, is_valid_topic_name};
 use headwater_metadata::image::{PartitionImage, TopicImage};
 use headwater_protocol::Refuse;
+use headwater_protocol::extension::balancer::Pinning;
 use headwater_protocol::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use headwater_protocol::wire::Str;
-use headwater_types::{BrokerId, ErrorCode, PartitionIndex, TopicId};
+use headwater_types::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition};
 use std::collections::BTreeSet;
 
 /// Kafka's value for omitted authorized operations.
@@ -33,8 +34,13 @@ pub(super) fn handle(
     };
     let capacity = call.view.settings.max_request_partitions;
     let requested = usize::try_from(request.response_partition_limit).unwrap_or(0);
-    let mut page =
-        Page { topics: Vec::new(), capacity: capacity.min(requested).max(1), next: None };
+    let marks_pins = Pinning::is_marked(&request.unknown_tagged_fields);
+    let mut page = Page {
+        topics: Vec::new(),
+        marks_pins,
+        capacity: capacity.min(requested).max(1),
+        next: None,
+    };
     if request.cursor.as_ref().is_some_and(is_misplaced) {
         // As in Kafka, report the invalid cursor as an error on each topic.
         request.topics.truncate(capacity.max(1));
@@ -73,6 +79,8 @@ pub(super) fn handle(
 /// The response page that is being built.
 struct Page {
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
+    /// Whether the client has asked which partitions are pinned.
+    marks_pins: bool,
     /// How many more partitions fit in this page.
     capacity: usize,
     /// Where the next page begins, once this one is full.
@@ -90,7 +98,12 @@ impl Page {
             .take(self.capacity)
             .filter_map(|index| {
                 let partition = topic.partition(PartitionIndex(index))?;
-                Some(describe_partition(call, index, partition))
+                let mut described = describe_partition(call, index, partition);
+                let id = TopicPartition { topic: topic.id, partition: PartitionIndex(index) };
+                if self.marks_pins && call.view.image.is_pinned(id) {
+                    Pinning::mark(&mut described.unknown_tagged_fields);
+                }
+                Some(described)
             })
             .collect();
         self.capacity = self.capacity.saturating_sub(partitions.len());

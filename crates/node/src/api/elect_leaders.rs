@@ -7,7 +7,10 @@ use super::support::{
 };
 use crate::authorizer::Operation;
 use crate::call::{AwaitCommand, Call, HandlerResult};
-use headwater_metadata::command::{Command, CommandReply, ElectLeaders, ElectionType, ItemResult};
+use crate::waiting::poll_until;
+use headwater_metadata::command::{
+    Command, CommandError, CommandReply, ElectLeaders, ElectionType, ItemResult,
+};
 use headwater_protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
     TopicPartitions,
@@ -15,6 +18,9 @@ use headwater_protocol::messages::elect_leaders::{
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
+
+/// How long a request waits for the leaders to transfer their leadership, in ms.
+const TRANSFER_WAIT_MAX_MS: i64 = 10_000;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
@@ -33,25 +39,51 @@ pub(super) fn handle(
     }
     let are_named = partitions.is_some();
     call.command(Command::ElectLeaders(ElectLeaders { election, partitions }));
-    let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
-    AwaitCommand::park(deadline_ms, move |call, wake| {
+    let deadline_ms = call.now.deadline_after(i64::from(request.timeout_ms));
+    AwaitCommand::park_then(Some(deadline_ms), move |call, wake| {
         let elected = outcome(wake, |reply| match reply {
             CommandReply::LeadersElected(elected) => Some(elected),
             _ => None,
         });
-        let elected = elected.map_err(refusal_of);
+        let mut elected = elected.map_err(refusal_of);
         let error_code =
             elected.as_ref().err().map_or(0, |(error, _)| top_level_code(call, *error));
-        let results = match elected {
-            Ok(elected) if !are_named => results_for_all_topics(call, elected),
-            elected => {
-                let mut results = std::mem::take(&mut results);
-                apply_results(&mut results, elected);
-                results
+        let accepted = elected.iter().flatten().filter(|(_, result)| result.is_ok());
+        let pending: Vec<_> = accepted.map(|(id, _)| *id).collect();
+        let is_done = move |call: &Call<'_>| !pending.iter().any(|id| is_transferring(call, *id));
+        let mut results = std::mem::take(&mut results);
+        let until_ms = deadline_ms.min(call.now.deadline_after(TRANSFER_WAIT_MAX_MS));
+        poll_until(call, until_ms, is_done, move |call| {
+            if election == ElectionType::Preferred {
+                for (id, result) in elected.iter_mut().flatten().filter(|(_, one)| one.is_ok()) {
+                    *result = check_preferred(call, *id);
+                }
             }
-        };
-        ElectLeadersResponse { error_code, ..response(results) }
+            match elected {
+                Ok(elected) if !are_named => results = results_for_all_topics(call, elected),
+                elected => apply_results(&mut results, elected),
+            }
+            ElectLeadersResponse { error_code, ..response(results) }
+        })
     })
+}
+
+fn is_transferring(call: &Call<'_>, id: TopicPartition) -> bool {
+    call.view.image.topic(id.topic).is_some_and(|topic| topic.next_leader(id.partition).is_some())
+}
+
+/// Whether the preferred leader has taken over.
+fn check_preferred(call: &Call<'_>, id: TopicPartition) -> ItemResult<()> {
+    let state = call.view.image.topic(id.topic).and_then(|topic| topic.partition(id.partition));
+    let error = ErrorCode::PreferredLeaderNotAvailable;
+    match state {
+        Some(state) if state.has_preferred_leader() => Ok(()),
+        Some(_) if is_transferring(call, id) => Err(CommandError::new(
+            error,
+            "The preferred leader takes over once it has all records and the leader can reach it.",
+        )),
+        _ => Err(error.into()),
+    }
 }
 
 fn response(replica_election_results: Vec<ReplicaElectionResult>) -> ElectLeadersResponse {

@@ -2,9 +2,12 @@
 
 use super::rates::{Counters, Rates};
 use crate::node::View;
+use crate::settings::{log_config, topic_config};
 use headwater_balancer::internal::{
-    Broker, Cluster, Directory, Log, Partition, Reassignment, Replica, Topic,
+    Broker, Cluster, Directory, Log, Partition, Reassignment, Replica, Retention, Topic,
 };
+use headwater_log::LogConfig;
+use headwater_metadata::config::{BrokerConfig, ServerConfig};
 use headwater_metadata::decide::is_cordoned;
 use headwater_metadata::image::{BrokerImage, Image, PartitionImage, TopicImage};
 use headwater_protocol::extension::balancer::{Reserve, Traffic};
@@ -13,6 +16,7 @@ use headwater_protocol::messages::describe_log_dirs::{
 };
 use headwater_types::{BrokerId, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The log directories of each broker that has answered.
 pub(super) type Reports = BTreeMap<BrokerId, Vec<DescribeLogDirsResult>>;
@@ -31,8 +35,15 @@ pub(super) fn counters(image: &Image, reports: &Reports) -> BTreeMap<BrokerId, C
     reports.iter().map(|(&broker, results)| (broker, of_broker(results.as_slice()))).collect()
 }
 
-pub(super) fn cluster(view: &View, reports: &Reports, rates: &Rates) -> Cluster {
-    let image = &view.image;
+/// The metadata, and what resolves a topic's configs.
+pub(super) struct Source<'a> {
+    pub view: &'a View,
+    pub server: &'a ServerConfig,
+    pub me: BrokerId,
+}
+
+pub(super) fn cluster(source: &Source<'_>, reports: &Reports, rates: &Rates) -> Cluster {
+    let image = &source.view.image;
     let logs = reports.iter().flat_map(|(&broker, results)| {
         replicas(image, results).filter_map(move |(id, directory, one)| {
             Some(((id, broker), Log { directory, bytes: one.partition_size.try_into().ok()? }))
@@ -40,8 +51,8 @@ pub(super) fn cluster(view: &View, reports: &Reports, rates: &Rates) -> Cluster 
     });
     let logs = logs.collect();
     Cluster {
-        brokers: image.brokers().map(|one| broker(image, one, reports)).collect(),
-        topics: image.topics_by_name().map(|one| topic(view, one, &logs, rates)).collect(),
+        brokers: image.brokers().map(|one| broker(source.view, one, reports)).collect(),
+        topics: image.topics_by_name().map(|one| topic(source, one, &logs, rates)).collect(),
     }
 }
 
@@ -65,7 +76,9 @@ fn replicas<'a>(
     })
 }
 
-fn broker(image: &Image, broker: &BrokerImage, reports: &Reports) -> Broker {
+fn broker(view: &View, broker: &BrokerImage, reports: &Reports) -> Broker {
+    let image = &view.image;
+    let is_in = |list: &[String]| list.iter().any(|id| id.trim().parse() == Ok(broker.id.0));
     let directory = |result: &DescribeLogDirsResult| {
         let reserve = Reserve::find_in(&result.unknown_tagged_fields).unwrap_or_default();
         let usable =
@@ -84,11 +97,16 @@ fn broker(image: &Image, broker: &BrokerImage, reports: &Reports) -> Broker {
         rack: broker.rack.as_deref().map(str::to_owned),
         is_active: broker.is_active(),
         is_cordoned: reports_cordon || is_cordoned(image, broker) || image.is_full(broker.id),
+        is_emptied: is_in(&view.settings.balancer_emptied_brokers),
+        is_in_maintenance: is_in(&view.settings.balancer_maintenance_brokers),
         directories,
     }
 }
 
-fn topic(view: &View, topic: &TopicImage, logs: &Logs, rates: &Rates) -> Topic {
+fn topic(source: &Source<'_>, topic: &TopicImage, logs: &Logs, rates: &Rates) -> Topic {
+    let view = source.view;
+    let config = topic_config(source.server, &view.image, source.me, topic);
+    let min_in_sync = usize::try_from(config.min_insync_replicas).unwrap_or(1);
     let (image, settings, name) = (&view.image, &view.settings, topic.name.to_string());
     let is_excluded = settings.balancer_excluded_topics.contains(&name)
         || settings
@@ -114,6 +132,8 @@ fn topic(view: &View, topic: &TopicImage, logs: &Logs, rates: &Rates) -> Topic {
                 is_automatic: image.is_automatic_move(id),
             }),
             is_pinned: is_excluded || image.is_pinned(id),
+            placement: image.placement(id).map(<[_]>::to_vec),
+            min_in_sync: state.min_in_sync(min_in_sync),
             bytes_in_per_second,
             bytes_out_per_second,
         }
@@ -122,8 +142,18 @@ fn topic(view: &View, topic: &TopicImage, logs: &Logs, rates: &Rates) -> Topic {
         id: topic.id,
         is_internal: name.starts_with('_') || CONNECT_TOPICS.contains(&name.as_str()),
         is_tiered: image.tier_topic(topic.id).is_some(),
+        retention: Some(retention(&log_config(&config, 0), settings)),
         partitions: partitions.collect(),
         name,
+    }
+}
+
+fn retention(log: &LogConfig, settings: &BrokerConfig) -> Retention {
+    Retention {
+        bytes: log.retention_bytes.filter(|_| log.cleanup_delete),
+        segment_bytes: log.segment_bytes.into(),
+        segment_time: Duration::from_millis(log.segment_ms.unsigned_abs()),
+        check_interval: Duration::from_millis(settings.log_retention_check_interval_ms),
     }
 }
 

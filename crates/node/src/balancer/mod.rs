@@ -17,7 +17,7 @@ use headwater_balancer::internal::{Move, Problem, Status};
 use headwater_metadata::decide::check_nodes_support;
 use headwater_metadata::image::{BrokerImage, Image};
 use headwater_metadata::version;
-use headwater_protocol::extension::balancer::{BalancerState, Traffic};
+use headwater_protocol::extension::balancer::{BalancerState, Downtime, Traffic};
 use headwater_protocol::messages::describe_log_dirs::{
     DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
@@ -34,6 +34,9 @@ const LOADS_TIMEOUT_MS: u64 = 10_000;
 
 /// The size limit of one broker's loads. A replica takes about 40 bytes, and its topic's name up to 250 more.
 const LOADS_BYTES_MAX: usize = 300 << 20;
+
+/// Older counts of downtime are not continued, because the balancer was off meanwhile. In ms.
+const DOWNTIMES_AGE_MAX_MS: u64 = 600_000;
 
 /// The most events that wait for the shell.
 const EVENTS_MAX: usize = 10_000;
@@ -64,6 +67,8 @@ struct State {
     /// Numbers the requests for loads. It outlives the runner, because the numbers of a connection must rise.
     round: u64,
     events: Vec<BalancerEvent>,
+    /// The last counts of the broker that runs the balancer, and when they came.
+    downtimes: Option<(Vec<Downtime>, u64)>,
 }
 
 #[derive(Default)]
@@ -79,13 +84,15 @@ struct Runner {
 struct Collection {
     awaited: BTreeSet<BrokerId>,
     reports: Reports,
+    /// What the brokers remember of the previous balancer.
+    downtimes: Vec<Downtime>,
     deadline_ms: u64,
 }
 
 impl BalancerSubsystem {
     /// Publishes the outcome of the last round, and starts the next one if it is due.
     pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
-        let State { runner, round, events } = &mut *self.0.lock();
+        let State { runner, round, events, downtimes } = &mut *self.0.lock();
         if !runs_here(node, view) {
             *runner = None;
             return;
@@ -94,16 +101,20 @@ impl BalancerSubsystem {
         if Arc::strong_count(&runner.planner) > 1 {
             return;
         }
-        if let Some(Outcome { status, events: new, activity }) =
+        if let Some(Outcome { status, events: new, activity, downtimes: counted }) =
             runner.planner.lock().outcome.take()
         {
             runner.schedule.activity = activity;
             runner.status = Some(Arc::new(status));
+            *downtimes = Some((counted, now.monotonic_ms));
             events.extend(new.into_iter().take(EVENTS_MAX.saturating_sub(events.len())));
         }
         if runner.collection.is_none() && runner.schedule.is_due(view, now.monotonic_ms) {
             *round += 1;
-            runner.collection = Some(request_loads(node.me(), &view.image, *round, now, out));
+            let downtimes = recent(downtimes.as_ref(), now);
+            let counted = runner.status.is_some().then_some(downtimes.as_slice());
+            let collection = request_loads(node.me(), &view.image, counted, *round, now, out);
+            runner.collection = Some(Collection { downtimes, ..collection });
         }
         runner.plan_if_ready(node, now, out);
     }
@@ -123,26 +134,49 @@ impl BalancerSubsystem {
             && collection.awaited.remove(&id.broker)
         {
             let response = response.filter(|one| one.error_code == 0);
+            let known =
+                response.iter().filter_map(|one| Downtime::find_all(&one.unknown_tagged_fields));
+            collection.downtimes.extend(known.flatten());
             collection.reports.extend(response.map(|one| (id.broker, one.results)));
             runner.plan_if_ready(node, now, out);
         }
     }
+
+    /// Stores the counts in a request for loads, and returns the earlier ones.
+    pub fn exchange_downtimes(&self, new: Option<Vec<Downtime>>, now: Now) -> Vec<Downtime> {
+        let downtimes = &mut self.0.lock().downtimes;
+        let earlier = recent(downtimes.as_ref(), now);
+        if let Some(new) = new {
+            *downtimes = Some((new, now.monotonic_ms));
+        }
+        earlier
+    }
+}
+
+fn recent(downtimes: Option<&(Vec<Downtime>, u64)>, now: Now) -> Vec<Downtime> {
+    let is_recent = |at_ms: u64| now.monotonic_ms.saturating_sub(at_ms) < DOWNTIMES_AGE_MAX_MS;
+    downtimes.filter(|(_, at_ms)| is_recent(*at_ms)).map(|(all, _)| all.clone()).unwrap_or_default()
 }
 
 impl Runner {
     fn plan_if_ready(&mut self, node: &Node, now: Now, out: &mut Outbox) {
         let is_ready =
             |one: &mut Collection| one.awaited.is_empty() || one.deadline_ms <= now.monotonic_ms;
-        let Some(Collection { mut reports, .. }) = self.collection.take_if(is_ready) else {
+        let Some(Collection { mut reports, downtimes, .. }) = self.collection.take_if(is_ready)
+        else {
             return;
         };
         let (view, me, planner) = (node.view(), node.me(), Arc::clone(&self.planner));
         let is_enabled = mode(node, &view) == Mode::On;
         let measure = measure_log_dirs(node, &view, now);
         self.schedule.record_round(&view, now.monotonic_ms);
+        let server = Arc::clone(node.server());
         let task = move |out: &mut Outbox| {
             reports.insert(me, measure());
-            planner.lock().plan(&view, &reports, is_enabled, now.monotonic_ms, out);
+            let planner = &mut *planner.lock();
+            planner.inherit(&downtimes);
+            let source = loads::Source { view: &view, server: &server, me };
+            planner.plan(&source, &reports, is_enabled, now.monotonic_ms, out);
         };
         out.run_task(Pool::Background, Box::new(task));
     }
@@ -151,6 +185,7 @@ impl Runner {
 fn request_loads(
     me: BrokerId,
     image: &Image,
+    downtimes: Option<&[Downtime]>,
     round: u64,
     now: Now,
     out: &mut Outbox,
@@ -160,6 +195,9 @@ fn request_loads(
     for &broker in &awaited {
         let mut request = DescribeLogDirsRequest { topics: None, ..Default::default() };
         Traffic::request(&mut request.unknown_tagged_fields);
+        if let Some(downtimes) = downtimes {
+            Downtime::add_all(downtimes, &mut request.unknown_tagged_fields);
+        }
         out.send(OutboundRequest {
             id: RequestId { broker, connection: PeerConnection::Loads, number: round },
             timeout_ms: LOADS_TIMEOUT_MS,
@@ -168,11 +206,13 @@ fn request_loads(
         });
     }
     let deadline_ms = now.monotonic_ms.saturating_add(LOADS_TIMEOUT_MS);
-    Collection { awaited, reports: Reports::new(), deadline_ms }
+    Collection { awaited, reports: Reports::new(), downtimes: Vec::new(), deadline_ms }
 }
 
+/// An operator cannot know which broker plans, so the override of any broker turns the balancer off.
 fn is_off(node: &Node, view: &View) -> bool {
     !view.settings.balancer_enable.unwrap_or(node.server().balances_by_default)
+        || view.image.has_broker_without_balancer()
 }
 
 fn mode(node: &Node, view: &View) -> Mode {

@@ -1,18 +1,21 @@
 //! The part of a round that runs on a background thread: it plans, and sends the commands.
 
 use super::BalancerEvent;
-use super::loads::{self, Reports};
+use super::loads::{self, Reports, Source};
 use super::rates::Rates;
 use super::schedule::{Activity, interval_ms};
 use crate::node::View;
 use crate::outbox::Outbox;
-use headwater_balancer::internal::{Balancer, Move, Problem, ProblemKind, Round, Settings, Status};
+use headwater_balancer::internal::{
+    Balancer, Downtime, Move, Problem, ProblemKind, Round, Settings, Status,
+};
 use headwater_metadata::command::{Command, ElectLeaders, ElectionType};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::extension::{AutomaticMove, Extension};
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
 use headwater_metadata::version;
+use headwater_protocol::extension::balancer;
 use headwater_types::{BrokerId, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,20 +43,30 @@ pub(super) struct Outcome {
     pub status: Status,
     pub events: Vec<BalancerEvent>,
     pub activity: Activity,
+    pub downtimes: Vec<balancer::Downtime>,
 }
 
 impl Planner {
+    /// Continues the counts of an earlier balancer.
+    pub fn inherit(&mut self, downtimes: &[balancer::Downtime]) {
+        for one in downtimes {
+            let [broker, log_dir, up] = one.times_ms.map(Duration::from_millis);
+            self.balancer.inherit(BrokerId(one.broker), Downtime { broker, log_dir, up });
+        }
+    }
+
     pub fn plan(
         &mut self,
-        view: &View,
+        source: &Source<'_>,
         reports: &Reports,
         is_enabled: bool,
         now_ms: u64,
         out: &mut Outbox,
     ) {
+        let view = source.view;
         let window_ms = interval_ms(view).saturating_mul(WINDOW_INTERVALS);
         self.rates.update(loads::counters(&view.image, reports), now_ms, window_ms);
-        let cluster = loads::cluster(view, reports, &self.rates);
+        let cluster = loads::cluster(source, reports, &self.rates);
         let settings = settings(&view.settings, is_enabled, window_ms);
         let Round { mut moves, new_problems, status } =
             self.balancer.step(&cluster, &settings, Duration::from_millis(now_ms));
@@ -71,7 +84,12 @@ impl Planner {
         };
         let problems = new_problems.into_iter().map(BalancerEvent::Problem);
         let events = problems.chain(moves.into_iter().map(BalancerEvent::Move)).collect();
-        self.outcome = Some(Outcome { status, events, activity });
+        let downtimes = self.balancer.downtimes().into_iter().map(|(id, one)| {
+            let times = [one.broker, one.log_dir, one.up];
+            let times_ms = times.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+            balancer::Downtime { broker: id.0, times_ms }
+        });
+        self.outcome = Some(Outcome { status, events, activity, downtimes: downtimes.collect() });
     }
 
     fn submit(&mut self, view: &View, planned: &[Move], out: &mut Outbox) {

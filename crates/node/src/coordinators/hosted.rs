@@ -463,7 +463,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
                 partition.append_in_epoch(self.epoch, vec![batch], min_in_sync, step.now, step.out)
             }
         };
-        appended.map(|appended| EndOffset::after(appended.last)).map_err(WriteError::Partition)
+        appended.map(|(appended, _)| EndOffset::after(appended.last)).map_err(WriteError::Partition)
     }
 
     fn send(&self, replies: Replies<K::Response>, out: &mut Outbox) {

@@ -3,7 +3,7 @@
 use super::{Node, View, identity_of};
 use crate::groups;
 use crate::outbox::Outbox;
-use crate::partition::{Partition, PartitionInit};
+use crate::partition::{BrokerHandles, Metadata, Partition, PartitionInit};
 use crate::settings::{layers, topic_config};
 use crate::storage::placement::PartitionCounts;
 use headwater_metadata::config::BrokerConfig;
@@ -89,7 +89,8 @@ impl Node {
                     partition
                         .producer_id_expiration_ms
                         .store(settings.producer_id_expiration_ms, Ordering::Relaxed);
-                    partition.update(partition_image, Arc::clone(&config), &mut lock_timeout, out);
+                    let (next_leader, config) = (topic.next_leader(index), Arc::clone(&config));
+                    partition.update(partition_image, next_leader, config, &mut lock_timeout, out);
                 }
             }
         }
@@ -167,18 +168,25 @@ impl Node {
                 me: self.me,
                 log_dir: Arc::clone(log_dir),
                 has_files: home.is_some(),
-                events: Arc::clone(&self.events),
-                fetchers: Arc::downgrade(&self.replication.fetchers),
-                replica_fetch_wait_ms: context.settings.replica_fetch_wait_max_ms.unsigned_abs(),
-                unread_cache: Arc::clone(&self.storage.unread_cache),
-                tier_slot: Arc::clone(&self.storage.tier),
+                broker: BrokerHandles {
+                    events: Arc::clone(&self.events),
+                    transfers: Arc::clone(&self.replication.transfers),
+                    fetchers: Arc::downgrade(&self.replication.fetchers),
+                    replica_fetch_wait_ms: context
+                        .settings
+                        .replica_fetch_wait_max_ms
+                        .unsigned_abs(),
+                    unread_cache: Arc::clone(&self.storage.unread_cache),
+                    tier_slot: Arc::clone(&self.storage.tier),
+                },
             };
-            let partition = Partition::new(
-                init,
-                partition_image.clone(),
-                Arc::clone(&config),
-                context.settings.producer_id_expiration_ms,
-            );
+            let metadata = Metadata {
+                image: partition_image.clone(),
+                next_leader: topic.next_leader(index),
+                config: Arc::clone(&config),
+            };
+            let partition =
+                Partition::new(init, metadata, context.settings.producer_id_expiration_ms);
             for other in self.storage.log_dirs.with_leftovers(&identity, log_dir) {
                 partition.set_aside(Arc::clone(other), self.storage.moves.next_unique_id(), out);
             }

@@ -91,8 +91,9 @@ impl State {
     /// Returns the log if it may be compacted now. Compaction is paused during a move between log directories, because
     /// the future replica could otherwise keep a key's old value and miss the tombstone that deletes it.
     fn log_to_compact(&mut self) -> Option<&mut OpenLog> {
-        let may_change =
-            self.moving().is_none() && self.discard.is_none() && self.config.cleanup_policy.compact;
+        let may_change = self.moving().is_none()
+            && self.repair.discard.is_none()
+            && self.config.cleanup_policy.compact;
         self.phase.serving().ok().filter(|_| may_change)
     }
 
@@ -310,7 +311,7 @@ impl Partition {
     fn handle_cleaning_disk_error(&self, state: &mut State, error: &DiskError, now: Now) {
         if error.is_full() {
             state.compaction.back_off(now);
-            self.events.record_full(error, self.log_dir.load().path(), now);
+            self.broker.events.record_full(error, self.log_dir.load().path(), now);
         } else {
             self.mark_uncleanable(state, error.to_string());
         }
@@ -327,6 +328,6 @@ impl Partition {
 
     fn mark_uncleanable(&self, state: &mut State, problem: String) {
         state.compaction.is_uncleanable = true;
-        self.events.record(NodeEvent::LogUncleanable { replica: self.replica(), problem });
+        self.broker.events.record(NodeEvent::LogUncleanable { replica: self.replica(), problem });
     }
 }

@@ -153,8 +153,8 @@ impl State {
             Role::Follower(_) => false,
             Role::Unassigned { .. } => return None,
         };
-        let is_sound = self.discard.is_none()
-            && self.incomplete_leader_epoch != Some(self.image.leader_epoch)
+        let is_sound = self.repair.discard.is_none()
+            && self.repair.incomplete_leader_epoch != Some(self.image.leader_epoch)
             && serving.log.damage().is_none()
             && (serving.tier.is_none() || serving.check_restored().is_ok());
         is_sound.then(|| VisibleState {

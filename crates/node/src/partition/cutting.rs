@@ -130,7 +130,7 @@ impl Partition {
             Ok(()) => {}
             Err(ChangeError::Damaged(_)) if has_origin => return false,
             Err(ChangeError::Offline(error)) if error.is_retriable_full() => {
-                self.events.record_full(&error, self.log_dir.load().path(), now);
+                self.broker.events.record_full(&error, self.log_dir.load().path(), now);
                 return true;
             }
             Err(error) => {

@@ -2,6 +2,7 @@
 //! [`crate::replication::fetchers`].
 
 use super::cutting::lacks_keys_before_cut;
+use super::discarding::RepairState;
 use super::phase::{LongTask, OpenLog, Phase};
 use super::tiering::roll_behind_leader;
 use super::{Partition, PartitionError, State, epoch_end};
@@ -108,14 +109,14 @@ impl Partition {
     /// Notifies the fetcher that this replica's log position may have changed since the fetcher last sent it to the
     /// leader.
     pub(super) fn notify_fetcher(&self) {
-        if let Some(fetchers) = self.fetchers.upgrade() {
+        if let Some(fetchers) = self.broker.fetchers.upgrade() {
             fetchers.mark_changed(self.id);
         }
     }
 
     /// Makes the log start durable, and then reports it to the leader.
     pub(super) fn report_start(self: &Arc<Self>, out: &mut Outbox) {
-        if let Some(fetchers) = self.fetchers.upgrade() {
+        if let Some(fetchers) = self.broker.fetchers.upgrade() {
             fetchers.checkpoint_log_start(self, out);
         }
     }
@@ -135,7 +136,7 @@ impl Partition {
         // A replica in a failed log directory must stop fetching, or it would count as in sync until the next record is
         // produced.
         if state.followed_leader(self.me).is_none()
-            || state.discard.is_some()
+            || state.repair.discard.is_some()
             || self.log_dir.load().has_failed()
         {
             return Ok(None);
@@ -179,8 +180,7 @@ impl Partition {
             config,
             waiters,
             image,
-            incomplete_leader_epoch: distrusted,
-            discard: None,
+            repair: RepairState { incomplete_leader_epoch: distrusted, discard: None, .. },
             ..
         } = &mut *state
         else {
@@ -201,7 +201,7 @@ impl Partition {
             Step::Ignore => {}
             Step::Append { epoch_max, log_start } => {
                 if !is_complete && lacks_keys_before_cut(log, config, serving.followed_epoch) {
-                    state.discard = Some(DiscardReason::Diverged);
+                    state.repair.discard = Some(DiscardReason::Diverged);
                     return Ok(None);
                 }
                 serving.followed_epoch = fetch.epoch;
@@ -209,7 +209,7 @@ impl Partition {
                     follower.may_miss_markers(log.log_start().as_end()..log.log_end(), removed);
                 if is_compacted(&batches, log.log_end()) {
                     if may_miss {
-                        state.discard = Some(DiscardReason::MissedMarkers);
+                        state.repair.discard = Some(DiscardReason::MissedMarkers);
                         return Ok(None);
                     }
                     serving.removed_markers.note(removed.end);
@@ -268,14 +268,14 @@ impl Partition {
             {
                 self.back_up_committed(log, end, &before, config, now);
                 *follower = before;
-                state.discard = Some(DiscardReason::CannotBeCut);
+                state.repair.discard = Some(DiscardReason::CannotBeCut);
             }
             // Discard the whole log, because the checkpoints and the journal cannot represent a log start that moves
             // backwards.
             Step::StartAt { start } if start < log.log_start() => {
                 self.back_up_committed(log, start.as_end(), &before, config, now);
                 *follower = before;
-                state.discard = Some(DiscardReason::CannotBeCut);
+                state.repair.discard = Some(DiscardReason::CannotBeCut);
             }
             Step::Truncate { end } => {
                 self.back_up_committed(log, end, &before, config, now);
@@ -310,8 +310,10 @@ impl Partition {
         let log_dir = self.log_dir.load();
         match &appended {
             Ok(_) if log_dir.is_full() => {}
-            Ok(_) => self.events.record_has_space(log_dir.path(), now),
-            Err(AppendError::Full(error)) => self.events.record_full(error, log_dir.path(), now),
+            Ok(_) => self.broker.events.record_has_space(log_dir.path(), now),
+            Err(AppendError::Full(error)) => {
+                self.broker.events.record_full(error, log_dir.path(), now)
+            }
             Err(AppendError::Offline(error)) => log_dir.mark_failed(error),
             Err(_) => {}
         }
@@ -322,7 +324,7 @@ impl Partition {
     pub(super) fn cancel_tasks(self: &Arc<Self>, state: &mut State) {
         state.cancel_compaction();
         if let Some(LongTask::Move(moving)) = &state.task {
-            self.events.record(NodeEvent::MoveFailed {
+            self.broker.events.record(NodeEvent::MoveFailed {
                 replica: self.replica(),
                 to: moving.to().path().to_owned(),
                 problem: String::from(
@@ -342,13 +344,15 @@ impl State {
     }
 
     fn next_fetch(&self, Partition { id, me, .. }: &Partition) -> Option<NextFetch> {
-        let (Phase::Serving(serving), None) = (&self.phase, self.discard) else { return None };
+        let (Phase::Serving(serving), None) = (&self.phase, self.repair.discard) else {
+            return None;
+        };
         let Role::Follower(follower) = &serving.role else { return None };
         let fetch = follower.next_fetch(position_of(serving, self.durability()));
         let is_throttled = !self.image.isr.contains(me)
             && !follower.has_caught_up()
             && is_listed(&self.config.follower_replication_throttled_replicas, id.partition, *me);
-        let refuses_truncation = self.incomplete_leader_epoch == Some(fetch.epoch);
+        let refuses_truncation = self.repair.incomplete_leader_epoch == Some(fetch.epoch);
         Some(NextFetch {
             fetch,
             high_watermark: follower.high_watermark(),

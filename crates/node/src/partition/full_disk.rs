@@ -2,11 +2,11 @@
 //!
 //! Other replicas take over from a leader that stays full, but not from one that was full for a moment.
 
-use super::Partition;
 use super::phase::OpenLog;
+use super::{Partition, PartitionError, State};
 use crate::topic_name::is_internal;
 use headwater_log::internal::SpaceUse;
-use headwater_log::{AppendError, DiskError};
+use headwater_log::{AppendError, Appended, DiskError, Log};
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_metadata::version;
 use headwater_protocol::records::ValidBatch;
@@ -22,6 +22,8 @@ const PERSISTENT_AFTER_MS: u64 = 2_000;
 pub(super) struct FullDisk {
     /// When a full disk first and last rejected an append, on the monotonic clock.
     rejected_ms: Option<(u64, u64)>,
+    /// Since when the log directory has had no room for this partition.
+    no_room_ms: Option<u64>,
     /// Whether the replica counts as full. A follower reports this to its leader.
     pub is_full: bool,
 }
@@ -40,11 +42,17 @@ impl FullDisk {
 
     /// Whether the disk has been full for at least `PERSISTENT_AFTER_MS`, and an append was rejected within the last
     /// `PERSISTENT_AFTER_MS`.
-    pub fn is_still_full(self, now: Now) -> bool {
+    fn is_still_full(self, now: Now) -> bool {
         self.rejected_ms.is_some_and(|(first_ms, last_ms)| {
             last_ms.saturating_sub(first_ms) >= PERSISTENT_AFTER_MS
                 && now.monotonic_ms.saturating_sub(last_ms) < PERSISTENT_AFTER_MS
         })
+    }
+
+    /// Whether a leader should hand over. It does not wait until a producer has failed.
+    pub fn is_persistent(self, now: Now) -> bool {
+        let lasts = |since_ms| now.monotonic_ms.saturating_sub(since_ms) >= PERSISTENT_AFTER_MS;
+        self.is_still_full(now) || self.no_room_ms.is_some_and(lasts)
     }
 }
 
@@ -55,31 +63,48 @@ pub(super) fn keeps_reserve(cluster: &Image, broker: BrokerId) -> bool {
     levels.is_none_or(|levels| levels.max_level > version::RECOVERY)
 }
 
-/// A leader's append, with the space that it needs.
-pub(super) struct Write<F> {
-    pub usage: SpaceUse,
-    pub bytes: usize,
-    pub append: F,
-}
-
-impl<F> Write<F> {
-    pub fn marker(append: F) -> Self {
-        Self { usage: SpaceUse::Marker, bytes: 0, append }
-    }
-}
-
 impl Partition {
     fn space_use(&self) -> SpaceUse {
         if is_internal(&self.name) { SpaceUse::Coordinator } else { SpaceUse::Records }
     }
 
-    /// Describes an append of `bytes` of records.
-    pub(super) fn records<F>(&self, bytes: usize, append: F) -> Write<F> {
-        Write { usage: self.space_use(), bytes, append }
+    /// Runs a leader's `write` of `bytes` of records, or of a marker. The log rejects it if this disk or that of a
+    /// required follower is full, but still recognises a duplicate.
+    pub(super) fn write_if_room(
+        &self,
+        State { phase, image, .. }: &mut State,
+        bytes: Option<usize>,
+        write: impl FnOnce(&mut Log) -> Result<Appended, AppendError>,
+        now: Now,
+    ) -> Result<Appended, PartitionError> {
+        let (serving, log_dir) = (phase.serving()?, self.log_dir.load());
+        let usage = bytes.map_or(SpaceUse::Marker, |_| self.space_use());
+        let own_error = log_dir.admit(usage, bytes.unwrap_or(0)).err();
+        let leader = serving.role.leader().filter(|_| bytes.is_some() && own_error.is_none());
+        let follower_error = leader.and_then(|leader| self.full_follower_error(leader));
+        let (is_follower_full, end) = (follower_error.is_some(), serving.log.log_end());
+        let appended = match serving.log.rejecting(own_error.or(follower_error), write) {
+            Err(error @ AppendError::Full(_)) if is_follower_full => return Err(error.into()),
+            appended => appended,
+        };
+        serving.full_disk.record(&appended, bytes.is_some() && serving.log.log_end() > end, now);
+        match &appended {
+            Ok(_) if log_dir.is_full() => {}
+            Ok(_) => self.broker.events.record_has_space(log_dir.path(), now),
+            Err(AppendError::Full(error)) => {
+                self.broker.events.record_full(error, log_dir.path(), now)
+            }
+            // Mark the whole log directory as failed, so that another replica takes over as leader.
+            Err(AppendError::Offline(error)) if image.replicas.len() > 1 => {
+                log_dir.mark_failed(error)
+            }
+            Err(_) => {}
+        }
+        Ok(appended?)
     }
 
     /// The error for new records, if their commit would need a follower that is full.
-    pub(super) fn full_follower_error(&self, leader: &Leader) -> Option<DiskError> {
+    fn full_follower_error(&self, leader: &Leader) -> Option<DiskError> {
         let follower = leader.required_full_follower()?;
         let text = format!(
             "the disk of broker {follower} is full, and min.insync.replicas needs its replica"
@@ -109,8 +134,10 @@ impl Partition {
 
     /// Updates whether the replica counts as full, and notifies its leader of a change.
     pub(super) fn update_fullness(&self, serving: &mut OpenLog, now: Now) {
-        let is_full = serving.full_disk.is_still_full(now)
-            || !self.log_dir.load().storage().reserve().has_room(self.space_use());
+        let has_room = self.log_dir.load().storage().reserve().has_room(self.space_use());
+        let no_room_ms = &mut serving.full_disk.no_room_ms;
+        *no_room_ms = no_room_ms.or(Some(now.monotonic_ms)).filter(|_| !has_room);
+        let is_full = serving.full_disk.is_still_full(now) || !has_room;
         let was_full = std::mem::replace(&mut serving.full_disk.is_full, is_full);
         match serving.role.leader_mut() {
             Some(leader) => leader.set_full(is_full),

@@ -13,8 +13,8 @@ use headwater_metadata::command::PartitionAlteration;
 use headwater_metadata::config::{Mirroring, TopicConfig};
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_replication::{
-    Durability, EpochEnd, FetchRefused, Fetched, FollowerRun, IsrLimits, IsrMetadata, IsrProposal,
-    IsrResponse, Leader, RemovedMarkers, Role,
+    Durability, EpochEnd, FetchRefused, Fetched, FollowerRun, IsrLimits, IsrMetadata, IsrResponse,
+    Leader, RemovedMarkers, Role,
 };
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
@@ -69,8 +69,7 @@ impl Partition {
         let mut state = self.state.lock();
         self.begin_opening(&mut state, now, out);
         self.open_if_new(&mut state, now)?;
-        let State { phase, waiters, image, config, incomplete_leader_epoch: distrusted, .. } =
-            &mut *state;
+        let State { phase, waiters, image, config, repair, transfer, .. } = &mut *state;
         let serving = phase.serving()?;
         serving.check_restored()?;
         serving.skip_uploaded(run.replica, &read.fetch, image, config, now)?;
@@ -107,12 +106,17 @@ impl Partition {
                 let is_complete = !fetch.log.is_damaged
                     && image.isr.iter().chain(&image.elr).any(|id| *id == run.replica);
                 if read.refuses_truncation && is_complete {
-                    *distrusted = Some(current);
+                    repair.incomplete_leader_epoch = Some(current);
                 }
                 let empty = serving.local_offsets().without_records(offset);
                 return Ok(Some(PartitionRead { divergence: Some(end), ..empty }));
             }
             Err(refused) => return Err(refusal(refused, fetch.epoch, current)),
+        }
+        if transfer.next_leader == Some(run.replica)
+            && (leader.successor().is_none() || leader.is_transfer_due(now.monotonic_ms))
+        {
+            self.broker.transfers.poll_soon(out);
         }
         let waits_for_sync =
             leader.wants_sync_of(&fetch.log) && fetch.log.durable_end < fetch.log.log_end;
@@ -243,7 +247,11 @@ impl Partition {
             leader.forget_full(full);
         }
         let mut proposal = leader.propose_isr_change(now.monotonic_ms, limits, may_join);
-        if proposal.is_none() && serving.full_disk.is_still_full(now) {
+        // A new leader may have records that its predecessor acknowledged, and no other replica has yet.
+        if proposal.is_none()
+            && serving.full_disk.is_persistent(now)
+            && !leader.lags_behind_its_start()
+        {
             proposal = leader.hand_over();
         }
         let online = image.replicas.iter().copied().filter(|id| may_join(*id, -1));
@@ -252,15 +260,12 @@ impl Partition {
         if leader.high_watermark() > before {
             waiters.high_watermark_moved(leader.high_watermark(), out);
         }
-        let IsrProposal { leader_epoch, partition_epoch, members } = proposal?;
+        let proposal = proposal?;
+        if !proposal.members.iter().any(|(id, _)| *id == self.me) {
+            leader.resign();
+        }
         self.idleness.record_use();
-        Some(PartitionAlteration {
-            partition: self.id,
-            leader_epoch,
-            partition_epoch,
-            new_isr: members,
-            leader_recovering: false,
-        })
+        Some(self.alteration(proposal))
     }
 
     /// Whether another broker may have become the leader since this broker did.
@@ -275,7 +280,7 @@ impl Partition {
         let Phase::Serving(serving) = &mut state.phase else { return true };
         let Some(leader) = serving.role.leader_mut() else { return true };
         record_idle_fetches(leader, &state.waiters);
-        let silence_ms = u64::from(self.replica_fetch_wait_ms) + FETCH_DELAY_MAX_MS;
+        let silence_ms = u64::from(self.broker.replica_fetch_wait_ms) + FETCH_DELAY_MAX_MS;
         leader.may_be_replaced(&state.image.elr, now.monotonic_ms.saturating_sub(silence_ms))
     }
 
@@ -286,6 +291,11 @@ impl Partition {
         response: &IsrResponse,
         out: &mut Outbox,
     ) {
+        // The refusal of a hand-over says nothing about an earlier proposal whose response was lost.
+        let is_hand_over = !requested.new_isr.iter().any(|(id, _)| *id == self.me);
+        if is_hand_over && matches!(response, IsrResponse::Refused) {
+            return;
+        }
         let State { phase, waiters, .. } = &mut *self.state.lock();
         let Phase::Serving(serving) = phase else { return };
         let Some(leader) = serving.role.leader_mut() else { return };

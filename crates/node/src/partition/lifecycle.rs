@@ -4,7 +4,7 @@ use super::cutting::due_cut;
 use super::leading::{isr_metadata_of, update_leader};
 use super::mirroring::MirrorLeaderState;
 use super::phase::{LongTask, Phase};
-use super::{MaintenanceAction, Partition, PartitionError, State};
+use super::{MaintenanceAction, Metadata, Partition, PartitionError, State};
 use crate::events::NodeEvent;
 use crate::outbox::{JobOutcome, Outbox};
 use crate::replication::replica_session::Urgency;
@@ -15,15 +15,14 @@ use headwater_log::{
 use headwater_metadata::config::{Mirroring, TopicConfig};
 use headwater_metadata::image::PartitionImage;
 use headwater_replication::{Durability, LeaderStart, Role};
-use headwater_types::{EndOffset, Now, Uuid};
+use headwater_types::{BrokerId, EndOffset, Now, Uuid};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The lock timeout for the remaining partitions of a metadata update, once the wait for one partition's lock has timed
 /// out.
-const LOCK_TIMEOUT_MIN: Duration = Duration::from_millis(1);
+pub(super) const LOCK_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// A step in closing a partition's log at a clean shutdown, whose writes are not synced yet.
 pub(crate) struct PendingClose {
@@ -73,6 +72,7 @@ impl Partition {
     pub(crate) fn update(
         self: &Arc<Self>,
         image: &PartitionImage,
+        next_leader: Option<BrokerId>,
         config: Arc<TopicConfig>,
         lock_timeout: &mut Duration,
         out: &mut Outbox,
@@ -82,11 +82,12 @@ impl Partition {
         match self.state.try_lock_for(*lock_timeout) {
             Some(mut state) => {
                 *deferred = None;
+                state.transfer.next_leader = next_leader;
                 self.apply(&mut state, image, config, out);
             }
             None => {
                 *lock_timeout = LOCK_TIMEOUT_MIN;
-                *deferred = Some(Box::new((image.clone(), config)));
+                *deferred = Some(Box::new(Metadata { image: image.clone(), next_leader, config }));
             }
         }
     }
@@ -116,8 +117,12 @@ impl Partition {
                     waiters.isr_changed(out);
                 }
             } else {
-                serving.role =
+                let role =
                     role_of(self, new_image, &new_config, durability, &mut serving.log, before);
+                let previous = std::mem::replace(&mut serving.role, role);
+                if let Some((leader, previous)) = serving.role.leader_mut().zip(previous.leader()) {
+                    leader.continue_from(previous);
+                }
                 waiters.wake_all(out);
             }
             if serving.role.leader().is_none() {
@@ -136,17 +141,17 @@ impl Partition {
                 self.queue_sync_if_dirty(serving);
             }
         }
-        self.is_tiered.store(new_config.tier.is_some(), Ordering::Relaxed);
+        self.hints.set_config(&new_config);
         if new_config.tier.is_some()
             && new_image.leader == Some(self.me)
             && (image.leader_epoch != new_image.leader_epoch || *config != new_config)
         {
-            self.tier_slot.wake_uploader(self.id);
+            self.broker.tier_slot.wake_uploader(self.id);
         }
         *image = new_image.clone();
-        self.validates_schemas
-            .store(crate::clients::schemas::is_validated(&new_config), Ordering::Relaxed);
         *config = new_config;
+        self.update_pause(state, out);
+        self.watch_transfer(state, out);
     }
 
     /// Counts one periodic tick. Returns whether the partition is idle, so that this tick can skip it.
@@ -166,7 +171,8 @@ impl Partition {
         let busy = TickOutcome { maintenance: None, is_unsynced: is_listed };
         let Some(mut deferred) = self.deferred.try_lock() else { return busy };
         let Some(mut state) = self.state.try_lock() else { return busy };
-        if let Some((image, config)) = deferred.take().map(|boxed| *boxed) {
+        if let Some(Metadata { image, next_leader, config }) = deferred.take().map(|boxed| *boxed) {
+            state.transfer.next_leader = next_leader;
             self.apply(&mut state, &image, config, out);
             self.notify_fetcher();
         }
@@ -184,6 +190,7 @@ impl Partition {
             }
         }
         self.count_producer_ids(&state);
+        self.watch_transfer(&mut state, out);
         if is_registered {
             self.check_latest_epoch(&mut state, out);
             // Ignore the error. The append inside `finish_stop` reports a full or failed disk, and the next tick
@@ -239,7 +246,7 @@ impl Partition {
             }
         };
         if count > 0 {
-            self.events.record(NodeEvent::SegmentsRemoved {
+            self.broker.events.record(NodeEvent::SegmentsRemoved {
                 replica: self.replica(),
                 count,
                 bytes,
@@ -370,7 +377,7 @@ impl Partition {
         remove: impl FnOnce(&BrokerLogDir, &LogIdentity) -> Result<(), LogDirError> + Send + 'static,
         out: &mut Outbox,
     ) {
-        let (log, events) = (self.identity(), Arc::clone(&self.events));
+        let (log, events) = (self.identity(), Arc::clone(&self.broker.events));
         let replica = self.replica_in(&log_dir);
         let job = Box::new(move || -> JobOutcome {
             if let Err(error) = remove(&log_dir, &log) {

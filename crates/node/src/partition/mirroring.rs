@@ -3,8 +3,8 @@
 //! Followers replicate a mirrored partition like any other. They get every batch that the leader has, so they do not
 //! mistake an offset gap in the source for a removed tombstone or transaction marker.
 
+use super::appending::Append;
 use super::cutting::resembles_tail;
-use super::full_disk::Write;
 use super::mirrored_batches::{ContiguousBatches, LastBatch, compare_last, parse};
 use super::phase::{OpenLog, Phase};
 use super::{Partition, PartitionError, State};
@@ -201,9 +201,8 @@ impl Partition {
             let write = |log: &mut Log, epoch| {
                 log.append_fetched(set, epoch, now.wall_ms).map_err(AppendError::from)
             };
-            let appended = self
-                .write_as_leader(state, at.leader_epoch, self.records(bytes, write), None, now, out)
-                .map_err(retry)?;
+            let append = Append::of_mirror(at.leader_epoch, Some(bytes));
+            let appended = self.append_locked(state, append, write, now, out).map_err(retry)?;
             state.counters.messages_in += appended.records;
             state.counters.bytes_in += appended.bytes as u64;
         }
@@ -338,11 +337,14 @@ impl Partition {
             let (producer, coordinator_epoch) = (open.producer, open.coordinator_epoch);
             let marker = EndTransactionMarker { commit: false, coordinator_epoch };
             let end = TransactionEnd { producer, epoch: open.epoch, marker, raises_epoch: false };
-            let write =
-                Write::marker(|log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms));
-            self.write_as_leader(state, leader_epoch, write, None, now, out)?;
+            let write = |log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms);
+            self.append_locked(state, Append::of_mirror(leader_epoch, None), write, now, out)?;
             if let Some(first) = open.transaction_start {
-                self.events.record_abort(MirrorAbort { replica: self.replica(), producer, first });
+                self.broker.events.record_abort(MirrorAbort {
+                    replica: self.replica(),
+                    producer,
+                    first,
+                });
             }
         }
         let serving = state.phase.serving()?;

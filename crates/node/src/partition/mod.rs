@@ -4,6 +4,7 @@
 //! Compaction and retention sync without it. The final step of a move between log directories makes the log
 //! unavailable, and requests wait as for a log that is being opened.
 
+mod appending;
 mod cleaning;
 mod consuming;
 mod counters;
@@ -27,20 +28,21 @@ mod producer_limit;
 mod read_replica;
 mod reading;
 mod remote_reads;
+mod removal;
 mod state_lock;
 mod syncing;
 mod tiering;
 mod transactions;
+mod transferring;
 mod truncation_backup;
 mod uploading;
 mod waiters;
 mod warming;
 mod watches;
 
-use crate::events::{DiscardReason, NodeEvents};
-use crate::outbox::Outbox;
+use crate::events::NodeEvents;
 use crate::replication::fetchers::Fetchers;
-use crate::replication::replica_session::Urgency;
+use crate::replication::transfers::Transfers;
 use crate::shell::Timer;
 use crate::storage::log_dir::BrokerLogDir;
 use crate::storage::remote_tier::TierSlot;
@@ -50,21 +52,17 @@ use cleaning::CompactionState;
 pub(crate) use consuming::{ColdData, Consumer, ReadStatus, Subscriber};
 pub use counters::{PartitionCounters, PartitionStatus, ReplicationCounters};
 pub(crate) use discarding::MaintenanceAction;
+use discarding::RepairState;
 use durability::UnsyncedListing;
 pub(crate) use following::{
     Busy, FetchedData, FollowError, NextFetch, PendingTruncation, truncate_all,
 };
-use full_disk::Write;
-use headwater_log::internal::SpaceUse;
-use headwater_log::{
-    AppendError, AppendOptions, Appended, ChangeError, DiskError, Log, OpenError, ReadError,
-};
-use headwater_metadata::config::{Mirroring, TopicConfig};
+use headwater_log::{AppendError, Appended, ChangeError, DiskError, OpenError, ReadError};
+use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::PartitionImage;
-use headwater_protocol::records::ValidBatch;
-use headwater_replication::{Durability, Leader};
+use headwater_replication::Leader;
 use headwater_types::{
-    BrokerId, EndOffset, LeaderEpoch, Now, Offset, ProducerId, Ticket, TopicPartition,
+    BrokerId, EndOffset, LeaderEpoch, Offset, ProducerId, Ticket, TopicPartition,
 };
 use idleness::Idleness;
 pub(crate) use idleness::TICKS_PER_IDLE_VISIT;
@@ -80,14 +78,16 @@ use phase::{LongTask, Phase};
 pub(crate) use reading::epoch_end;
 pub use reading::{Isolation, LogView, PartitionRead, ReadRequest};
 pub(crate) use remote_reads::SearchError;
+pub(crate) use removal::EpochQuery;
 use state_lock::StateLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
 pub(crate) use transactions::{TransactionalBatch, VerificationGuard};
+use transferring::TransferState;
 pub use uploading::{TierLeadership, TierStatus};
 use waiters::Waiters;
-use warming::{CacheMiss, Warming};
+use warming::CacheState;
 pub(crate) use watches::ReplicaRead;
 
 /// The offline reason of a partition whose log directory can no longer be written.
@@ -185,17 +185,46 @@ pub(crate) struct PartitionInit {
     pub log_dir: Arc<BrokerLogDir>,
     /// Whether the replica already has files in `log_dir`.
     pub has_files: bool,
+    pub broker: BrokerHandles,
+}
+
+/// The parts of the broker that all its replicas share.
+pub(crate) struct BrokerHandles {
     /// The queue of events for the operator.
     pub events: Arc<NodeEvents>,
     /// The replica fetchers. The partition notifies them after an fsync, because the leader may be waiting for that
-    /// fsync.
+    /// fsync. The reference is weak, because the fetchers hold the partitions that they fetch.
     pub fetchers: Weak<Fetchers>,
+    pub transfers: Arc<Transfers>,
     /// `replica.fetch.wait.max.ms`: the interval between an idle follower's fetches.
     pub replica_fetch_wait_ms: u32,
-    /// Limits the page cache of replicas without consumers. Shared by all replicas of the broker.
+    /// Limits the page cache of replicas without consumers.
     pub unread_cache: Arc<UnreadCache>,
-    /// The handle to tiered storage. Shared by all replicas of the broker.
+    /// The handle to tiered storage.
     pub tier_slot: Arc<TierSlot>,
+}
+
+/// Copies of the state that requests read without the lock. Each is written under the lock, by the named function.
+#[derive(Default)]
+struct Hints {
+    /// [`Phase::needs_opening`], by [`Partition::transition_to`].
+    needs_opening: AtomicBool,
+    /// Whether the topic validates schemas, by [`Hints::set_config`].
+    validates_schemas: AtomicBool,
+    /// Whether the topic uses tiered storage, by [`Hints::set_config`].
+    is_tiered: AtomicBool,
+    /// Whether producers should wait for a change of leader, by [`Partition::update_pause`].
+    is_paused: AtomicBool,
+    /// The number of producer ids in the log at the last tick, by [`Partition::count_producer_ids`].
+    producer_id_count: AtomicUsize,
+}
+
+impl Hints {
+    fn set_config(&self, config: &TopicConfig) {
+        self.validates_schemas
+            .store(crate::clients::schemas::is_validated(config), Ordering::Relaxed);
+        self.is_tiered.store(config.tier.is_some(), Ordering::Relaxed);
+    }
 }
 
 /// A partition held by this broker.
@@ -205,26 +234,11 @@ pub struct Partition {
     me: BrokerId,
     /// The log directory that holds the partition. It changes only while `state` is locked.
     log_dir: ArcSwap<BrokerLogDir>,
-    events: Arc<NodeEvents>,
-    /// The broker's replica fetchers. The reference is weak to avoid a cycle, because the fetchers hold the partitions
-    /// that they fetch.
-    fetchers: Weak<Fetchers>,
-    unread_cache: Arc<UnreadCache>,
-    tier_slot: Arc<TierSlot>,
+    broker: BrokerHandles,
+    hints: Hints,
     /// The broker's `producer.id.expiration.ms`, which may change at run time.
     pub(crate) producer_id_expiration_ms: AtomicI64,
-    replica_fetch_wait_ms: u32,
-    /// A cached copy of [`Phase::needs_opening`], which requests can read without the lock.
-    /// [`Partition::transition_to`] updates it.
-    needs_opening: AtomicBool,
-    /// Whether the topic's config enables schema validation. It is cached here so that a Produce request can check it
-    /// without locking `state`.
-    validates_schemas: AtomicBool,
-    /// Whether the topic uses tiered storage. It is cached here so that a fetch can check it without the lock.
-    is_tiered: AtomicBool,
     idleness: Idleness,
-    /// The number of producer ids in the log at the last tick.
-    producer_id_count: AtomicUsize,
     /// Held while a move finishes or a log is discarded. Lock it before `state`. Topic deletion waits for it, because
     /// those operations rename directories that a recreated topic would also use.
     move_end: Mutex<()>,
@@ -234,32 +248,27 @@ pub struct Partition {
 }
 
 /// A partition's metadata and its topic's configuration.
-type Metadata = (PartitionImage, Arc<TopicConfig>);
+pub(crate) struct Metadata {
+    pub image: PartitionImage,
+    /// The replica to which the leader is asked to transfer its leadership.
+    pub next_leader: Option<BrokerId>,
+    pub config: Arc<TopicConfig>,
+}
 
+/// The state behind the lock. Each group of fields belongs to the module that defines its type.
 struct State {
     phase: Phase,
     /// The long-running task in progress: a compaction or a move to another log directory. It is separate from `phase`,
     /// because a move may be requested before the log is open.
     task: Option<LongTask>,
-    /// Why the log must be discarded, if it must. While this is set, the replica does not fetch.
-    discard: Option<DiscardReason>,
-    /// Whether the partition is offline because its files are too damaged to be opened.
-    is_unusable: bool,
-    /// Whether the replica joined the ISR by catching up with another broker's log, rather than by being elected
-    /// leader.
-    has_caught_up: bool,
-    /// The leader epoch in which the leader was found to lack committed records. A follower detects this and reports it
-    /// to the leader.
-    incomplete_leader_epoch: Option<LeaderEpoch>,
-    listing: UnsyncedListing,
     image: PartitionImage,
     config: Arc<TopicConfig>,
+    transfer: TransferState,
+    repair: RepairState,
+    listing: UnsyncedListing,
     waiters: Waiters,
     compaction: CompactionState,
-    warming: Warming,
-    /// When a consumer last read this replica, on the monotonic clock.
-    consumed_ms: Option<u64>,
-    cache_miss: Option<CacheMiss>,
+    cache: CacheState,
     counters: PartitionCounters,
     replicated: ReplicationCounters,
 }
@@ -268,48 +277,39 @@ impl Partition {
     /// Creates a partition. Its log files, if any, are opened on first use.
     pub(crate) fn new(
         init: PartitionInit,
-        image: PartitionImage,
-        config: Arc<TopicConfig>,
+        metadata: Metadata,
         producer_id_expiration_ms: i64,
     ) -> Self {
-        let PartitionInit { id, name, me, log_dir, has_files, events, fetchers, .. } = init;
+        let PartitionInit { id, name, me, log_dir, has_files, broker } = init;
+        let Metadata { image, next_leader, config } = metadata;
         let phase = match log_dir.has_failed() {
             true => Phase::offline(LOG_DIR_FAILED),
             false => Phase::Closed { has_files },
         };
+        let hints = Hints { needs_opening: phase.needs_opening().into(), ..Hints::default() };
+        hints.set_config(&config);
         Self {
             id,
             name,
             me,
             log_dir: ArcSwap::new(log_dir),
-            events,
-            fetchers,
+            broker,
+            hints,
             producer_id_expiration_ms: AtomicI64::new(producer_id_expiration_ms),
-            replica_fetch_wait_ms: init.replica_fetch_wait_ms,
-            unread_cache: init.unread_cache,
-            tier_slot: init.tier_slot,
-            needs_opening: AtomicBool::new(phase.needs_opening()),
-            validates_schemas: AtomicBool::new(crate::clients::schemas::is_validated(&config)),
-            is_tiered: AtomicBool::new(config.tier.is_some()),
             idleness: Idleness::busy(),
-            producer_id_count: AtomicUsize::new(0),
             move_end: Mutex::default(),
             deferred: Mutex::default(),
             state: StateLock::new(State {
                 phase,
                 task: None,
-                discard: discarding::reason_in(&image, me),
-                is_unusable: false,
-                has_caught_up: false,
-                incomplete_leader_epoch: None,
-                listing: UnsyncedListing::default(),
+                transfer: TransferState::to(next_leader),
+                repair: RepairState::new(&image, me),
                 image,
                 config,
+                listing: UnsyncedListing::default(),
                 waiters: Waiters::default(),
                 compaction: CompactionState::default(),
-                warming: Warming::default(),
-                consumed_ms: None,
-                cache_miss: None,
+                cache: CacheState::default(),
                 counters: PartitionCounters::default(),
                 replicated: ReplicationCounters::default(),
             }),
@@ -318,7 +318,7 @@ impl Partition {
 
     /// Sets the phase, and returns the previous one. All phase changes go through this function.
     fn transition_to(&self, phase: &mut Phase, next: Phase) -> Phase {
-        self.needs_opening.store(next.needs_opening(), Ordering::Release);
+        self.hints.needs_opening.store(next.needs_opening(), Ordering::Release);
         self.idleness.record_use();
         std::mem::replace(phase, next)
     }
@@ -340,7 +340,7 @@ impl Partition {
     }
 
     pub(crate) fn validates_schemas(&self) -> bool {
-        self.validates_schemas.load(Ordering::Relaxed)
+        self.hints.validates_schemas.load(Ordering::Relaxed)
     }
 
     /// The topic's effective configuration.
@@ -360,144 +360,12 @@ impl Partition {
         state.image.min_in_sync(configured).max(to_commit)
     }
 
-    /// Appends batches as the leader. Consumers see the new records once they are committed.
-    ///
-    /// # Errors
-    /// On any error, no batch was appended.
-    pub fn append(
-        self: &Arc<Self>,
-        batches: Vec<ValidBatch>,
-        min_in_sync: Option<usize>,
-        now: Now,
-        out: &mut Outbox,
-    ) -> Result<Appended, PartitionError> {
-        self.append_in_epoch(LeaderEpoch::NONE, batches, min_in_sync, now, out)
-    }
-
-    /// Appends batches if this broker leads the partition in `epoch`. [`LeaderEpoch::NONE`] matches any epoch.
-    ///
-    /// # Errors
-    /// Nothing was appended.
-    pub(crate) fn append_in_epoch(
-        self: &Arc<Self>,
-        epoch: LeaderEpoch,
-        batches: Vec<ValidBatch>,
-        min_in_sync: Option<usize>,
-        now: Now,
-        out: &mut Outbox,
-    ) -> Result<Appended, PartitionError> {
-        let mut state = self.state.lock();
-        let bytes = batches.iter().map(ValidBatch::size_bytes).sum();
-        let is_idempotent = batches.iter().any(|batch| batch.header().producer_id.0 >= 0);
-        let write = |log: &mut Log, epoch| {
-            log.append_as_leader(batches, epoch, now.wall_ms, AppendOptions::default())
-        };
-        let write = self.records(bytes, write);
-        let appended = self.guard_sequences(&mut state, is_idempotent, |state| {
-            self.write_unless_mirrored(state, epoch, write, min_in_sync, now, out)
-        });
-        state.counters.count_produce(bytes, &appended);
-        appended
-    }
-
     /// Whether the log is known to have no state for this producer.
     pub(crate) fn lacks_producer(&self, producer: ProducerId) -> bool {
         match &self.state.lock().phase {
             Phase::Serving(serving) => !serving.log.knows_producer(producer),
             phase => matches!(phase, Phase::Closed { has_files: false }),
         }
-    }
-
-    /// Appends on behalf of a client or a coordinator, creating the log if necessary. Rejects the write if the topic is
-    /// a read-only mirror.
-    fn write_unless_mirrored(
-        self: &Arc<Self>,
-        state: &mut State,
-        epoch: LeaderEpoch,
-        write: Write<impl FnOnce(&mut Log, LeaderEpoch) -> Result<Appended, AppendError>>,
-        min_in_sync: Option<usize>,
-        now: Now,
-        out: &mut Outbox,
-    ) -> Result<Appended, PartitionError> {
-        self.open_if_new(state, now)?;
-        match state.config.mirroring {
-            Mirroring::No => {}
-            // The request handler allowed this write from a different metadata image, in which the topic is not a
-            // read-only mirror. Return an error that the client retries.
-            Mirroring::ReadOnly => return Err(PartitionError::NotLeader),
-            Mirroring::Stopped { .. } => self.finish_stop(state, now, out)?,
-        }
-        self.write_as_leader(state, epoch, write, min_in_sync, now, out)
-    }
-
-    /// Checks the leader epoch and the ISR, runs `write` on the open log, and notifies followers and waiting requests.
-    fn write_as_leader(
-        self: &Arc<Self>,
-        state: &mut State,
-        epoch: LeaderEpoch,
-        write: Write<impl FnOnce(&mut Log, LeaderEpoch) -> Result<Appended, AppendError>>,
-        min_in_sync: Option<usize>,
-        now: Now,
-        out: &mut Outbox,
-    ) -> Result<Appended, PartitionError> {
-        let State { phase, waiters, image, config, .. } = state;
-        let serving = phase.serving()?;
-        serving.check_writable()?;
-        check_epoch(serving.role.leader(), epoch)?;
-        let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
-        if self.idleness.is_idle() {
-            // Update the followers' caught-up times before the append. They may be seconds old, because an idle
-            // partition's ISR is rarely checked.
-            leading::record_idle_fetches(leader, waiters);
-        }
-        self.idleness.record_use();
-        let in_sync = leader.in_sync_count();
-        if let Some(wanted) = min_in_sync.filter(|wanted| in_sync < *wanted) {
-            return Err(PartitionError::NotEnoughReplicas { in_sync, wanted });
-        }
-        let log_dir = self.log_dir.load();
-        if log_dir.has_failed() {
-            return Err(PartitionError::Offline(Arc::from(LOG_DIR_FAILED)));
-        }
-        serving.log.note_committed(leader.high_watermark());
-        let (has_records, end) = (write.usage != SpaceUse::Marker, serving.log.log_end());
-        let own_error = log_dir.admit(write.usage, write.bytes).err();
-        let follower_error =
-            self.full_follower_error(leader).filter(|_| has_records && own_error.is_none());
-        let is_follower_full = follower_error.is_some();
-        let append = |log: &mut Log| (write.append)(log, leader.epoch());
-        let appended = match serving.log.rejecting(own_error.or(follower_error), append) {
-            Err(error @ AppendError::Full(_)) if is_follower_full => return Err(error.into()),
-            appended => appended,
-        };
-        serving.full_disk.record(&appended, has_records && serving.log.log_end() > end, now);
-        match &appended {
-            Ok(_) if log_dir.is_full() => {}
-            Ok(_) => self.events.record_has_space(log_dir.path(), now),
-            Err(AppendError::Full(error)) => {
-                self.events.record_full(error, log_dir.path(), now);
-            }
-            // Mark the whole log directory as failed, so that another replica takes over as leader.
-            Err(AppendError::Offline(error)) if image.replicas.len() > 1 => {
-                log_dir.mark_failed(error);
-            }
-            Err(_) => {}
-        }
-        let mut appended = appended?;
-        waiters.followers.notify(Urgency::Now, out);
-        if let Some(high_watermark) = leader.appended(serving.log.log_end()) {
-            waiters.high_watermark_moved(high_watermark, out);
-        }
-        if has_records && min_in_sync.is_none() && config.mirroring != Mirroring::ReadOnly {
-            leader.acknowledged_early();
-        }
-        if leader.durability() == Durability::Fsync {
-            log_dir.count_appends(1);
-            self.mark_dirty(serving);
-        }
-        appended.log_start = serving.log_start();
-        self.record_cached(state, appended.bytes, now, out);
-        Ok(appended)
     }
 
     /// Registers a producer to be woken when `end` is committed. Does nothing if `end` is already committed, so the
@@ -626,6 +494,12 @@ impl Partition {
 }
 
 impl State {
+    /// The leader's state, if this broker leads and the log is open.
+    fn leader(&self) -> Option<&Leader> {
+        let Phase::Serving(serving) = &self.phase else { return None };
+        serving.role.leader()
+    }
+
     /// Whether the commit of the records before `end` is still pending.
     fn is_commit_pending(&self, end: EndOffset) -> bool {
         match &self.phase {

@@ -148,7 +148,7 @@ impl Partition {
                     state.task = None;
                 }
                 state.compaction.log_replaced();
-                self.events.record(NodeEvent::ReplicaMoved {
+                self.broker.events.record(NodeEvent::ReplicaMoved {
                     replica: self.replica_in(moving.to()),
                     from: from.path().to_owned(),
                 });

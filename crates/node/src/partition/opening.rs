@@ -25,7 +25,7 @@ impl Partition {
 
     /// Whether a task has to open the log before a request can use it. Takes no lock.
     pub fn needs_opening(&self) -> bool {
-        self.needs_opening.load(Ordering::Acquire)
+        self.hints.needs_opening.load(Ordering::Acquire)
     }
 
     /// Whether a task is opening the log.
@@ -96,11 +96,11 @@ impl Partition {
             // The disk is too full to recover the log. Leave the log closed, so that the next request tries to open it
             // again.
             Err(OpenError::Disk(error)) if error.is_full() => {
-                self.events.record_full(&error, dir.path(), now);
+                self.broker.events.record_full(&error, dir.path(), now);
                 Phase::Closed { has_files: true }
             }
             Err(error) => {
-                state.is_unusable = matches!(error, OpenError::Damaged { .. });
+                state.repair.is_unusable = matches!(error, OpenError::Damaged { .. });
                 self.unusable(&state, &error)
             }
         };
@@ -130,7 +130,7 @@ impl Partition {
                     // A full disk does not make the partition unusable: the next request retries. Opening may need a
                     // little space, to move away the files of an earlier topic with this name.
                     OpenError::Disk(error) if error.is_full() => {
-                        self.events.record_full(error, dir.path(), now);
+                        self.broker.events.record_full(error, dir.path(), now);
                     }
                     _ => {
                         let next = self.unusable(state, &error);
@@ -146,7 +146,9 @@ impl Partition {
         log.set_has_other_replicas(state.image.replicas.len() > 1);
         self.report_damage(&log);
         if let Some(recovered) = log.recovered() {
-            self.events.record(NodeEvent::LogRecovered { replica: self.replica(), recovered });
+            self.broker
+                .events
+                .record(NodeEvent::LogRecovered { replica: self.replica(), recovered });
         }
         let known = self.log_dir.load().storage().high_watermark(log.identity());
         let role = role_of(self, &state.image, &state.config, state.durability(), &mut log, known);
@@ -163,7 +165,8 @@ impl Partition {
     }
 
     pub(super) fn unusable_because(&self, problem: String) -> Phase {
-        self.events
+        self.broker
+            .events
             .record(NodeEvent::LogUnusable { replica: self.replica(), problem: problem.clone() });
         Phase::offline(&problem)
     }

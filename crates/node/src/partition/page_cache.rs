@@ -100,7 +100,7 @@ impl Chunk {
         };
         if let Some(slice) = slice {
             slice.evict();
-            partition.unread_cache.evicted_bytes.fetch_add(CHUNK_BYTES, Ordering::Relaxed);
+            partition.broker.unread_cache.evicted_bytes.fetch_add(CHUNK_BYTES, Ordering::Relaxed);
         }
     }
 }
@@ -124,7 +124,7 @@ impl Partition {
                 segment,
                 end: (index + 1) * CHUNK_BYTES,
             });
-            self.unread_cache.add(chunks, now, out);
+            self.broker.unread_cache.add(chunks, now, out);
         }
     }
 }
@@ -135,7 +135,7 @@ impl State {
         let is_recent = |at_ms| now.monotonic_ms.saturating_sub(at_ms) < CONSUMED_MS;
         // Consumers are not the only readers. The log cleaner and the coordinators read compacted topics, and a
         // follower outside the ISR reads older records to catch up.
-        !self.consumed_ms.is_some_and(is_recent)
+        !self.cache.consumed_ms.is_some_and(is_recent)
             && !self.config.cleanup_policy.compact
             && self.image.isr.len() >= self.image.replicas.len()
     }

@@ -11,7 +11,7 @@ const RETRY_WINDOW_MS: i64 = 300_000;
 impl Partition {
     /// The number of producer ids in the log at the last tick.
     pub(crate) fn producer_id_count(&self) -> usize {
-        self.producer_id_count.load(Ordering::Relaxed)
+        self.hints.producer_id_count.load(Ordering::Relaxed)
     }
 
     pub(super) fn count_producer_ids(&self, state: &State) {
@@ -19,7 +19,7 @@ impl Partition {
             Phase::Serving(serving) => serving.log.producer_id_count(),
             _ => 0,
         };
-        self.producer_id_count.store(count, Ordering::Relaxed);
+        self.hints.producer_id_count.store(count, Ordering::Relaxed);
     }
 
     /// Evicts idle producers until `kept` are left. Returns how many it has evicted.

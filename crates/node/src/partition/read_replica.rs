@@ -21,7 +21,7 @@ impl Partition {
         consumer: &Consumer<'_>,
     ) -> Result<(PartitionRead, Option<BrokerId>), PartitionError> {
         let Consumer { rack, now, .. } = *consumer;
-        let State { phase, image, discard, consumed_ms, .. } = &mut *state;
+        let State { phase, image, repair, cache, .. } = &mut *state;
         if consumer.reads_followers
             && let Ok(serving) = phase.serving()
         {
@@ -44,8 +44,10 @@ impl Partition {
                         }
                     }
                 }
-                Role::Follower(follower) if image.isr.contains(&self.me) && discard.is_none() => {
-                    *consumed_ms = Some(now.monotonic_ms);
+                Role::Follower(follower)
+                    if image.isr.contains(&self.me) && repair.discard.is_none() =>
+                {
+                    cache.consumed_ms = Some(now.monotonic_ms);
                     let is_current =
                         [LeaderEpoch::NONE, follower.epoch()].contains(&request.current_epoch);
                     let read = serving.read(request).ok();

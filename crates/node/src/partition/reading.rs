@@ -69,7 +69,7 @@ impl Partition {
         request: &ReadRequest,
         now: Now,
     ) -> Result<PartitionRead, PartitionError> {
-        state.consumed_ms = Some(now.monotonic_ms);
+        state.cache.consumed_ms = Some(now.monotonic_ms);
         let read = self.read_from(state, request, now);
         // Report damage even after a successful read, which may have detected damage beyond the records that it
         // returned.

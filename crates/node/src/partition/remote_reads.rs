@@ -34,7 +34,7 @@ pub(crate) struct NoManifest;
 impl Partition {
     /// Whether only the remote tier can have this offset. It takes no lock unless the topic is tiered.
     pub(crate) fn is_remote(&self, offset: Offset) -> bool {
-        self.is_tiered.load(Ordering::Relaxed)
+        self.hints.is_tiered.load(Ordering::Relaxed)
             && matches!(&self.state.lock().phase, Phase::Serving(one) if one.is_remote(offset))
     }
 

@@ -1,8 +1,10 @@
 //! A partition's lock. Releasing it notifies idle fetch sessions of any change that a consumer can see.
 //!
-//! Many places move a log's start, find damage or change the phase. None of them has to remember the sessions.
+//! Many places move a log's start, find damage or change the phase. None of them has to remember the sessions. Debug
+//! builds also assert the invariants there.
 
 use super::State;
+use super::phase::Phase;
 use parking_lot::{Mutex, MutexGuard};
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
@@ -48,7 +50,25 @@ impl StateGuard<'_> {
 impl Drop for StateGuard<'_> {
     #[inline]
     fn drop(&mut self) {
+        if cfg!(debug_assertions) && !std::thread::panicking() {
+            self.0.assert_invariants();
+        }
         self.0.notify_idle_sessions();
+    }
+}
+
+impl State {
+    fn assert_invariants(&self) {
+        let Phase::Serving(serving) = &self.phase else { return };
+        let ends = serving.local_offsets();
+        debug_assert!(
+            [ends.log_start.as_end(), ends.last_stable, ends.high_watermark, ends.log_end]
+                .is_sorted(),
+            "the offsets of {:?} are out of order: {ends:?}",
+            serving.log.identity()
+        );
+        let epoch = self.image.leader_epoch;
+        debug_assert!(serving.role.leader().is_none_or(|leader| leader.epoch() == epoch));
     }
 }
 

@@ -126,7 +126,7 @@ impl Partition {
             return false;
         }
         serving.tier = Some(Box::new(TierState {
-            slot: Arc::clone(&self.tier_slot),
+            slot: Arc::clone(&self.broker.tier_slot),
             location: RemoteLocation {
                 topic: Arc::clone(&self.name),
                 tier_id: topic.tier_id,
@@ -148,7 +148,7 @@ impl Partition {
     pub(super) fn resume_tier(&self, serving: &mut OpenLog, config: &TopicConfig) {
         self.update_tier(serving, config);
         if serving.tier.is_some() && serving.role.leader().is_some() {
-            self.tier_slot.wake_uploader(self.id);
+            self.broker.tier_slot.wake_uploader(self.id);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A partition leader's transaction logic: appends verified batches and transaction markers.
 
-use super::{Partition, PartitionError, PendingAppend, Phase, Write, check_epoch};
+use super::appending::{Append, Source};
+use super::{Partition, PartitionError, PendingAppend, Phase, check_epoch};
 use crate::outbox::Outbox;
 use headwater_log::{
     ActiveProducer, AppendError, AppendOptions, Appended, Log, Origin, TransactionEnd, Verification,
@@ -89,7 +90,7 @@ impl Partition {
         })
     }
 
-    /// Appends a transactional batch. `epoch` is the expected leader epoch, as in [`Partition::append_in_epoch`].
+    /// Appends a transactional batch. `epoch` and the result are as in [`Partition::append_in_epoch`].
     ///
     /// # Errors
     /// On any error, the batch was not appended.
@@ -100,20 +101,19 @@ impl Partition {
         min_in_sync: Option<usize>,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Appended, PartitionError> {
+    ) -> Result<(Appended, bool), PartitionError> {
         let state = &mut *self.state.lock();
         let leader = state.phase.serving().ok().and_then(|serving| serving.role.leader());
         if leader.zip(batch.guard).is_some_and(|(leader, guard)| leader.epoch() != guard.epoch) {
             return Err(PartitionError::NotLeader);
         }
         let bytes = batch.batch.size_bytes();
-        let has_sequence = batch.origin == Origin::Client;
-        let write = self.records(bytes, |log: &mut Log, epoch| batch.append_to(log, epoch, now));
-        let appended = self.guard_sequences(state, has_sequence, |state| {
-            self.write_unless_mirrored(state, epoch, write, min_in_sync, now, out)
-        });
+        let source = Source::Client { has_sequences: batch.origin == Origin::Client };
+        let write = |log: &mut Log, epoch| batch.append_to(log, epoch, now);
+        let append = Append { epoch, min_in_sync, bytes: Some(bytes), source };
+        let appended = self.append_locked(state, append, write, now, out);
         state.counters.count_produce(bytes, &appended);
-        appended
+        Ok((appended?, state.leader().is_some_and(|leader| self.acknowledges_early(leader))))
     }
 
     /// Appends a commit or abort marker with `acks=all` semantics. `epoch` is the expected leader epoch, as in
@@ -129,16 +129,10 @@ impl Partition {
         out: &mut Outbox,
     ) -> Result<PendingAppend, PartitionError> {
         let min_in_sync = Some(self.min_in_sync());
-        let write =
-            Write::marker(|log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms));
-        let appended = self.write_unless_mirrored(
-            &mut self.state.lock(),
-            epoch,
-            write,
-            min_in_sync,
-            now,
-            out,
-        )?;
+        let source = Source::Client { has_sequences: false };
+        let write = |log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms);
+        let append = Append { epoch, min_in_sync, bytes: None, source };
+        let appended = self.append_locked(&mut self.state.lock(), append, write, now, out)?;
         Ok(PendingAppend::from(&appended))
     }
 

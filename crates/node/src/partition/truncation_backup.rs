@@ -33,7 +33,7 @@ impl Partition {
         if may_be_committed && log.log_end().covers(first) {
             let kept = log.keep_aside(first, now.wall_ms).map_err(|error| error.to_string());
             let (replica, end) = (self.replica(), log.log_end());
-            self.events.record_truncation(TruncatedRecords {
+            self.broker.events.record_truncation(TruncatedRecords {
                 replica,
                 first,
                 end,

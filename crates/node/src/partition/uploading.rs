@@ -57,7 +57,7 @@ impl Partition {
         // Act as leader only once this broker's metadata has caught up. Stale metadata may name it as the leader
         // although its log has lost records since. Taking over the manifest would then truncate those records in the
         // store too.
-        let leads = state.image.leader == Some(self.me) && self.tier_slot.has_caught_up();
+        let leads = state.image.leader == Some(self.me) && self.broker.tier_slot.has_caught_up();
         if state.config.tier.is_none() || !leads {
             return None;
         }
@@ -67,7 +67,7 @@ impl Partition {
         let tier = tier.as_ref()?;
         let leadership =
             TierLeadership { location: tier.location.clone(), leader_epoch: tier.leader_epoch? };
-        if is_roll_due(log, &state.config, self.tier_slot.interval_ms, now) {
+        if is_roll_due(log, &state.config, self.broker.tier_slot.interval_ms, now) {
             // Ignore a failed roll. The next call retries, and the next append reports a full or failed disk.
             let _ = log.roll(now.wall_ms);
         }
@@ -118,7 +118,7 @@ impl Partition {
             is_copy_disabled: state.config.remote_log_copy_disable,
             has_uploads: tier.has_uploads,
             events: Events {
-                unclean_epoch: self.tier_slot.unclean_epoch(self.id),
+                unclean_epoch: self.broker.tier_slot.unclean_epoch(self.id),
                 resume_epoch: tier.resume_epoch,
                 cuts: cuts.map(|cut| (cut.offset, cut.leader_epoch)).collect(),
                 ..Events::default()
@@ -310,7 +310,7 @@ impl Partition {
                 Error::new(ErrorKind::Local, text)
             })?;
             let (replica, end, kept) = (self.replica(), kept.end, Ok(kept));
-            self.events.record_truncation(TruncatedRecords {
+            self.broker.events.record_truncation(TruncatedRecords {
                 replica,
                 first,
                 end,
@@ -345,11 +345,13 @@ impl Partition {
     fn record_failed_restore(&self, error: &ChangeError, now: Now) {
         match error {
             ChangeError::Offline(error) if error.is_retriable_full() => {
-                self.events.record_full(error, self.log_dir.load().path(), now);
+                self.broker.events.record_full(error, self.log_dir.load().path(), now);
             }
             _ => {
                 let problem = error.to_string();
-                self.events.record(NodeEvent::LogUnusable { replica: self.replica(), problem });
+                self.broker
+                    .events
+                    .record(NodeEvent::LogUnusable { replica: self.replica(), problem });
             }
         }
     }

@@ -24,7 +24,7 @@ const PROBED_BYTES_MIN: usize = 64 * 1024;
 
 /// The offset of the last read that missed the page cache, and whether its data has been loaded since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CacheMiss {
+enum CacheMiss {
     /// The data still has to be loaded. Probing the page cache again would mislead, because the first probe makes the
     /// kernel load the probed page.
     Pending(Offset),
@@ -34,12 +34,21 @@ pub(super) enum CacheMiss {
 
 /// The state of the task that preloads a partition's cold data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Warming {
+enum Warming {
     #[default]
     Idle,
     Running,
     /// The last task failed to read the data. The next fetch reads it directly, and so reports the error.
     Failed,
+}
+
+/// What is known about the log's pages in the cache, and about its readers.
+#[derive(Default)]
+pub(super) struct CacheState {
+    warming: Warming,
+    cache_miss: Option<CacheMiss>,
+    /// When a consumer last read this replica, on the monotonic clock.
+    pub consumed_ms: Option<u64>,
 }
 
 impl Partition {
@@ -86,13 +95,13 @@ impl Partition {
         if !state.is_cold(from, bytes) {
             return false;
         }
-        if state.warming == Warming::Idle {
+        if state.cache.warming == Warming::Idle {
             let partition = Arc::clone(self);
             let task = Box::new(move |out: &mut Outbox| partition.warm(from, bytes, out));
             out.run_task(Pool::Open, task);
         }
-        let waits = state.warming != Warming::Failed;
-        state.warming = if waits { Warming::Running } else { Warming::Idle };
+        let waits = state.cache.warming != Warming::Failed;
+        state.cache.warming = if waits { Warming::Running } else { Warming::Idle };
         waits
     }
 
@@ -112,13 +121,13 @@ impl Partition {
                 break;
             }
         }
-        if state.cache_miss == Some(CacheMiss::Pending(from)) {
+        if state.cache.cache_miss == Some(CacheMiss::Pending(from)) {
             if let Some(range) = state.prefetch_range(from, bytes) {
                 state.unlocked(|| range.load());
             }
-            state.cache_miss = Some(CacheMiss::Loaded(from));
+            state.cache.cache_miss = Some(CacheMiss::Loaded(from));
         }
-        state.warming = next;
+        state.cache.warming = next;
         // Wake the waiting requests, except in `Opening`. In that phase, the task that opens, moves or discards the log
         // wakes them.
         if !matches!(state.phase, Phase::Opening) {
@@ -136,7 +145,7 @@ impl State {
     }
 
     fn misses_cache(&mut self, from: Offset, bytes: usize) -> bool {
-        match self.cache_miss {
+        match self.cache.cache_miss {
             Some(CacheMiss::Pending(offset)) if offset == from => return true,
             Some(CacheMiss::Loaded(offset)) if offset == from => return false,
             _ => {}
@@ -144,10 +153,10 @@ impl State {
         // Record no new miss while a prefetch task runs. If readers kept overwriting each other's `cache_miss`, they
         // could all starve.
         let misses = bytes >= PROBED_BYTES_MIN
-            && self.warming != Warming::Running
+            && self.cache.warming != Warming::Running
             && self.prefetch_range(from, bytes).is_some_and(|range| range.is_uncached());
         if misses {
-            self.cache_miss = Some(CacheMiss::Pending(from));
+            self.cache.cache_miss = Some(CacheMiss::Pending(from));
         }
         misses
     }

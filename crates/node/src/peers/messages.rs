@@ -70,4 +70,6 @@ peer_apis! {
     ListOffsets: list_offsets::{ListOffsetsRequest, ListOffsetsResponse},
     Produce: produce::{ProduceRequest, ProduceResponse},
     DescribeLogDirs: describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse},
+    OffsetForLeaderEpoch:
+        offset_for_leader_epoch::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse},
 }

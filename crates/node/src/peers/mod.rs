@@ -39,6 +39,10 @@ pub enum PeerConnection {
     ConsumerLag,
     /// For the balancer's requests for sizes and traffic.
     Loads,
+    /// For finding out whether a broker can be reached again.
+    Probes,
+    /// For asking leaders whether they have the records of a replica that was assigned away.
+    Comparisons,
 }
 
 impl PeerConnection {
@@ -93,7 +97,22 @@ impl Node {
         now: Now,
         out: &mut Outbox,
     ) {
+        self.replication.reachability.record(id, response.is_ok(), now);
+        self.route_peer_response(id, response, now, out);
+    }
+
+    pub(crate) fn route_peer_response(
+        &self,
+        id: RequestId,
+        response: Result<PeerResponse, String>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         match id.connection {
+            PeerConnection::Probes => {}
+            PeerConnection::Comparisons => {
+                self.replication.comparisons.handle_response(id, typed(response).ok());
+            }
             PeerConnection::Records | PeerConnection::Reports => {
                 self.handle_fetch_response(id, typed(response), now, out);
                 self.end_round(out);

@@ -50,14 +50,26 @@ struct Times {
 }
 
 impl IsrCheckSchedule {
-    /// Whether an ISR check may run now.
+    /// Whether an ISR check may run now. If so, it has acquired the right to send.
     fn begin(&self, now_ms: u64) -> bool {
-        let times = &mut *self.0.lock();
-        let is_within = |at_ms: u64, max_ms: u64| now_ms.saturating_sub(at_ms) <= max_ms;
-        let before_ms = times.checked_ms.replace(now_ms);
-        times.sent_ms = times.sent_ms.filter(|asked_ms| is_within(*asked_ms, RESPONSE_TIMEOUT_MS));
-        times.sent_ms.is_none()
-            && before_ms.is_some_and(|before_ms| is_within(before_ms, CHECK_GAP_MAX_MS))
+        let before_ms = self.0.lock().checked_ms.replace(now_ms);
+        before_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) <= CHECK_GAP_MAX_MS)
+            && self.acquire(now_ms)
+    }
+
+    /// Takes the right to send the one command in flight. The response or [`Self::release`] returns it.
+    pub fn acquire(&self, now_ms: u64) -> bool {
+        let sent_ms = &mut self.0.lock().sent_ms;
+        let is_free =
+            sent_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) > RESPONSE_TIMEOUT_MS);
+        if is_free {
+            *sent_ms = Some(now_ms);
+        }
+        is_free
+    }
+
+    pub fn release(&self) {
+        self.0.lock().sent_ms = None;
     }
 
     /// Records the controller's response. `results` is empty if it was lost.
@@ -113,10 +125,12 @@ impl Node {
     }
 
     /// Sends the proposed ISR changes to the controller.
-    pub(crate) fn end_isr_check(&self, isr_check: IsrCheck<'_>, now: Now, out: &mut Outbox) {
-        if !isr_check.command.partitions.is_empty() {
+    pub(crate) fn end_isr_check(&self, isr_check: IsrCheck<'_>, out: &mut Outbox) {
+        if isr_check.command.partitions.is_empty() {
+            self.replication.isr_checks.release();
+            self.replication.transfers.poll_soon(out);
+        } else {
             let times = &mut *self.replication.isr_checks.0.lock();
-            times.sent_ms = Some(now.monotonic_ms);
             let proposals = isr_check.command.partitions.iter();
             let cut_off = proposals.filter(|one| names_eligible(isr_check.image, one));
             times.cut_off_in_flight = cut_off.map(|one| one.partition).collect();
@@ -149,6 +163,7 @@ impl Node {
             Ok(_) | Err(_) => Vec::new(),
         };
         self.replication.isr_checks.end(&results);
+        self.replication.transfers.poll_soon(out);
         let view = self.view();
         let mut results = results.into_iter().map(|(_, result)| result);
         for proposal in &requested.partitions {

@@ -13,6 +13,7 @@ impl Node {
     pub(crate) fn health(&self) -> NodeHealth {
         NodeHealth {
             epoch_with_two_leaders: self.epoch_with_two_leaders(),
+            unreachable_brokers: self.unreachable_brokers(),
             node: self.me().0,
             is_metadata_stuck: self.is_metadata_stuck(),
             certificates: self.security.certificates.lock().clone(),

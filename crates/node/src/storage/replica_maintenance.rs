@@ -61,6 +61,7 @@ impl Node {
     /// cost of visiting an idle partition.
     pub(crate) fn tick_partitions(&self, view: &View, now: Now, out: &mut Outbox) {
         let (mut misplaced, mut discarded, mut gone) = (Vec::new(), Vec::new(), Vec::new());
+        let mut compared = Vec::new();
         // Until the broker has registered, its metadata may be stale.
         let is_registered = self.is_registered(&view.image);
         let mut isr_check = self.begin_isr_check(view, now);
@@ -93,6 +94,7 @@ impl Node {
                         misplaced.push(ReplicaDirectory { partition: *id, directory });
                     }
                     Some(MaintenanceAction::Discard) => discarded.push(Arc::clone(partition)),
+                    Some(MaintenanceAction::Compare) => compared.push(partition),
                     Some(MaintenanceAction::Remove) => gone.push(partition),
                     None => {}
                 }
@@ -102,10 +104,11 @@ impl Node {
             view.image.broker(self.me()).filter(|me| is_registered && !me.fenced).map(|_| wanted)
         });
         if let Some(isr_check) = isr_check {
-            self.end_isr_check(isr_check, now, out);
+            self.end_isr_check(isr_check, out);
         }
         if is_registered {
             self.report_directories(misplaced, now, out);
+            self.replication.comparisons.start(self, &compared, now, out);
             self.discard(discarded, now, out);
             self.remove_partitions(&gone);
         }

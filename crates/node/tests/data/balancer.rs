@@ -223,12 +223,12 @@ fn a_slow_plan_delays_no_request_and_starts_no_second_round() {
 }
 
 #[test]
-fn healing_needs_no_loads_and_a_new_runner_waits_the_whole_threshold() {
+fn healing_needs_no_loads_and_a_new_runner_continues_the_count() {
     let mut cluster = Cluster { reports_loads: false, ..Cluster::start() };
     cluster.fence(4).run(HEAL_SECONDS - 10);
     assert_eq!(cluster.fence(1).run(1).state(), Some(BalancerState::Elsewhere(2)));
     cluster.broker.command(Command::UnfenceBroker(ME));
-    assert_eq!(cluster.run(HEAL_SECONDS - 10).replicas_on(4), 8);
+    assert_eq!(cluster.run(5).replicas_on(4), 8);
     cluster.run(120);
     assert_eq!([2, 3, 4].map(|id| cluster.replicas_on(id)), [12, 12, 0]);
 }

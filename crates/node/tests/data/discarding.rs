@@ -17,14 +17,15 @@ use headwater_metadata::command::{
 use headwater_metadata::image::{Image, ImageBuilder, PartitionImage, delta};
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use headwater_metadata::record::{Kind, MetadataRecord};
-use headwater_node::internal::PeerConnection;
+use headwater_node::internal::{PeerConnection, PeerResponse};
 use headwater_node::replica_fetch::{
     removed_markers, set_damaged, set_refuses_truncation, set_removed_markers,
 };
 use headwater_node::{DiscardReason, NodeEvent, Outbox};
 use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
 use headwater_protocol::messages::offset_for_leader_epoch::{
-    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+    EpochEndOffset as LeaderEpochEnd, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+    OffsetForLeaderPartition, OffsetForLeaderTopic, OffsetForLeaderTopicResult,
 };
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
 use headwater_protocol::wire::Records;
@@ -56,7 +57,7 @@ fn discards(broker: &Broker) -> Vec<DiscardReason> {
     broker.node.take_events().into_iter().filter_map(reason).collect()
 }
 
-fn image(broker: &Broker) -> PartitionImage {
+pub(super) fn image(broker: &Broker) -> PartitionImage {
     let topic = broker.image.topic_named("t").expect("created");
     topic.partition(PartitionIndex(0)).expect("created").clone()
 }
@@ -77,7 +78,7 @@ pub(super) fn set_in_sync(broker: &mut Broker, members: &[BrokerId]) {
     assert_eq!(image(broker).isr, members);
 }
 
-fn reassignment(replicas: &[BrokerId]) -> Command {
+pub(super) fn reassignment(replicas: &[BrokerId]) -> Command {
     let (topic, replicas) = ("t".to_owned(), Some(replicas.to_vec()));
     let partitions = vec![Reassignment { topic, partition: PartitionIndex(0), replicas }];
     Command::ReassignPartitions(ReassignPartitions {
@@ -135,14 +136,51 @@ fn a_replica_that_comes_back_before_its_removal_keeps_its_log() {
     assert_eq!((ends(&broker), discards(&broker)), ((3, 3), vec![]));
 }
 
-#[test]
-fn a_replica_that_was_assigned_away_while_its_broker_was_down_is_removed() {
+/// A broker with three records, which returns after its replica was assigned away.
+fn returned() -> Broker {
     let mut broker = follower();
-    copy(&mut broker, 0..1);
+    copy(&mut broker, 0..3);
     broker.commit(reassignment(&[LEADER])).expect("decided");
     broker.kill_and_restart();
     ticks(&mut broker);
+    assert_eq!(dir_suffixes(&broker), ["0"], "nothing is deleted without proof");
+    broker
+}
+
+/// Answers, as the leader, that its epoch 0 ends at `end_offset`.
+fn compare(broker: &mut Broker, end_offset: i64) {
+    let partitions = vec![LeaderEpochEnd { leader_epoch: 0, end_offset, ..Default::default() }];
+    let topics =
+        vec![OffsetForLeaderTopicResult { topic: "t".into(), partitions, ..Default::default() }];
+    let response = OffsetForLeaderEpochResponse { topics, ..Default::default() };
+    let request = take(broker, PeerConnection::Comparisons);
+    broker.peer_responds(&request, Ok(PeerResponse::OffsetForLeaderEpoch(response)));
+    ticks(broker);
+}
+
+#[test]
+fn a_replica_that_was_assigned_away_while_its_broker_was_down_is_removed() {
+    let mut broker = returned();
+    compare(&mut broker, 3);
     assert_eq!(discards(&broker), [DiscardReason::Reassigned]);
+    assert_eq!(dir_suffixes(&broker), ["delete"]);
+}
+
+#[test]
+fn a_removed_replica_keeps_the_records_that_the_leader_lacks() {
+    let mut broker = returned();
+    compare(&mut broker, 1);
+    let saved = broker.node.take_truncations().remove(0);
+    assert_eq!((saved.first, saved.kept.map(|kept| kept.end)), (Offset(1), Ok(EndOffset(3))));
+    assert_eq!(broker.node.view().partitions.size(), 0);
+}
+
+#[test]
+fn a_removed_replica_is_set_aside_if_the_leader_never_answers() {
+    let mut broker = returned();
+    broker.advance_time(300_000);
+    ticks(&mut broker);
+    assert_eq!((dir_suffixes(&broker), discards(&broker)), (vec!["stray".into()], vec![]));
 }
 
 fn restart_with_recovered_metadata(broker: &mut Broker) {

@@ -37,7 +37,7 @@ pub(super) fn leader_with(
     leader_on(Options { settings, ..Options::default() }, configs)
 }
 
-fn leader_on(options: Options, configs: &[(&str, &str)]) -> Broker {
+pub(super) fn leader_on(options: Options, configs: &[(&str, &str)]) -> Broker {
     let mut broker = Broker::start_with(options);
     broker.register(BrokerId(2), vec![Uuid([200; 16])]);
     broker.register(BrokerId(3), vec![Uuid([201; 16])]);

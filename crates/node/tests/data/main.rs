@@ -44,6 +44,7 @@ mod throttles;
 mod tiering;
 mod transaction_state;
 mod transactions;
+mod transfers;
 mod versions;
 
 use headwater_protocol::messages::create_topics::{

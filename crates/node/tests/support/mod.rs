@@ -51,6 +51,8 @@ pub struct Options {
     pub rules: TableRules,
     /// Whether the broker runs the balancer by default, as Headwater's programs do.
     pub balances_by_default: bool,
+    /// Whether brokers register that they transfer their leadership. Otherwise the controller elects at once.
+    pub transfers_leaders: bool,
     /// The number of log directories.
     pub folders: u8,
     /// Authorizes requests.
@@ -67,6 +69,7 @@ impl Default for Options {
             settings: Vec::new(),
             rules: TableRules::default(),
             balances_by_default: false,
+            transfers_leaders: false,
             folders: 1,
             authorizer: Arc::new(AllowAll),
             quorum: Arc::new(NoQuorum),
@@ -87,6 +90,7 @@ pub struct Broker {
     pub controller_answers: bool,
     /// Whether each broker has its own rack. True if the broker under test has `broker.rack` set.
     has_racks: bool,
+    transfers_leaders: bool,
     policy: Policy,
     connection: ConnectionId,
     requests: i32,
@@ -148,6 +152,7 @@ impl Broker {
             worker.connect(|id| RequestContext { connection: id, ..RequestContext::for_tests() });
         let mut broker = Self {
             has_racks: node.server().rack.is_some(),
+            transfers_leaders: options.transfers_leaders,
             node,
             worker,
             disk,
@@ -182,6 +187,9 @@ impl Broker {
             // Called only for its side effect of setting the node's incarnation id.
             start::registration(&self.node, Vec::new(), incarnation(ME));
         }
+        let transfers =
+            self.transfers_leaders.then_some(headwater_metadata::version::LEADER_TRANSFER);
+        let features = [SHARE_FEATURE].into_iter().chain(transfers);
         self.command(Command::RegisterBroker(RegisterBroker {
             broker,
             cluster_id: None,
@@ -192,7 +200,7 @@ impl Broker {
                 port: 9092,
                 security_protocol: SecurityProtocol::Plaintext,
             }],
-            features: vec![(SHARE_FEATURE.to_owned(), SHARE_LEVELS)],
+            features: features.map(|name| (name.to_owned(), SHARE_LEVELS)).collect(),
             rack: self.has_racks.then(|| format!("rack-{broker}")),
             log_dirs,
             fenced: false,

@@ -94,6 +94,13 @@ checks! {
             details: "They still answer on a connection that is already open.",
             remedy: "check their logs, max.connections and max.connections.per.ip",
         }
+        BROKER_UNREACHABLE: Warning {
+            kind: "broker_unreachable",
+            message: "running brokers that other brokers cannot reach",
+            details: "Such a broker hands its partitions over, and no planned change makes it a leader.",
+            remedy: "check the network between them, and the broker's address for the inter-broker listener in \
+                advertised.listeners",
+        }
         VOTER_DOWN: Warning {
             kind: "voter_down",
             message: "voters that are down or behind",
@@ -197,7 +204,8 @@ checks! {
         DISK_FULL: Critical {
             kind: "disk_full",
             message: "log directories whose disk is full, so that they take no records",
-            details: "A directory is full when its free space is down to the reserve, `log.dir.reserved.bytes`. \
+            details: "A directory is full when its free space is down to the reserve, `log.dir.reserved.bytes`, \
+                when few inodes are left, or when the file system refuses writes, as with a quota. \
                 `--before-stop` does not count that broker's replicas as in sync.",
             remedy: MAKE_ROOM,
         }
@@ -296,6 +304,12 @@ checks! {
             message: "partitions whose replicas in sync are all in one rack",
             details: "The cluster has brokers in several racks.",
             remedy: "`headwater partition reassign --balance` spreads replicas over the racks",
+        }
+        NO_RACK: Advice {
+            kind: "no_rack",
+            message: "brokers without a rack, although others have one",
+            details: "The balancer repairs racks only if all brokers have one.",
+            remedy: "set their broker.rack, and restart them",
         }
         RACK_QUORUM: Advice {
             kind: "rack_quorum",

@@ -10,6 +10,7 @@ mod findings;
 pub mod health;
 pub(crate) mod identity;
 mod leaders;
+mod links;
 pub mod members;
 mod mirrors;
 mod quorum;

@@ -44,6 +44,14 @@ pub fn findings(survey: &Survey) -> Vec<Finding> {
     ]
 }
 
+/// The brokers that lack a rack, unless all do.
+pub fn missing(layout: &Layout) -> Finding {
+    let (without, with): (Vec<_>, Vec<_>) =
+        layout.brokers.values().partition(|one| one.rack.is_none());
+    let named = without.iter().filter(|_| !with.is_empty());
+    checks::NO_RACK.finding(named.map(|one| one.id.to_string()).collect())
+}
+
 /// Only brokers register a rack, so a controller without one counts as being elsewhere.
 fn needed_by_quorum(survey: &Survey) -> Vec<String> {
     let voters = survey.quorum.iter().flat_map(|quorum| &quorum.voters);

@@ -4,7 +4,7 @@ use super::checks;
 use super::findings::{Finding, Severity};
 use super::quorum::{LAG_MAX_MS, now_ms};
 use super::survey::Survey;
-use super::{certificates, disks, racks, sites, tiers};
+use super::{certificates, disks, links, racks, sites, tiers};
 use crate::elect::unclean_commands;
 use crate::internal::TopicKind;
 use crate::reassign::planner::CORDONED;
@@ -54,13 +54,13 @@ impl Survey {
         let all =
             causes.chain(self.of_whole_cluster()).chain(self.outages()).chain(self.warnings());
         let all = all
-            .chain([super::leaders::finding(&self.reports)])
+            .chain([super::leaders::finding(&self.reports), links::finding(self)])
             .chain(sites::findings(self))
             .chain(tiers::findings(&self.tier))
             .chain([tiers::backup_finding(&self.tier)])
             .chain(self.advice())
             .chain(racks::findings(self))
-            .chain([self.balancer_finding()]);
+            .chain([racks::missing(&self.layout), self.balancer_finding()]);
         let all = all.chain(self.services.findings()).chain(more);
         let mut all: Vec<_> = all.filter(|finding| !finding.subjects.is_empty()).collect();
         all.sort_by_key(|finding| finding.severity as u8);
@@ -311,7 +311,9 @@ impl Survey {
                 .finding(texts(self.throttled.iter().filter(|_| layout.moving.is_empty()))),
             checks::NOT_PREFERRED_LEADER.finding(self.partitions(|one| {
                 one.leader != one.preferred
-                    && one.preferred.is_some_and(|id| one.in_sync.contains(&id))
+                    && one.preferred.is_some_and(|id| {
+                        one.in_sync.contains(&id) && links::failing_to(self, id).is_empty()
+                    })
             })),
             checks::WAITS_FOR_SYNCS
                 .finding(texts(self.waiting_producers.iter().map(waiting_producer))),

@@ -2,9 +2,9 @@
 
 use crate::Error;
 use crate::layout::{LOOK_EVERY, Layout, PROBE_TIMEOUT, config_values, timed_out};
-use crate::reassign::planner::Planner;
+use crate::reassign::planner::{EMPTIED, MAINTENANCE, Planner};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::ConfigResource;
+use headwater_client::core::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
 use headwater_client::core::{AdminError, Destination, Refusal, Subject};
 use headwater_protocol::ApiKey;
 use headwater_protocol::extension::balancer::BalancerState;
@@ -45,6 +45,8 @@ pub struct Status {
     pub recent: Vec<Move>,
     /// The worst first.
     pub problems: Vec<Problem>,
+    /// The partitions and brokers that it leaves alone. They name no topic.
+    pub notes: Vec<String>,
 }
 
 /// The load of one broker. `None` means unknown.
@@ -77,6 +79,7 @@ impl Move {
         match self.reason.as_str() {
             "heal" => "rebuild a lost replica",
             "redirect" => "cancel a move that is stuck or delays healing",
+            "placement" => "return to its pinned brokers",
             "rack" => "spread over the racks",
             "disk" => "a disk is above the limit",
             "leader" => "even out leaders and traffic",
@@ -160,6 +163,32 @@ async fn ask(admin: &AdminClient, broker: BrokerId) -> Result<Option<BalancerSta
         Some(refusal) => Err(refusal.into()),
         None => Ok(BalancerState::find_in(&response.unknown_tagged_fields)),
     }
+}
+
+/// Marks brokers as in maintenance, and releases others from maintenance and from being emptied.
+///
+/// # Errors
+/// The cluster does not answer, refuses, or does not have a broker that is to be marked.
+pub async fn set_exclusions(
+    admin: &AdminClient,
+    maintenance: &[i32],
+    release: &[i32],
+) -> Result<(), Error> {
+    lost_brokers(&Layout::read_brokers(admin).await?, maintenance, &[])?;
+    let list = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+    let change = |name: &str, operation| ConfigChange { name: name.to_owned(), operation };
+    let mark = vec![change(MAINTENANCE, ConfigOperation::Append(list(maintenance)))];
+    let lift =
+        [MAINTENANCE, EMPTIED].map(|name| change(name, ConfigOperation::Subtract(list(release))));
+    for (ids, changes) in [(maintenance, mark), (release, lift.to_vec())] {
+        if !ids.is_empty() {
+            let resources = [(ConfigResource::cluster_default(), changes)].into();
+            let outcomes =
+                admin.alter_configs(AlterConfigs { resources, validate_only: false }).await;
+            outcomes.into_values().collect::<Result<(), _>>()?;
+        }
+    }
+    Ok(())
 }
 
 /// The effects of losing some brokers, in addition to those that are down.

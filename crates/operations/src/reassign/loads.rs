@@ -53,6 +53,8 @@ impl Loads {
                 rack: broker.rack.clone(),
                 is_active: !broker.fenced,
                 is_cordoned: false,
+                is_emptied: false,
+                is_in_maintenance: false,
                 directories: directories.collect(),
             }
         });
@@ -68,6 +70,7 @@ impl Loads {
             id: TopicId::ZERO,
             is_internal: false,
             is_tiered: false,
+            retention: None,
             partitions,
         });
         Cluster { brokers: brokers.collect(), topics: topics.collect() }

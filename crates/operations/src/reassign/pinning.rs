@@ -12,8 +12,11 @@ use headwater_protocol::extension::balancer::Pinning;
 use headwater_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
+use headwater_protocol::messages::describe_topic_partitions::{
+    Cursor, DescribeTopicPartitionsRequest, TopicRequest,
+};
 use headwater_types::BrokerId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Starts or cancels reassignments. Apache Kafka ignores `pinning`.
 pub async fn reassign(
@@ -53,6 +56,36 @@ pub async fn set(
         unless_deleted(outcome)?;
     }
     Ok(())
+}
+
+/// The pinned partitions of some topics, as far as a broker tells them.
+pub async fn pinned(
+    admin: &AdminClient,
+    topics: impl Iterator<Item = &str>,
+) -> BTreeSet<PartitionKey> {
+    let topics =
+        topics.map(|name| TopicRequest { name: name.to_owned().into(), ..Default::default() });
+    let mut request =
+        DescribeTopicPartitionsRequest { topics: topics.collect(), ..Default::default() };
+    Pinning::mark(&mut request.unknown_tagged_fields);
+    let mut pins = BTreeSet::new();
+    while !request.topics.is_empty()
+        && let Ok(response) = admin.client().call(&Destination::AnyBroker, &request).await
+    {
+        for topic in &response.topics {
+            let marked = topic
+                .partitions
+                .iter()
+                .filter(|one| Pinning::is_marked(&one.unknown_tagged_fields));
+            let name = topic.name.as_deref().unwrap_or_default();
+            pins.extend(marked.map(|one| PartitionKey::new(name, one.partition_index)));
+        }
+        let position = |cursor: &Cursor| (cursor.topic_name.clone(), cursor.partition_index);
+        let is_ahead = |next: &Cursor| Some(position(next)) > request.cursor.as_ref().map(position);
+        let Some(next) = response.next_cursor.filter(is_ahead) else { break };
+        request.cursor = Some(next);
+    }
+    pins
 }
 
 struct Tagged {

@@ -17,6 +17,11 @@ pub const CORDONED: &str = "cordoned.log.dirs";
 /// Stands for all log folders in [`CORDONED`].
 pub const ALL_FOLDERS: &str = "*";
 
+/// The cluster-wide list of the brokers that an operator has emptied.
+pub const EMPTIED: &str = "balancer.emptied.brokers";
+/// The cluster-wide list of the brokers in maintenance.
+pub const MAINTENANCE: &str = "balancer.maintenance.brokers";
+
 /// The brokers that shall hold each partition, the preferred leader first.
 pub type Targets = BTreeMap<PartitionKey, Vec<BrokerId>>;
 
@@ -28,11 +33,13 @@ pub struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    /// Plans with the brokers that are active and not cordoned.
+    /// Plans with the brokers that are active, and not cordoned, emptied or in maintenance.
     pub async fn new(admin: &AdminClient, layout: &'a Layout) -> Result<Self, Error> {
         let brokers: Vec<_> = layout.active().map(ConfigResource::broker).collect();
-        let first = brokers.first().cloned().into_iter().collect();
+        let first: Vec<_> = brokers.first().cloned().into_iter().collect();
         let cordoned = config_values(admin, brokers, CORDONED).await?;
+        let emptied = listed_brokers(admin, first.clone(), EMPTIED).await?;
+        let in_maintenance = listed_brokers(admin, first.clone(), MAINTENANCE).await?;
         let limit = config_values(admin, first, "confluent.balancer.disk.max.load").await?;
         // The user may lack the permission. Tiered topics are then balanced by bytes, like the others.
         let tiered = config_values(admin, layout.topics(), "remote.storage.enable")
@@ -47,6 +54,8 @@ impl<'a> Planner<'a> {
         let mut cluster = Loads::read(admin, layout).await.cluster(layout, is_cordoned);
         for broker in &mut cluster.brokers {
             broker.is_cordoned = is_cordoned(broker.id, ALL_FOLDERS);
+            broker.is_emptied = emptied.contains(&broker.id);
+            broker.is_in_maintenance = in_maintenance.contains(&broker.id);
         }
         for topic in &mut cluster.topics {
             topic.is_tiered = tiered
@@ -119,6 +128,16 @@ impl<'a> Planner<'a> {
         );
         targets
     }
+}
+
+async fn listed_brokers(
+    admin: &AdminClient,
+    asked: Vec<ConfigResource>,
+    setting: &str,
+) -> Result<Vec<BrokerId>, Error> {
+    let lists = config_values(admin, asked, setting).await?;
+    let ids = lists.values().flat_map(|list| list.split(','));
+    Ok(ids.filter_map(|id| id.trim().parse().ok().map(BrokerId)).collect())
 }
 
 /// Refuses targets that copy more to a broker than it can hold. It needs no permission to read configs.

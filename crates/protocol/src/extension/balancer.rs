@@ -12,6 +12,9 @@ const STATUS_TAG: u32 = 10_201;
 /// The tag of [`Reserve`] in each log directory of a DescribeLogDirs response.
 const RESERVE_TAG: u32 = 10_202;
 
+/// The tag of [`Downtime`] in the balancer's DescribeLogDirs request and its response.
+const DOWNTIME_TAG: u32 = 10_203;
+
 /// The tag of [`Pinning`] in an AlterPartitionReassignments request.
 const PINNING_TAG: u32 = 10_200;
 
@@ -73,6 +76,37 @@ impl Reserve {
     pub fn find_in(fields: &TaggedFields) -> Option<Self> {
         let mut reader = Reader::new(fields.get(RESERVE_TAG)?.clone());
         Some(Self { bytes: size(&mut reader)?, is_full: reader.bool().ok()? })
+    }
+}
+
+/// How long a broker has been down lately. The balancer sends this to all brokers, so that its successor can go on
+/// counting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Downtime {
+    /// The broker's id.
+    pub broker: i32,
+    /// Its downtime, that of a log directory, and the time since it has returned, in ms.
+    pub times_ms: [u64; 3],
+}
+
+impl Downtime {
+    /// Adds a list to the fields of a request or a response.
+    pub fn add_all(all: &[Self], fields: &mut TaggedFields) {
+        let bytes = all.iter().flat_map(|one| {
+            let times = one.times_ms.into_iter().flat_map(u64::to_be_bytes);
+            one.broker.to_be_bytes().into_iter().chain(times)
+        });
+        fields.insert(DOWNTIME_TAG, bytes.collect::<Bytes>());
+    }
+
+    /// Reads the list, if the fields have one.
+    pub fn find_all(fields: &TaggedFields) -> Option<Vec<Self>> {
+        let reader = &mut Reader::new(fields.get(DOWNTIME_TAG)?.clone());
+        let next = || {
+            let broker = reader.i32().ok()?;
+            Some(Self { broker, times_ms: [size(reader)?, size(reader)?, size(reader)?] })
+        };
+        Some(std::iter::from_fn(next).collect())
     }
 }
 
@@ -139,6 +173,16 @@ impl Pinning {
         fields.insert(PINNING_TAG, Bytes::from(vec![u8::from(self == Self::Unpin)]));
     }
 
+    /// Marks a partition of a DescribeTopicPartitions response as pinned, or asks for such marks in the request.
+    pub fn mark(fields: &mut TaggedFields) {
+        fields.insert(PINNING_TAG, Bytes::new());
+    }
+
+    /// Whether the fields have that mark.
+    pub fn is_marked(fields: &TaggedFields) -> bool {
+        fields.get(PINNING_TAG).is_some()
+    }
+
     /// Reads it from the fields of a request.
     pub fn find_in(fields: &TaggedFields) -> Option<Self> {
         Some(if *fields.get(PINNING_TAG)?.first()? == 1 { Self::Unpin } else { Self::Keep })
@@ -166,6 +210,9 @@ mod tests {
         let reserve = Reserve { bytes: 7, is_full: true };
         reserve.add_to(fields);
         assert_eq!(Reserve::find_in(fields), Some(reserve));
+        let downtimes = [1, 2].map(|broker| Downtime { broker, times_ms: [3, 4, 5] });
+        Downtime::add_all(&downtimes, fields);
+        assert_eq!(Downtime::find_all(fields), Some(downtimes.to_vec()));
         for state in [Off, Elsewhere(300), Starting, Running("{}".into())] {
             state.add_to(fields);
             assert_eq!(BalancerState::find_in(fields), Some(state));

@@ -12,6 +12,9 @@ const HEALTH_TAG: u32 = 10_100;
 /// The tag of [`NodeHealth::epoch_with_two_leaders`] in that response.
 const TWO_LEADERS_TAG: u32 = 10_190;
 
+/// The tag of [`NodeHealth::unreachable_brokers`] in that response.
+const UNREACHABLE_TAG: u32 = 10_191;
+
 /// The client software name of a connection that asks only for [`NodeHealth`]. A broker with stale metadata turns
 /// other clients away.
 pub const HEALTH_SOFTWARE: &str = "headwater-health";
@@ -85,6 +88,8 @@ pub struct NodeHealth {
     pub certificates: Vec<ListenerCertificate>,
     /// An epoch of the metadata quorum in which a node has recently seen two leaders.
     pub epoch_with_two_leaders: Option<i32>,
+    /// The active brokers that this broker cannot reach.
+    pub unreachable_brokers: Vec<i32>,
 }
 
 /// The certificate that expires first in a listener's chain.
@@ -132,6 +137,10 @@ impl NodeHealth {
         if let Some(epoch) = self.epoch_with_two_leaders {
             add_numbers(fields, TWO_LEADERS_TAG, &[epoch.into()]);
         }
+        if !self.unreachable_brokers.is_empty() {
+            let ids = self.unreachable_brokers.iter().flat_map(|id| id.to_be_bytes());
+            fields.insert(UNREACHABLE_TAG, ids.collect());
+        }
     }
 
     /// Reads it from the fields of a response. Apache Kafka and older brokers do not send it.
@@ -150,7 +159,15 @@ impl NodeHealth {
         }
         let epoch_with_two_leaders =
             find_numbers(fields, TWO_LEADERS_TAG).and_then(|[epoch]| i32::try_from(epoch).ok());
-        Some(Self { node, is_metadata_stuck, certificates, epoch_with_two_leaders })
+        let mut ids = Reader::new(fields.get(UNREACHABLE_TAG).cloned().unwrap_or_default());
+        let unreachable_brokers = std::iter::from_fn(|| ids.i32().ok()).collect();
+        Some(Self {
+            node,
+            is_metadata_stuck,
+            certificates,
+            epoch_with_two_leaders,
+            unreachable_brokers,
+        })
     }
 }
 
@@ -184,6 +201,7 @@ mod tests {
             is_metadata_stuck: true,
             certificates: vec![certificate],
             epoch_with_two_leaders: Some(7),
+            unreachable_brokers: vec![1, 2],
         };
         let mut fields = TaggedFields::default();
         sent.add_to(&mut fields);

@@ -4,6 +4,7 @@
 //! new records, so that transaction markers and deletions still commit.
 
 use super::Leader;
+use super::transfer::Transfer;
 use crate::in_sync::{IsrLimits, IsrProposal};
 use headwater_types::{BrokerId, EndOffset};
 
@@ -20,6 +21,10 @@ pub(super) struct HandOverState {
     /// Whether the ISR has been large enough in this epoch.
     could_commit: bool,
     cut_off_since_ms: Option<u64>,
+    pub transfer: Option<Transfer>,
+    pub paused_until_ms: Option<u64>,
+    /// The partition epoch of the last proposal that gives up the leadership.
+    resigned_in: Option<i32>,
 }
 
 impl Leader {
@@ -33,6 +38,42 @@ impl Leader {
     #[doc(hidden)]
     pub fn acknowledged_early(&mut self) {
         self.hand_over.acknowledged_end = self.local.log;
+    }
+
+    /// Whether an append may be acknowledged before its commit. Not while another replica may be about to lead.
+    #[doc(hidden)]
+    pub fn acknowledges_early(&self) -> bool {
+        self.hand_over.paused_until_ms.is_none() && !self.has_resigned()
+    }
+
+    /// Records that a proposal without this leader is on its way to the controller.
+    #[doc(hidden)]
+    pub fn resign(&mut self) {
+        self.hand_over.resigned_in = Some(self.isr.partition_epoch());
+    }
+
+    /// The controller accepts a proposal only in its partition epoch.
+    pub(super) fn has_resigned(&self) -> bool {
+        self.hand_over.resigned_in == Some(self.isr.partition_epoch())
+    }
+
+    /// Keeps the acknowledgements of this broker's previous leader epoch in mind.
+    #[doc(hidden)]
+    pub fn continue_from(&mut self, previous: &Self) {
+        self.hand_over.acknowledged_end = previous.hand_over.acknowledged_end.min(self.local.log);
+    }
+
+    /// Whether any record was acknowledged before its commit.
+    #[doc(hidden)]
+    pub fn has_acknowledged_early(&self) -> bool {
+        self.hand_over.acknowledged_end > EndOffset(0)
+    }
+
+    /// Whether a replica may lack records that this leader or its predecessor has acknowledged.
+    #[doc(hidden)]
+    pub fn may_lack_acknowledged(&self, replica: BrokerId) -> bool {
+        let end = self.hand_over.acknowledged_end.max(self.start);
+        self.high_watermark < end && self.followers.get(&replica).is_none_or(|it| it.ends.log < end)
     }
 
     /// A full in-sync follower without which nothing could commit. The leader must then reject new records.

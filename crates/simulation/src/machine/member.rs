@@ -110,6 +110,8 @@ pub struct Member {
 /// The stage of a controlled shutdown, with its deadline.
 #[derive(Clone, Copy, Debug)]
 enum ShutdownStage {
+    /// Waits for the followers to copy the acknowledged records.
+    Drain(Micros),
     /// Waits for other brokers to take over the partition leaderships.
     Partitions(Micros),
     /// Waits for another controller to become active.
@@ -274,6 +276,12 @@ impl Member {
         if !self.serves() {
             return self.transfer_quorum_leadership(context);
         }
+        context.node.begin_drain(context.local_now, context.out);
+        self.shutdown = Some(ShutdownStage::Drain(context.now + Node::DRAIN_MAX_MS * MS));
+        self.advance_shutdown(context);
+    }
+
+    fn hand_over_partitions(&mut self, context: &mut MemberContext<'_>) {
         self.shutdown = Some(ShutdownStage::Partitions(context.now + CONTROLLED_SHUTDOWN_TIMEOUT));
         let leaving = ChangeBrokerState {
             broker: context.node.me(),
@@ -300,6 +308,11 @@ impl Member {
     /// Advances the shutdown when its current stage has completed or timed out.
     fn advance_shutdown(&mut self, context: &mut MemberContext<'_>) {
         match self.shutdown {
+            Some(ShutdownStage::Drain(until))
+                if until <= context.now || !context.node.has_unreplicated_records() =>
+            {
+                self.hand_over_partitions(context);
+            }
             Some(ShutdownStage::Partitions(until)) if until <= context.now => {
                 self.transfer_quorum_leadership(context)
             }

@@ -262,6 +262,7 @@ fn send_request(
         PeerRequest::DescribeShareGroupOffsets(it) => send(to, it, timeout_ms, now_ms),
         PeerRequest::ListOffsets(it) => send(to, it, timeout_ms, now_ms),
         PeerRequest::Produce(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::OffsetForLeaderEpoch(it) => send(to, it, timeout_ms, now_ms),
         PeerRequest::DescribeLogDirs(it) => send(to, it, timeout_ms, now_ms),
     }
 }

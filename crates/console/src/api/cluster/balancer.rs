@@ -79,12 +79,15 @@ async fn status(session: Arc<Session>, _: Nothing) -> Outcome<BalancerStatus> {
     let Report { state, broker, status, .. } =
         within(SURVEY_TIME_MAX, "broker", balancer::describe(&admin)).await?;
     let moves = [("moving", status.running), ("planned", status.planned), ("done", status.recent)];
+    let mut plan = plan(&status.problems, &status.brokers, &moves, &permissions);
+    let notes = status.notes.into_iter();
+    plan.problems.extend(notes.map(|message| BalancerProblem { message, needs_operator: false }));
     Ok(BalancerStatus {
         state: state.to_owned(),
         broker,
         running_count: status.running_count,
         planned_count: status.planned_count,
-        plan: plan(&status.problems, &status.brokers, &moves, &permissions),
+        plan,
     })
 }
 

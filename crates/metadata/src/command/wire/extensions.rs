@@ -7,7 +7,7 @@ use crate::extension::{
 };
 use headwater_security::acl::{Acl, AclFilter, Fields};
 use headwater_security::sasl::{ScramCredential, ScramHash};
-use headwater_types::PartitionIndex;
+use headwater_types::{BrokerId, PartitionIndex};
 use message::extension::Kind;
 use message::extension_record::Kind as RecordKind;
 use message::extension_reply::Kind as ReplyKind;
@@ -152,6 +152,10 @@ impl Wire for Record {
                 partition: Some(partition.write()),
                 is_set: *is_set,
             }),
+            Self::Placement { partition, replicas } => RecordKind::Placement(message::Placement {
+                partition: Some(partition.write()),
+                replicas: replicas.iter().map(|id| id.0).collect(),
+            }),
             Self::Pins { topic, partitions, is_set } => RecordKind::Pins(message::Pins {
                 topic: topic.write(),
                 partitions: partitions.iter().map(|index| index.0).collect(),
@@ -190,6 +194,10 @@ impl Wire for Record {
             RecordKind::MoveMark(message::MoveMark { partition, is_set }) => {
                 Self::MoveMark { partition: required(partition, "partition")?, is_set }
             }
+            RecordKind::Placement(message::Placement { partition, replicas }) => Self::Placement {
+                partition: required(partition, "partition")?,
+                replicas: replicas.into_iter().map(BrokerId).collect(),
+            },
             RecordKind::Pins(message::Pins { topic, partitions, is_set }) => Self::Pins {
                 topic: Wire::read(topic)?,
                 partitions: partitions.into_iter().map(PartitionIndex).collect(),

@@ -4,10 +4,17 @@ use crate::config::spec::Check::*;
 
 configs! {
     ROWS =
+    List "balancer.emptied.brokers" = "", Any, Medium, ClusterWide, Works, own:
+        "The ids of brokers that get no replicas from the balancer, and none of a new topic that can do \
+         without them. A reassignment that empties a broker adds it. One that gives it a replica, or a \
+         topic that needs it, removes it.";
     Long "balancer.interval.ms" = "30000", AtLeast(100), Low, ClusterWide, Works, own:
         "How often the balancer reads the loads while nothing moves. Above 10,000 partitions, the \
          interval grows with their number. Traffic is averaged over ten intervals, and a moved \
          partition stays in place for as long.";
+    List "balancer.maintenance.brokers" = "", Any, Medium, ClusterWide, Works, own:
+        "The ids of brokers in maintenance. Their replicas are not rebuilt while they are down, and they \
+         get no new ones.";
     Int "balancer.max.moves.per.broker" = "5", Between(1, 100), Low, ClusterWide, Works, own:
         "How many of the balancer's moves may copy to one broker at a time, and how many from one.";
     Double "confluent.balancer.disk.max.load" = "0.85", Ratio(0.0, 1.0), Medium, ClusterWide, Works, own:

@@ -33,12 +33,48 @@ pub(super) fn start_moves(
         let planned = plan(out.image(), one, moves_per_broker_max, context);
         if let Ok(Some(new)) = &planned {
             let partition = one.partition;
+            let placement = placement_after(out.image(), partition, &new.image, context);
             out.emit(Kind::Partition(new.to_record(partition.topic, partition.partition)))?;
             mark_move(out, partition, new.image.is_reassigning())?;
+            set_placement(out, partition, placement)?;
         }
         results.push(planned.map(drop));
     }
     Ok(Reply::Items(results))
+}
+
+/// The replicas to which a partition shall return after a move, if an operator has chosen them or excluded its topic.
+fn placement_after(
+    image: &Image,
+    id: TopicPartition,
+    new: &PartitionImage,
+    context: &DecideContext<'_>,
+) -> Vec<BrokerId> {
+    let Some(topic) = image.topic(id.topic) else { return Vec::new() };
+    let lists = |name, is_match: &dyn Fn(&str) -> bool| {
+        let list = setting(image, name, context).unwrap_or_default();
+        list.split(',').map(str::trim).any(|one| !one.is_empty() && is_match(one))
+    };
+    let is_kept = image.is_pinned(id)
+        || lists("confluent.balancer.exclude.topic.names", &|name| *topic.name == *name)
+        || lists("confluent.balancer.exclude.topic.prefixes", &|it| topic.name.starts_with(it));
+    let before = || topic.partition(id.partition).map(PartitionImage::original_replicas);
+    let placement = image.placement(id).map(<[_]>::to_vec).or_else(before);
+    placement.filter(|ids| is_kept && *ids != new.replicas).unwrap_or_default()
+}
+
+/// Records a placement, or forgets it if it is empty. A cluster with an older node records none.
+pub(in crate::decide) fn set_placement(
+    out: &mut Emitter,
+    partition: TopicPartition,
+    replicas: Vec<BrokerId>,
+) -> Result<(), CommandError> {
+    if out.image().placement(partition).unwrap_or_default() == replicas
+        || features::check_nodes_support(out.image(), version::PLACEMENTS).is_err()
+    {
+        return Ok(());
+    }
+    emit_uncounted(out, &Record::Placement { partition, replicas })
 }
 
 /// Validates a move. Returns the partition's new state if it changes.
@@ -68,7 +104,11 @@ fn plan(
     // A new pin does not change the epoch, so the plan may not know it.
     let is_online = |id: &BrokerId| image.broker(*id).is_some_and(|one| old.is_online_on(one));
     let heals = old.replicas.iter().any(|id| !is_online(id) && !wanted.replicas.contains(id));
-    if image.is_pinned(id) && !old.is_reassigning() && !heals {
+    let keeps_placed = |placement: &[BrokerId]| {
+        old.replicas.iter().all(|id| !placement.contains(id) || wanted.replicas.contains(id))
+    };
+    let returns = image.placement(id).is_some_and(keeps_placed);
+    if image.is_pinned(id) && !old.is_reassigning() && !heals && !returns {
         return Err(ErrorCode::PolicyViolation.into());
     }
     // A replica may stay on an unregistered broker, because there may be room to replace only some of the lost ones.
@@ -94,6 +134,7 @@ fn check_targets(image: &Image, old: &PartitionImage, added: &[BrokerId]) -> Ite
     let is_open = |id: &BrokerId| {
         !old.replicas.contains(id)
             && !image.is_full(*id)
+            && !image.is_excluded(*id)
             && image.broker(*id).is_some_and(|one| one.is_active() && !is_cordoned(image, one))
     };
     if added.iter().all(is_open) { Ok(()) } else { Err(ErrorCode::IneligibleReplica.into()) }
@@ -151,18 +192,20 @@ pub(in crate::decide) fn set_pins(
     emit_uncounted(out, &Record::Pins { topic, partitions, is_set })
 }
 
-/// Emits a record outside the limit per command, so that a request that fits in Apache Kafka also fits here.
 fn emit_uncounted(out: &mut Emitter, record: &Record) -> Result<(), CommandError> {
-    let capacity = out.remaining_capacity();
-    out.lift_limit();
-    emit(out, record)?;
-    out.records_max = out.records.len().saturating_add(capacity);
-    Ok(())
+    out.uncounted(|out| emit(out, record))
 }
 
-fn records_pins(image: &Image, context: &DecideContext<'_>) -> bool {
-    let at_start = || context.policy.configs.set_at_start(BALANCER_ENABLE).as_deref().map(is_true);
-    let is_on = || cluster_setting(image).or_else(at_start).unwrap_or(image.balances_by_default());
+/// A setting of the cluster, or else of this controller's start.
+fn setting(image: &Image, name: &str, context: &DecideContext<'_>) -> Option<String> {
+    let set = image.configs(&ConfigResource::all_brokers()).and_then(|all| all.get(name));
+    set.map(ToString::to_string).or_else(|| context.policy.configs.set_at_start(name))
+}
+
+/// Whether the balancer is or was on, so that the operator's placements need to be recorded.
+pub(in crate::decide) fn records_pins(image: &Image, context: &DecideContext<'_>) -> bool {
+    let set = || setting(image, BALANCER_ENABLE, context);
+    let is_on = || set().map_or(image.balances_by_default(), |text| is_true(&text));
     image.feature_level(version::FEATURE) >= version::BALANCER
         || is_on() && features::check_nodes_support(image, version::BALANCER).is_ok()
 }

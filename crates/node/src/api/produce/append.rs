@@ -27,7 +27,8 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 pub(super) struct AppendResults {
     /// The response for each partition. It changes later only if a commit fails.
     pub topics: Vec<TopicProduceResponse>,
-    /// The batches that must be committed before the response is sent. Empty unless the request has acks=all.
+    /// The batches that must be committed before the response is sent. With acks=1 there are some only
+    /// during a change of leader.
     pub uncommitted: Vec<UncommittedBatch>,
 }
 
@@ -37,6 +38,12 @@ pub(super) struct UncommittedBatch {
     pub pending_append: PendingAppend,
     /// The indexes of its topic and its partition in the response.
     pub position: (usize, usize),
+}
+
+struct Written {
+    partition: Arc<Partition>,
+    appended: Appended,
+    awaits_commit: bool,
 }
 
 impl AppendResults {
@@ -81,8 +88,8 @@ fn append_topic(
             (None, None) => Err(ProduceRefusal::from(ErrorCode::UnknownTopicOrPartition)),
         };
         match outcome {
-            Ok((partition, appended)) => {
-                if produce.acks == Some(Acks::All) {
+            Ok(Written { partition, appended, awaits_commit }) => {
+                if awaits_commit {
                     results.uncommitted.push(UncommittedBatch {
                         pending_append: PendingAppend::from(&appended),
                         partition,
@@ -138,7 +145,7 @@ fn append_in_sequence(
     bounds: &mut ProduceBounds,
     topic: &TopicImage,
     data: PartitionProduceData,
-) -> Result<(Arc<Partition>, Appended), ProduceRefusal> {
+) -> Result<Written, ProduceRefusal> {
     let Some(batch) = header_of(&data) else {
         return append_batch(call, produce, bounds, topic, data);
     };
@@ -164,7 +171,7 @@ fn append_batch(
     bounds: &mut ProduceBounds,
     topic: &TopicImage,
     data: PartitionProduceData,
-) -> Result<(Arc<Partition>, Appended), ProduceRefusal> {
+) -> Result<Written, ProduceRefusal> {
     call.node.check_may_lead()?;
     let index = PartitionIndex(data.index);
     let Some(partition) = call.view.partition(topic.id, data.index).map(Arc::clone) else {
@@ -193,10 +200,14 @@ fn append_batch(
         let batch = produce.checks.transaction.admit(partition.id(), batch, call.api_version)?;
         partition.append_transactional(LeaderEpoch::NONE, batch, min_in_sync, call.now, call.out)
     } else {
-        partition.append(vec![batch], min_in_sync, call.now, call.out)
+        partition.append_in_epoch(LeaderEpoch::NONE, vec![batch], min_in_sync, call.now, call.out)
     };
     match appended {
-        Ok(appended) => Ok((partition, appended)),
+        Ok((appended, acknowledges_early)) => Ok(Written {
+            partition,
+            appended,
+            awaits_commit: min_in_sync.is_some() || !acknowledges_early,
+        }),
         Err(error) => Err(refused_append(&error, bounds)),
     }
 }

@@ -1,4 +1,5 @@
-//! The first stage of a Produce: waits for logs that have not been opened since startup.
+//! The first stage of a Produce: waits for logs that have not been opened since startup, and for partitions
+//! that are changing their leader.
 
 use super::request::hosted_partitions;
 use super::{Blocked, Produce, Wait};
@@ -19,6 +20,8 @@ pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<B
             && call.would_allow(Operation::Write, Resource::Topic(partition.name()))
         {
             unopened.push((Arc::clone(partition), Condition::Open));
+        } else if partition.is_paused() {
+            unopened.push((Arc::clone(partition), Condition::Resumed));
         }
     }
     if !unopened.is_empty()

@@ -7,6 +7,7 @@ use crate::progress::shown_bytes;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_operations::internal::balancer::{self, BrokerLoad, Move, Preview, Problem, Report};
+use serde_json::json;
 use std::io::{self, Write};
 
 /// The table shows so many moves of each status. The JSON has more.
@@ -25,10 +26,26 @@ pub struct Balancer {
     /// Preview the loss of all brokers in this rack; nothing changes
     #[arg(long, value_name = "RACK")]
     lose_rack: Vec<String>,
+
+    /// Mark these brokers as in maintenance: they get no new replicas, and theirs are not rebuilt while they are down
+    #[arg(long, value_name = "BROKERS", value_delimiter = ',', conflicts_with_all = ["lose_broker", "lose_rack", "release"])]
+    maintenance: Vec<i32>,
+
+    /// Let these brokers take part again, after a maintenance or after they were emptied
+    #[arg(long, value_name = "BROKERS", value_delimiter = ',', conflicts_with_all = ["lose_broker", "lose_rack"])]
+    release: Vec<i32>,
 }
 
 impl Balancer {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        if !self.maintenance.is_empty() || !self.release.is_empty() {
+            balancer::set_exclusions(admin, &self.maintenance, &self.release).await?;
+            let report = json!({ "maintenance": self.maintenance, "released": self.release });
+            return print(format, &report, |_, out| match self.release.is_empty() {
+                true => writeln!(out, "In maintenance: {}", joined(&self.maintenance)),
+                false => writeln!(out, "Released: {}", joined(&self.release)),
+            });
+        }
         if self.lose_broker.is_empty() && self.lose_rack.is_empty() {
             return print(format, &balancer::describe(admin).await?, state);
         }
@@ -58,6 +75,7 @@ fn state(Report { state, broker, status, .. }: &Report, out: &mut dyn Write) -> 
     };
     writeln!(out, "The balancer on broker {} {summary}.", joined(broker.as_slice()))?;
     problems(&status.problems, out)?;
+    status.notes.iter().try_for_each(|note| writeln!(out, "  note: {}", printable(note)))?;
     loads(&status.brokers, out)?;
     moves(
         &[("moving", &status.running), ("planned", &status.planned), ("done", &status.recent)],

@@ -60,6 +60,11 @@ fn table(topic: &Topic, offsets: bool, out: &mut dyn Write) -> io::Result<()> {
     for (at, config) in configs.enumerate() {
         writeln!(out, "  {}{config}", if at == 0 { "configs  " } else { "         " })?;
     }
+    let pinned: Vec<_> =
+        topic.partitions.iter().filter(|it| it.pinned).map(|it| it.partition).collect();
+    if !pinned.is_empty() {
+        writeln!(out, "  pinned   {}", joined(&pinned))?;
+    }
     let mut headings =
         vec![">PARTITION", ">LEADER", ">EPOCH", "REPLICAS", "ISR", "ELR", "LAST-ELR", "OFFLINE"];
     if offsets {
