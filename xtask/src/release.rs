@@ -77,6 +77,7 @@ const PARTS: &[(&str, &str)] = &[
     ("simulate", "cargo xtask simulate --seeds 35000"),
     ("simulate-long", "cargo xtask simulate --seeds 3500 --long"),
     ("simulate-balancer", "cargo xtask simulate --seeds 5000 --balancer"),
+    ("simulate-balancing", "cargo xtask simulate --seeds 500 --balancing"),
     ("simulate-builds", "cargo xtask simulate --seeds 200 --twice --builds"),
     ("simulate-copier", "COPIER_SEEDS=0..200 cargo test --workspace --test simulation copier::"),
     (

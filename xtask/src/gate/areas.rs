@@ -99,6 +99,9 @@ const SIMULATIONS: [(&str, &str, &str, &str, &[&str]); 10] = [
 /// The number of seeds with two clusters, mirrors and tiered storage.
 const MIRROR_SEEDS: &str = "12";
 
+/// The number of seeds that run with the balancer on and off.
+const BALANCING_SEEDS: &str = "16";
+
 /// Runs of each protocol of the log whose crash states are tried.
 const CRASH_RUNS: &str = "2";
 
@@ -146,7 +149,8 @@ fn builds() -> Result<Vec<Step>> {
         cargo(&[&["build", "--profile", "simulate", "--locked", "--workspace"], targets].concat())
     };
     let broker = optimised(&["--bin", "headwater-broker", "--test", "crash"])?;
-    let simulators = optimised(&["--example", "simulate", "--example", "mirrors"])?;
+    let simulators =
+        optimised(&["--example", "simulate", "--example", "mirrors", "--example", "balancing"])?;
     Ok(vec![
         step("foreign tools", Lane::Clients, &[], script("xtask/interop/install", &["tools"])?),
         step(
@@ -174,6 +178,8 @@ fn searches() -> Result<Checks> {
     }
     let mirrors = chore(&["simulate", "--mirrors", "--twice", "--seeds", MIRROR_SEEDS])?;
     steps.push(simulation("simulate mirrors", mirrors));
+    let balancing = chore(&["simulate", "--balancing", "--seeds", BALANCING_SEEDS])?;
+    steps.push(simulation("simulate balancing", balancing));
     steps.push(simulation("simulate ledger", chore(&["simulate", "--ledger"])?));
     Ok(steps.into_iter().map(|step| (Area::Broker, step)).collect())
 }

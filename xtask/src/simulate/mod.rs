@@ -28,6 +28,7 @@ cargo xtask simulate [OPTIONS]
   --long          ten times as long, under a light load
   --shares        with a share group, in place of most other clients
   --balancer      with the balancer on
+  --balancing     each seed with the balancer on and off, under an operator; the seed draws the machines
   --mirrors       two clusters with mirrors and tiered storage, and an operator; the seed draws the machines
   --copies        with --mirrors: most of the operator's steps concern a copy of a cluster
   --without K     without faults of these kinds, for example Kill,Rot
@@ -53,9 +54,19 @@ const EXAMPLE: [&str; 3] = ["--locked", "--workspace", "--example"];
 /// The option that selects the runs with two clusters.
 const MIRRORS: &str = "--mirrors";
 
+/// The option that selects the runs with the balancer on and off.
+const BALANCING: &str = "--balancing";
+
 /// The name of the program that runs seeds with these options.
 fn example_of(words: &[String]) -> &'static str {
-    if words.iter().any(|word| word == MIRRORS) { "mirrors" } else { "simulate" }
+    let has = |option| words.iter().any(|word| word == option);
+    if has(MIRRORS) {
+        "mirrors"
+    } else if has(BALANCING) {
+        "balancing"
+    } else {
+        "simulate"
+    }
 }
 
 /// The options of the command.
@@ -101,7 +112,8 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let (from, minutes) = (number(arguments, "--from")?, number(arguments, "--minutes")?);
     let handed_on =
         ["--twice", "--shrink", "--trace", "--calm", "--long", "--shares", "--balancer", MIRRORS];
-    let words = handed_on.into_iter().chain(["--copies"]).filter(|word| arguments.flag(word));
+    let words =
+        handed_on.into_iter().chain(["--copies", BALANCING]).filter(|word| arguments.flag(word));
     let mut words: Vec<String> = words.map(str::to_owned).collect();
     for name in ["--machines", "--machine", "--part", "--with", "--without", "--expect"] {
         if let Some(value) = arguments.value(name)? {
