@@ -240,7 +240,7 @@ def the_active_controller_judges_an_upgrade():
         contains(features("upgrade", "--feature", f"{OWN_FEATURE}={own}", "--feature", "group.version=1"),
                  f"{OWN_FEATURE} was upgraded to {own}", "group.version was upgraded to 1")
         contains(features("upgrade", "--feature", f"{OWN_FEATURE}=99", fails=True),
-                 f"Local controller {cluster.controller()} only supports versions 1-6")
+                 f"Local controller {cluster.controller()} only supports versions 1-7")
         equal(levels(features("describe")), before)
 
 

@@ -30,9 +30,9 @@ impl Peaks {
         let retained = retention.bytes.map(Amount::from).filter(|bytes| size >= *bytes);
         let expected =
             retained.map(|bytes| bytes + segment.min(written_in(retention.segment_time)));
-        let seen = self.last.get(&key(part)).copied();
         // A larger fall is a real change, such as a shorter retention.
         let fall_max = segment.saturating_add(written_in(retention.check_interval));
+        let seen = self.last.get(&key(part)).copied().filter(|peak| peak - size <= fall_max);
         part.headroom = (seen.max(expected).unwrap_or(0) - size).clamp(0, fall_max);
         self.next.insert(key(part), size + part.headroom);
     }

@@ -136,7 +136,7 @@ fn message(kind: ProblemKind, subjects: &str) -> String {
             "Start their brokers. If those are lost for good, `headwater cluster health` shows how to recover with data loss",
         ),
         ProblemKind::TooFewBrokers => {
-            ("Too few brokers are left to rebuild replicas", "Start or add a broker")
+            ("Too few brokers are left to rebuild replicas", "Start, add or release a broker")
         }
         ProblemKind::NoRoom => (
             "No broker has room to rebuild replicas",

@@ -264,6 +264,7 @@ fn conditions(model: &Model<'_>, is_outage: bool) -> Vec<Condition> {
             condition.is_behind |= !replica.is_in_sync
                 && !replica.is_failed
                 && !condition.is_down
+                && input.leader.is_some()
                 && input.keeps(replica.broker);
         }
     }

@@ -135,6 +135,7 @@ pub use self::inspect_log_dir as survey_folder;
 /// Items for Headwater's own crates. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::disk::names::without_alias;
     pub use crate::log::set_aside::{Candidate, candidates};
     pub use crate::log::{ClosedSegment, SegmentReader};
     pub use crate::log_dir::properties::with_cluster_id;

@@ -9,6 +9,7 @@ use headwater_log::check::{
     CheckpointedState, PartitionReport, RepairPlan, RepairStep, Severity, check_journal,
     check_log_dir, log_dir_identity, plan_repair,
 };
+use headwater_log::internal::without_alias;
 use headwater_types::PartitionIndex;
 use serde::Serialize;
 use std::cell::LazyCell;
@@ -186,7 +187,7 @@ fn mend(
     progress: &mut dyn Progress,
 ) -> Result<(), Error> {
     let name = folder.file_name().map(|name| name.to_string_lossy().into_owned());
-    let parts = name.as_deref().and_then(|name| name.rsplit_once('-'));
+    let parts = name.as_deref().and_then(|name| without_alias(name).rsplit_once('-'));
     let parts = parts.and_then(|(topic, index)| Some((topic, PartitionIndex(index.parse().ok()?))));
     let (around, known_id) = match parts {
         Some((topic, index)) => offline.surroundings_and_id(topic, index)?,

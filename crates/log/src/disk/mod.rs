@@ -12,7 +12,7 @@ mod bulk;
 mod commit_speed;
 mod locks;
 mod memory;
-mod names;
+pub(crate) mod names;
 mod queue;
 mod real;
 mod slice;

@@ -83,6 +83,11 @@ fn alias_of(name: &str) -> String {
     format!("{name}{SEPARATOR}{:08x}", crc32fast::hash(name.as_bytes()))
 }
 
+/// The name that a directory on disk stands for.
+pub fn without_alias(name: &str) -> &str {
+    name_of(name).unwrap_or(name)
+}
+
 fn name_of(alias: &str) -> Option<&str> {
     alias.rsplit_once(SEPARATOR).map(|(name, _)| name).filter(|name| alias_of(name) == alias)
 }

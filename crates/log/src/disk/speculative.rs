@@ -41,14 +41,18 @@ impl Measurement {
     /// space may be its release.
     fn remainder(self, written_bytes: u64, free_bytes: u64) -> Option<u64> {
         let written = written_bytes.saturating_sub(self.written_bytes);
-        let left = self.bytes.checked_sub(written + free_bytes.saturating_sub(self.free_bytes))?;
+        let left = self.bytes.saturating_sub(written + free_bytes.saturating_sub(self.free_bytes));
         let is_fresh = |now: u64, then: u64| now >= then - then / STALE_DIVISOR;
         (is_fresh(left, self.bytes) && is_fresh(free_bytes, self.free_bytes)).then_some(left)
     }
 }
 
 impl Speculative {
+    /// Counts a file, unless it has blocks beyond its end already. An earlier handle may have reserved those.
     pub fn add(&self, file: &Arc<File>) {
+        if excess_bytes(file) > 0 {
+            return;
+        }
         let files = &mut self.state.lock().files;
         if files.len() == files.capacity() {
             files.retain(|file| file.strong_count() > 0);
@@ -69,15 +73,17 @@ impl Speculative {
     pub fn bytes(&self, free_bytes: u64) -> u64 {
         let (state, written_bytes) = (&mut *self.state.lock(), self.written_bytes.load(Relaxed));
         state.last.and_then(|last| last.remainder(written_bytes, free_bytes)).unwrap_or_else(|| {
-            let sizes = state.files.iter().filter_map(|file| file.upgrade()?.metadata().ok());
-            let excess = |size: std::fs::Metadata| {
-                (size.blocks() * SECTOR_BYTES).saturating_sub(size.len() + OVERHEAD_BYTES)
-            };
-            let bytes = sizes.map(excess).sum();
+            let bytes =
+                state.files.iter().filter_map(Weak::upgrade).map(|file| excess_bytes(&file)).sum();
             state.last = Some(Measurement { bytes, written_bytes, free_bytes });
             bytes
         })
     }
+}
+
+fn excess_bytes(file: &File) -> u64 {
+    let Ok(size) = file.metadata() else { return 0 };
+    (size.blocks() * SECTOR_BYTES).saturating_sub(size.len() + OVERHEAD_BYTES)
 }
 
 #[cfg(target_os = "linux")]
@@ -109,10 +115,11 @@ mod tests {
     #[test]
     fn blocks_beyond_the_end_count_until_their_file_is_removed() {
         let (file, speculative) = (Arc::new(tempfile::tempfile().unwrap()), Speculative::default());
-        rustix::fs::fallocate(&*file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, 1 << 20).unwrap();
         speculative.add(&file);
+        rustix::fs::fallocate(&*file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, 1 << 20).unwrap();
         assert!(speculative.bytes(0) >= (1 << 20) - OVERHEAD_BYTES);
         speculative.remove(&file);
+        speculative.add(&file);
         assert_eq!(speculative.bytes(1 << 20), 0);
     }
 }

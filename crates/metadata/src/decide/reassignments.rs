@@ -115,11 +115,12 @@ pub(super) fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
     let is_short = in_sync < old.min_in_sync(transition.rules.min_in_sync);
     let mut removing = old.replicas.clone();
     let needed = |id: &BrokerId| original.contains(id) || is_short && is_electable(old, id);
-    // A new replica that has become the leader stays until its transfer.
+    // A new replica that has become the leader stays until its transfer. It counts as both added and removed.
     let leader = transition.running_leader().filter(|id| !needed(id));
     removing.retain(|id| !target.contains(id) && (needed(id) || leader == Some(*id)));
     transition.next_leader = None;
-    if leader.is_some_and(|id| !target.contains(&id)) {
+    if let Some(leader) = leader.filter(|id| !target.contains(id)) {
+        adding.push(leader);
         transition.request_transfer(target);
     }
     adding.sort_unstable();
@@ -151,6 +152,7 @@ fn cancel(
     match leaves.filter(|_| has_successor && !is_short) {
         Some(leader) => {
             transition.set_replicas([original.as_slice(), &[leader]].concat());
+            transition.new.adding_replicas = vec![leader];
             transition.new.removing_replicas = vec![leader];
             transition.request_transfer(&original);
         }
@@ -196,12 +198,18 @@ pub(super) fn grow_internal_topics(
         let wanted = set.and_then(|text| text.trim().parse().ok());
         let wanted = wanted.unwrap_or(DEFAULT_REPLICATION_FACTOR_MAX);
         let mut placer = Placer::of_active(out.image());
+        let all = out.image().brokers().map(|one| one.id);
+        let excluded: Vec<_> = all.filter(|id| out.image().is_excluded(*id)).collect();
         let is_short = |one: &PartitionImage| one.target_replicas().len() < wanted;
         change_topic(out, context, &topic, is_short, |transition| {
             let old = transition.old;
             let mut target = old.target_replicas();
             let before = target.len();
-            placer.extend(&mut target, wanted, &old.removing_replicas);
+            placer.extend(
+                &mut target,
+                wanted,
+                &[old.removing_replicas.as_slice(), &excluded].concat(),
+            );
             if target.len() > before {
                 placer.choose_leader(&mut target);
                 begin(transition, &target);

@@ -184,12 +184,13 @@ impl<'a> Transition<'a> {
     /// target replicas.
     fn complete_reassignment(&mut self) {
         let new = &self.new;
-        if !new.is_reassigning() || !new.adding_replicas.iter().all(|id| new.isr.contains(id)) {
+        let mut added = new.adding_replicas.iter().filter(|id| !new.removing_replicas.contains(id));
+        if !new.is_reassigning() || !added.all(|id| new.isr.contains(id)) {
             return;
         }
         let target = new.target_replicas();
         let awaits_only_transfer = self.next_leader.is_some()
-            && new.adding_replicas.is_empty()
+            && new.adding_replicas == new.removing_replicas
             && new.removing_replicas == self.old.leader.as_slice();
         let needed = if awaits_only_transfer {
             let remaining = PartitionImage { replicas: target.clone(), ..Default::default() };

@@ -260,7 +260,7 @@ impl Partition {
         if leader.high_watermark() > before {
             waiters.high_watermark_moved(leader.high_watermark(), out);
         }
-        let proposal = proposal?;
+        let proposal = proposal.or_else(|| leader.withdraw_resignation())?;
         if !proposal.members.iter().any(|(id, _)| *id == self.me) {
             leader.resign();
         }

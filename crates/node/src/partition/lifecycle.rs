@@ -119,10 +119,7 @@ impl Partition {
             } else {
                 let role =
                     role_of(self, new_image, &new_config, durability, &mut serving.log, before);
-                let previous = std::mem::replace(&mut serving.role, role);
-                if let Some((leader, previous)) = serving.role.leader_mut().zip(previous.leader()) {
-                    leader.continue_from(previous);
-                }
+                serving.set_role(role);
                 waiters.wake_all(out);
             }
             if serving.role.leader().is_none() {

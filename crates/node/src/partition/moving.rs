@@ -176,8 +176,8 @@ impl Partition {
                 serving.log.set_config(self.log_config(config));
                 serving.log.set_has_other_replicas(image.replicas.len() > 1);
                 if !update_leader(&mut serving.role, self.me, image, config, durability) {
-                    serving.role =
-                        role_of(self, image, config, durability, &mut serving.log, before);
+                    let role = role_of(self, image, config, durability, &mut serving.log, before);
+                    serving.set_role(role);
                 }
                 self.resume_tier(serving, config);
                 if let Some(leader) = serving.role.leader_mut() {

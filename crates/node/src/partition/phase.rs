@@ -94,6 +94,14 @@ impl OpenLog {
         }
     }
 
+    /// Replaces the role. A leader that stays in a new epoch remembers what it has acknowledged.
+    pub fn set_role(&mut self, role: Role) {
+        let previous = std::mem::replace(&mut self.role, role);
+        if let Some((leader, previous)) = self.role.leader_mut().zip(previous.leader()) {
+            leader.continue_from(previous);
+        }
+    }
+
     /// The start and end offsets that clients see.
     pub fn offsets(&self) -> LogOffsets {
         LogOffsets { log_start: self.log_start(), ..self.local_offsets() }

@@ -20,6 +20,8 @@ const COMPARISON_MAX_MS: u64 = 300_000;
 pub(super) enum Proof {
     #[default]
     None,
+    /// The log has to open first, which a full disk can prevent.
+    Opening { until_ms: u64 },
     /// The leader is asked for the end of an epoch.
     Comparing { epoch: LeaderEpoch, until_ms: u64 },
     /// It has all records.
@@ -32,7 +34,7 @@ pub(super) enum Proof {
 
 impl Proof {
     pub fn is_pending(self) -> bool {
-        matches!(self, Self::None | Self::Comparing { .. })
+        matches!(self, Self::None | Self::Opening { .. } | Self::Comparing { .. })
     }
 }
 
@@ -51,18 +53,28 @@ impl Partition {
         if state.repair.discard != Some(DiscardReason::Reassigned) {
             return None;
         }
-        self.begin_opening(state, now, out);
         let until_ms = now.monotonic_ms.saturating_add(COMPARISON_MAX_MS);
         state.repair.proof = match (state.repair.proof, &state.phase) {
-            (Proof::None, Phase::Serving(serving)) => match serving.log.latest_epoch() {
+            (Proof::None | Proof::Opening { .. }, Phase::Serving(serving)) => match serving
+                .log
+                .latest_epoch()
+            {
                 _ if serving.log.log_start().as_end() >= serving.log.log_end() => Proof::Complete,
                 Some(epoch) => Proof::Comparing { epoch, until_ms },
                 None => Proof::Failed,
             },
-            (Proof::None, Phase::Offline(_)) => Proof::Failed,
-            (Proof::Comparing { until_ms, .. }, _) if until_ms <= now.monotonic_ms => Proof::Failed,
+            (Proof::None | Proof::Opening { .. }, Phase::Offline(_)) => Proof::Failed,
+            (Proof::None, _) => Proof::Opening { until_ms },
+            (Proof::Opening { until_ms } | Proof::Comparing { until_ms, .. }, _)
+                if until_ms <= now.monotonic_ms =>
+            {
+                Proof::Failed
+            }
             (proof, _) => proof,
         };
+        if state.repair.proof.is_pending() {
+            self.begin_opening(state, now, out);
+        }
         let Proof::Comparing { epoch, .. } = state.repair.proof else { return None };
         Some(EpochQuery {
             leader: state.image.leader?,

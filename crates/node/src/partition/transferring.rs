@@ -2,7 +2,8 @@
 //! [`crate::replication::transfers`] drives them.
 
 use super::leading::record_idle_fetches;
-use super::phase::Phase;
+use super::lifecycle::LOCK_TIMEOUT_MIN;
+use super::phase::{LongTask, Phase};
 use super::{Partition, State};
 use crate::outbox::Outbox;
 use crate::replication::replica_session::Urgency;
@@ -17,17 +18,21 @@ use std::sync::atomic::Ordering;
 /// How often a leader without a usable log repeats its confirmation, in ms.
 const OFFLINE_RESEND_MS: u64 = 1_000;
 
+/// The time until the next poll of a partition whose lock is taken, in ms.
+const BUSY_RETRY_MS: i64 = 5;
+
 /// The transfer that the controller asks for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TransferState {
     pub next_leader: Option<BrokerId>,
     /// When a leader without a usable log may confirm it again.
     resend_ms: u64,
+    has_tried_opening: bool,
 }
 
 impl TransferState {
     pub fn to(next_leader: Option<BrokerId>) -> Self {
-        Self { next_leader, resend_ms: 0 }
+        Self { next_leader, ..Self::default() }
     }
 }
 
@@ -55,12 +60,18 @@ impl Partition {
         out: &mut Outbox,
     ) -> Option<PartitionAlteration> {
         // Another thread may hold the lock on a slow disk, and the other transfers must not wait for it.
-        let state = &mut *self.state.try_lock_for(super::lifecycle::LOCK_TIMEOUT_MIN)?;
+        let Some(mut state) = self.state.try_lock_for(LOCK_TIMEOUT_MIN) else {
+            out.schedule(Timer::LeaderTransfers, Some(now.deadline_after(BUSY_RETRY_MS)));
+            return None;
+        };
+        let state = &mut *state;
         let leads = state.image.leader == Some(self.me);
         let successor = state.transfer.next_leader.filter(|id| leads && is_reachable(*id));
-        if successor.is_some() {
+        // A log that is still closed after an attempt lacks the disk space to open.
+        if !std::mem::replace(&mut state.transfer.has_tried_opening, successor.is_some())
+            && successor.is_some()
+        {
             self.begin_opening(state, now, out);
-            // The next poll tries again.
             let _ = self.open_if_new(state, now);
         }
         let State { phase, waiters, image, transfer, .. } = state;
@@ -69,6 +80,8 @@ impl Partition {
                 let paused_until_ms = leader.paused_until_ms();
                 leader.set_successor(successor);
                 record_idle_fetches(leader, waiters);
+                // The controller's reply may be ahead of the metadata, and may have named another successor.
+                let may_propose = may_propose && leader.partition_epoch() == image.partition_epoch;
                 let proposal = leader.poll_transfer(now.monotonic_ms, may_propose);
                 if leader.paused_until_ms() > paused_until_ms {
                     out.schedule(Timer::LeaderTransfers, leader.paused_until_ms());
@@ -76,7 +89,7 @@ impl Partition {
                 proposal
             }),
             // This log has no records to give, so the successor has nothing to wait for.
-            Phase::Offline(_)
+            Phase::Offline(_) | Phase::Closed { .. }
                 if successor.is_some() && may_propose && transfer.resend_ms <= now.monotonic_ms =>
             {
                 transfer.resend_ms = now.monotonic_ms.saturating_add(OFFLINE_RESEND_MS);
@@ -139,7 +152,13 @@ impl Partition {
     /// Whether a replica that the controller may elect lacks records that this leader has acknowledged.
     pub(crate) fn has_unreplicated_records(&self, cluster: &Image) -> bool {
         let state = self.state.lock();
-        let Some(leader) = state.leader() else { return false };
+        let Some(leader) = state.leader() else {
+            // This broker is about to lead, or leads while the log changes its directory.
+            let is_moving =
+                matches!((&state.phase, &state.task), (Phase::Opening, Some(LongTask::Move(_))));
+            return state.transfer.next_leader == Some(self.me)
+                || is_moving && state.image.leader == Some(self.me);
+        };
         let mut candidates = leader.maximal_isr().chain(state.image.elr.iter().copied());
         candidates
             .any(|id| id != self.me && cluster.is_active(id) && leader.may_lack_acknowledged(id))

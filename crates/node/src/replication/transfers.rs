@@ -24,6 +24,8 @@ pub(crate) struct Transfers {
     partitions: Mutex<BTreeMap<TopicPartition, Weak<Partition>>>,
     /// Whether a poll is scheduled, so that many fetches cause only one.
     is_scheduled: AtomicBool,
+    /// Whether a poll has not got the right to send. A concurrent one that has it then polls again.
+    is_waiting: AtomicBool,
     is_stopping: AtomicBool,
 }
 
@@ -64,7 +66,11 @@ impl Node {
             return;
         }
         let view = self.view();
+        transfers.is_waiting.store(true, Ordering::SeqCst);
         let may_send = view.image.is_active(self.me()) && isr_checks.acquire(now.monotonic_ms);
+        if may_send {
+            transfers.is_waiting.store(false, Ordering::SeqCst);
+        }
         let mut proposals = Vec::new();
         for partition in partitions {
             let may_propose = may_send && proposals.len() < CONFIRMATIONS_MAX;
@@ -76,6 +82,9 @@ impl Node {
             out.alter_partition(AlterPartition { broker, broker_epoch, partitions: proposals });
         } else if may_send {
             isr_checks.release();
+            if transfers.is_waiting.load(Ordering::SeqCst) {
+                transfers.poll_soon(out);
+            }
         }
     }
 

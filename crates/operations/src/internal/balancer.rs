@@ -223,13 +223,13 @@ pub async fn preview_loss(
     let mut layout = Layout::read(admin).await?;
     layout.probe(admin).await;
     let lost = lost_brokers(&layout, brokers, racks)?;
-    let (status, bytes) = Planner::new(admin, &layout).await?.preview_loss(&lost);
+    let minimums =
+        config_values(admin, layout.topics(), "min.insync.replicas").await.unwrap_or_default();
+    let (status, bytes) = Planner::new(admin, &layout).await?.preview_loss(&lost, &minimums);
     let Status { mut brokers, planned, planned_count, problems, .. } = parse(&status.to_json())?;
     // Only the running balancer measures traffic.
     brokers.iter_mut().for_each(|one| one.bytes_per_second = None);
 
-    let minimums =
-        config_values(admin, layout.topics(), "min.insync.replicas").await.unwrap_or_default();
     let quorum = admin.describe_quorum().await.ok();
     // A voter that is no broker counts as running.
     let survives =

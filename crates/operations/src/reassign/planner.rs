@@ -33,7 +33,7 @@ pub struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    /// Plans with the brokers that are active, and not cordoned, emptied or in maintenance.
+    /// Plans with the brokers that are active, and neither cordoned nor in maintenance.
     pub async fn new(admin: &AdminClient, layout: &'a Layout) -> Result<Self, Error> {
         let brokers: Vec<_> = layout.active().map(ConfigResource::broker).collect();
         let first: Vec<_> = brokers.first().cloned().into_iter().collect();
@@ -89,29 +89,57 @@ impl<'a> Planner<'a> {
 
     /// Gives partitions so many replicas. `keys` are in order.
     pub fn resize(&self, keys: &[PartitionKey], wanted: usize) -> Result<Targets, Error> {
-        let (moves, refusal) =
-            balancer::resize(&self.cluster, &self.settings, |topic, partition| {
+        let moves = self.sparing_emptied(|cluster| {
+            let (moves, refusal) = balancer::resize(cluster, &self.settings, |topic, partition| {
                 keys.binary_search(&key(topic, partition)).is_ok().then_some(wanted)
             });
-        refusal.map_or_else(|| Ok(self.targets(keys, moves)), |refusal| Err(refused(refusal)))
+            refusal.map_or(Ok(moves), Err)
+        })?;
+        Ok(self.targets(keys, moves))
     }
 
     /// Replaces some brokers in all their partitions.
     pub fn drain(&self, brokers: &[BrokerId]) -> Result<Targets, Error> {
-        let moves = balancer::drain(&self.cluster, &self.settings, brokers).map_err(refused)?;
+        let moves =
+            self.sparing_emptied(|cluster| balancer::drain(cluster, &self.settings, brokers))?;
         Ok(self.targets(brokers.iter().flat_map(|&id| self.layout.held_by(id)), moves))
     }
 
-    /// Spreads partitions evenly over the racks and the open brokers. `keys` are in order.
+    /// Spreads partitions evenly over the racks and the open brokers, even emptied ones. `keys` are in order.
     pub fn balance(&self, keys: &[PartitionKey]) -> Targets {
-        let moves = balancer::balance(&self.cluster, &self.settings, |topic, partition| {
+        let moves = balancer::balance(&self.with_emptied(), &self.settings, |topic, partition| {
             keys.binary_search(&key(topic, partition)).is_ok()
         });
         self.targets(keys, moves)
     }
 
-    /// The healing after the loss of some brokers, and its bytes.
-    pub fn preview_loss(&self, lost: &[BrokerId]) -> (Status, Option<u64>) {
+    /// An operator's plan uses an emptied broker only if it must.
+    fn sparing_emptied(
+        &self,
+        plan: impl Fn(&Cluster) -> Result<Vec<Move>, Refusal>,
+    ) -> Result<Vec<Move>, Error> {
+        plan(&self.cluster).or_else(|_| plan(&self.with_emptied())).map_err(refused)
+    }
+
+    fn with_emptied(&self) -> Cluster {
+        let mut cluster = self.cluster.clone();
+        cluster.brokers.iter_mut().for_each(|one| one.is_emptied = false);
+        cluster
+    }
+
+    /// The healing after the loss of some brokers, and its bytes. `minimums` has each topic's `min.insync.replicas`.
+    pub fn preview_loss(
+        mut self,
+        lost: &[BrokerId],
+        minimums: &BTreeMap<ConfigResource, String>,
+    ) -> (Status, Option<u64>) {
+        for Topic { name, partitions, .. } in &mut self.cluster.topics {
+            let minimum =
+                minimums.get(&ConfigResource::topic(&*name)).and_then(|it| it.parse().ok());
+            for one in partitions {
+                one.min_in_sync = one.replicas.len().min(minimum.unwrap_or(0));
+            }
+        }
         balancer::preview_loss(&self.cluster, &self.settings, lost)
     }
 
@@ -191,6 +219,16 @@ mod tests {
         assert_eq!(numbers(planner.resize(&keys, 3).unwrap()), [[1, 2, 3], [2, 3, 1], [3, 1, 2]]);
         let failure = planner.resize(&keys, 4).unwrap_err();
         assert_eq!(failure.to_string(), "t-0 needs 4 replicas, but only 3 brokers can hold one");
+    }
+
+    #[test]
+    fn an_emptied_broker_gets_a_replica_only_if_an_operators_plan_needs_it() {
+        let layout = Layout::example("aaa", &[&[1]]);
+        let (mut planner, keys) = planner(&layout);
+        planner.cluster.brokers[1].is_emptied = true;
+        assert_eq!(numbers(planner.resize(&keys, 2).unwrap()), [[1, 3]]);
+        assert_eq!(numbers(planner.grow(&[("t".into(), 3)].into())), [[1, 3]]);
+        assert_eq!(numbers(planner.resize(&keys, 3).unwrap())[0].len(), 3);
     }
 
     #[test]

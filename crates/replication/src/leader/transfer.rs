@@ -52,6 +52,21 @@ impl Leader {
         self.hand_over.transfer.map(|transfer| transfer.successor)
     }
 
+    /// The partition epoch of the next proposal.
+    pub fn partition_epoch(&self) -> i32 {
+        self.isr.partition_epoch()
+    }
+
+    /// Proposes the ISR as it is, after a hand-over that is no longer wanted. The new partition epoch voids that one.
+    pub fn withdraw_resignation(&self) -> Option<IsrProposal> {
+        let is_proposed = self.hand_over.transfer.is_some_and(|it| it.phase == Phase::Proposed);
+        (self.has_resigned() && !is_proposed).then(|| IsrProposal {
+            leader_epoch: self.epoch,
+            partition_epoch: self.isr.partition_epoch(),
+            members: self.isr.committed().iter().map(|id| (*id, -1)).collect(),
+        })
+    }
+
     fn attempt(&self, successor: BrokerId, due_ms: u64) -> Transfer {
         Transfer { successor, target: self.local.log, due_ms, phase: Phase::CatchingUp }
     }
@@ -193,6 +208,7 @@ mod tests {
         assert!(leader.paused_until_ms().is_none() && !leader.acknowledges_early());
         leader.set_successor(None);
         assert!(!leader.acknowledges_early());
+        assert_eq!(leader.withdraw_resignation().unwrap().members.len(), ISR.len());
         leader.follow_metadata(&ISR, IsrMetadata { partition_epoch: 1, ..Default::default() });
         assert!(leader.acknowledges_early());
     }

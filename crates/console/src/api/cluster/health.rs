@@ -106,6 +106,8 @@ fn may_see(permissions: &Permissions, kind: &str, subject: &str) -> bool {
         | "balancer_blocked"
         | "broker_fenced"
         | "broker_unchecked"
+        | "broker_unreachable"
+        | "no_rack"
         | "certificate_due"
         | "certificate_expired"
         | "certificate_expiring"
