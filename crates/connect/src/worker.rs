@@ -9,6 +9,7 @@ use crate::offsets::OffsetFile;
 use crate::plugins::Plugins;
 use crate::rest::{CatalogApi, Loggers};
 use crate::task::{Environment, Runtime};
+use futures_util::FutureExt;
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
 use headwater_client::internal::BoxFuture;
@@ -217,12 +218,12 @@ impl Worker {
             return Err(error);
         }
         if let Some(tables) = tables {
-            worker.tables.spawn(tables.run());
+            worker.tables.spawn(tables.run().boxed());
         }
         if let Some((rules, warehouse)) = config.tables.as_ref().zip(writable) {
             let admin = AdminClient::on(config.connect.client().with_own_connections());
             let (catalog, herder) = (rules.catalog.clone(), worker.herder.clone());
-            worker.tables.spawn(Life { catalog, warehouse, admin, herder }.run());
+            worker.tables.spawn(Life { catalog, warehouse, admin, herder }.run().boxed());
         }
         let connectors = worker.herder.connectors().len();
         tracing::info!(url = worker.url, connectors, "the worker has started");

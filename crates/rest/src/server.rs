@@ -10,6 +10,7 @@ use crate::subjects::SubjectCache;
 use crate::v2::{self, Instances};
 use crate::v3;
 use axum::response::IntoResponse;
+use futures_util::FutureExt;
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
 use headwater_client::internal::{BoxFuture, Page};
@@ -111,7 +112,7 @@ impl RestProxy {
         });
         let (mut tasks, watched) = (JoinSet::new(), Arc::clone(&shared));
         tasks.spawn(server.serve(service(&shared), async move { watched.stopped().await }));
-        tasks.spawn(v2::expire(Arc::clone(&shared)));
+        tasks.spawn(v2::expire(Arc::clone(&shared)).boxed());
         Ok(Self { url, shared, stop, tasks })
     }
 

@@ -12,6 +12,7 @@ use crate::refusal::Outcome;
 use crate::registry::{self, Remote};
 use crate::shared::Shared;
 use crate::{access, api, statements, topics};
+use futures_util::FutureExt;
 use headwater_client::AdminClient;
 use headwater_client::admin::{DescribeCluster, NewTopic};
 use headwater_client::internal::{BoxFuture, ExponentialBackoff};
@@ -113,10 +114,10 @@ impl SqlServer {
             chores: JoinSet::new(),
         };
         let Self { url, http, chores, .. } = &mut own;
-        chores.spawn(persistent::follow(Arc::clone(&shared)));
-        chores.spawn(persistent::clean_up(Arc::clone(&shared)));
-        chores.spawn(persistent::renew_paused(Arc::clone(&shared)));
-        chores.spawn(write_log(Arc::clone(&shared), prepare_log(&shared).await, lines));
+        chores.spawn(persistent::follow(Arc::clone(&shared)).boxed());
+        chores.spawn(persistent::clean_up(Arc::clone(&shared)).boxed());
+        chores.spawn(persistent::renew_paused(Arc::clone(&shared)).boxed());
+        chores.spawn(write_log(Arc::clone(&shared), prepare_log(&shared).await, lines).boxed());
         let (service, watched) = (api::service(&shared), Arc::clone(&shared));
         http.spawn(server.serve(service, async move { watched.stopped().await }));
         let content = shared.catalogue.now();

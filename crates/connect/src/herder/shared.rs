@@ -10,6 +10,7 @@ use crate::storage::Log;
 use crate::storage::config::Configs;
 use crate::storage::status::Statuses;
 use crate::task::{Runtime, TaskHandle};
+use futures_util::FutureExt;
 use headwater_client::AdminClient;
 use headwater_http::Endpoint;
 use headwater_http::internal::PeerGroup;
@@ -124,9 +125,9 @@ impl Crew {
         let (has_joined, joined) = oneshot::channel();
         let (mut leader, mut member, mut reporter) =
             (JoinSet::new(), JoinSet::new(), JoinSet::new());
-        reporter.spawn(reporter::run(shared.clone(), status_writer));
-        leader.spawn(Leader::new(shared.clone(), config).run(queue));
-        member.spawn(Member::new(shared.clone(), config, url, has_joined).run(stopped));
+        reporter.spawn(reporter::run(shared.clone(), status_writer).boxed());
+        leader.spawn(Leader::new(shared.clone(), config).run(queue).boxed());
+        member.spawn(Member::new(shared.clone(), config, url, has_joined).run(stopped).boxed());
         let herder = Herder { shared: shared.clone(), jobs };
         Ok((Self { shared, stop, leader, member, reporter, joined: Some(joined) }, herder))
     }

@@ -123,7 +123,7 @@ impl Feed {
                     let (names, receiver) = watch::channel(Vec::new());
                     matching = Some(receiver);
                     let (client, guard) = (consumer.client().clone(), task.guard.clone());
-                    watchers.spawn(watch_topics(client, guard, pattern, age, names));
+                    watchers.spawn(watch_topics(client, guard, pattern, age, names).boxed());
                     consumer.subscribe_pattern(NO_TOPIC)
                 }
                 Some(subscribed) => subscribed,
@@ -135,12 +135,9 @@ impl Feed {
         *task.status.reading.lock() = Some(reading);
         let (admin, isolation) = (AdminClient::on(consumer.client().clone()), consumer.isolation());
         let status = Arc::clone(&task.status);
-        watchers.spawn(watch_ends(
-            Arc::clone(&status),
-            admin.clone(),
-            consumer.handle(),
-            isolation,
-        ));
+        watchers.spawn(
+            watch_ends(Arc::clone(&status), admin.clone(), consumer.handle(), isolation).boxed(),
+        );
         let (group, reset) =
             (settings.group.map(|it| it.id).unwrap_or_default(), settings.offset_reset);
         Ok(Self {

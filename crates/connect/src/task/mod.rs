@@ -49,6 +49,7 @@ use crate::offsets::{
 };
 use crate::plugins::{Plugin, Plugins};
 use budget::Budget;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use headwater_client::AdminClient;
@@ -325,7 +326,7 @@ impl Runtime {
         let guard = Guard::new(&shared.authorizer, spec.author.clone());
         let task =
             Task { spec, shared, status: Arc::clone(&status), events, guard, targets, target };
-        tokio::spawn(task.run().instrument(span));
+        tokio::spawn(task.run().instrument(span).boxed());
         TaskHandle { target: sender, status, stop_timeout: self.0.worker.stop_timeout }
     }
 

@@ -7,6 +7,7 @@ use super::clients::{Reader, admin_error, consumer_error};
 use super::guard::{Guard, Requirement};
 use super::supervisor::Task;
 use super::{Secrets, hide_error, requirements};
+use futures_util::FutureExt;
 use headwater_client::ErrorCode;
 use headwater_client::admin::{ListGroupOffsets, OffsetSpec};
 use headwater_connector::{Error, Properties, SignalRecord, SignalTopic};
@@ -124,7 +125,7 @@ fn start(
             () = follower.run() => {}
         }
     };
-    tokio::spawn(work.in_current_span());
+    tokio::spawn(work.in_current_span().boxed());
     Ok(receiver)
 }
 

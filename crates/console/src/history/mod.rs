@@ -18,6 +18,7 @@ pub(crate) use topics::TopicSample;
 
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
+use futures_util::FutureExt;
 use headwater_client::AdminClient;
 use parking_lot::Mutex;
 use series::Past;
@@ -83,7 +84,7 @@ pub(crate) async fn latest(session: &Arc<Session>) -> Outcome<Arc<Sample>> {
     let changes = {
         let mut state = history.state.lock();
         if state.used.replace(Instant::now()).is_none() {
-            tokio::spawn(run(Arc::clone(session)));
+            tokio::spawn(run(Arc::clone(session)).boxed());
         }
         state.changes
     };

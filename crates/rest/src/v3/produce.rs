@@ -15,6 +15,7 @@ use crate::refusal::{Outcome, Refusal};
 use crate::send::{Sender, delivered};
 use axum::body::Body;
 use axum::http::StatusCode;
+use futures_util::FutureExt;
 use futures_util::{StreamExt, stream};
 use headwater_http::Pieces;
 use headwater_http::internal::Operation;
@@ -121,7 +122,7 @@ pub(crate) async fn produce(mut call: Call) -> Outcome {
         return Ok(typed(JSON, first));
     };
     let (answer, mut further) = mpsc::channel(1);
-    tokio::spawn(async move { produce_rest(&mut call, &pieces, &answer).await });
+    tokio::spawn(async move { produce_rest(&mut call, &pieces, &answer).await }.boxed());
     let all = stream::iter([first]).chain(stream::poll_fn(move |it| further.poll_recv(it)));
     Ok(typed(JSON, Body::from_stream(all.map(Ok::<_, Infallible>))))
 }

@@ -15,6 +15,7 @@ use crate::refusal::{Outcome, Refusal, code};
 use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse;
+use futures_util::FutureExt;
 use headwater_client::admin::TopicDescription;
 use headwater_consumer::{Batch, Consumer, OffsetReset, Part, Record, StartAt};
 use headwater_registry_client::formats::framing::SchemaId;
@@ -95,7 +96,7 @@ pub(crate) async fn records(call: Call) -> Outcome {
         text: Vec::new(),
         queue,
     };
-    tokio::spawn(stream.run(consumer));
+    tokio::spawn(stream.run(consumer).boxed());
     // The body holds the place, because a slow client keeps the last pieces in memory.
     let body = Body::from_stream(futures_util::stream::poll_fn(move |context| {
         let _held = &place;

@@ -19,6 +19,7 @@ use crate::shared::Shared;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, header};
+use futures_util::FutureExt;
 use headwater_http::Principal;
 use headwater_http::internal::{Operation, PeerAddress, Permissions, Resource};
 use std::net::IpAddr;
@@ -127,7 +128,7 @@ impl Caller {
     ) -> Refusal {
         // A check of a login holds locks that other requests need. So it must go on while this request is blocked.
         let (shared, topics, mut task) = (Arc::clone(shared), topics.to_vec(), JoinSet::new());
-        task.spawn(async move { self.watch(&shared, operation, &topics).await });
+        task.spawn(async move { self.watch(&shared, operation, &topics).await }.boxed());
         let denial = task.join_next().await.and_then(Result::ok);
         denial
             .unwrap_or_else(|| Refusal::failed("the check of the caller's permissions has failed"))

@@ -25,6 +25,7 @@ use crate::catalogue::{Content, Run};
 use crate::config::SqlConfig;
 use crate::shared::Shared;
 use folder::Folder;
+use futures_util::FutureExt;
 use headwater_http::Principal;
 use headwater_sql_formats::Registry;
 use headwater_sql_plan::{Query, TableStore};
@@ -127,7 +128,8 @@ impl Queries {
         for (id, query) in queries {
             let slot = slots.entry(id.clone()).or_insert_with(|| {
                 let slot = Arc::<Slot>::default();
-                keepers.spawn(keeper::keep(Arc::clone(shared), id.clone(), Arc::clone(&slot)));
+                keepers
+                    .spawn(keeper::keep(Arc::clone(shared), id.clone(), Arc::clone(&slot)).boxed());
                 slot
             });
             let run = content.runs.get(id);
