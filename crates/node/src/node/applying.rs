@@ -5,6 +5,7 @@ use crate::groups;
 use crate::outbox::Outbox;
 use crate::partition::{BrokerHandles, Metadata, Partition, PartitionInit};
 use crate::settings::{layers, topic_config};
+use crate::storage::log_dir::BrokerLogDir;
 use crate::storage::placement::PartitionCounts;
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::image::{ConfigResourceKind, Delta, Image, TopicImage};
@@ -152,11 +153,15 @@ impl Node {
             }
             let assigned = partition_image.directory_of(self.me).unwrap_or(DirectoryId::ZERO);
             let identity = identity_of(topic, index);
-            let home = self.storage.log_dirs.locate(&identity, assigned);
+            let is_copied = partition_image.adding_replicas.contains(&self.me);
+            // A replica that a move brings back is copied anew, if its old files are in a failed log directory.
+            let is_lost =
+                |dir: &Arc<BrokerLogDir>| is_copied && dir.has_failed() && dir.id() != assigned;
+            let home =
+                self.storage.log_dirs.locate(&identity, assigned).filter(|dir| !is_lost(dir));
             let counts = context.counts.get_or_insert_with(|| {
                 self.storage.log_dirs.partition_counts(partitions.values(), image, self.me)
             });
-            let is_copied = partition_image.adding_replicas.contains(&self.me);
             let chosen = home.or_else(|| {
                 self.storage.log_dirs.choose(assigned, is_copied, counts, context.settings)
             });
@@ -187,7 +192,9 @@ impl Node {
             };
             let partition =
                 Partition::new(init, metadata, context.settings.producer_id_expiration_ms);
-            for other in self.storage.log_dirs.with_leftovers(&identity, log_dir) {
+            for other in
+                self.storage.log_dirs.with_leftovers(&identity, log_dir).filter(|dir| !is_lost(dir))
+            {
                 partition.set_aside(Arc::clone(other), self.storage.moves.next_unique_id(), out);
             }
             partitions.insert_mut(key, Arc::new(partition));
