@@ -334,13 +334,15 @@ impl<'a> Model<'a> {
     pub fn to_move(&self, part: &Part<'_>) -> Move {
         let from: Vec<_> = part.input.original().collect();
         let lack = self.ids(part).filter(|id| !from.contains(id)).map(|id| part.lack(id)).sum();
+        // An incomplete copy does not tell the size.
+        let has_size = part.input.replicas.iter().any(|one| one.is_in_sync && one.log.is_some());
         Move {
             topic: part.topic.name.clone(),
             topic_id: part.topic.id,
             partition: part.input.index,
             from,
             to: self.ids(part).collect(),
-            bytes: part.bytes.map(|_| reported(lack)),
+            bytes: has_size.then(|| reported(lack)),
             reason: part.reason.unwrap_or(Reason::Inherited),
         }
     }

@@ -123,8 +123,11 @@ pub(crate) fn notes(cluster: &Cluster, model: &Model<'_>) -> Vec<String> {
     notes
 }
 
-fn message(kind: ProblemKind, subjects: &str) -> String {
+pub(crate) fn message(kind: ProblemKind, subjects: &str) -> String {
     let (cause, remedy) = match kind {
+        ProblemKind::NoQuorum => {
+            ("Nothing moves or heals", "`headwater cluster health` shows what to do")
+        }
         ProblemKind::Outage => (
             &*format!(
                 "Nothing moves, because more than {DOWN_PERCENT_MAX} % of the brokers are down"

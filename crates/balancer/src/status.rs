@@ -1,5 +1,6 @@
 //! The planner's output: moves with their reasons, and the problems that no move can fix.
 
+use crate::problems::message;
 use headwater_types::{BrokerId, TopicId};
 use serde_json::{Value, json};
 
@@ -82,6 +83,8 @@ pub struct Problem {
 /// The kinds of [`Problem`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemKind {
+    /// No controller is active, so no move starts or ends.
+    NoQuorum,
     /// Too many brokers are down to move anything.
     Outage,
     /// A partition has no leader to copy from.
@@ -112,6 +115,7 @@ impl ProblemKind {
     /// The name in logs, metrics and JSON.
     pub fn name(self) -> &'static str {
         match self {
+            Self::NoQuorum => "no-quorum",
             Self::Outage => "outage",
             Self::NoLeader => "no-leader",
             Self::TooFewBrokers => "too-few-brokers",
@@ -174,6 +178,14 @@ pub struct Status {
 }
 
 impl Status {
+    /// The same status while no controller is active. The other problems would promise moves.
+    #[must_use]
+    pub fn without_quorum(&self) -> Self {
+        let kind = ProblemKind::NoQuorum;
+        let message = message(kind, "the quorum has no leader");
+        Self { problems: vec![Problem { kind, message, topics: Vec::new() }], ..self.clone() }
+    }
+
     /// The form in which a broker sends it to clients. Later releases may add fields, but must keep these.
     pub fn to_json(&self) -> String {
         let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect::<Value>();
@@ -189,7 +201,8 @@ impl Status {
         let brokers = self.brokers.iter().map(|one| {
             json!({
                 "id": one.id.0, "replicas": one.replicas, "leaders": one.leaders, "bytes": one.bytes,
-                "bytes_per_second": one.bytes_per_second, "disk_percent": one.disk_percent,
+                "bytes_per_second": one.bytes.map(|_| one.bytes_per_second),
+                "disk_percent": one.disk_percent,
             })
         });
         let problems = self.problems.iter().map(|Problem { kind, message, topics }| {

@@ -273,6 +273,9 @@ impl Node {
                 BalancerState::Running(Status { is_enabled, ..Status::default() }.to_json())
             }
             _ => match self.balancer_status().filter(|status| status.is_enabled == is_enabled) {
+                Some(status) if self.quorum().leader.is_none() => {
+                    BalancerState::Running(status.without_quorum().to_json())
+                }
                 Some(status) => BalancerState::Running(status.to_json()),
                 None => BalancerState::Starting,
             },

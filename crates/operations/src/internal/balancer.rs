@@ -123,6 +123,7 @@ pub async fn describe(admin: &AdminClient) -> Result<Report, Error> {
     };
     let state = match status.problems.first() {
         _ if !status.enabled => "reporting",
+        Some(worst) if worst.kind == "no-quorum" => "blocked",
         _ if status.running_count > 0 || status.planned_count > 0 => "moving",
         Some(worst) if worst.needs_operator => "blocked",
         Some(_) => "waiting",

@@ -141,3 +141,16 @@ fn one_command_drains_and_removes_a_running_and_a_dead_broker() {
     cluster.until("cluster describe --fenced", |it| it["brokers"][2].is_null());
     assert_eq!(cluster.partition("t")["offsets"]["latest"], 100);
 }
+
+#[test]
+fn without_a_quorum_the_balancer_is_blocked_and_knows_no_sizes() {
+    let mut cluster = Cluster::start(3);
+    cluster.switch_balancer_on();
+    cluster.until("cluster balancer", |it| it["state"] == "balanced");
+    [2, 3].into_iter().for_each(|node| cluster.0.broker(node).kill());
+    let status = cluster.until("cluster balancer", |it| {
+        it["problems"][0]["kind"] == "no-quorum" && it["brokers"][2]["bytes"].is_null()
+    });
+    assert_eq!(status["state"], "blocked");
+    assert!(status["problems"][1].is_null() && status["brokers"][2]["bytes_per_second"].is_null());
+}
