@@ -15,6 +15,10 @@ const RENEW: &str = "replace the certificate of";
 impl Survey {
     /// Whether a broker's process has shown that it runs, even if it is fenced.
     pub(super) fn runs(&self, id: BrokerId) -> bool {
+        self.has_answered(id) || self.unresponsive.contains(&id)
+    }
+
+    pub(super) fn has_answered(&self, id: BrokerId) -> bool {
         self.reports.answered.contains_key(&id) || self.reports.untrusted.contains_key(&id)
     }
 
@@ -56,6 +60,8 @@ impl Survey {
             Some(RENEW)
         } else if self.has_failed_log_dir(id) {
             Some("repair the failed log directory of")
+        } else if self.unresponsive.contains(&id) {
+            Some("check advertised.listeners and the log of")
         } else {
             (self.runs(id) && !self.layout.is_active(id))
                 .then_some("check the log, /readyz and the link to the controllers of")

@@ -88,6 +88,13 @@ checks! {
             details: "",
             remedy: "check their logs",
         }
+        BROKER_UNRESPONSIVE: Warning {
+            kind: "broker_unresponsive",
+            message: "running brokers that do not answer at their advertised address",
+            details: "The controller still hears from them.",
+            remedy: "check advertised.listeners, and the network between clients and these addresses. If both are \
+                right, the broker hangs: check its log",
+        }
         BROKER_UNCHECKED: Warning {
             kind: "broker_unchecked",
             message: "brokers that do not answer on a new connection",

@@ -198,9 +198,13 @@ impl Survey {
         ]
     }
 
-    fn warnings(&self) -> [Finding; 8] {
+    fn warnings(&self) -> [Finding; 9] {
         let inactive = self.layout.brokers.keys().copied().filter(|&id| !self.layout.is_active(id));
-        let (fenced, down): (Vec<_>, Vec<_>) = inactive.partition(|&id| self.runs(id));
+        let (running, down): (Vec<_>, Vec<_>) = inactive.partition(|&id| self.runs(id));
+        let (fenced, unresponsive): (Vec<_>, Vec<_>) =
+            running.into_iter().partition(|&id| self.has_answered(id));
+        let unresponsive = unresponsive.iter().filter_map(|id| self.layout.brokers.get(id));
+        let unresponsive = unresponsive.map(|it| format!("{} at {}:{}", it.id, it.host, it.port));
         let weak = self.weak_service_topics();
         [
             Finding {
@@ -211,6 +215,7 @@ impl Survey {
                 remedy: self.remedy(fenced.clone(), checks::BROKER_FENCED.remedy),
                 ..checks::BROKER_FENCED.finding(texts(&fenced))
             },
+            checks::BROKER_UNRESPONSIVE.finding(unresponsive.collect()),
             self.unchecked_brokers(),
             self.few_voters(),
             Finding {

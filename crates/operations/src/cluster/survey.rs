@@ -49,6 +49,8 @@ pub struct Survey {
     pub controllers: BTreeSet<BrokerId>,
     /// Voters that were watched and did not show that they run.
     pub silent_voters: BTreeSet<BrokerId>,
+    /// Unfenced brokers that the quorum hears from, but that do not answer at their advertised address.
+    pub unresponsive: BTreeSet<BrokerId>,
     /// Brokers that get no new replicas.
     pub cordoned: BTreeSet<BrokerId>,
     /// A broker's values of [`SETTINGS`].
@@ -95,18 +97,22 @@ pub async fn survey(admin: &mut AdminClient) -> Result<Survey, Error> {
         }
     };
     let mut layout = Layout { moving, ..Layout::read_without_controller(admin).await? };
+    let mut unresponsive: BTreeSet<_> = layout.active().filter(|_| quorum.is_some()).collect();
     let (failed_folders, reports) = probe(admin, &mut layout).await;
+    unresponsive.retain(|id| !layout.is_active(*id));
     let voters = quorum.iter().flat_map(|quorum| &quorum.voters).map(|voter| voter.id);
     let mut silent_voters: BTreeSet<_> = voters.filter(|&id| !layout.is_active(id)).collect();
-    match timeout(WATCH_TIMEOUT, quorum::running(admin, silent_voters.clone())).await {
-        Ok(Ok(running)) => silent_voters.retain(|id| !running.contains(id)),
-        Ok(Err(_)) | Err(_) => {
-            reconnect(admin);
-            quorum = None;
-        }
-    }
+    let watch = timeout(WATCH_TIMEOUT, quorum::running(admin, &silent_voters | &unresponsive));
+    let running = watch.await.ok().and_then(Result::ok).unwrap_or_else(|| {
+        reconnect(admin);
+        quorum = None;
+        BTreeSet::new()
+    });
+    silent_voters.retain(|id| !running.contains(id));
     // The probe may have waited for a broker that was restarting, and that has left its in-sync sets meanwhile.
-    layout.partitions = Layout::read_without_controller(admin).await?.partitions;
+    let latest = Layout::read_without_controller(admin).await?;
+    unresponsive.retain(|id| running.contains(id) && latest.is_active(*id));
+    layout.partitions = latest.partitions;
     let minimums = config_values(admin, layout.topics(), "min.insync.replicas").await?.into_iter();
     let minimums =
         minimums.filter_map(|(topic, value)| Some((topic.name, value.parse().ok()?))).collect();
@@ -128,6 +134,7 @@ pub async fn survey(admin: &mut AdminClient) -> Result<Survey, Error> {
         shared_addresses,
         controllers,
         silent_voters,
+        unresponsive,
         services: Services::default(),
     })
 }

@@ -262,3 +262,20 @@ fn an_empty_replica_does_not_win_an_unclean_election_against_a_full_one() {
     cluster.json("partition elect t --unclean --execute");
     assert_eq!(cluster.partition("t")["offsets"]["latest"], 10);
 }
+
+#[test]
+fn a_running_broker_with_a_wrong_advertised_port_is_not_called_down() {
+    let mut cluster = Cluster::start(1);
+    let node = cluster.0.add_broker();
+    // It accepts no connection, and keeps other tests off its port.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = closed.local_addr().unwrap();
+    cluster.0.broker(node).set("advertised.listeners", &format!("PLAINTEXT://{address}"));
+    cluster.0.broker(node).restart();
+    cluster.0.wait_until_active();
+    let health = cluster.ends_with(1, "cluster health");
+    assert!(!super::kinds(&health).contains(&"broker_down"), "{health}");
+    let subjects = &cluster.finding("broker_unresponsive")["subjects"];
+    assert_eq!(*subjects, json!([format!("2 at {address}")]));
+}

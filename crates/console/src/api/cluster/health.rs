@@ -107,6 +107,7 @@ fn may_see(permissions: &Permissions, kind: &str, subject: &str) -> bool {
         | "broker_fenced"
         | "broker_unchecked"
         | "broker_unreachable"
+        | "broker_unresponsive"
         | "no_rack"
         | "certificate_due"
         | "certificate_expired"
