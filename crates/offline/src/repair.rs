@@ -228,7 +228,7 @@ fn alone(
 ) -> Result<(), Error> {
     let report = check_log_dir(&**disk, data)?;
     let mut partitions = report.partitions.iter().chain(report.lost_partitions());
-    let found = partitions.find(|(_, _, path)| path.file_name() == folder.file_name());
+    let found = partitions.find(|(_, _, path)| system::has_same_name(path, folder));
     let around = found.map(|(topic, partition, _)| report.checkpointed_state(topic, *partition));
     let around = around.unwrap_or_default();
     let mut plan = plan_one(&**disk, folder, &around, progress)?;

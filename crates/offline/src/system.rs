@@ -3,6 +3,7 @@
 use crate::Error;
 use headwater_controller::storage::METADATA_TOPIC;
 use headwater_log::check::copy_partition;
+use headwater_log::internal::without_alias;
 use headwater_log::{Disk, DiskOptions, RealDisk};
 use headwater_types::Uuid;
 use std::path::{Path, PathBuf};
@@ -57,6 +58,12 @@ pub fn target(path: &Path) -> Result<Target, Error> {
     } else {
         Err(Error::NoLogs(path))
     }
+}
+
+/// Whether `given` ends in the name that the disk lists as `listed`, or in its alias.
+pub fn has_same_name(listed: &Path, given: &Path) -> bool {
+    let [listed, given] = [listed, given].map(|path| path.file_name()?.to_str());
+    listed == given.map(without_alias)
 }
 
 /// The folder that a partition's folder is in.

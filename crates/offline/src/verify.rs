@@ -281,7 +281,7 @@ fn lost_metadata(disk: &dyn Disk, log: &PartitionReport) -> Result<Option<Findin
 }
 
 fn surroundings(data: &LogDirReport, folder: &Path) -> headwater_log::check::CheckpointedState {
-    let found = data.partitions.iter().find(|(_, _, path)| path.file_name() == folder.file_name());
+    let found = data.partitions.iter().find(|(_, _, path)| system::has_same_name(path, folder));
     found
         .map(|(topic, partition, _)| data.checkpointed_state(topic, *partition))
         .unwrap_or_default()

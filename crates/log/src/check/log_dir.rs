@@ -18,7 +18,7 @@ const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Parses a directory name into topic and partition.
 pub(super) fn parse_dir_name(name: &str) -> Option<(String, PartitionIndex)> {
-    match DirName::parse(name) {
+    match DirName::parse(crate::disk::names::without_alias(name)) {
         DirName::Partition { topic, partition } => Some((topic, partition)),
         DirName::Deleted | DirName::Other => None,
     }

@@ -130,7 +130,10 @@ impl BrokerLogDir {
 
     /// Marks the log directory as failed after a failed write or sync, including syncs outside the group commit.
     pub(crate) fn mark_failed(&self, error: &DiskError) {
-        let _ = self.failure.set(error.clone());
+        // A name that is too long for the file system harms only its own partition.
+        if error.kind() != std::io::ErrorKind::InvalidFilename {
+            let _ = self.failure.set(error.clone());
+        }
     }
 
     /// Queues a partition for the next sync. The caller holds the partition's lock, and ensures that it is queued only

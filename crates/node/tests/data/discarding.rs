@@ -31,6 +31,7 @@ use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBa
 use headwater_protocol::wire::Records;
 use headwater_replication::RemovedMarkers;
 use headwater_types::{BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex};
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -495,17 +496,39 @@ fn a_follower_whose_disk_stays_full_leaves_the_in_sync_set() {
     assert_eq!(image(&broker).isr, [ME, LEADER]);
 }
 
-#[test]
-fn an_unreadable_log_directory_fails_and_gets_no_new_replica() {
+/// A leader with two log directories, which meets this error when it opens its log.
+fn with_read_error(kind: ErrorKind) -> Broker {
     let mut broker =
         Broker::start_with(crate::support::Options { folders: 2, ..Default::default() });
     broker.register(LEADER, vec![headwater_types::Uuid([200; 16])]);
     super::create_on(&mut broker, "t", &[ME.0, LEADER.0], &[]);
     send_record(&mut broker, "a");
     broker.kill_and_restart();
-    broker.fail_reads(true);
+    broker.disk.plan_failures(|plan| plan.by_kind = [(OperationKind::Read, kind)].into());
     assert_eq!(error_of_consumer(&mut broker), ErrorCode::KafkaStorageError.code());
     broker.fail_reads(false);
+    broker
+}
+
+#[test]
+fn a_name_that_is_too_long_fails_no_log_directory() {
+    assert!(!partition(&with_read_error(ErrorKind::InvalidFilename)).log_dir().has_failed());
+}
+
+#[test]
+fn a_replica_that_returns_is_copied_into_a_working_log_directory() {
+    let mut broker = with_read_error(ErrorKind::Other);
+    for replicas in [&[LEADER][..], &[LEADER, ME]] {
+        broker.command(reassignment(replicas));
+        ticks(&mut broker);
+    }
+    assert_eq!(image(&broker).adding_replicas, [ME]);
+    assert!(!partition(&broker).log_dir().has_failed());
+}
+
+#[test]
+fn an_unreadable_log_directory_fails_and_gets_no_new_replica() {
+    let mut broker = with_read_error(ErrorKind::Other);
     for name in ["u", "v", "w"] {
         super::create_on(&mut broker, name, &[ME.0], &[]);
     }
