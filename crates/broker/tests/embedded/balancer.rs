@@ -2,11 +2,12 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
-use crate::embedded::cluster::wait_until;
+use crate::embedded::cluster::{WAIT_MAX, wait_until};
 use headwater_broker::testing::{TestCluster, TestSecurity};
 use headwater_client::AdminClient;
 use headwater_client::core::Destination;
 use headwater_client::core::admin::PartitionDescription;
+use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset};
 use headwater_producer::{Producer, Record};
 use headwater_protocol::extension::balancer::BalancerState;
 use headwater_protocol::messages::describe_log_dirs::DescribeLogDirsRequest;
@@ -17,6 +18,8 @@ use headwater_types::BrokerId;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const PARTITIONS: i32 = 12;
 const REPLICAS: usize = 36;
@@ -202,4 +205,62 @@ async fn hot_partitions_get_other_leaders_without_a_copy() {
     };
     wait_until("a leader for each", leaders, |leaders| leaders.len() == hot.len()).await;
     assert_eq!(fixture.copies(), 0);
+}
+
+/// Writes numbers to all partitions of `t` with `acks=1`, and returns the acknowledged ones.
+async fn write_numbers(bootstrap: String, is_done: Arc<AtomicBool>) -> BTreeSet<String> {
+    let weak = [("acks", "1"), ("enable.idempotence", "false"), ("linger.ms", "0")];
+    let properties = weak.into_iter().chain([("bootstrap.servers", bootstrap.as_str())]);
+    let producer = Producer::from_properties(properties).unwrap();
+    let (mut acknowledged, mut numbers) = (BTreeSet::new(), 0_u64..);
+    while !is_done.load(Ordering::Relaxed) {
+        let mut sent = Vec::new();
+        for (partition, number) in (0..PARTITIONS).zip(&mut numbers) {
+            let value = number.to_string();
+            let record = Record::to("t").partition(partition).value(value.as_str());
+            sent.push((producer.send(record).await.unwrap(), value));
+        }
+        for (delivery, value) in sent {
+            delivery.await.unwrap();
+            acknowledged.insert(value);
+        }
+    }
+    acknowledged
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn growth_and_a_rolling_restart_lose_no_record_with_acks_1() {
+    let settings = [("confluent.balancer.enable", "true"), ("balancer.interval.ms", "500")];
+    let mut cluster = TestCluster::start_with(3, settings);
+    cluster.broker(1).create_topic("t", PARTITIONS);
+    cluster.wait_until_in_sync();
+    let is_done = Arc::new(AtomicBool::new(false));
+    let writer = tokio::spawn(write_numbers(cluster.bootstrap(), Arc::clone(&is_done)));
+    let admin = AdminClient::from_properties([("bootstrap.servers", cluster.bootstrap())]).unwrap();
+    let added = [(); 3].map(|()| BrokerId(cluster.add_broker().try_into().unwrap()));
+    let partitions = async || {
+        admin.describe_topics(["t".to_owned()]).await.remove("t").unwrap().unwrap().partitions
+    };
+    wait_until("a leader on each new broker", partitions, |all| {
+        all.iter().all(|one| one.replicas.len() == 3)
+            && added.iter().all(|id| all.iter().any(|one| one.leader == Some(*id)))
+    })
+    .await;
+    for node in 1..=6 {
+        cluster.broker(node).restart();
+        cluster.wait_until_in_sync();
+    }
+    is_done.store(true, Ordering::Relaxed);
+    let mut missing = writer.await.unwrap();
+    assert!(!missing.is_empty());
+
+    let config = ConsumerConfig::new(&cluster.bootstrap()).unwrap().group("check");
+    let mut consumer = Consumer::new(config.offset_reset(OffsetReset::Earliest)).unwrap();
+    consumer.subscribe(["t"]).unwrap();
+    while !missing.is_empty() {
+        let records = tokio::time::timeout(WAIT_MAX, consumer.poll_batch()).await;
+        for record in records.unwrap_or_else(|_| panic!("lost: {missing:?}")).unwrap() {
+            missing.remove(str::from_utf8(record.value().unwrap()).unwrap());
+        }
+    }
 }

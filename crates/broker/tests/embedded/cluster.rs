@@ -24,7 +24,7 @@ use tempfile::TempDir;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// A test fails after waiting this long for its cluster.
-const WAIT_MAX: Duration = Duration::from_secs(300);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// Reserves a port for each controller. Each socket is bound with `SO_REUSEADDR` but does not listen, so the OS does
 /// not assign its port to anyone else, yet a broker can still listen on it.

@@ -71,6 +71,17 @@ fn a_full_leader_hands_over_only_when_its_followers_have_the_acknowledged_record
 }
 
 #[test]
+fn a_full_leader_hands_over_before_any_write_has_failed() {
+    let mut broker = leader(MIN_TWO);
+    write(&mut broker, None);
+    fill(&mut broker);
+    for _ in 0..10 {
+        advance_time(&mut broker, 1, &[2, 3], 1);
+    }
+    assert!(!leads(&broker));
+}
+
+#[test]
 fn nothing_moves_if_all_replicas_are_full() {
     let mut broker = leader(&[("min.insync.replicas", "1")]);
     send_record(&mut broker, "a");
