@@ -14,6 +14,7 @@ mod coordinator_kills;
 mod figures;
 mod instructions;
 mod latency;
+mod moves;
 mod page;
 mod plot;
 mod power_cut;
@@ -48,12 +49,13 @@ cargo xtask bench [OPTIONS]
   --latency       instead: the CPU time and latency of five steady loads of keyed records on three nodes; needs Go
     --rows A,B    only these loads, from 1 to 5
     --seconds S   the measured time of each run (default 30)
+  --moves         only ours: a producer's latency while the balancer copies, and its pause at a change of leader
   --idle          only ours: what 10,000 idle partitions cost each node
   --power-cut GB  only ours: how soon nodes with so much data each serve after all were killed
   --coordinator-kills N
                   only ours: how soon a transaction commits after its coordinator was killed
   --bare-loop     only the disk: appends of 16 KB that it syncs in a second
-  --cli PATH      our command line, for --idle and the next two (default: built in release mode)
+  --cli PATH      our command line, for --moves and the next three (default: built in release mode)
   --broker PATH   our broker's binary (default: built in release mode)
   --port N        first port to try (default 19800)
 
@@ -111,10 +113,14 @@ fn bench(arguments: &mut Arguments) -> Result<()> {
     let chosen: Option<u16> = arguments.value("--nodes")?.map(|nodes| nodes.parse()).transpose()?;
     let nodes = chosen.unwrap_or(1);
     let (is_idle, cli) = (arguments.flag("--idle"), arguments.value("--cli")?);
+    let is_moves = arguments.flag("--moves");
     let power_cut_gb = arguments.value("--power-cut")?.map(|gb| gb.parse()).transpose()?;
     let kills = arguments.value("--coordinator-kills")?.map(|kills| kills.parse()).transpose()?;
     arguments.finish()?;
     let cli = || cli.map_or_else(|| brokers::built("headwater"), |path| Ok(path.into()));
+    if is_moves {
+        return moves::measure(&kinds, &cli()?, port, pairs);
+    }
     if is_idle {
         return cluster::idle(&binary, &cli()?, port, nodes);
     }
