@@ -450,7 +450,8 @@ impl Leader {
             }
             let end = follower.ends.effective_end(self.durability);
             let is_close = may_join(*replica, follower.broker_epoch.unwrap_or(-1))
-                && follower.is_nearly_caught_up(end >= self.local.log, now_ms, limits);
+                && follower.is_nearly_caught_up(end >= self.local.log, now_ms, limits)
+                && !self.lags_at_stop(*replica, now_ms);
             self.isr.set_joining(*replica, is_close);
             let has_deleted = follower.log_start >= self.deleted_before;
             if is_close && has_deleted && end >= self.high_watermark.max(self.start) {
@@ -465,6 +466,7 @@ impl Leader {
             let keeps_up = || {
                 may_join(replica, broker_epoch)
                     && follower.is_caught_up(has_all, now_ms, since_ms, limits)
+                    && !self.lags_at_stop(replica, now_ms)
             };
             (replica == self.broker_id || keeps_up()).then_some((replica, broker_epoch))
         };

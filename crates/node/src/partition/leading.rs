@@ -246,6 +246,9 @@ impl Partition {
         {
             leader.forget_full(full);
         }
+        if self.broker.transfers.is_stopping() {
+            leader.set_stopping(now.monotonic_ms);
+        }
         let mut proposal = leader.propose_isr_change(now.monotonic_ms, limits, may_join);
         // A new leader may have records that its predecessor acknowledged, and no other replica has yet.
         if proposal.is_none()

@@ -88,7 +88,7 @@ impl Partition {
                 }
                 proposal
             }),
-            // This log has no records to give, so the successor has nothing to wait for.
+            // This log cannot serve its records, so the successor would wait for ever.
             Phase::Offline(_) | Phase::Closed { .. }
                 if successor.is_some() && may_propose && transfer.resend_ms <= now.monotonic_ms =>
             {
@@ -143,6 +143,7 @@ impl Partition {
             && state.image.isr.len() > 1
         {
             leader.pause(now.monotonic_ms);
+            leader.set_stopping(now.monotonic_ms);
             out.schedule(Timer::LeaderTransfers, leader.paused_until_ms());
             self.update_pause(state, out);
             self.broker.transfers.watch(self, out);

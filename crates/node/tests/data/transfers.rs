@@ -109,3 +109,20 @@ fn a_stopping_broker_waits_for_its_followers_and_acknowledges_only_commits() {
     let late = write(broker);
     assert!(!broker.node.has_unreplicated_records() && outcome(broker, late).is_none());
 }
+
+#[test]
+fn a_stopping_broker_leaves_only_followers_with_its_acknowledged_records_in_the_isr() {
+    for (third_end, isr) in [(1, &[1, 3][..]), (0, &[1, 2, 3])] {
+        let broker = &mut leader();
+        acknowledge(broker);
+        broker.node.begin_drain(broker.now, &mut Outbox::new());
+        for _ in 0..2 {
+            fetched(broker, 2, all(0));
+            fetched(broker, 3, all(third_end));
+            broker.advance_time(500);
+            broker.tick();
+        }
+        assert_eq!(super::leader::in_sync(broker), isr);
+        assert_eq!(broker.node.has_unreplicated_records(), third_end == 0);
+    }
+}

@@ -12,6 +12,9 @@ use headwater_types::{BrokerId, EndOffset};
 /// problem, so all links may be down.
 const REPEAT_FACTOR: u64 = 64;
 
+/// How long a stopping leader keeps a follower in the ISR that lacks acknowledged records, in ms.
+const STOP_LAG_MAX_MS: u64 = 500;
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct HandOverState {
     /// Whether the leader's own disk is full.
@@ -21,6 +24,7 @@ pub(super) struct HandOverState {
     /// Whether the ISR has been large enough in this epoch.
     could_commit: bool,
     cut_off_since_ms: Option<u64>,
+    stopping_since_ms: Option<u64>,
     pub transfer: Option<Transfer>,
     pub paused_until_ms: Option<u64>,
     /// The partition epoch of the last proposal that gives up the leadership.
@@ -74,6 +78,21 @@ impl Leader {
     pub fn may_lack_acknowledged(&self, replica: BrokerId) -> bool {
         let end = self.hand_over.acknowledged_end.max(self.start);
         self.high_watermark < end && self.followers.get(&replica).is_none_or(|it| it.ends.log < end)
+    }
+
+    /// Records that this broker is about to stop.
+    #[doc(hidden)]
+    pub fn set_stopping(&mut self, now_ms: u64) {
+        self.hand_over.stopping_since_ms.get_or_insert(now_ms);
+    }
+
+    /// Whether a follower must stay out of the ISR, so that the controller elects one with all acknowledged records.
+    pub(super) fn lags_at_stop(&self, replica: BrokerId, now_ms: u64) -> bool {
+        let is_overdue = |since_ms| now_ms.saturating_sub(since_ms) >= STOP_LAG_MAX_MS;
+        let has_all = |id: &BrokerId| *id != self.broker_id && !self.may_lack_acknowledged(*id);
+        self.hand_over.stopping_since_ms.is_some_and(is_overdue)
+            && self.may_lack_acknowledged(replica)
+            && self.isr.committed().iter().any(has_all)
     }
 
     /// A full in-sync follower without which nothing could commit. The leader must then reject new records.
