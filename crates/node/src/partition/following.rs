@@ -225,6 +225,10 @@ impl Partition {
                         appended
                     }
                 };
+                // Through the journal, a copy would reach its segments in bursts that stall other partitions' commits.
+                if batches_count > 0 && !is_complete && image.adding_replicas.contains(&self.me) {
+                    log.bypass_journal();
+                }
                 if let Some(high_watermark) = follower.appended(log.log_end()) {
                     waiters.high_watermark_moved(high_watermark, out);
                 }
