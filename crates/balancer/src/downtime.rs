@@ -5,7 +5,7 @@
 
 use crate::Settings;
 use headwater_types::BrokerId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The count of a broker that is down, or has returned lately.
@@ -34,6 +34,8 @@ pub(crate) struct Condition {
 pub(crate) struct Downtimes {
     /// Each count, with the state in which the last round has found its broker.
     brokers: BTreeMap<BrokerId, (Downtime, Condition)>,
+    /// The brokers that were up in the last round.
+    active: BTreeSet<BrokerId>,
     last_round: Option<Duration>,
 }
 
@@ -47,9 +49,12 @@ impl Downtimes {
     ) {
         let passed = now.saturating_sub(self.last_round.replace(now).unwrap_or(now));
         let mut before = std::mem::take(&mut self.brokers);
+        let was_active = std::mem::take(&mut self.active);
         for (id, condition) in conditions {
-            let is_new =
-                condition.is_down && condition.has_replicas || condition.has_failed_log_dir;
+            self.active.extend((!condition.is_down).then_some(id));
+            // A new broker is fenced while it starts, and has not failed.
+            let has_failed = condition.has_replicas || was_active.contains(&id);
+            let is_new = condition.is_down && has_failed || condition.has_failed_log_dir;
             let Some((mut time, was)) = before.remove(&id).or(is_new.then(Default::default)) else {
                 continue;
             };

@@ -81,7 +81,9 @@ impl Problems {
 pub(crate) fn notes(cluster: &Cluster, model: &Model<'_>) -> Vec<String> {
     let mut notes = Vec::new();
     let pinned = model.parts.iter().filter(|part| part.input.is_pinned);
-    let healed = pinned.clone().filter(|part| part.input.placement.is_some()).count();
+    let exists = |id: &_| cluster.brokers.iter().any(|one| one.id == *id);
+    let placements = pinned.clone().filter_map(|part| part.input.placement.as_ref());
+    let healed = placements.filter(|placement| placement.iter().all(exists)).count();
     if let count @ 1.. = pinned.count() {
         notes.push(format!(
             "Partitions that are pinned or excluded, and move only to heal: {count}. `headwater topic describe` shows \

@@ -212,6 +212,20 @@ fn a_returned_broker_gets_an_only_copy_once_it_is_stable() {
 }
 
 #[test]
+fn a_broker_that_failed_while_it_was_empty_gets_no_only_copy_at_once() {
+    let mut world = World::new("aaaa");
+    world.round();
+    world.set_active(3, false);
+    world.topic((0..12).map(|first| ([first % 3], 10 * MIB)));
+    world.settle();
+    world.set_active(3, true);
+    for _ in 0..9 {
+        world.round();
+    }
+    assert_eq!(world.moves, []);
+}
+
+#[test]
 fn a_target_that_keeps_failing_rests_longer_each_time() {
     let mut world = with_new_broker(&[1 << 40]);
     world.speed = 0;
@@ -236,6 +250,17 @@ fn a_healed_partition_returns_to_its_placement_or_to_its_racks() {
         world.settle();
         assert_eq!((world.moves.len(), &world.moves[1].to), (2, &ids(&expected)));
     }
+}
+
+#[test]
+fn a_dead_only_replica_keeps_no_pinned_partition_from_returning() {
+    let mut world = World::new("aaaaa");
+    world.topic([([4], MIB)]);
+    let partition = &mut world.topic([([0, 1, 3], MIB)]).partitions[0];
+    (partition.is_pinned, partition.placement) = (true, Some(ids(&[0, 1, 2])));
+    world.set_active(4, false);
+    world.settle();
+    assert_eq!((world.moves.len(), &world.moves[0].to), (1, &ids(&[0, 1, 2])));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::Attempt;
 use crate::clients::{Key, Write};
 use crate::operator::{Operator, keys};
-use crate::plan::{HEAL_TIME, REST_TIME};
+use crate::plan::{FAILED_LOG_DIR, HEAL_TIME, REST_TIME};
 use crate::world::World;
 use headwater_log::{Disk, read_whole};
 use headwater_simulation::agenda::{Micros, SECOND};
@@ -156,7 +156,8 @@ impl Operator {
                 let entries = disk.list(dir).unwrap_or_default();
                 entries.into_iter().map(|entry| dir.join(entry.name)).collect::<Vec<_>>()
             };
-            let dirs = log_dirs.iter().flat_map(|dir| list(dir));
+            let dirs =
+                log_dirs.iter().flat_map(|dir| list(dir)).chain(list(Path::new(FAILED_LOG_DIR)));
             let mut dirs = dirs.filter(|dir| dir.to_string_lossy().contains(write.key.0));
             dirs.any(|dir| list(&dir).iter().any(|file| has_text(disk, file)))
         })

@@ -3,7 +3,7 @@
 use crate::Attempt;
 use crate::checks::{Excuses, Outcome};
 use crate::clients::{Key, Load};
-use crate::plan::{HEAL_TIME, MACHINES, Plan, REST_TIME, SECOND_LOG_DIR, Step};
+use crate::plan::{FAILED_LOG_DIR, HEAL_TIME, MACHINES, Plan, REST_TIME, SECOND_LOG_DIR, Step};
 use crate::world::World;
 use headwater_log::{Disk, OpenMode};
 use headwater_metadata::command::{
@@ -205,7 +205,7 @@ impl Operator {
             Step::Flap => self.flap(id),
             Step::FailLogDir => {
                 let disk = self.world.machines.get(id.0).ok_or("no machine")?.disk();
-                disk.rename(Path::new(SECOND_LOG_DIR), Path::new("/gone"))?;
+                disk.rename(Path::new(SECOND_LOG_DIR), Path::new(FAILED_LOG_DIR))?;
                 disk.open(Path::new(SECOND_LOG_DIR), OpenMode::Create)?;
                 self.world.impaired.insert(id);
                 self.world.run_for(HEAL_TIME);

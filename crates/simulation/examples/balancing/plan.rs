@@ -12,6 +12,8 @@ pub const HEAL_TIME: Micros = 8 * SECOND;
 /// Ten of the balancer's intervals.
 pub const REST_TIME: Micros = 10 * SECOND;
 pub const SECOND_LOG_DIR: &str = "/logs-1";
+/// Where its files are once it has failed.
+pub const FAILED_LOG_DIR: &str = "/gone";
 
 const SETTINGS: [(&str, &str); 14] = [
     ("process.roles", "broker,controller"),
