@@ -15,9 +15,9 @@ impl Error {
             Error::NoSuchNode(_) | Error::NoSuchRack(_) => {
                 "`headwater cluster describe --fenced` lists the brokers"
             }
-            Error::TooFewBrokers { found: 0, .. } => "add a broker",
+            Error::TooFewBrokers { found: 0, .. } => "add a broker, or end a maintenance",
             Error::TooFewBrokers { partition, found, .. } => &format!(
-                "add a broker, or see the plan for fewer replicas: `headwater partition reassign {} --replication-factor {found}`",
+                "end a maintenance, add a broker, or see the plan for fewer replicas: `headwater partition reassign {} --replication-factor {found}`",
                 partition.topic
             ),
             Error::EmptyWinner { empty, .. } => {

@@ -139,7 +139,7 @@ pub(super) fn unregister(
     registered(out.image(), broker)?;
     out.emit(Kind::RemoveBroker(RemoveBrokerRecord { broker_id: broker.0 }))?;
     uncordon(out, broker)?;
-    emptied::release(out, [broker])?;
+    emptied::forget(out, broker)?;
     change_partitions(
         out,
         context,

@@ -3,7 +3,7 @@
 use super::extensions::balancer::records_pins;
 use super::{DecideContext, Emitter, is_cordoned};
 use crate::command::CommandError;
-use crate::image::{ConfigResource, EMPTIED_BROKERS};
+use crate::image::{ConfigResource, EMPTIED_BROKERS, MAINTENANCE_BROKERS};
 use crate::record::{ConfigRecord, Kind};
 use headwater_types::BrokerId;
 use std::collections::BTreeSet;
@@ -27,28 +27,46 @@ pub(super) fn record(
         }
     }
     brokers.extend(image.listed_brokers(EMPTIED_BROKERS));
-    store(out, &brokers)
+    store(out, EMPTIED_BROKERS, &brokers)
 }
 
-/// Takes brokers off the list, because they are needed again or have left the cluster.
+/// Takes brokers off the list, because they are needed again.
 pub(super) fn release(
     out: &mut Emitter,
     brokers: impl IntoIterator<Item = BrokerId>,
 ) -> Result<(), CommandError> {
-    let mut listed: BTreeSet<_> = out.image().listed_brokers(EMPTIED_BROKERS).collect();
+    remove(out, EMPTIED_BROKERS, brokers)
+}
+
+/// Ends all exclusions of a broker that has left the cluster, so that a new one with its id takes part.
+pub(super) fn forget(out: &mut Emitter, broker: BrokerId) -> Result<(), CommandError> {
+    release(out, [broker])?;
+    remove(out, MAINTENANCE_BROKERS, [broker])
+}
+
+fn remove(
+    out: &mut Emitter,
+    setting: &str,
+    brokers: impl IntoIterator<Item = BrokerId>,
+) -> Result<(), CommandError> {
+    let mut listed: BTreeSet<_> = out.image().listed_brokers(setting).collect();
     let count = listed.len();
     for broker in brokers {
         listed.remove(&broker);
     }
-    if listed.len() < count { store(out, &listed) } else { Ok(()) }
+    if listed.len() < count { store(out, setting, &listed) } else { Ok(()) }
 }
 
-fn store(out: &mut Emitter, brokers: &BTreeSet<BrokerId>) -> Result<(), CommandError> {
+fn store(
+    out: &mut Emitter,
+    setting: &str,
+    brokers: &BTreeSet<BrokerId>,
+) -> Result<(), CommandError> {
     let ids: Vec<_> = brokers.iter().map(BrokerId::to_string).collect();
     out.uncounted(|out| {
         out.emit(Kind::Config(ConfigRecord {
             resource_type: ConfigResource::all_brokers().kind.code().into(),
-            name: EMPTIED_BROKERS.to_owned(),
+            name: setting.to_owned(),
             value: (!ids.is_empty()).then(|| ids.join(",")),
             ..ConfigRecord::default()
         }))

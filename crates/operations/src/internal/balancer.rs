@@ -169,13 +169,13 @@ async fn ask(admin: &AdminClient, broker: BrokerId) -> Result<Option<BalancerSta
 /// Marks brokers as in maintenance, and releases others from maintenance and from being emptied.
 ///
 /// # Errors
-/// The cluster does not answer, refuses, or does not have a broker that is to be marked.
+/// The cluster does not answer, refuses, or does not have one of the brokers.
 pub async fn set_exclusions(
     admin: &AdminClient,
     maintenance: &[i32],
     release: &[i32],
 ) -> Result<(), Error> {
-    lost_brokers(&Layout::read_brokers(admin).await?, maintenance, &[])?;
+    lost_brokers(&Layout::read_brokers(admin).await?, &[maintenance, release].concat(), &[])?;
     let list = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
     let change = |name: &str, operation| ConfigChange { name: name.to_owned(), operation };
     let mark = vec![change(MAINTENANCE, ConfigOperation::Append(list(maintenance)))];

@@ -154,3 +154,17 @@ fn without_a_quorum_the_balancer_is_blocked_and_knows_no_sizes() {
     assert_eq!(status["state"], "blocked");
     assert!(status["problems"][1].is_null() && status["brokers"][2]["bytes_per_second"].is_null());
 }
+
+#[test]
+fn a_maintenance_is_named_in_a_refusal_and_ends_with_its_broker() {
+    let mut cluster = Cluster::start(1);
+    let node = cluster.0.add_broker();
+    cluster.json("topic create t --assignment 1");
+    cluster.json("cluster balancer --maintenance 2");
+    cluster.refuses("partition reassign t -r 2", "maintenance");
+    cluster.refuses("cluster balancer --release 9", "no node 9");
+    assert!(cluster.json("config describe --cluster").to_string().contains("maintenance"));
+    cluster.stop(node);
+    cluster.ends_with(0, "cluster remove 2 --execute");
+    cluster.until("config describe --cluster", |it| !it.to_string().contains("maintenance"));
+}
