@@ -5,6 +5,7 @@ use super::tests::{TestCluster, broker, create};
 use super::*;
 use crate::command::*;
 use crate::image::{Image, ImageBuilder, Position, delta};
+use crate::version;
 use headwater_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
 use proptest::prelude::*;
 
@@ -23,6 +24,8 @@ enum Step {
     Config(u8, u8, u8, Option<u8>),
     Ids(i32),
     InSync(u8, i32, bool),
+    /// The leader of partition 0 proposes the ISR without itself.
+    Resign(u8),
     Directory(u8, i32, u8),
     Elect(bool),
     Reassign(u8, Option<Vec<i32>>),
@@ -51,6 +54,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         6 => (topic.clone(), proptest::option::of(proptest::collection::vec(broker.clone(), 1..4)))
             .prop_map(|(t, r)| Step::Reassign(t, r)),
         4 => topic.clone().prop_map(|t| Step::InSync(t, 0, true)),
+        3 => topic.clone().prop_map(Step::Resign),
         1 => (topic, broker, 0..3u8).prop_map(|(t, b, d)| Step::Directory(t, b, d)),
         1 => any::<bool>().prop_map(Step::Elect),
     ];
@@ -72,6 +76,9 @@ fn command(step: Step, image: &Image) -> Command {
             let mut request = broker(id);
             request.incarnation_id = Uuid([incarnation; 16]);
             request.fenced = fenced;
+            if incarnation > 0 {
+                request.features = vec![(version::LEADER_TRANSFER.into(), version::SUPPORTED)];
+            }
             Command::RegisterBroker(request)
         }
         Step::Unregister(id) => Command::UnregisterBroker(BrokerId(id)),
@@ -148,6 +155,15 @@ fn command(step: Step, image: &Image) -> Command {
                 }],
             })
         }
+        Step::Resign(topic) => {
+            let mut resignation = command(Step::InSync(topic, 0, true), image);
+            if let Command::AlterPartition(AlterPartition { broker, partitions, .. }) =
+                &mut resignation
+            {
+                partitions[0].new_isr.retain(|(id, _)| id != broker);
+            }
+            resignation
+        }
         Step::Directory(topic, id, directory) => {
             Command::AssignReplicasToDirs(AssignReplicasToDirs {
                 broker: BrokerId(id),
@@ -181,7 +197,10 @@ fn check_invariants(image: &Image) {
             assert!(state.last_known_elr.iter().all(|id| state.replicas.contains(id)));
             assert!(!state.elr.iter().any(|id| state.isr.contains(id)));
             assert!(!state.original_replicas().is_empty() && !state.target_replicas().is_empty());
-            assert!(state.adding_replicas.iter().all(|id| state.target_replicas().contains(id)));
+            // A new replica that leads is removed only after it has transferred its leadership.
+            let mut unwanted =
+                state.adding_replicas.iter().filter(|id| !state.target_replicas().contains(id));
+            assert!(unwanted.all(|id| state.removing_replicas.contains(id)));
             assert!(state.removing_replicas.iter().all(|id| state.replicas.contains(id)));
             if let Some(leader) = state.leader {
                 assert!(state.isr.contains(&leader), "{state:?}");
