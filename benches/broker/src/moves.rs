@@ -8,7 +8,7 @@ use headwater_harness::brokers::{Broker, Kind};
 use headwater_harness::commands;
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 const STEADY: &str = "steady";
@@ -16,6 +16,8 @@ const BACKLOG: &str = "backlog";
 const BACKLOG_PARTITIONS: i32 = 12;
 /// Batches of 16 KB in each partition. Two thirds of them move, which takes about 12 s.
 const BACKLOG_BATCHES: u64 = 5_000;
+/// The timestamps of the records are years old.
+const KEEP_ALL: &str = "--config retention.ms=-1";
 const SEND_EVERY: Duration = Duration::from_millis(5);
 const SENDS_PER_SECOND: u32 = 200;
 const QUIET_SECONDS: usize = 10;
@@ -34,7 +36,7 @@ pub fn measure(kinds: &[(&str, Kind)], cli: &Path, port: u16, pairs: u32) -> Res
     let ours = kinds.iter().filter(|(_, kind)| matches!(kind, Kind::Headwater(_)));
     for (name, kind) in (0..pairs).flat_map(|_| ours.clone()) {
         let cluster = Cluster { nodes: Broker::start_cluster(kind, port, 3, &[])?, cli };
-        cluster.run(&format!("topic create {STEADY} --assignment 1:2:3"))?;
+        cluster.run(&format!("topic create {STEADY} --assignment 1:2:3 {KEEP_ALL}"))?;
         let [quiet, moving] = cluster.latencies()?;
         let pauses = (1..=ELECTIONS).map(|turn| cluster.pause(turn % 2));
         let pauses = pauses.collect::<Result<Vec<_>>>()?;
@@ -60,10 +62,15 @@ fn percentile_ms(times: &[Duration], percent: usize) -> f64 {
 }
 
 impl Cluster<'_> {
-    fn run(&self, words: &str) -> Result<()> {
+    fn command(&self, words: &str) -> Result<Command> {
         let bootstrap = self.nodes.first().context("a node")?.bootstrap();
         let mut command = Command::new(self.cli);
-        commands::run(command.args(["-b", &bootstrap]).args(words.split(' ')).stdout(Stdio::null()))
+        command.args(["-b", &bootstrap]).args(words.split(' '));
+        Ok(command)
+    }
+
+    fn run(&self, words: &str) -> Result<()> {
+        commands::output(&mut self.command(words)?).map(drop)
     }
 
     fn connect(&self, node: usize) -> Result<TcpStream> {
@@ -78,7 +85,7 @@ impl Cluster<'_> {
             (2..=3).try_for_each(|id| self.run(&format!("config alter --broker {id} {change}")))
         };
         alter_targets("--set cordoned.log.dirs=*")?;
-        self.run(&format!("topic create {BACKLOG} -p {BACKLOG_PARTITIONS} -r 1"))?;
+        self.run(&format!("topic create {BACKLOG} -p {BACKLOG_PARTITIONS} -r 1 {KEEP_ALL}"))?;
         let (leader, batch) = (&mut self.connect(0)?, wire::batch(16, 1_000));
         for partition in 0..BACKLOG_PARTITIONS {
             for left in (0..BACKLOG_BATCHES).rev() {
@@ -121,8 +128,9 @@ impl Cluster<'_> {
         let (new, old) = (successor + 1, 2 - successor);
         self.run(&format!("partition reassign {STEADY} --to {new},{old},3 --execute"))?;
         let [mut old, mut new] = [self.connect(1 - successor)?, self.connect(successor)?];
+        let mut elect = self.command("partition elect --execute")?;
         std::thread::scope(|scope| {
-            let election = scope.spawn(|| self.run("partition elect --execute"));
+            let election = scope.spawn(|| commands::output(&mut elect));
             let (began, batch) = (Instant::now(), wire::batch(1, 1_000));
             let (mut last, mut longest, mut has_moved) = (began, Duration::ZERO, false);
             loop {
