@@ -198,7 +198,7 @@ fn it_is_on_in_a_new_cluster_reports_in_an_upgraded_one_and_is_off_if_embedded()
     let mut upgraded = start(false, true);
     let status = upgraded.broker.node.balancer_status().expect("a status");
     assert!(!status.is_enabled && status.planned_count > 0 && upgraded.replicas_on(5) == 0);
-    assert_eq!(upgraded.state(), Some(BalancerState::Running(status.to_json())));
+    assert_eq!(upgraded.state(), Some(BalancerState::Running(status.without_quorum().to_json())));
     set(&mut upgraded.broker, ConfigResource::all_brokers(), ENABLE, "true");
     assert_eq!(upgraded.run(10).replicas_on(5), 6);
 }
