@@ -108,6 +108,8 @@ struct Process {
     silent_ticks: u32,
     /// Ticks since a connection to this process was refused; `None` if none was.
     refused_ticks: Option<u32>,
+    /// The epoch of its broker at the last tick.
+    broker_epoch: Option<i64>,
 }
 
 impl Process {
@@ -144,6 +146,18 @@ impl Sessions {
     /// Records that a connection to `node` was refused.
     pub(crate) fn record_refused_connection(&mut self, node: BrokerId) {
         self.nodes.entry(node).or_default().refused_ticks = Some(0);
+    }
+
+    /// Forgets the refused connections of the brokers that have registered again since. They talk only to the active
+    /// controller, so its successor would take them for dead.
+    pub(crate) fn record_registrations(&mut self, committed: &Image) {
+        for (id, node) in &mut self.nodes {
+            let epoch = committed.broker(*id).map(|broker| broker.epoch);
+            if std::mem::replace(&mut node.broker_epoch, epoch).is_some_and(|it| Some(it) != epoch)
+            {
+                node.refused_ticks = None;
+            }
+        }
     }
 
     /// Advances by one tick. `image` is the committed metadata if this node is the active controller. Returns the
@@ -407,6 +421,16 @@ mod tests {
         // The broker has restarted, and talks only to the active controller, which is another node.
         (0..REFUSAL_TICKS).for_each(|_| drop(sessions.tick(None)));
         assert_eq!(ticks(&mut sessions, TIMEOUT, &image), []);
+    }
+
+    #[test]
+    fn a_new_registration_voids_a_refused_connection_at_once() {
+        let mut sessions = Sessions::new(TIMEOUT);
+        sessions.record_refused_connection(BrokerId(1));
+        let [old, new] = [1, 8].map(|epoch| image(9, &[(1, epoch, false)]));
+        sessions.record_registrations(&old);
+        sessions.record_registrations(&new);
+        assert_eq!(ticks(&mut sessions, REFUSED_TICKS + 1, &new), []);
     }
 
     #[test]

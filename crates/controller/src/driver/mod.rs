@@ -374,6 +374,7 @@ impl<T> Driver<T> {
         {
             sessions.record_leader(node_of(leader));
         }
+        sessions.record_registrations(self.core.committed());
         let image = self.core.is_active().then(|| Arc::clone(self.core.committed()));
         let hanging =
             self.core.hanging_brokers().into_iter().map(|broker| (broker, FenceReason::DiskHangs));
