@@ -272,13 +272,18 @@ impl<'a> Model<'a> {
             && (!self.is_stepwise || self.nodes[node].storage.takes_anywhere(bytes, percent))
     }
 
-    /// Whether a node may get a replica that could also stay where it is. It must fit when retention is at its peak.
+    /// Whether a node's disk with this replica stays within `percent` just before retention deletes segments.
+    pub fn fits_at_peak(&self, part: &Part<'_>, node: usize, percent: Amount) -> bool {
+        let disk = self.nodes[node].disk(part);
+        let headroom = disk.headroom + part.headroom;
+        headroom == 0 || disk.takes(headroom + part.size(), percent)
+    }
+
+    /// Whether a node may get a replica that could also stay where it is.
     pub fn accepts(&self, part: &Part<'_>, node: usize, percent: Amount) -> bool {
-        let (target, peak) = (&self.nodes[node], part.size() + part.headroom);
-        let disk = target.disk(part);
-        !target.is_resting
+        !self.nodes[node].is_resting
             && self.fits_anywhere(part, node, percent)
-            && (disk.headroom + part.headroom == 0 || disk.takes(disk.headroom + peak, percent))
+            && self.fits_at_peak(part, node, percent)
     }
 
     /// How many of `replicas` are in the rack of `node`, apart from the one on `except`.

@@ -162,13 +162,12 @@ impl Balancer {
         if model.make_way_for_healing() || may_return || problems.has(ProblemKind::NoLoads) {
             return;
         }
-        let is_busy =
-            problems.has(ProblemKind::CatchingUp) || problems.has(ProblemKind::ManualMove);
-        // This goal does not wait for a dead broker, which may keep an only copy for ever.
-        if !is_busy {
+        // This goal waits neither for a dead broker nor for another partition's move, because both can last for ever.
+        if !problems.has(ProblemKind::CatchingUp) {
             model.restore_placements();
         }
-        let is_calm = !is_busy && !problems.has(ProblemKind::Down);
+        let unrest = [ProblemKind::Down, ProblemKind::CatchingUp, ProblemKind::ManualMove];
+        let is_calm = !unrest.into_iter().any(|kind| problems.has(kind));
         // While a rolling restart adds racks, the rack of the remaining brokers is unknown.
         if is_calm && model.open.iter().all(|&node| model.nodes[node].rack.is_some()) {
             model.spread_over_racks();

@@ -7,10 +7,11 @@ use crate::plan::{FAILED_LOG_DIR, HEAL_TIME, MACHINES, Plan, REST_TIME, SECOND_L
 use crate::world::World;
 use headwater_log::{Disk, OpenMode};
 use headwater_metadata::command::{
-    Command, CreateTopics, ElectLeaders, ElectionType, NewTopic, ReassignPartitions, Reassignment,
+    Command, ConfigChange, ConfigOp, CreateTopics, ElectLeaders, ElectionType,
+    IncrementalAlterConfigs, NewTopic, ReassignPartitions, Reassignment, ResourceChanges,
 };
 use headwater_metadata::extension::Extension;
-use headwater_metadata::image::PartitionImage;
+use headwater_metadata::image::{ConfigResource, PartitionImage};
 use headwater_simulation::agenda::SECOND;
 use headwater_simulation::machine::End;
 use headwater_simulation::network::MachineId;
@@ -271,6 +272,11 @@ impl Operator {
         self.world.machines.iter_mut().for_each(|machine| machine.limit_free_space(None));
         let mut others = self.sound();
         others.retain(|other| *other != id);
+        // No reassignment shows the intent if the broker is empty already.
+        if self.world.held_by(id).is_empty() {
+            self.world.command(maintenance(id))?;
+            self.world.run_for(SECOND);
+        }
         for _ in 0..10 {
             let mut targets = Vec::new();
             for key in self.world.held_by(id) {
@@ -321,6 +327,13 @@ impl Operator {
         self.world.restart(old);
         Ok(())
     }
+}
+
+fn maintenance(id: MachineId) -> Command {
+    let (name, value) = ("balancer.maintenance.brokers".into(), Some(id.broker().to_string()));
+    let changes = vec![ConfigChange { name, op: ConfigOp::Append, value }];
+    let resources = vec![ResourceChanges { resource: ConfigResource::all_brokers(), changes }];
+    Command::IncrementalAlterConfigs(IncrementalAlterConfigs { resources, validate_only: false })
 }
 
 fn reassignment(targets: Vec<(Key, Vec<BrokerId>)>) -> ReassignPartitions {
