@@ -25,6 +25,9 @@ const NUMBER_BYTES: usize = 16;
 /// A topic and the number of a partition.
 pub type Key = (&'static str, i32);
 
+/// The offset and text of some records.
+type Texts = BTreeSet<(i64, String)>;
+
 /// The writes of one producer.
 #[derive(Clone, Copy)]
 pub struct Load {
@@ -129,7 +132,7 @@ impl World {
     }
 
     /// Reads a partition's first offset, and the offset and text of each committed record. `None` without a leader.
-    pub fn read(&mut self, key: Key) -> Attempt<Option<(i64, BTreeSet<(i64, String)>)>> {
+    pub fn read(&mut self, key: Key) -> Attempt<Option<(i64, Texts)>> {
         let Some(broker) = self.leader(key) else { return Ok(None) };
         let view = self.machines.get(broker.0).and_then(|it| it.node()).map(|node| node.view());
         let id = self.image.topic_id(key.0).unwrap_or_default();
