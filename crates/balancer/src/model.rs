@@ -276,7 +276,7 @@ impl<'a> Model<'a> {
     pub fn fits_at_peak(&self, part: &Part<'_>, node: usize, percent: Amount) -> bool {
         let disk = self.nodes[node].disk(part);
         let headroom = disk.headroom + part.headroom;
-        headroom == 0 || disk.takes(headroom + part.size(), percent)
+        headroom == 0 || disk.takes(headroom + part.lack(self.nodes[node].id), percent)
     }
 
     /// Whether a node may get a replica that could also stay where it is.

@@ -160,11 +160,10 @@ impl Model<'_> {
             part.replica(id).is_none_or(|replica| !replica.is_in_sync && part.input.adds(id))
         };
         let is_tiny = part.bytes.is_some_and(|bytes| bytes + part.headroom <= SMALL_BYTES_MAX);
-        if !is_tiny && !self.fits_at_peak(part, node, self.nearly_full()) {
-            return false;
-        }
         if self.copies(part) + kept.iter().filter(is_new).count() < part.input.min_in_sync {
-            return self.fits(part, node, self.nearly_full());
+            let may_pass = is_tiny || self.fits_at_peak(part, node, self.nearly_full());
+            let percent = if may_pass { self.nearly_full() } else { self.disk_percent_max };
+            return self.fits(part, node, percent);
         }
         let percent = if is_tiny { self.nearly_full() } else { self.disk_percent_max };
         let Node { is_resting, has_loads, .. } = self.nodes[node];

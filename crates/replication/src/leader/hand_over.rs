@@ -86,10 +86,14 @@ impl Leader {
         self.hand_over.stopping_since_ms.get_or_insert(now_ms);
     }
 
-    /// Whether a follower must stay out of the ISR, so that the controller elects one with all acknowledged records.
+    /// Whether a follower must stay out of the ISR, so that the controller elects a live one with all acknowledged records.
     pub(super) fn lags_at_stop(&self, replica: BrokerId, now_ms: u64) -> bool {
         let is_overdue = |since_ms| now_ms.saturating_sub(since_ms) >= STOP_LAG_MAX_MS;
-        let has_all = |id: &BrokerId| *id != self.broker_id && !self.may_lack_acknowledged(*id);
+        let has_all = |id: &BrokerId| {
+            let fetched_ms = self.followers.get(id).and_then(|one| one.fetched_ms);
+            fetched_ms >= Some(now_ms.saturating_sub(2 * STOP_LAG_MAX_MS))
+                && !self.may_lack_acknowledged(*id)
+        };
         self.hand_over.stopping_since_ms.is_some_and(is_overdue)
             && self.may_lack_acknowledged(replica)
             && self.isr.committed().iter().any(has_all)
