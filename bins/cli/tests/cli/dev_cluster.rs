@@ -15,15 +15,16 @@ use std::sync::atomic::{AtomicU16, Ordering};
 /// programs that connect.
 const FIRST_PORT: u16 = 27_000;
 
-/// A port with free ones behind it, also for controllers and metrics, as far as one can tell.
+/// A port with free ones behind it, also for controllers, metrics and services, as far as one can tell.
 pub(crate) fn free_port() -> u16 {
-    // Tests of this process run side by side, so each searches from a port of its own.
+    // Tests of this process run side by side, so each searches from a port of its own. A small step keeps
+    // the highest one, 4,000 above it, out of the ephemeral range.
     static SEARCHES: AtomicU16 = AtomicU16::new(0);
-    let own = 100 * SEARCHES.fetch_add(1, Ordering::Relaxed);
+    let own = 20 * SEARCHES.fetch_add(1, Ordering::Relaxed);
     let mut at = FIRST_PORT + u16::try_from(std::process::id() % 500).unwrap() + own;
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let all_free =
-        |at: u16| (0..3).all(|n| [0, 1000, 2000].iter().all(|more| is_free(at + n + more)));
+        |at: u16| (0..3).all(|n| (0..=4).all(|thousands| is_free(at + n + 1000 * thousands)));
     while !all_free(at) {
         at += 3;
     }
