@@ -197,10 +197,7 @@ fn check_invariants(image: &Image) {
             assert!(state.last_known_elr.iter().all(|id| state.replicas.contains(id)));
             assert!(!state.elr.iter().any(|id| state.isr.contains(id)));
             assert!(!state.original_replicas().is_empty() && !state.target_replicas().is_empty());
-            // A new replica that leads is removed only after it has transferred its leadership.
-            let mut unwanted =
-                state.adding_replicas.iter().filter(|id| !state.target_replicas().contains(id));
-            assert!(unwanted.all(|id| state.removing_replicas.contains(id)));
+            assert!(state.adding_replicas.iter().all(|id| state.replicas.contains(id)));
             assert!(state.removing_replicas.iter().all(|id| state.replicas.contains(id)));
             if let Some(leader) = state.leader {
                 assert!(state.isr.contains(&leader), "{state:?}");
@@ -264,6 +261,11 @@ proptest! {
                     let loses_replica = old.replicas.iter().any(|id| !new.replicas.contains(id));
                     if loses_replica && old.leader.is_some() {
                         prop_assert!(new.leader.is_some(), "{old:?} became {new:?}");
+                    }
+                    // A new replica outlasts its move only if it leads, until it has transferred its leadership.
+                    for id in new.adding_replicas.iter().filter(|id| !new.target_replicas().contains(id)) {
+                        let was_kept = old.adding_replicas.contains(id) && old.removing_replicas.contains(id);
+                        prop_assert!(old.leader == Some(*id) || was_kept, "{old:?} became {new:?}");
                     }
                     if new.leader != old.leader || loses_replica {
                         prop_assert!(new.leader_epoch > old.leader_epoch);
