@@ -340,14 +340,25 @@ impl Reader {
         &mut self,
         mut known: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
     ) -> Result<TaggedFields, DecodeError> {
-        let mut unknown = TaggedFields::default();
         if !self.flexible {
-            return Ok(unknown);
+            return Ok(TaggedFields::default());
         }
         if self.is_lenient() {
             return self.lenient_tagged_fields(known);
         }
-        let count = self.uvarint()? as usize;
+        match self.uvarint()? {
+            0 => Ok(TaggedFields::default()),
+            count => self.some_tagged_fields(count as usize, &mut known),
+        }
+    }
+
+    /// Few structs have tagged fields, so all share one copy of this code.
+    fn some_tagged_fields(
+        &mut self,
+        count: usize,
+        known: &mut dyn FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
+    ) -> Result<TaggedFields, DecodeError> {
+        let mut unknown = TaggedFields::default();
         if count > self.rest.len() / 2 {
             return Err(DecodeError::Count { claimed: count, remaining: self.rest.len() });
         }

@@ -86,6 +86,9 @@ impl Writer {
         if let Some(prefix) = self.buffer.first_chunk_mut::<PREFIX_BYTES>() {
             *prefix = claimed.to_be_bytes();
         }
+        if self.cuts.is_empty() {
+            return Ok(vec![Segment::Memory(self.buffer.freeze())]);
+        }
         let mut segments = Vec::with_capacity(1 + 2 * self.cuts.len());
         let mut rest = self.buffer.freeze();
         let mut taken = 0;
@@ -382,6 +385,9 @@ impl Writer {
         }
         let count = known.iter().filter(|(_, present, _)| *present).count() + unknown.len();
         self.uvarint(u32::try_from(count).map_err(|_| EncodeError::TooLong { length: count })?);
+        if count == 0 {
+            return Ok(());
+        }
         let mut unknown = unknown.iter().peekable();
         for (tag, _, value) in known.iter().filter(|(_, present, _)| *present) {
             while let Some((lower, bytes)) = unknown.next_if(|(other, _)| other < tag) {
@@ -399,10 +405,13 @@ impl Writer {
     }
 
     fn raw_tagged_field(&mut self, tag: u32, bytes: &[u8]) -> Result<(), EncodeError> {
-        let length = bytes.len();
-        let size = u32::try_from(length).map_err(|_| EncodeError::TooLong { length })?;
         self.uvarint(tag);
-        self.uvarint(size);
+        self.sized(bytes)
+    }
+
+    fn sized(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
+        let length = bytes.len();
+        self.uvarint(u32::try_from(length).map_err(|_| EncodeError::TooLong { length })?);
         self.buffer.extend_from_slice(bytes);
         Ok(())
     }
@@ -412,17 +421,22 @@ impl Writer {
         tag: u32,
         value: &dyn Fn(&mut Self) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
-        // Encode the value into a separate buffer, because its size precedes it as a varint.
-        let mut apart = Self {
-            buffer: BytesMut::new(),
-            cuts: Vec::new(),
-            flexible: true,
-            successes: 0,
-            errors: Vec::new(),
-        };
-        value(&mut apart)?;
-        debug_assert!(apart.cuts.is_empty(), "no tagged field holds records");
-        self.raw_tagged_field(tag, &apart.buffer)
+        // The size precedes the value as a varint. Leave one byte for it, which is nearly always enough.
+        self.uvarint(tag);
+        let (at, cuts) = (self.buffer.len(), self.cuts.len());
+        self.buffer.put_u8(0);
+        let counted = (self.successes, std::mem::take(&mut self.errors));
+        value(self)?;
+        (self.successes, self.errors) = counted;
+        debug_assert_eq!(self.cuts.len(), cuts, "no tagged field holds records");
+        let length = self.buffer.len() - at - 1;
+        if let (Ok(size @ ..0x80), Some(byte)) = (u8::try_from(length), self.buffer.get_mut(at)) {
+            *byte = size;
+            return Ok(());
+        }
+        let value = self.buffer.get(at + 1..).unwrap_or_default().to_vec();
+        self.buffer.truncate(at);
+        self.sized(&value)
     }
 }
 

@@ -67,3 +67,16 @@ fn hex(text: &str) -> Bytes {
     let digit = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
     (0..text.len()).step_by(2).map(digit).collect()
 }
+
+#[test]
+fn a_tagged_field_keeps_its_value_when_its_size_needs_more_bytes() {
+    for length in (120..135).chain([20_000]) {
+        let cluster_id = Some("x".repeat(length).into());
+        let request = messages::fetch::FetchRequest { cluster_id, ..Default::default() };
+        let mut writer = Writer::new();
+        request.encode(&mut writer, 12).unwrap();
+        let mut reader = Reader::new(writer.into_bytes().unwrap());
+        assert_eq!(messages::fetch::FetchRequest::decode(&mut reader, 12).unwrap(), request);
+        reader.finish().unwrap();
+    }
+}
