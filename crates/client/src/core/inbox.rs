@@ -7,6 +7,9 @@ use super::limits::{READ_BYTES, RESERVED_BYTES_MAX};
 use bytes::{Buf, Bytes, BytesMut};
 use headwater_protocol::frame::{FrameError, FrameLen, PREFIX_BYTES};
 
+/// The most bytes of a read while the next frame's length is unknown.
+const FIRST_READ_BYTES_MAX: usize = 64 * 1024;
+
 /// The receive buffer, with the bytes that do not yet form a whole frame.
 #[derive(Debug)]
 pub struct Inbox {
@@ -14,20 +17,22 @@ pub struct Inbox {
     /// The length of the incomplete frame, once its length prefix has been read.
     expected: Option<usize>,
     limit_bytes: usize,
+    /// The size of the next frame's first read. It follows the last frame's size, so that one read is usually enough.
+    read_bytes: usize,
 }
 
 impl Inbox {
-    /// An empty inbox that rejects frames of more than `limit_bytes`. Between frames it keeps space for at most one
-    /// small read.
+    /// An empty inbox that rejects frames of more than `limit_bytes`. Between frames it keeps space for one read of at
+    /// most 64 KiB.
     pub fn new(limit_bytes: usize) -> Self {
-        Self { buffer: BytesMut::new(), expected: None, limit_bytes }
+        Self { buffer: BytesMut::new(), expected: None, limit_bytes, read_bytes: READ_BYTES }
     }
 
-    /// The buffer that the shell reads into, with space for the rest of the current frame or for a small read.
+    /// The buffer that the shell reads into, with space for the rest of the current frame or for the start of the next one.
     pub fn space(&mut self) -> &mut BytesMut {
         let missing = match self.expected {
             Some(length) => length.saturating_sub(self.buffer.len()).min(RESERVED_BYTES_MAX),
-            None => READ_BYTES,
+            None => self.read_bytes,
         };
         // Reserve only when there is little room, else each small read would move the buffer.
         if self.buffer.capacity() - self.buffer.len() < missing.max(PREFIX_BYTES) {
@@ -62,6 +67,7 @@ impl Inbox {
             return Ok(None);
         }
         self.expected = None;
+        self.read_bytes = length.saturating_mul(2).clamp(READ_BYTES, FIRST_READ_BYTES_MAX);
         let frame = self.buffer.split_to(length).freeze();
         if self.buffer.is_empty() {
             // Drop this reference to the frame's memory, so that an idle connection holds no buffer.
@@ -119,6 +125,16 @@ mod tests {
         );
         assert_eq!(claim(-1), Err(FrameError::Negative { claimed: -1 }));
         assert_eq!(claim(i32::MIN), Err(FrameError::Negative { claimed: i32::MIN }));
+    }
+
+    #[test]
+    fn the_first_read_has_room_for_a_frame_like_the_last_one() {
+        let mut inbox = Inbox::new(1 << 20);
+        for (length, room) in [(16_000, 32_000), (500_000, FIRST_READ_BYTES_MAX), (1, READ_BYTES)] {
+            inbox.push(&frame(&vec![7; length]));
+            assert!(inbox.next_frame().unwrap().is_some());
+            assert_eq!(inbox.space().capacity(), room);
+        }
     }
 
     #[test]

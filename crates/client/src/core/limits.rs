@@ -14,7 +14,7 @@ pub(crate) const IN_FLIGHT_PER_CALL_MAX: usize = 256;
 /// large request always fits.
 pub const OUTBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// The size of a socket read while the next frame's length is unknown.
+/// The smallest size of a socket read while the next frame's length is unknown.
 pub const READ_BYTES: usize = 8 * 1024;
 
 /// The most bytes reserved for a frame before they arrive. A longer frame's buffer grows with its bytes, so a huge
