@@ -95,9 +95,13 @@ impl KeepAlive {
 }
 
 async fn send_while_busy(keep_alive: Weak<KeepAlive>, shared: Arc<Shared>) {
+    let mut pause = TICK;
     loop {
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(pause).await;
         let Some(keep_alive) = keep_alive.upgrade() else { return };
+        // Look again when the controller's thread could first count as busy, but not more often than it ticks.
+        let age = lock(&keep_alive.state).as_ref().map_or(BUSY_MIN, |state| state.at.elapsed());
+        pause = BUSY_MIN.saturating_sub(age).max(TICK);
         // Send no keep-alives while the disk hangs. The controller's thread may then be blocked on the disk, for
         // example to write a log line, and not merely busy.
         if lock(&shared.disk).hangs() {

@@ -12,6 +12,7 @@ mod probes;
 mod runner;
 #[cfg(test)]
 mod tests;
+mod ticker;
 mod timings;
 
 pub use crate::compat::shell::Answer;

@@ -6,6 +6,7 @@ use super::handle::{
 use super::input_queue::{Input, refuse};
 use super::keep_alive::KeepAlive;
 use super::links::{Links, no_leader, write_session};
+use super::ticker::Ticker;
 use crate::core::{
     Committed, MessageError, QuorumStatus, TICK, VoterStatus, node_of, not_controller, overloaded,
     raft_id_of, unknown_outcome,
@@ -287,7 +288,7 @@ impl Runner {
     pub(super) fn run(mut self, mut requests: mpsc::Receiver<ControllerRequest>) {
         match tokio::runtime::Builder::new_current_thread().enable_time().build() {
             Ok(runtime) => {
-                let outcome = runtime.block_on(self.serve(&mut requests));
+                let outcome = runtime.block_on(self.serve(&mut requests, &Ticker::new()));
                 self.end(outcome.map_err(|error| error.to_string()), requests);
             }
             Err(error) => self.end(Err(error.to_string()), requests),
@@ -307,7 +308,8 @@ impl Runner {
             thread
                 .spawn_scoped(scope, || network.block_on(ended))
                 .map_err(|error| StartError::Thread(error).to_string())?;
-            network.handle().block_on(self.serve(&mut requests)).map_err(|error| error.to_string())
+            let (_runtime, ticker) = (network.enter(), Ticker::new());
+            ticker.block_on(self.serve(&mut requests, &ticker)).map_err(|error| error.to_string())
         });
         self.end(outcome, requests);
     }
@@ -339,9 +341,8 @@ impl Runner {
     async fn serve(
         &mut self,
         requests: &mut mpsc::Receiver<ControllerRequest>,
+        ticker: &Ticker,
     ) -> Result<(), DriveError> {
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         // When to retry a write that failed on a full disk. It is declared outside the loop, or every peer message and
         // tick would reset it.
         let mut retry_at = Instant::now();
@@ -379,7 +380,7 @@ impl Runner {
                 }
                 // Tick only in a networked quorum. No other node can join a standalone controller, so it need not wake
                 // up when idle.
-                _ = ticks.tick(), if is_connected => {
+                () = ticker.tick(), if is_connected => {
                     self.driver.set_disk_health(*lock(&shared.disk));
                     self.driver.tick();
                     for node in self.driver.take_refused_senders() {
