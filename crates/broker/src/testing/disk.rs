@@ -177,8 +177,8 @@ impl Disk for FaultyDisk {
         self.inner.handles_are_scarce()
     }
 
-    fn has_fast_commits(&self) -> bool {
-        self.inner.has_fast_commits()
+    fn has_fast_commits(&self, log_dir: &Path) -> bool {
+        self.inner.has_fast_commits(log_dir)
     }
 
     fn spare_handles(&self) -> usize {

@@ -7,6 +7,16 @@ use super::aligned::AlignedBuffer;
 use super::bulk::BLOCK_BYTES;
 use super::{DiskError, DiskFile};
 
+/// How [`BlockAppender::append`] writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WriteMode {
+    Buffered,
+    /// Bypasses the page cache where the file system allows it.
+    Direct,
+    /// Like `Direct`, and the blocks are synced. All earlier writes to the file must be synced already.
+    Durable,
+}
+
 /// Appends to a file in whole blocks. It caches the last, incomplete block and rewrites it with the next append.
 #[derive(Debug, Default)]
 pub(crate) struct BlockAppender {
@@ -22,23 +32,23 @@ impl BlockAppender {
         self.end = None;
     }
 
-    /// Writes `pieces` at `position`, and zeros up to the end of their last block. With `is_direct` they bypass the
-    /// page cache where the file system allows it. Nothing is synced.
+    /// Writes `pieces` at `position`, and zeros up to the end of their last block.
     pub fn append(
         &mut self,
         file: &dyn DiskFile,
         pieces: &[&[u8]],
         position: u64,
-        is_direct: bool,
+        mode: WriteMode,
     ) -> Result<(), DiskError> {
         let front = (position % BLOCK_BYTES as u64) as usize;
         let mut at = position - front as u64;
         if self.end.take() != Some(position) {
             file.read_at(self.buffer.reset(front), at)?;
         }
-        let write = |blocks: &[u8], at| match is_direct {
-            true => file.write_blocks(blocks, at),
-            false => file.write_at(&[blocks], at),
+        let write = |blocks: &[u8], at| match mode {
+            WriteMode::Buffered => file.write_at(&[blocks], at),
+            WriteMode::Direct => file.write_blocks(blocks, at),
+            WriteMode::Durable => file.write_blocks_durably(blocks, at),
         };
         for piece in pieces {
             self.buffer.push(piece, |full| write(full, at).map(|()| at += full.len() as u64))?;
@@ -73,9 +83,8 @@ mod tests {
                 file.write_at(&[b"plain"], all.len() as u64).unwrap();
                 all.extend(b"plain");
             }
-            appender
-                .append(&*file, &[first, &[], second], all.len() as u64, round % 3 > 0)
-                .unwrap();
+            let mode = [WriteMode::Buffered, WriteMode::Direct, WriteMode::Durable][round % 3];
+            appender.append(&*file, &[first, &[], second], all.len() as u64, mode).unwrap();
             all.extend(bytes);
             let mut expected = all.clone();
             expected.resize(all.len().next_multiple_of(BLOCK_BYTES), 0);

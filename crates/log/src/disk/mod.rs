@@ -19,7 +19,7 @@ mod slice;
 mod speculative;
 mod throttle;
 
-pub(crate) use blocks::BlockAppender;
+pub(crate) use blocks::{BlockAppender, WriteMode};
 pub(crate) use bulk::{BulkReader, BulkWriter};
 pub use memory::{
     Entry, FailurePlan, Fate, MemoryDisk, Misdirect, Moment, Node, OperationKind, PendingEffect,
@@ -103,9 +103,9 @@ pub trait Disk: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Whether a group commit takes about as little time as a request to another broker.
+    /// Whether a group commit in a log directory takes about as little time as a request to another broker.
     #[doc(hidden)]
-    fn has_fast_commits(&self) -> bool {
+    fn has_fast_commits(&self, _log_dir: &Path) -> bool {
         false
     }
 
@@ -160,6 +160,17 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// The write failed. Some of the bytes may have been written.
     fn write_blocks(&self, blocks: &[u8], position: u64) -> Result<(), DiskError> {
         self.write_at(&[blocks], position)
+    }
+
+    /// Like [`DiskFile::write_blocks`] and [`DiskFile::sync`], for a file whose earlier writes are all synced. One
+    /// system call can do both, and many devices then need not flush their cache.
+    ///
+    /// # Errors
+    /// The write or the sync failed.
+    #[doc(hidden)]
+    fn write_blocks_durably(&self, blocks: &[u8], position: u64) -> Result<(), DiskError> {
+        self.write_blocks(blocks, position)?;
+        self.sync()
     }
 
     /// A counter that changes after each file sync on the same disk, and on every call while a sync is in flight.

@@ -1,5 +1,8 @@
 //! The real file system, with a few I/O threads for slow tasks.
 
+mod file;
+mod platform;
+
 use super::commit_speed::CommitSpeed;
 use super::names::Aliases;
 use super::queue::TaskQueue;
@@ -9,28 +12,21 @@ use super::{
     Completion, CompletionSink, DirEntry, Disk, DiskError, DiskFile, DiskTask, LockError,
     LockGuard, OpenMode, QueueFull, Space,
 };
+use file::RealFile;
 use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io;
 use std::ops::Bound;
-use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Instant, UNIX_EPOCH};
-
-/// The most buffers in one vectored write (`IOV_MAX` is 1024 on Linux).
-const WRITE_PIECES_MAX: usize = 512;
-
-/// The size of each write when a file is zero-filled. It is kept small, because the page cache then holds the zeros in
-/// units of this size, and a later small write into a large unit is slow.
-const ZEROS_BYTES: usize = 64 * 1024;
 
 /// The default cap on a disk's open file handles, however high the OS limit is. No broker needs more.
 const HANDLES_MAX: usize = 32 * 1024;
@@ -387,8 +383,8 @@ impl Disk for RealDisk {
             .map(|(number, path)| (*number, path.to_path_buf()))
     }
 
-    fn has_fast_commits(&self) -> bool {
-        self.speed.is_fast()
+    fn has_fast_commits(&self, log_dir: &Path) -> bool {
+        self.speed.is_fast(log_dir)
     }
 
     fn space(&self, path: &Path) -> Result<Space, DiskError> {
@@ -496,245 +492,6 @@ impl SharedHandles {
 
     fn remove(&mut self, path: &Path) {
         self.by_path.remove(path);
-    }
-}
-
-#[derive(Debug)]
-struct RealFile {
-    file: Arc<File>,
-    path: Arc<Path>,
-    common: Arc<SharedFileState>,
-    device: Device,
-    /// The error of the first failed sync. The mutex is held during each sync, because the kernel reports a write-back
-    /// error to only one caller.
-    failure: Mutex<Option<DiskError>>,
-}
-
-impl Drop for RealFile {
-    fn drop(&mut self) {
-        self.common.handles.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-impl RealFile {
-    fn open(
-        path: &Path,
-        mode: OpenMode,
-        common: &Arc<SharedFileState>,
-    ) -> Result<Arc<Self>, DiskError> {
-        let mut options = OpenOptions::new();
-        options.read(true);
-        match mode {
-            OpenMode::Read => {}
-            OpenMode::ReadWrite => {
-                options.write(true);
-            }
-            OpenMode::Create => {
-                options.write(true).create(true).truncate(false);
-            }
-            OpenMode::Truncate => {
-                options.write(true).create(true).truncate(true);
-            }
-        }
-        match options.open(common.aliases.resolve(path)).map(Arc::new) {
-            Ok(file) => {
-                common.handles.fetch_add(1, Ordering::Relaxed);
-                let (device, common) = (common.device_of(&file), Arc::clone(common));
-                if let Some(speculative) =
-                    device.speculative.as_ref().filter(|_| mode != OpenMode::Read)
-                {
-                    speculative.add(&file);
-                }
-                let (path, failure) = (Arc::from(path), Mutex::default());
-                Ok(Arc::new(Self { file, path, common, device, failure }))
-            }
-            Err(error) => Err(DiskError::new("open", path, error)),
-        }
-    }
-
-    /// Runs a blocking disk call and tracks it meanwhile, so that [`Disk::oldest_sync`] can report a hung call.
-    fn with_watchdog<T>(&self, call: impl FnOnce() -> T) -> T {
-        let number = self.common.syncs_begun.fetch_add(1, Ordering::Relaxed);
-        self.common.syncing.lock().insert(number, Arc::clone(&self.path));
-        let outcome = call();
-        self.common.syncing.lock().remove(&number);
-        outcome
-    }
-
-    fn error(&self, operation: &'static str, cause: impl Into<io::Error>) -> DiskError {
-        DiskError::new(operation, &self.path, cause)
-    }
-}
-
-impl DiskFile for RealFile {
-    fn read_at(&self, into: &mut [u8], position: u64) -> Result<usize, DiskError> {
-        let mut done = 0;
-        while let Some(rest) = into.get_mut(done..).filter(|rest| !rest.is_empty()) {
-            match self.file.read_at(rest, position.saturating_add(done as u64)) {
-                Ok(0) => break,
-                Ok(read) => done += read,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.error("read", error)),
-            }
-        }
-        Ok(done)
-    }
-
-    fn write_at(&self, pieces: &[&[u8]], mut position: u64) -> Result<(), DiskError> {
-        if let Some(speculative) = &self.device.speculative {
-            speculative.record_write(pieces.iter().map(|piece| piece.len() as u64).sum());
-        }
-        if let [only] = pieces {
-            return self
-                .file
-                .write_all_at(only, position)
-                .map_err(|error| self.error("write", error));
-        }
-        let mut slices: Vec<IoSlice<'_>> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
-        let mut left = slices.as_mut_slice();
-        IoSlice::advance_slices(&mut left, 0);
-        while !left.is_empty() {
-            let now = left.get(..WRITE_PIECES_MAX).unwrap_or(left);
-            match rustix::io::pwritev(&*self.file, now, position) {
-                Ok(0) => return Err(self.error("write", io::ErrorKind::WriteZero)),
-                Ok(written) => {
-                    position = position.saturating_add(written as u64);
-                    IoSlice::advance_slices(&mut left, written);
-                }
-                Err(Errno::INTR) => {}
-                Err(error) => return Err(self.error("write", error)),
-            }
-        }
-        Ok(())
-    }
-
-    // Fall back to a buffered read, because not every file system supports direct I/O and a file may end in a partial
-    // block. The buffered read also reports any other error.
-
-    fn read_blocks(&self, into: &mut [u8], position: u64) -> Result<usize, DiskError> {
-        let read = platform::with_direct_io(&self.file, |file| {
-            rustix::io::pread(file, &mut *into, position)
-        });
-        let rest = into.get_mut(read..).unwrap_or_default();
-        Ok(read + self.read_at(rest, position.saturating_add(read as u64))?)
-    }
-
-    fn write_blocks(&self, blocks: &[u8], position: u64) -> Result<(), DiskError> {
-        let write = |file: &File| rustix::io::pwrite(file, blocks, position);
-        let written = self.with_watchdog(|| platform::with_direct_io(&self.file, write));
-        let rest = blocks.get(written..).unwrap_or_default();
-        self.write_at(&[rest], position.saturating_add(written as u64))
-    }
-
-    fn syncs_count(&self) -> u64 {
-        self.device.syncs.count()
-    }
-
-    fn length(&self) -> Result<u64, DiskError> {
-        match self.file.metadata() {
-            Ok(metadata) => Ok(metadata.len()),
-            Err(error) => Err(self.error("measure", error)),
-        }
-    }
-
-    fn sync(&self) -> Result<(), DiskError> {
-        let mut failure = self.failure.lock();
-        if let Some(failure) = &*failure {
-            return Err(failure.clone());
-        }
-        let synced = self.with_watchdog(|| self.device.syncs.track(|| platform::sync(&self.file)));
-        synced.map_err(|error| failure.insert(self.error("sync", error)).clone())
-    }
-
-    fn set_length(&self, length: u64) -> Result<(), DiskError> {
-        self.file.set_len(length).map_err(|error| self.error("cut", error))
-    }
-
-    fn reserve(&self, length: u64) -> Result<(), DiskError> {
-        self.device.speculative.iter().for_each(|speculative| speculative.remove(&self.file));
-        platform::reserve(&self.file, length).map_err(|error| self.error("reserve", error))
-    }
-
-    fn write_zeros(&self, from: u64, length: u64) {
-        let Ok(end) = self.length() else { return };
-        let zeros = vec![0; ZEROS_BYTES];
-        for position in (from.max(end)..length).step_by(ZEROS_BYTES) {
-            let left = usize::try_from(length - position).unwrap_or(usize::MAX);
-            if self.write_at(&[zeros.get(..left).unwrap_or(&zeros)], position).is_err() {
-                return;
-            }
-        }
-    }
-
-    fn fd(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.file.as_fd())
-    }
-
-    fn path(&self) -> &Path {
-        &self.path
-    }
-}
-
-/// Linux system calls, and their fallbacks on other systems.
-mod platform {
-    use std::fs::File;
-    use std::io;
-
-    #[cfg(target_os = "linux")]
-    pub fn sync(file: &File) -> io::Result<()> {
-        Ok(rustix::fs::fdatasync(file)?)
-    }
-
-    #[cfg(target_os = "linux")]
-    pub fn sync_file_system(dir: &File) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(dir)?)
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub fn sync_file_system(_folder: &File) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    /// Runs a read or write with `O_DIRECT`. Returns the bytes transferred, or 0 if that fails.
-    #[cfg(target_os = "linux")]
-    pub fn with_direct_io(
-        file: &File,
-        run: impl FnOnce(&File) -> rustix::io::Result<usize>,
-    ) -> usize {
-        use rustix::fs::{OFlags, fcntl_setfl};
-        // Our files have no other status flag to keep.
-        if fcntl_setfl(file, OFlags::DIRECT).is_err() {
-            return 0;
-        }
-        let bytes = run(file).unwrap_or(0);
-        // Clear the flag, because other I/O on this file is not block-aligned.
-        let _ = fcntl_setfl(file, OFlags::empty());
-        bytes
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub fn with_direct_io(_: &File, _: impl FnOnce(&File) -> rustix::io::Result<usize>) -> usize {
-        0
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub fn sync(file: &File) -> io::Result<()> {
-        file.sync_data()
-    }
-
-    #[cfg(target_os = "linux")]
-    pub fn reserve(file: &File, length: u64) -> io::Result<()> {
-        use rustix::fs::{FallocateFlags, fallocate};
-        match fallocate(file, FallocateFlags::KEEP_SIZE, 0, length) {
-            // Preallocation is optional, so ignore a file system that lacks `fallocate`.
-            Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub fn reserve(_file: &File, _length: u64) -> io::Result<()> {
-        Ok(())
     }
 }
 

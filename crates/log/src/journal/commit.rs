@@ -12,7 +12,7 @@ use bytes::Bytes;
 use headwater_types::EndOffset;
 use std::borrow::Borrow;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -95,6 +95,10 @@ impl Commit {
     /// Creates a commit that syncs the logs' own files, so that the logs no longer depend on the journal.
     pub(crate) fn closing(journal: &Arc<Journal>, plans: Vec<SyncPlan>) -> Self {
         Self { journal: Arc::clone(journal), plans, strategy: SyncStrategy::FileSystem }
+    }
+
+    pub(crate) fn log_dir(&self) -> &Path {
+        &self.journal.log_dir
     }
 
     /// Runs the commit on the calling thread.

@@ -114,11 +114,15 @@ pub(super) fn has_damaged_header(file: &dyn DiskFile) -> Result<bool, DiskError>
 
 /// Encodes the sync mark for `position`: a frame which proves that all earlier bytes were synced.
 pub(super) fn mark(seed: u64, position: u64) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(MARK_BYTES);
+    put_mark(&mut bytes, seed, position);
+    bytes
+}
+
+pub(super) fn put_mark(out: &mut Vec<u8>, seed: u64, position: u64) {
     let nothing =
         LogIdentity { topic: String::new(), topic_id: Uuid::ZERO, partition: PartitionIndex(-1) };
-    let mut bytes = Vec::with_capacity(MARK_BYTES);
-    put_parts(&mut bytes, seed, &nothing, (DURABLE_KIND, [0, 0, position as i64]), &[]);
-    bytes
+    put_parts(out, seed, &nothing, (DURABLE_KIND, [0, 0, position as i64]), &[]);
 }
 
 /// The encoded size of a frame with `data_bytes` of data.

@@ -1,8 +1,8 @@
 //! Writes frames to the journal's current file.
 
-use super::frame::{frame_bytes, mark, put_frame};
+use super::frame::{MARK_BYTES, frame_bytes, put_frame, put_mark};
 use super::{DeferredSyncs, Entry, FILE_BYTES_MIN, Journal, SyncMode, Writer};
-use crate::disk::DiskError;
+use crate::disk::{DiskError, DiskFile, WriteMode};
 use headwater_types::buggify;
 
 /// Space is preallocated in steps of this size, to limit fragmentation.
@@ -11,6 +11,8 @@ const RESERVED_BYTES: u64 = 4 << 20;
 /// allocation. Each fill is as large as the data written so far, clamped to these bounds.
 const ZEROS_BYTES_MIN: u64 = 64 * 1024;
 const ZEROS_BYTES_MAX: u64 = 1 << 20;
+/// A larger commit may take several writes, which then share one sync.
+const DURABLE_WRITE_BYTES_MAX: usize = 512 * 1024;
 /// While space is low, a journal file grows only to this fraction of the reserve.
 const RESERVE_DIVISOR: u64 = 16;
 
@@ -40,23 +42,24 @@ impl Journal {
         if began {
             writer.preamble_bytes = opening.len() as u64;
         }
-        let is_marked = writer.is_synced && !began;
-        let mut heads = if is_marked { mark(writer.seed, writer.position) } else { opening };
-        heads.reserve(entries.iter().map(|(entry, _)| frame_bytes(entry.identity, 0)).sum());
-        let mut ends = Vec::with_capacity(entries.len());
+        let head_bytes = |entry: &Entry<'_>| frame_bytes(entry.identity, 0);
+        let mut heads = opening;
+        heads.reserve(
+            MARK_BYTES + entries.iter().map(|(entry, _)| head_bytes(entry)).sum::<usize>(),
+        );
+        if writer.is_synced && !began {
+            put_mark(&mut heads, writer.seed, writer.position);
+        }
+        let mut before_first = heads.len();
         for (entry, _) in entries {
             put_frame(&mut heads, writer.seed, entry.identity, entry.event, entry.data);
-            ends.push(heads.len());
         }
-        let mut pieces: Vec<&[u8]> = Vec::with_capacity(ends.len() * 2 + 1);
+        let mut pieces: Vec<&[u8]> = Vec::with_capacity(entries.len() * 3 + 1);
         let mut rest = heads.as_slice();
-        let mut taken = 0;
-        for (end, (entry, _)) in ends.into_iter().zip(entries) {
-            let (head, behind) = rest.split_at_checked(end - taken).unwrap_or((rest, &[]));
-            pieces.push(head);
+        for (entry, _) in entries {
+            let bytes = std::mem::take(&mut before_first) + head_bytes(entry);
+            pieces.extend(rest.split_off(..bytes));
             pieces.extend(entry.data.iter().map(|piece| piece.as_ref()));
-            rest = behind;
-            taken = end;
         }
         pieces.push(rest);
         let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
@@ -67,43 +70,56 @@ impl Journal {
             writer.reserved = end.next_multiple_of(RESERVED_BYTES).min(writer.bytes_max).max(end);
             let _ = file.reserve(writer.reserved);
         }
-        let written = if file.fd().is_some() || buggify::fires("journal: whole blocks are written")
-        {
-            // Bypass the page cache only if this write is synced at once and the previous one was synced too. Otherwise
-            // a direct write could have to wait until the previous write's dirty pages are flushed.
-            let is_direct = sync == SyncMode::Now && writer.is_synced;
-            match writer.blocks.append(&*file, &pieces, writer.position, is_direct) {
-                // The disk may have filled up during the zero padding, after the frames were fully written. Recovery
-                // would replay those frames, so retry without padding instead of reporting a failure.
-                Err(error) if error.is_retriable_full() => file.write_at(&pieces, writer.position),
-                written => written,
-            }
-        } else {
-            file.write_at(&pieces, writer.position)
+        // Do not zero-fill beyond the usual file size. A file only grows that far when the disk is busy, and
+        // zero-filling would double the writes.
+        let needs_zeros = has_space
+            && end > writer.zeroed
+            && end < self.file_bytes
+            && entries.iter().any(|(entry, _)| !entry.data.is_empty());
+        // Bypass the page cache only if this write is synced at once and the previous one was synced too. Otherwise a
+        // direct write could have to wait until the previous write's dirty pages are flushed.
+        let mode = match sync == SyncMode::Now && writer.is_synced {
+            true if end <= writer.zeroed && bytes <= DURABLE_WRITE_BYTES_MAX => WriteMode::Durable,
+            true => WriteMode::Direct,
+            false => WriteMode::Buffered,
         };
-        if let Err(error) = written {
+        let is_durable = write_pieces(writer, &*file, &pieces, mode).inspect_err(|_| {
             if began {
                 // The failed write was the first in this journal file, so the header may be missing. Mark the file as
                 // full, so that no more frames are written to it.
                 writer.position = writer.bytes_max;
             }
-            return Err(error);
-        }
-        // Do not zero-fill beyond the usual file size. A file only grows that far when the disk is busy, and
-        // zero-filling would double the writes.
-        let lacks_zeros = has_space && end > writer.zeroed && end < self.file_bytes;
-        if lacks_zeros && entries.iter().any(|(entry, _)| !entry.data.is_empty()) {
+        })?;
+        if needs_zeros {
             let ahead = end.clamp(ZEROS_BYTES_MIN, ZEROS_BYTES_MAX);
             writer.zeroed = end.saturating_add(ahead).min(self.file_bytes);
             file.write_zeros(end, writer.zeroed);
         }
-        if sync == SyncMode::Now {
+        if sync == SyncMode::Now && !is_durable {
             file.sync()?;
         }
         writer.position = end;
         writer.is_synced = sync == SyncMode::Now;
         Ok(())
     }
+}
+
+/// Writes at the writer's position. Returns whether the bytes are synced too.
+fn write_pieces(
+    writer: &mut Writer,
+    file: &dyn DiskFile,
+    pieces: &[&[u8]],
+    mode: WriteMode,
+) -> Result<bool, DiskError> {
+    if file.fd().is_some() || buggify::fires("journal: whole blocks are written") {
+        match writer.blocks.append(file, pieces, writer.position, mode) {
+            // The disk may have filled up during the zero padding, after the frames were fully written. Recovery would
+            // replay those frames, so retry without padding instead of reporting a failure.
+            Err(error) if error.is_retriable_full() => {}
+            written => return written.map(|()| mode == WriteMode::Durable),
+        }
+    }
+    file.write_at(pieces, writer.position).map(|()| false)
 }
 
 #[cfg(test)]

@@ -251,7 +251,7 @@ impl Disk for MemoryDisk {
         Ok(())
     }
 
-    fn has_fast_commits(&self) -> bool {
+    fn has_fast_commits(&self, _: &Path) -> bool {
         self.state.lock().has_fast_commits
     }
 

@@ -1,6 +1,7 @@
 //! Tests the real disk in a temporary directory.
 
 use super::*;
+use crate::disk::{BlockAppender, WriteMode};
 use std::sync::mpsc::channel;
 
 /// A generous timeout, which only a failing test reaches.
@@ -42,6 +43,27 @@ fn a_failed_sync_of_a_file_stays_failed() {
     file.sync().unwrap();
     *file.failure.lock() = Some(file.error("sync", Errno::IO));
     assert!(file.sync().unwrap_err().is_sync_failure());
+    assert!(file.write_blocks_durably(&[0; 4096], 0).unwrap_err().is_sync_failure());
+}
+
+#[test]
+fn durable_writes_mix_with_unaligned_reads_and_writes() {
+    let (dir, disk) = disk();
+    let file = disk.open(&dir.path().join("f"), OpenMode::Create).unwrap();
+    let (mut appender, mut all) = (BlockAppender::default(), Vec::new());
+    for byte in 1..5 {
+        let (syncs, bytes) = (file.syncs_count(), vec![byte; 3_000]);
+        appender.append(&*file, &[&bytes], all.len() as u64, WriteMode::Durable).unwrap();
+        assert_ne!(file.syncs_count(), syncs);
+        all.extend(bytes);
+        if byte % 2 == 0 {
+            file.write_at(&[b"odd"], all.len() as u64).unwrap();
+            all.extend(b"odd");
+        }
+        let mut back = vec![0; all.len() - 1];
+        file.read_at(&mut back, 1).unwrap();
+        assert_eq!(back, all[1..]);
+    }
 }
 
 #[test]

@@ -249,6 +249,9 @@ impl ProducerStateManager {
     /// Returns the last stable offset for the given high watermark, and records that high watermark.
     pub fn last_stable(&self, high_watermark: EndOffset) -> EndOffset {
         self.update_high_watermark(high_watermark);
+        if self.ongoing.is_empty() && self.unreplicated.is_empty() {
+            return high_watermark;
+        }
         let ongoing = self.ongoing.keys().next().copied();
         let uncommitted = self
             .maybe_uncommitted(high_watermark)

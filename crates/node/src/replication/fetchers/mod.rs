@@ -224,7 +224,7 @@ impl Node {
         let [log_dir] = self.log_dirs() else { return false };
         // Set the timer after a large response too. Until it fires no fetch waits, so the sync is reported at once.
         bytes > 0
-            && log_dir.disk().has_fast_commits()
+            && log_dir.disk().has_fast_commits(log_dir.path())
             && log_dir.schedule_after_sync(Timer::Replication(leader))
             && bytes <= SHORT_SYNC_BYTES_MAX
     }
