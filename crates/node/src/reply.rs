@@ -26,7 +26,12 @@ impl Reply {
     }
 
     /// Replaces the encoder's placeholders with the file ranges. The caller must provide a range for every placeholder.
-    pub(crate) fn assemble(segments: Vec<Segment>, files: Vec<FileSlice>) -> Self {
+    pub(crate) fn assemble(mut segments: Vec<Segment>, files: Vec<FileSlice>) -> Self {
+        if let ([Segment::Memory(_)], true) = (segments.as_slice(), files.is_empty())
+            && let Some(Segment::Memory(bytes)) = segments.pop()
+        {
+            return Self { parts: vec![ReplyPart::Memory(bytes)] };
+        }
         let mut files: Vec<Option<FileSlice>> = files.into_iter().map(Some).collect();
         let parts = segments
             .into_iter()

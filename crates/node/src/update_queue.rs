@@ -68,6 +68,7 @@ impl<K> UpdateQueue<K> {
     pub fn requeue(&self, mut partitions: VecDeque<K>, urgency: Urgency) {
         let updates = &mut *self.0.lock();
         updates.is_urgent |= urgency == Urgency::Now && !partitions.is_empty();
+        // An empty `partitions` returns its memory this way.
         partitions.append(&mut updates.partitions);
         updates.partitions = partitions;
     }

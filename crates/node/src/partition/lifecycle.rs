@@ -62,7 +62,7 @@ pub(crate) struct TickContext {
 
 impl Partition {
     /// Whether the partition is in `log_dir`. It may have moved since that log directory listed it.
-    pub(super) fn is_in_log_dir(&self, log_dir: &BrokerLogDir) -> bool {
+    pub(crate) fn is_in_log_dir(&self, log_dir: &BrokerLogDir) -> bool {
         std::ptr::eq(Arc::as_ptr(&self.log_dir.load()), log_dir)
     }
 

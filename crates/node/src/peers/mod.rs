@@ -11,6 +11,7 @@ pub use messages::{PeerRequest, PeerResponse};
 
 use crate::node::Node;
 use crate::outbox::Outbox;
+use crate::shell::Timer;
 use headwater_types::{BrokerId, Now};
 
 /// One of the connections to another broker. Requests on different ones do not wait for each other.
@@ -97,25 +98,50 @@ impl Node {
         now: Now,
         out: &mut Outbox,
     ) {
-        self.replication.reachability.record(id, response.is_ok(), now);
-        self.route_peer_response(id, response, now, out);
+        let claimed = self.handle_response_and_claim_commit(id, response, now, out);
+        if let Some(log_dir) = claimed.and_then(|token| self.log_dir_with_token(token)) {
+            log_dir.submit(out);
+        }
     }
 
+    /// Like `handle_peer_response`. If the next fetch waits for a commit that has not begun, this returns the token of
+    /// its log directory. The caller must then run [`Node::next_commit`], which saves waking a disk thread.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn handle_response_and_claim_commit(
+        &self,
+        id: RequestId,
+        response: Result<PeerResponse, String>,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Option<u64> {
+        self.replication.reachability.record(id, response.is_ok(), now);
+        self.route_peer_response(id, response, now, out)
+    }
+
+    /// Returns the token of a claimed commit. A failed request claims none.
     pub(crate) fn route_peer_response(
         &self,
         id: RequestId,
         response: Result<PeerResponse, String>,
         now: Now,
         out: &mut Outbox,
-    ) {
+    ) -> Option<u64> {
         match id.connection {
             PeerConnection::Probes => {}
             PeerConnection::Comparisons => {
                 self.replication.comparisons.handle_response(id, typed(response).ok());
             }
             PeerConnection::Records | PeerConnection::Reports => {
-                self.handle_fetch_response(id, typed(response), now, out);
-                self.end_round(out);
+                let awaited = self.handle_fetch_response(id, typed(response), now, out);
+                // Claim last. Another directory may hang, and nobody else could start a claimed commit.
+                let others = self.log_dirs().iter().filter(|one| Some(one.token()) != awaited);
+                others.for_each(|log_dir| log_dir.begin_sync(out));
+                let log_dir = self.log_dir_with_token(awaited?)?;
+                if log_dir.claim_sync(Timer::Replication(id.broker)) {
+                    return awaited;
+                }
+                log_dir.begin_sync(out);
             }
             PeerConnection::Verifications => {
                 self.transactions.verifications.handle_response(id, typed(response).ok(), now, out);
@@ -144,6 +170,7 @@ impl Node {
                 self.end_round(out);
             }
         }
+        None
     }
 }
 

@@ -13,7 +13,7 @@ use crate::outbox::Outbox;
 use crate::partition::Partition;
 use crate::shell::Timer;
 use crate::storage::commit_delay::CommitDelay;
-use crate::storage::sync_timers::SyncTimers;
+use crate::storage::sync_timers::{Added, SyncTimers};
 use headwater_log::internal::SpaceUse;
 use headwater_log::{
     Completion, Disk, DiskError, DiskTask, LogDir, LogDirError, LogIdentity, QueueFull, SyncPlan,
@@ -147,11 +147,26 @@ impl BrokerLogDir {
         self.pending.fetch_add(u32::try_from(count).unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Lets `timer` fire when the appends so far are synced. Returns false if they are synced already, or if the timer
-    /// is still waiting for an earlier sync.
-    pub(crate) fn schedule_after_sync(&self, timer: Timer) -> bool {
+    /// Whether a commit takes about as little time as a request to another broker.
+    pub(crate) fn has_fast_commits(&self) -> bool {
+        self.disk.has_fast_commits(self.path())
+    }
+
+    /// Lets `timer` fire when the appends so far are synced.
+    pub(crate) fn schedule_after_sync(&self, timer: Timer) -> Added {
         let state = &mut *self.sync.lock();
         state.timers.add(timer, !state.dirty.is_empty())
+    }
+
+    pub(crate) fn is_scheduled(&self, timer: Timer) -> bool {
+        self.sync.lock().timers.contains(timer)
+    }
+
+    /// Reserves the sync that `timer` waits for, if no sync is running. The caller must then continue with
+    /// [`Node::next_commit`].
+    pub(crate) fn claim_sync(&self, timer: Timer) -> bool {
+        let state = &mut *self.sync.lock();
+        state.timers.contains(timer) && !std::mem::replace(&mut state.running, true)
     }
 
     /// Drops the partitions that wait for a sync, to break their reference cycle with the log directory.
@@ -177,7 +192,7 @@ impl BrokerLogDir {
 
     /// Submits the next sync to the disk, or runs it on this thread if the disk's queue is full. The caller must be the
     /// one that holds the `running` flag.
-    fn submit(&self, out: &mut Outbox) {
+    pub(crate) fn submit(&self, out: &mut Outbox) {
         while let Some(task) = self.next_task(out) {
             let submitted = match buggify::fires("directory: the disk's queue is full") {
                 true => Err(QueueFull(task)),
@@ -298,8 +313,17 @@ impl Node {
         log_dir.delay(took, waker)
     }
 
+    /// Whether the log directory has work for another group commit.
+    #[doc(hidden)]
+    pub fn is_commit_due(&self, token: u64) -> bool {
+        self.log_dir_with_token(token).is_some_and(|log_dir| {
+            let state = log_dir.sync.lock();
+            !state.dirty.is_empty() || !state.plans.is_empty()
+        })
+    }
+
     /// Returns the disk task for the log directory's next group commit, if one is needed. Pass the task's result to
-    /// [`Node::end_commit`].
+    /// [`Node::end_commit`], or to [`Node::complete`] to leave further commits to the disk's threads.
     #[doc(hidden)]
     pub fn next_commit(&self, token: u64, out: &mut Outbox) -> Option<(Arc<dyn Disk>, DiskTask)> {
         let log_dir = self.log_dir_with_token(token)?;

@@ -16,7 +16,7 @@ pub(crate) mod remote_tier;
 pub(crate) mod replica_maintenance;
 pub(crate) mod scrubbing;
 pub(crate) mod space;
-mod sync_timers;
+pub(crate) mod sync_timers;
 pub(crate) mod unsynced;
 
 use crate::events::NodeEvents;

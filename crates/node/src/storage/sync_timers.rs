@@ -11,19 +11,31 @@ pub(super) struct SyncTimers {
     is_syncing: bool,
 }
 
+/// The outcome of [`SyncTimers::add`].
+pub(crate) enum Added {
+    Waiting,
+    /// Nothing is left to sync, so the timer will not fire.
+    Synced,
+    /// The timer was set already, and fires at the end of an earlier sync.
+    BehindEarlierSync,
+}
+
 impl SyncTimers {
-    /// Adds a timer to the next sync if a partition is dirty, or else to the one in flight. Returns false if there is
-    /// neither, or if the timer is still waiting for an earlier sync.
-    pub fn add(&mut self, timer: Timer, is_dirty: bool) -> bool {
-        if self.current.contains(&timer) || self.next.contains(&timer) {
-            return false;
+    /// Adds a timer to the next sync if a partition is dirty, or else to the one in flight.
+    pub fn add(&mut self, timer: Timer, is_dirty: bool) -> Added {
+        if self.contains(timer) {
+            return Added::BehindEarlierSync;
         }
         match (is_dirty, self.is_syncing) {
             (true, _) => self.next.push(timer),
             (false, true) => self.current.push(timer),
-            (false, false) => return false,
+            (false, false) => return Added::Synced,
         }
-        true
+        Added::Waiting
+    }
+
+    pub fn contains(&self, timer: Timer) -> bool {
+        self.current.contains(&timer) || self.next.contains(&timer)
     }
 
     pub fn begin_sync(&mut self) {

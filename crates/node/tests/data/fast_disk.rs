@@ -10,6 +10,9 @@ use headwater_node::internal::PeerConnection;
 use headwater_node::{Outbox, replica_fetch};
 use headwater_types::Uuid;
 
+/// The longest wait of a fetch for a sync.
+const WAIT_MS: u64 = 50;
+
 fn follower(log_dirs: u8, configs: &[(&str, &str)]) -> Broker {
     let mut broker = Broker::start_with(Options { folders: log_dirs, ..Options::default() });
     broker.disk.set_fast_commits(true);
@@ -42,13 +45,16 @@ fn requests(broker: &Broker) -> Vec<(PeerConnection, i64, i64)> {
 
 #[test]
 fn one_fetch_reports_the_sync_and_asks_for_more() {
-    let mut broker = follower(1, &[]);
-    for offset in 0..3 {
-        broker.hold_disk(true);
-        receive(&mut broker, offset, 1);
-        assert_eq!(requests(&broker), []);
-        broker.hold_disk(false);
-        assert_eq!(requests(&broker), [(PeerConnection::Records, offset + 1, offset + 1)]);
+    for log_dirs in [1, 2] {
+        let mut broker = follower(log_dirs, &[]);
+        for offset in 0..3 {
+            broker.hold_disk(true);
+            receive(&mut broker, offset, 1);
+            assert_eq!(requests(&broker), []);
+            broker.hold_disk(false);
+            assert_eq!(requests(&broker), [(PeerConnection::Records, offset + 1, offset + 1)]);
+        }
+        assert_eq!(broker.node.replica_fetch_counts(), [3, 0]);
     }
 }
 
@@ -68,6 +74,7 @@ fn a_hanging_sync_delays_one_fetch_until_the_next_tick() {
     let mut broker = follower(1, &[]);
     broker.hold_disk(true);
     receive(&mut broker, 0, 1);
+    broker.advance_time(WAIT_MS);
     broker.tick();
     assert_eq!(requests(&broker), [(PeerConnection::Records, 1, 0)]);
     receive(&mut broker, 1, 1);
@@ -77,14 +84,31 @@ fn a_hanging_sync_delays_one_fetch_until_the_next_tick() {
 }
 
 #[test]
-fn a_backlog_or_a_second_log_directory_delays_no_fetch() {
-    for (log_dirs, bytes) in [(1, 300_000), (2, 1)] {
-        let mut broker = follower(log_dirs, &[]);
-        broker.hold_disk(true);
-        receive(&mut broker, 0, bytes);
-        receive(&mut broker, 1, 1);
-        assert_eq!(requests(&broker), [(PeerConnection::Records, 2, 0)]);
-    }
+fn with_a_second_log_directory_a_hanging_sync_delays_one_fetch_briefly() {
+    let mut broker = follower(2, &[]);
+    // This wait sets the timer, which is then too early for the next one.
+    receive(&mut broker, 0, 1);
+    broker.advance_time(WAIT_MS / 2);
+    broker.hold_disk(true);
+    receive(&mut broker, 1, 1);
+    broker.advance_time(WAIT_MS - 1);
+    assert_eq!(requests(&broker), []);
+    broker.advance_time(1);
+    assert_eq!(requests(&broker), [(PeerConnection::Records, 2, 1)]);
+    receive(&mut broker, 2, 1);
+    assert_eq!(requests(&broker), [(PeerConnection::Records, 3, 1)]);
+    broker.hold_disk(false);
+    assert_eq!(requests(&broker)[1].0, PeerConnection::Reports);
+}
+
+#[test]
+fn a_backlog_delays_no_fetch() {
+    let mut broker = follower(1, &[]);
+    broker.hold_disk(true);
+    receive(&mut broker, 0, 300_000);
+    receive(&mut broker, 1, 1);
+    assert_eq!(requests(&broker), [(PeerConnection::Records, 2, 0)]);
+    assert_eq!(broker.node.replica_fetch_counts(), [0, 2]);
 }
 
 #[test]

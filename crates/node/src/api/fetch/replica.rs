@@ -254,7 +254,9 @@ impl Fetch {
                 Err(error) => self.add_to_response(id, data(call, Err(error.into()))),
             }
         }
-        self.session.updates.requeue(throttled, Urgency::Later);
+        if !throttled.is_empty() {
+            self.session.updates.requeue(throttled, Urgency::Later);
+        }
         self.session.updates.requeue(queue, Urgency::Now);
         std::mem::take(&mut self.response)
     }

@@ -7,6 +7,7 @@
 use super::PartitionRef;
 use super::request::{LocalIdentity, Topics, forgotten};
 use super::response::PartitionResponse;
+use super::sync_wait::SyncWait;
 use crate::clients::fetch_session::{NO_SESSION, next_epoch};
 use crate::events::NodeEvent;
 use crate::outbox::Outbox;
@@ -149,6 +150,7 @@ pub(crate) struct Fetcher {
     backoff_max_ms: u64,
     /// How long to wait for a response beyond the fetch's maximum wait time. See [`RESPONSE_TIMEOUT_MS`].
     response_timeout_ms: u64,
+    pub sync_wait: SyncWait,
     /// The replication throttle, which all fetchers share.
     throttle: Arc<ReplicationThrottle>,
 }
@@ -225,8 +227,11 @@ impl Fetcher {
         self.without_sync.is_empty()
     }
 
-    pub fn mark_changed(&mut self, changed: &BTreeSet<TopicPartition>) {
-        self.changed.extend(changed.iter().filter(|id| self.followed.contains_key(id)));
+    pub fn mark_changed(&mut self, changed: &[TopicPartition]) {
+        // While no fetch is in flight, the next one is the first request that can carry a position.
+        let is_idle = self.records == RequestState::Idle;
+        let marked = if is_idle { &mut self.due } else { &mut self.changed };
+        marked.extend(changed.iter().filter(|id| self.followed.contains_key(id)));
     }
 
     /// Sends a fetch for records, unless one is in flight.
@@ -289,7 +294,7 @@ impl Fetcher {
         let (mut topics, mut resume_ms) = (Topics::default(), u64::MAX);
         let allowance = self.throttle.allowance(settings.follower_replication_throttled_rate, now);
         let mut allowance = allowance.map(|bytes| i32::try_from(bytes).unwrap_or(i32::MAX));
-        self.due.append(&mut self.changed);
+        self.due.extend(std::mem::take(&mut self.changed));
         if self.is_report_late(now) {
             self.due.extend(self.reported.keys());
         }

@@ -4,7 +4,8 @@
 //! the leader delays until it has some. With `durability=fsync` a producer waits until the leader knows that this broker
 //! has synced them. There are two ways to tell it:
 //!
-//! - If the sync is short, the next fetch waits for it and carries the new position. A record then costs two messages.
+//! - If the sync is short, the next fetch waits for it and carries the new position: see [`sync_wait`]. A record then
+//!   costs two messages.
 //! - Otherwise the next fetch leaves at once, so that the network and the disk work at the same time. When the sync
 //!   completes, the fetcher reports the new position on another connection. That costs two more messages.
 //!
@@ -15,6 +16,7 @@
 mod fetcher;
 mod request;
 mod response;
+mod sync_wait;
 
 use crate::events::NodeEvent;
 use crate::node::{Node, View};
@@ -30,12 +32,10 @@ use headwater_protocol::messages::fetch::FetchResponse;
 use headwater_types::{BrokerId, ErrorCode, Now, TopicPartition};
 use parking_lot::Mutex;
 use request::LocalIdentity;
-use response::PartitionResponse;
+use response::Outcome;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The next fetch waits for the sync of at most this many fetched bytes. More would take long, and suggest a backlog.
-const SHORT_SYNC_BYTES_MAX: usize = 256 * 1024;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// All fetchers of a broker.
 #[derive(Default)]
@@ -45,18 +45,21 @@ pub(crate) struct Fetchers {
     by_leader: Mutex<BTreeMap<BrokerId, Fetcher>>,
     /// Partitions whose new log position must be reported to their leaders. This lock is held only briefly, and no
     /// other lock is taken under it.
-    changed: Mutex<BTreeSet<TopicPartition>>,
+    changed: Mutex<Vec<TopicPartition>>,
     /// Partitions whose log start offset has advanced to match their leader or their tiered storage manifest, but is
     /// not checkpointed yet. A queued task writes the checkpoints.
     unwritten_starts: Mutex<BTreeMap<TopicPartition, PartitionRef>>,
     throttle: Arc<ReplicationThrottle>,
+    /// The responses with records after which the next fetch waited for the sync, and those after which it did not.
+    after_sync: AtomicU64,
+    at_once: AtomicU64,
 }
 
 impl Fetchers {
     /// Records that a partition's log position has changed without a fetch response, usually because an fsync
     /// completed. The new position must be reported to the leader.
     pub fn mark_changed(&self, partition: TopicPartition) {
-        self.changed.lock().insert(partition);
+        self.changed.lock().push(partition);
     }
 
     /// Queues a task that checkpoints a partition's log start offset. All partitions that are added before the task
@@ -140,9 +143,25 @@ impl Node {
         };
         self.report_changes(out);
         if let Some(fetcher) = self.replication.fetchers.by_leader.lock().get_mut(&leader) {
+            if fetcher.sync_wait.continues(Timer::Replication(leader), now) {
+                return self.limit_sync_wait(leader, fetcher, now, out);
+            }
             fetcher.fetch(leader, &me, &view.settings, now, out);
             fetcher.report(leader, &me, Some(now), out);
         }
+    }
+
+    fn limit_sync_wait(&self, leader: BrokerId, fetcher: &mut Fetcher, now: Now, out: &mut Outbox) {
+        if self.log_dirs().len() > 1 {
+            fetcher.sync_wait.set_timer(Timer::Replication(leader), now, out);
+        }
+    }
+
+    /// How many fetches followed the sync of the previous one's records, and how many did not wait for it.
+    #[doc(hidden)]
+    pub fn replica_fetch_counts(&self) -> [u64; 2] {
+        let Fetchers { after_sync, at_once, .. } = &*self.replication.fetchers;
+        [after_sync, at_once].map(|count| count.load(Ordering::Relaxed))
     }
 
     /// Reports to the partition leaders how far this broker has fsynced their records.
@@ -162,13 +181,14 @@ impl Node {
     }
 
     /// Handles a fetch response, or the reason why the leader is unreachable. The caller must start the syncs.
+    /// Returns the token of a log directory for whose sync the next fetch waits.
     pub(crate) fn handle_fetch_response(
         &self,
         RequestId { broker: leader, connection, number }: RequestId,
         result: Result<FetchResponse, String>,
         now: Now,
         out: &mut Outbox,
-    ) {
+    ) -> Option<u64> {
         let result = result.and_then(|response| match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => Ok(response),
             error => {
@@ -177,56 +197,65 @@ impl Node {
         });
         let partition_responses = {
             let mut fetchers = self.replication.fetchers.by_leader.lock();
-            let Some(fetcher) = fetchers.get_mut(&leader) else { return };
+            let fetcher = fetchers.get_mut(&leader)?;
             if !fetcher.awaits(connection, number) {
-                return;
+                return None;
             }
             if let Some(event) = fetcher.update_reachability(leader, result.as_ref().err(), now) {
                 self.events().record(event);
             }
             fetcher.begin_response(connection, result.ok(), now)
         };
-        let bytes = partition_responses.iter().map(PartitionResponse::record_bytes).sum();
         // Apply the responses without the `by_leader` lock, because this writes to disk and takes the partitions'
         // locks.
         let outcomes = response::apply_responses(partition_responses, now, out);
         let mut fetchers = self.replication.fetchers.by_leader.lock();
-        let Some(fetcher) = fetchers.get_mut(&leader) else { return };
-        for (partition, outcome) in outcomes {
-            match outcome {
-                Ok(()) => fetcher.record_success(connection, partition.id()),
-                Err(problem) => {
+        let fetcher = fetchers.get_mut(&leader)?;
+        for Outcome { partition, problem, .. } in &outcomes {
+            match problem {
+                None => fetcher.record_success(connection, partition.id()),
+                Some(problem) => {
                     if fetcher.record_failure(partition.id(), now) {
-                        let replica = partition.replica();
+                        let (replica, problem) = (partition.replica(), problem.clone());
                         self.events().record(NodeEvent::FetchFailed { replica, leader, problem });
                     }
                 }
             }
         }
         fetcher.end_response(connection);
-        if fetcher.syncs_everything() && self.delay_fetch_until_synced(leader, bytes) {
-            return;
+        if self.begin_sync_wait(leader, fetcher, &outcomes, now) {
+            self.limit_sync_wait(leader, fetcher, now, out);
+            return fetcher.sync_wait.log_dir_token();
         }
         let view = self.view();
-        let Some(me) = LocalIdentity::of(&view.image, self.me(), self.incarnation()) else {
-            return;
-        };
+        let me = LocalIdentity::of(&view.image, self.me(), self.incarnation())?;
         match connection {
             PeerConnection::Records => fetcher.fetch(leader, &me, &view.settings, now, out),
             _ => fetcher.report(leader, &me, Some(now), out),
         }
+        None
     }
 
-    /// Schedules the next fetch for the end of the sync of `bytes` fetched bytes, if that sync should be short. If the
-    /// disk hangs after all, the next tick sends the fetch, and later ones do not wait.
-    fn delay_fetch_until_synced(&self, leader: BrokerId, bytes: usize) -> bool {
-        // A fetch serves all log directories, and none of them may wait for another one's disk.
-        let [log_dir] = self.log_dirs() else { return false };
-        // Set the timer after a large response too. Until it fires no fetch waits, so the sync is reported at once.
-        bytes > 0
-            && log_dir.disk().has_fast_commits(log_dir.path())
-            && log_dir.schedule_after_sync(Timer::Replication(leader))
-            && bytes <= SHORT_SYNC_BYTES_MAX
+    /// Whether the next fetch waits for the sync of the records that were just appended.
+    fn begin_sync_wait(
+        &self,
+        leader: BrokerId,
+        fetcher: &mut Fetcher,
+        outcomes: &[Outcome],
+        now: Now,
+    ) -> bool {
+        let bytes = outcomes.iter().map(|one| one.bytes).sum();
+        if bytes == 0 {
+            return false;
+        }
+        let written = self.log_dirs().iter().filter(|log_dir| {
+            outcomes.iter().any(|one| one.bytes > 0 && one.partition.is_in_log_dir(log_dir))
+        });
+        let waits = fetcher.syncs_everything()
+            && fetcher.sync_wait.begin(Timer::Replication(leader), written, bytes, now);
+        let Fetchers { after_sync, at_once, .. } = &*self.replication.fetchers;
+        (if waits { after_sync } else { at_once }).fetch_add(1, Ordering::Relaxed);
+        waits
     }
 }
 

@@ -35,32 +35,43 @@ pub(super) struct PartitionResponse {
     pub data: PartitionData,
 }
 
+/// The result of one partition's response.
+pub(super) struct Outcome {
+    pub partition: PartitionRef,
+    /// The size of the response's records.
+    pub bytes: usize,
+    pub problem: Option<String>,
+}
+
 /// Appends to the logs or truncates them, and returns the outcome for each. May block on the disk.
 pub(super) fn apply_responses(
     partition_responses: Vec<PartitionResponse>,
     now: Now,
     out: &mut Outbox,
-) -> Vec<(PartitionRef, Result<(), String>)> {
+) -> Vec<Outcome> {
     let (mut outcomes, mut truncations) =
         (Vec::with_capacity(partition_responses.len()), Vec::new());
-    for partition_response in partition_responses {
-        let partition = PartitionRef::clone(&partition_response.partition);
-        match partition_response.apply(now, out) {
+    for response in partition_responses {
+        let partition = PartitionRef::clone(&response.partition);
+        let bytes = response.data.records.as_ref().map_or(0, Records::length);
+        match response.apply(now, out) {
             Ok(Some(truncation)) => truncations.push(truncation),
-            taken => outcomes.push((partition, taken.map(drop).map_err(|error| error.to_string()))),
+            applied => {
+                let problem = applied.err().map(|error| error.to_string());
+                outcomes.push(Outcome { partition, bytes, problem });
+            }
         }
     }
-    let outcome = truncate_all(&mut truncations, now).map_err(|error| error.to_string());
-    outcomes
-        .extend(truncations.into_iter().map(|truncation| (truncation.partition, outcome.clone())));
+    if !truncations.is_empty() {
+        let problem = truncate_all(&mut truncations, now).err().map(|error| error.to_string());
+        for PendingTruncation { partition, .. } in truncations {
+            outcomes.push(Outcome { partition, bytes: 0, problem: problem.clone() });
+        }
+    }
     outcomes
 }
 
 impl PartitionResponse {
-    pub fn record_bytes(&self) -> usize {
-        self.data.records.as_ref().map_or(0, Records::length)
-    }
-
     fn apply(self, now: Now, out: &mut Outbox) -> Result<Option<PendingTruncation>, FetchError> {
         let removed = replica_fetch::removed_markers(&self.data);
         let wants_sync = replica_fetch::wants_sync(&self.data);
@@ -102,5 +113,8 @@ fn intact_batches(records: Records) -> Result<Vec<ValidBatch>, FetchError> {
         Err(BatchError::Magic { found: 0 | 1, .. }) => return Err(FetchError::OldFormat),
         first => first?,
     };
-    Ok([first].into_iter().chain(batches.map_while(Result::ok)).collect())
+    let mut intact = Vec::with_capacity(1 + batches.len());
+    intact.push(first);
+    intact.extend(batches.map_while(Result::ok));
+    Ok(intact)
 }
