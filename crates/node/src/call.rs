@@ -1,5 +1,6 @@
 //! One request in progress: the state that its handler can read, and the effects that it can request.
 
+use crate::clients::implicit_session::ImplicitSession;
 use crate::clients::quotas::Throttle;
 use crate::context::RequestContext;
 use crate::node::{Node, View};
@@ -60,6 +61,8 @@ pub struct Call<'a> {
     pub(crate) login: Option<&'a mut Login>,
     /// The connection's quota state. It exists only in a cluster with quotas.
     pub(crate) throttle: Option<&'a mut Throttle>,
+    /// It is `None` when a parked request resumes.
+    pub(crate) implicit_session: Option<&'a mut ImplicitSession>,
     pub(crate) correlation_id: i32,
     pub(crate) out: &'a mut Outbox,
     pub(crate) tickets: &'a mut ParkedTable,
@@ -93,6 +96,7 @@ impl<'a> Call<'a> {
             api_version,
             login: None,
             throttle: None,
+            implicit_session: None,
             correlation_id,
             out,
             tickets,

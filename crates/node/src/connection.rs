@@ -8,6 +8,7 @@
 //! produces are appended at once and committed together. Their responses stay in their slots until all earlier ones are
 //! sent, because Kafka's clients match responses by order.
 
+use crate::clients::implicit_session::ImplicitSession;
 use crate::clients::quotas::Throttle;
 use crate::clients::sync_waits::SyncWaits;
 use crate::context::RequestContext;
@@ -55,6 +56,7 @@ pub struct Connection {
     /// Set while the connection is throttled. No request is read until this ticket's deadline passes.
     pub(crate) muted: Option<Ticket>,
     pub(crate) sync_waits: SyncWaits,
+    pub(crate) implicit_session: ImplicitSession,
     slots: VecDeque<Slot>,
     /// The sequence number of the request at the front of `slots`.
     first: u64,
@@ -71,6 +73,7 @@ impl Connection {
             throttle: None,
             muted: None,
             sync_waits: SyncWaits::default(),
+            implicit_session: ImplicitSession::default(),
             slots: VecDeque::new(),
             first: 0,
             closing: false,

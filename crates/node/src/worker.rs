@@ -133,6 +133,7 @@ impl Worker {
             None,
         );
         call.login = connection.login.as_deref_mut();
+        call.implicit_session = Some(&mut connection.implicit_session);
         self.has_quotas = !call.view.image.quotas().is_empty();
         if self.has_quotas {
             call.throttle =

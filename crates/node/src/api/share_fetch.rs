@@ -189,6 +189,7 @@ impl Fetch {
             && !self.params.session.has_ended()
             && call.would_allow(Operation::Read, Resource::Group(&self.group));
         if may_acquire {
+            self.slots.iter_mut().for_each(|slot| slot.check_idle(&self.params));
             self.request_state_writes(call);
         }
         if !self.acknowledgements.are_done(call, self.params.ticket) {
@@ -207,7 +208,7 @@ impl Fetch {
     /// partitions are covered to fill the response.
     fn request_state_writes(&self, call: &mut Call<'_>) {
         let mut wanted = self.params.records_max;
-        for slot in &self.slots {
+        for slot in self.slots.iter().filter(|slot| !slot.is_idle) {
             if let Some(entry) =
                 slot.entry.as_ref().filter(|_| slot.required_write > 0 && wanted > 0)
             {
@@ -240,10 +241,16 @@ impl Fetch {
     fn acquire(&mut self, call: &mut Call<'_>) -> bool {
         let mut demand = self.params.demand(self.params.bytes_max);
         let mut is_soon = false;
-        for slot in &mut self.slots {
-            match slot.with_entry(call, demand.ticket, |entry, env, required_write| {
+        for slot in self.slots.iter_mut().filter(|slot| !slot.is_idle) {
+            let changes_count = slot.entry.as_ref().map(|entry| entry.log.changes_count());
+            let outcome = slot.with_entry(call, demand.ticket, |entry, env, required_write| {
                 entry.acquire(env, &demand, required_write)
-            }) {
+            });
+            // The opening of a log counts as no change.
+            let is_empty =
+                matches!(outcome, Err(NoRecords::AwaitingRecords)) && !slot.has_waited_for_log;
+            slot.empty_at = changes_count.filter(|_| is_empty);
+            match outcome {
                 Ok(delivery) => {
                     demand.is_response_empty &= delivery.ranges.is_empty();
                     demand.records_max = demand.records_max.saturating_sub(delivery.records);
@@ -355,6 +362,10 @@ struct Slot {
     is_added: bool,
     entries_tried: u8,
     has_waited_for_log: bool,
+    /// The log's count of changes before the last attempt, if that found no records.
+    empty_at: Option<u32>,
+    /// Whether the current pass skips the partition, because it still has no records.
+    is_idle: bool,
     delivery: Delivery,
 }
 
@@ -373,10 +384,20 @@ impl Slot {
             is_added,
             entries_tried: 0,
             has_waited_for_log: false,
+            empty_at: None,
+            is_idle: false,
             delivery: Delivery::default(),
         };
         slot.error = slot.open(call).err().unwrap_or(ErrorCode::None);
         slot
+    }
+
+    /// A wake is usually for one partition, so the others need no further attempt.
+    fn check_idle(&mut self, params: &FetchParams) {
+        let known = self.entry.as_ref().zip(self.empty_at).filter(|_| !params.is_expired);
+        self.is_idle = known.is_some_and(|(entry, changes_count)| {
+            entry.log.changes_count() == changes_count && entry.is_idle_for(params.ticket)
+        });
     }
 
     fn open(&mut self, call: &mut Call<'_>) -> Result<(), ErrorCode> {

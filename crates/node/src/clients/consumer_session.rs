@@ -1,7 +1,7 @@
 //! The partitions of one consumer's fetch session. Each is either due or idle, and a fetch reads only the due ones.
 //!
 //! A partition becomes idle when the consumer has all its records and knows its offsets. It becomes due when a request
-//! names it, when it queues itself in [`SessionPartitions::updates`], or when the [`ReadConditions`] change. So a
+//! changes it, when it queues itself in [`SessionPartitions::updates`], or when the [`ReadConditions`] change. So a
 //! partition with an error, or with records that the consumer has not passed, is read by every fetch.
 
 use super::fetch_session::{FetchKey, PartitionFetch};
@@ -22,6 +22,7 @@ pub(crate) struct EntryId(u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReportedOffsets {
     pub high_watermark: EndOffset,
+    pub last_stable: EndOffset,
     pub log_start: Offset,
 }
 
@@ -46,6 +47,8 @@ pub(crate) struct Entry {
     /// The position in the read order.
     position: u64,
     is_due: bool,
+    /// The number of the last fetch without a session that listed the partition.
+    listed_by: u64,
 }
 
 /// The state of a partition after a visit.
@@ -101,14 +104,54 @@ impl SessionPartitions {
         }
     }
 
-    fn add(&mut self, requested: PartitionFetch) {
+    /// Applies a request that lists all partitions, in their read order. Returns the offsets that were reported for
+    /// each, or `None` if one is listed twice.
+    pub fn replace(&mut self, listed: &[PartitionFetch]) -> Option<Vec<Option<ReportedOffsets>>> {
+        self.fetches_count += 1;
+        let (mut reported, mut due) = (Vec::with_capacity(listed.len()), Vec::new());
+        let mut rest = (0..).zip(listed).peekable();
+        while let Some(&(_, first)) = rest.peek() {
+            let known = self.ids.get(&first.key).copied();
+            let first = known.unwrap_or_else(|| self.add(first.clone()));
+            // A client mostly keeps its order or rotates it, so the following partitions need no lookup.
+            for (id, entry) in self.entries.range_mut(first..) {
+                let next = rest.next_if(|(_, next)| next.key == entry.requested.key);
+                let Some((position, requested)) = next else { break };
+                if std::mem::replace(&mut entry.listed_by, self.fetches_count) == self.fetches_count
+                {
+                    return None;
+                }
+                entry.position = position;
+                if entry.requested != *requested {
+                    (entry.requested, entry.is_due) = (requested.clone(), true);
+                }
+                due.extend(entry.is_due.then_some((position, *id)));
+                reported.push(entry.reported);
+            }
+        }
+        self.due = due;
+        if self.entries.len() > listed.len() {
+            let left_out = self.entries.values().filter(|one| one.listed_by < self.fetches_count);
+            self.forget(&Vec::from_iter(left_out.map(|one| one.requested.key.clone())));
+        }
+        Some(reported)
+    }
+
+    fn add(&mut self, requested: PartitionFetch) -> EntryId {
         let (id, position) = (EntryId(self.next_position), self.next_position);
         self.next_position += 1;
         self.ids.insert(requested.key.clone(), id);
-        let entry =
-            Entry { requested, reported: None, watched: Weak::new(), position, is_due: true };
+        let entry = Entry {
+            requested,
+            reported: None,
+            watched: Weak::new(),
+            position,
+            is_due: true,
+            listed_by: 0,
+        };
         self.entries.insert(id, entry);
         self.due.push((position, id));
+        id
     }
 
     fn forget(&mut self, keys: &[FetchKey]) {
@@ -174,6 +217,10 @@ impl Drop for SessionPartitions {
 }
 
 impl Entry {
+    pub fn position(&self) -> u64 {
+        self.position
+    }
+
     /// Records the partition that was read. It changes only after the previous one has left this broker.
     pub fn watch(&mut self, partition: &Arc<Partition>) {
         if self.watched.as_ptr() != Arc::as_ptr(partition) {

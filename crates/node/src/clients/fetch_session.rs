@@ -21,7 +21,8 @@ pub const IDLE_BEFORE_EVICTION_MS: u64 = 120_000;
 /// The maximum number of partitions in a session. A client with more sends full fetches.
 pub const SESSION_PARTITIONS_MAX: usize = 50_000;
 
-/// The maximum total number of partitions in all fetch sessions. That many take about 70 MB.
+/// The maximum total number of partitions in all fetch sessions. That many take about 70 MB. Implicit sessions may
+/// have as many again.
 pub const CACHED_PARTITIONS_MAX: usize = 200_000;
 
 const _: () = assert!(SESSION_PARTITIONS_MAX <= CACHED_PARTITIONS_MAX);
@@ -118,6 +119,12 @@ pub struct SessionFetch {
 }
 
 impl SessionFetch {
+    /// The latest fetch of a session that the client knows nothing of.
+    pub(super) fn implicit(partitions: &Arc<Mutex<SessionPartitions>>) -> Self {
+        let number = partitions.lock().fetches_count;
+        Self { id: NO_SESSION, superseded: None, number, partitions: Arc::clone(partitions) }
+    }
+
     /// Returns `None` if a later fetch has taken the session over, on another connection.
     pub fn lock(&self) -> Option<MutexGuard<'_, SessionPartitions>> {
         Some(self.partitions.lock()).filter(|session| session.fetches_count == self.number)

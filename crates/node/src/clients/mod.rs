@@ -4,6 +4,7 @@
 
 pub(crate) mod consumer_session;
 pub(crate) mod fetch_session;
+pub(crate) mod implicit_session;
 pub(crate) mod producer_ids;
 pub(crate) mod quotas;
 pub(crate) mod refused_batches;
@@ -22,11 +23,14 @@ use refused_batches::RefusedBatches;
 use request_counts::RequestCounts;
 use schemas::SchemaValidation;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use sync_waits::WaitingProducers;
 
 /// Fetch sessions, quotas, and the state that Produce needs.
 pub(crate) struct ClientSubsystem {
     pub fetch_sessions: FetchSessions,
+    /// The number of partitions in all implicit fetch sessions.
+    pub implicit_partitions: Arc<AtomicUsize>,
     pub quotas: Mutex<Meters>,
     pub producer_ids: Arc<ProducerIds>,
     pub refused_batches: RefusedBatches,
@@ -39,6 +43,7 @@ impl ClientSubsystem {
     pub fn new(settings: &BrokerConfig, seed: u64) -> Self {
         Self {
             fetch_sessions: FetchSessions::new(settings.fetch_session_slots, seed),
+            implicit_partitions: Arc::default(),
             quotas: Mutex::default(),
             producer_ids: Arc::default(),
             refused_batches: RefusedBatches::default(),

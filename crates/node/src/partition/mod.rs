@@ -487,6 +487,11 @@ impl Partition {
         self.state.lock().waiters.add_reader(ticket)
     }
 
+    /// The count that [`Partition::register_reader`] returns.
+    pub(crate) fn changes_count(&self) -> u32 {
+        self.state.lock().waiters.changes_count()
+    }
+
     /// Removes a request from all wait lists.
     pub fn stop_waiting(&self, ticket: Ticket) {
         self.state.lock().waiters.remove(ticket);

@@ -207,7 +207,7 @@ impl OpenLog {
 
 impl LogOffsets {
     /// An empty read result at an offset.
-    pub(super) fn without_records(self, offset: Offset) -> PartitionRead {
+    pub(crate) fn without_records(self, offset: Offset) -> PartitionRead {
         PartitionRead {
             records: Read { slices: Vec::new(), bytes: 0, first: offset, next: offset },
             high_watermark: self.high_watermark,

@@ -174,6 +174,13 @@ impl Entry {
         })
     }
 
+    /// Whether a fetch waits here for records, and nothing has offered it any. The log may have grown meanwhile.
+    pub fn is_idle_for(&self, ticket: Ticket) -> bool {
+        let state = self.state.lock();
+        state.queue.is_asleep(ticket)
+            && state.position().is_some_and(|(next, end)| !end.covers(next))
+    }
+
     /// Removes a fetch from this share partition's wait queue, because it has completed or now uses another `Entry`.
     /// The next waiting fetch moves up.
     pub fn unregister_fetch(self: &Arc<Self>, env: &mut Env<'_>, ticket: Ticket) {

@@ -37,6 +37,11 @@ impl Queue {
         index.and_then(|index| self.0.remove(index)).is_some()
     }
 
+    /// Whether a fetch is queued, and was not woken since.
+    pub fn is_asleep(&self, ticket: Ticket) -> bool {
+        self.0.iter().any(|one| one.ticket == ticket && !one.is_woken)
+    }
+
     pub fn head(&self) -> Option<Ticket> {
         self.0.front().map(|waiter| waiter.ticket)
     }

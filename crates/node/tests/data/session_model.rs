@@ -1,10 +1,11 @@
 //! A seeded test of fetch sessions. A consumer's fetches and changes in the broker come in any order. Each response
 //! must equal that of a sessionless fetch at the same positions, without the partitions that have no news.
+//! A consumer without a session, whose connection keeps one for it, must get all partitions.
 
 mod changes;
 
 use super::{fetch_request, partitions, quotas};
-use changes::{ALICE, Cluster, Key, PARTITIONS};
+use changes::{ALICE, Cluster, IDLE_PARTITIONS, Key, PARTITIONS};
 use headwater_node::{ConnectionId, RequestContext};
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, PartitionData,
@@ -18,8 +19,17 @@ const WAIT_MS: u32 = 600_000;
 
 #[test]
 fn a_session_reports_the_same_as_a_full_fetch() {
+    run(false);
+}
+
+#[test]
+fn an_implicit_session_reports_the_same_as_a_full_fetch() {
+    run(true);
+}
+
+fn run(is_implicit: bool) {
     for seed in 0..SEEDS {
-        let mut model = Model::new(seed);
+        let mut model = Model::new(seed, is_implicit);
         for step in 0..STEPS {
             model.label = format!("seed {seed}, step {step}");
             model.step();
@@ -54,11 +64,21 @@ struct Model {
     twin: Option<ConnectionId>,
     /// Whether the session's fetch was parked.
     has_waited: bool,
+    /// Further partitions in each request of a consumer without a session. Empty if it uses one.
+    idle: Vec<Position>,
+    /// That consumer's connection between two fetches, and its host.
+    kept: Option<(ConnectionId, u8)>,
 }
 
 impl Model {
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, is_implicit: bool) -> Self {
         let mut cluster = Cluster::new(seed);
+        let idle = (0..IDLE_PARTITIONS).filter(|_| is_implicit).map(|index| {
+            let key = ("idle", index);
+            let (topic_id, fetch) = cluster.start_of(key);
+            Position { key, topic_id, fetch, offsets: None }
+        });
+        let idle = idle.collect();
         let rack_id = cluster.pick(&["", "rack-2"]).into();
         Self {
             version: cluster.pick(&[12, 16]),
@@ -70,6 +90,8 @@ impl Model {
             waiting: None,
             twin: None,
             has_waited: false,
+            idle,
+            kept: None,
         }
     }
 
@@ -113,8 +135,23 @@ impl Model {
         }
         let request = self.next_request();
         self.has_waited = false;
-        self.waiting = Some(self.send(&request));
+        self.waiting =
+            Some(if self.idle.is_empty() { self.send(&request) } else { self.send_sessionless() });
         self.twin = Some(self.send(&self.full_request()));
+    }
+
+    fn send_sessionless(&mut self) -> ConnectionId {
+        let first = self.cluster.below(self.positions.len());
+        self.positions.rotate_left(first);
+        let mut request = self.full_request();
+        request.topics.pop();
+        let Some((connection, _)) = self.kept.filter(|(_, host)| *host == self.host) else {
+            self.drop_kept();
+            return self.send(&request);
+        };
+        self.kept = None;
+        self.cluster.broker.send_on(connection, self.version, &request);
+        connection
     }
 
     /// A throttled fetch gets an empty response, but its changes to the session count.
@@ -192,8 +229,10 @@ impl Model {
         }
     }
 
+    /// It lists the last idle partition twice, so that it gets no implicit session.
     fn full_request(&self) -> FetchRequest {
-        let topics = self.positions.iter().map(|one| self.topic_of(one)).collect();
+        let all = self.positions.iter().chain(&self.idle).chain(self.idle.last());
+        let topics = all.map(|one| self.topic_of(one)).collect();
         FetchRequest { session_id: 0, session_epoch: -1, topics, ..self.request.clone() }
     }
 
@@ -204,6 +243,9 @@ impl Model {
             let twin = self.twin.and_then(|twin| self.response(twin));
             return assert_eq!(twin, None, "{}: the session's fetch still waits", self.label);
         };
+        if !self.idle.is_empty() {
+            self.kept = self.waiting.take().map(|connection| (connection, self.host));
+        }
         self.abandon();
         assert_eq!(response.error_code, 0, "{}", self.label);
         self.request.session_id = response.session_id;
@@ -215,13 +257,18 @@ impl Model {
         let full = self.ask(&self.full_request());
         self.cluster.broker.hold_tasks(false);
         assert!(full.is_some(), "{}: the fetch should have waited: {response:?}", self.label);
-        let expected = self.take_news(&full.expect("checked"));
+        let full = full.expect("checked");
+        let mut expected = self.take_news(&full);
+        if !self.idle.is_empty() {
+            expected = entries(&full);
+            expected.pop();
+        }
         assert_eq!(entries(&response), expected, "{}", self.label);
     }
 
     /// Returns the entries of a full response that a session must report, and updates the consumer's knowledge.
     fn take_news(&mut self, full: &FetchResponse) -> Vec<(String, PartitionData)> {
-        assert_eq!(partitions(full).len(), self.positions.len());
+        assert_eq!(partitions(full).len(), self.full_request().topics.len());
         let (mut news, mut served) = (Vec::new(), Vec::new());
         for (position, (topic, data)) in self.positions.iter_mut().zip(entries(full)) {
             let is_plain = data.error_code == 0
@@ -249,6 +296,7 @@ impl Model {
         self.positions.clear();
         self.ask(&FetchRequest { session_id: self.request.session_id, ..self.full_request() });
         self.abandon();
+        self.drop_kept();
         (self.request.session_id, self.request.session_epoch) = (0, 0);
         assert_eq!(self.cluster.broker.node.fetch_sessions(), (0, 0), "{}", self.label);
         assert_eq!(super::sessions::registrations(&self.cluster.broker), 0, "{}", self.label);
@@ -259,6 +307,12 @@ impl Model {
             self.cluster.broker.disconnect(connection);
         }
         self.drop_twin();
+    }
+
+    fn drop_kept(&mut self) {
+        if let Some((connection, _)) = self.kept.take() {
+            self.cluster.broker.disconnect(connection);
+        }
     }
 
     fn drop_twin(&mut self) {

@@ -4,13 +4,14 @@
 //! not want to wait. Otherwise the request is parked, and wakes whenever the high watermark of one of its partitions
 //! moves. A download from tiered storage wakes it too, and never delays the other partitions.
 //!
-//! This file has the waits. [`in_session`] and [`sessionless`] choose the partitions to read, [`read_pass`] reads them
-//! within the response's limits, and [`response`] builds the response. Followers replicate with the same request: see
-//! [`replica`].
+//! This file has the waits. [`in_session`], [`repeated`] and [`sessionless`] choose the partitions to read,
+//! [`read_pass`] reads them within the response's limits, and [`response`] builds the response. Followers replicate
+//! with the same request: see [`replica`].
 
 mod in_session;
 mod read_partition;
 mod read_pass;
+mod repeated;
 mod replica;
 mod response;
 mod sessionless;
@@ -29,6 +30,7 @@ use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::wire::Str;
 use headwater_types::{LeaderEpoch, Offset, Ticket};
 use read_pass::{ReadOptions, ReadPass};
+use repeated::Repeated;
 use sessionless::Sessionless;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -112,10 +114,15 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> HandlerResul
     };
     let wait_ms = i64::from(request.max_wait_ms).clamp(0, WAIT_MAX_MS);
     match plan {
-        SessionPlan::Full { requested } => {
-            let fetch = ConsumerFetch::new(Sessionless::new(requested), options);
-            when_readable(call, fetch, wait_ms, DISK_WAITS_MAX)
-        }
+        SessionPlan::Full { requested } => match Repeated::begin(call, requested) {
+            Ok(scope) => {
+                when_readable(call, ConsumerFetch::new(scope, options), wait_ms, DISK_WAITS_MAX)
+            }
+            Err(requested) => {
+                let fetch = ConsumerFetch::new(Sessionless::new(requested), options);
+                when_readable(call, fetch, wait_ms, DISK_WAITS_MAX)
+            }
+        },
         SessionPlan::InSession(scope) => {
             when_readable(call, ConsumerFetch::new(scope, options), wait_ms, DISK_WAITS_MAX)
         }

@@ -6,8 +6,8 @@ use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
 use crate::clients::consumer_session::ReportedOffsets;
 use crate::clients::fetch_session::FetchKey;
-use crate::partition::{Partition, PartitionRead, ReadStatus};
-use headwater_types::{ErrorCode, PartitionIndex};
+use crate::partition::{LogOffsets, Partition, PartitionRead, ReadStatus};
+use headwater_types::{ErrorCode, Offset, PartitionIndex};
 use std::sync::Arc;
 
 /// Looks up a partition on this broker, and checks that the consumer may read it.
@@ -49,6 +49,15 @@ impl PartitionResult {
         Self { partition, result: Err(error.into()), status: ReadStatus::default() }
     }
 
+    /// The result of a partition that has not changed since its last read, which had no records.
+    pub fn idle(offset: Offset, offsets: ReportedOffsets) -> Self {
+        let ReportedOffsets { high_watermark, last_stable, log_start } = offsets;
+        let offsets =
+            LogOffsets { log_start, log_end: high_watermark, high_watermark, last_stable };
+        let result = Ok(offsets.without_records(offset));
+        Self { partition: None, result, status: ReadStatus::default() }
+    }
+
     /// The size of the records read, in bytes, or 0 if the read failed.
     pub fn bytes(&self) -> usize {
         self.result.as_ref().map_or(0, |read| read.records.bytes)
@@ -56,10 +65,10 @@ impl PartitionResult {
 
     /// The offsets that a session remembers. `None` for an error or a hint, which every response repeats.
     pub fn offsets(&self) -> Option<ReportedOffsets> {
-        let PartitionRead { high_watermark, log_start, divergence, .. } =
+        let PartitionRead { high_watermark, last_stable, log_start, divergence, .. } =
             *self.result.as_ref().ok()?;
         (divergence.is_none() && self.status.preferred_replica.is_none())
-            .then_some(ReportedOffsets { high_watermark, log_start })
+            .then_some(ReportedOffsets { high_watermark, last_stable, log_start })
     }
 
     /// Whether the consumer should get this result at once, even if the response has fewer than `min_bytes`.

@@ -33,6 +33,9 @@ pub type Key = (&'static str, i32);
 pub const PARTITIONS: [Key; 6] =
     [("t", 0), ("plain", 0), ("plain", 1), ("recreated", 0), ("led", 0), ("followed", 0)];
 
+/// The partitions of the topic `idle`, which never changes. They are enough for an implicit session.
+pub const IDLE_PARTITIONS: i32 = 16;
+
 #[derive(PartialEq, Eq)]
 pub enum Permissions {
     MayHaveGrown,
@@ -75,6 +78,8 @@ impl Cluster {
         create(&mut broker, "t", 1, &TIERED);
         create(&mut broker, "plain", 2, &[("retention.ms", "1000")]);
         create(&mut broker, "recreated", 1, &[]);
+        // The broker removes duplicates from a request that lists more partitions than exist.
+        create(&mut broker, "idle", IDLE_PARTITIONS + 3, &[]);
         broker.register(OTHER, vec![Uuid([200; 16])]);
         create_on(&mut broker, "led", &[ME.0, OTHER.0], &[]);
         create_on(&mut broker, "followed", &[OTHER.0, ME.0], &[]);
@@ -262,11 +267,11 @@ impl Cluster {
 
     /// Lets Alice read each topic, but `plain` only from one host.
     fn grant_all(&mut self) {
-        let creations = PARTITIONS.map(|(topic, _)| AclCreation {
+        let creations = PARTITIONS.into_iter().chain([("idle", 0)]).map(|(topic, _)| AclCreation {
             host: if topic == "plain" { "127.0.0.1" } else { "*" }.into(),
             ..allowing(ALICE, Operation::Read, Resource::literal(ResourceType::Topic, topic))
         });
-        self.send(3, &CreateAclsRequest { creations: creations.into(), ..Default::default() });
+        self.send(3, &CreateAclsRequest { creations: creations.collect(), ..Default::default() });
     }
 
     /// Sends a request as a super user, and ignores its outcome.

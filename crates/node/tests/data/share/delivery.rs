@@ -232,3 +232,19 @@ fn the_end_of_an_empty_log_is_stored_at_once() {
     let mut b = Member::new(&mut broker, "b");
     assert_eq!(acquired(&b.fetch_with(&mut broker, |it| it.max_wait_ms = 500)), [(0, 0, 1)]);
 }
+
+#[test]
+fn a_waiting_fetch_notices_news_in_a_partition_that_it_has_skipped() {
+    let mut broker = started();
+    let (mut a, mut b) = (Member::new(&mut broker, "a"), Member::new(&mut broker, "b"));
+    append(&mut broker, &["0"]);
+    assert_eq!(a.fetch(&mut broker, &[]), [(0, 0, 1)]);
+    let second = FetchPartition { partition_index: 1, ..Default::default() };
+    assert_eq!(acquired(&b.fetch_with(&mut broker, |it| it.topics[0].partitions.push(second))), []);
+    b.wait(&mut broker, 1);
+    produce(&mut broker, "t", 1, 2);
+    assert_eq!(b.response(&mut broker), Some(vec![(0, 1, 1)]));
+    b.wait(&mut broker, 1);
+    assert_eq!(a.acknowledge(&mut broker, &[(0, 0, RELEASE)]), OK);
+    assert_eq!(b.response(&mut broker), Some(vec![(0, 0, 2)]));
+}
