@@ -101,6 +101,7 @@ fn run(shared: &Weak<Shared>, work: &Receiver<Work>, follow: impl Fn(&Arc<Shared
         let apply = |committed: Committed| {
             shared.applier.replica_changes.record(&shared.node, &committed.delta);
             follow(&shared, &committed);
+            shared.metadata_applied.notify_one();
         };
         let done = catch_unwind(AssertUnwindSafe(|| match work {
             Work::Apply(committed) => {

@@ -44,7 +44,8 @@ impl Clock {
 
     /// Like `elapsed_ms`, in microseconds.
     pub fn elapsed_us(&self) -> u64 {
-        u64::try_from(self.origin.elapsed().as_micros()).unwrap_or(u64::MAX)
+        let elapsed = self.origin.elapsed();
+        elapsed.as_secs().saturating_mul(1_000_000).saturating_add(elapsed.subsec_micros().into())
     }
 
     /// The instant at which [`Clock::monotonic_ms`] will return `ms`, unless a test advances the clock.
@@ -63,5 +64,5 @@ fn wall_clock_ms() -> u64 {
 }
 
 fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+    duration.as_secs().saturating_mul(1_000).saturating_add(duration.subsec_millis().into())
 }

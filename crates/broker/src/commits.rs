@@ -1,15 +1,16 @@
 //! Runs the group commits (batched fsyncs) of a busy log directory on one disk thread. The node chooses the delay
 //! between two commits.
 //!
-//! The thread that finishes a commit also runs the next one, which saves waking another thread.
+//! The thread that finishes a commit also runs the next one, or answers the requests that waited for it. Both save
+//! waking another thread.
 
 use crate::shared::Shared;
 use headwater_log::{Completion, CompletionSink};
-use headwater_node::{Node, Outbox};
+use headwater_node::Outbox;
 use parking_lot::{Condvar, Mutex};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock, Weak};
-use std::task::{Wake, Waker};
+use std::task::Wake;
 use std::time::{Duration, Instant};
 
 /// Returns the callback that reports finished disk operations to the broker. It does nothing until `to` is set.
@@ -27,26 +28,36 @@ pub(crate) fn completion_sink(to: Arc<OnceLock<Weak<Shared>>>) -> CompletionSink
 /// Runs one group commit after another until nothing is left to sync. The thread holds no strong reference to the
 /// broker while it waits, because that would keep the log directories of a stopped broker locked.
 fn commit_while_dirty(broker: &Weak<Shared>, mut completion: Completion) -> Option<()> {
-    let (token, mut took) = (completion.token, None);
+    let (token, mut took, mut out) = (completion.token, None, Outbox::new());
+    let signal = SIGNAL.with(Arc::clone);
     loop {
-        let signal = Arc::new(Signal::default());
-        let waker = Waker::from(Arc::clone(&signal));
-        if let Some(delay) = step(broker, |node, out| node.end_commit(completion, took, waker, out))
-        {
-            signal.wait(delay);
+        *signal.is_set.lock() = false;
+        let mut shared = broker.upgrade()?;
+        let delay = shared.node.end_commit(completion, took, Arc::clone(&signal).into(), &mut out);
+        shared.report_failed_log_dirs();
+        // The workers answer if another commit follows, so that it waits for none of their requests.
+        if delay.is_some() || shared.node.is_commit_due(token) {
+            shared.deliver(&mut out);
         }
-        let (disk, task) = step(broker, |node, out| node.next_commit(token, out))?;
+        if let Some(delay) = delay {
+            drop(shared);
+            signal.wait(delay);
+            shared = broker.upgrade()?;
+        }
+        let Some((disk, task)) = shared.node.next_commit(token, &mut out) else {
+            shared.deliver_inline(&mut out);
+            return Some(());
+        };
+        shared.deliver(&mut out);
+        drop(shared);
         let began = Instant::now();
         completion = Completion { token, result: disk.run(&task) };
         took = Some(began.elapsed());
     }
 }
 
-fn step<T>(broker: &Weak<Shared>, run: impl FnOnce(&Node, &mut Outbox) -> Option<T>) -> Option<T> {
-    let (shared, mut out) = (broker.upgrade()?, Outbox::new());
-    let outcome = run(&shared.node, &mut out);
-    shared.deliver(&mut out);
-    outcome
+thread_local! {
+    static SIGNAL: Arc<Signal> = Arc::default();
 }
 
 /// Wakes the disk thread early from its delay between two commits.
@@ -73,6 +84,7 @@ impl Wake for Signal {
 mod tests {
     use super::*;
     use std::sync::mpsc::{Receiver, channel};
+    use std::task::Waker;
 
     /// The timeout for waits. It is generous, so that only a failing test reaches it.
     const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -19,11 +19,11 @@ use crate::options::BrokerOptions;
 use crate::security::reload;
 use crate::shared::Shared;
 use crate::start::{PreparedBroker, StartError, StartedBroker, prepare};
+use crate::timer_thread::{StopSignal, TimerThread};
 use crate::worker;
 use headwater_log::LogDirError;
 use headwater_node::Outbox;
 use std::collections::BTreeSet;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -39,7 +39,7 @@ const TICK_EVERY: Duration = Duration::from_millis(500);
 const ACTIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How often the broker checks that all its threads still run.
-const WATCH_EVERY: Duration = Duration::from_millis(200);
+const WATCH_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a stopped broker waits, at most, until no other thread uses its state.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -101,8 +101,7 @@ struct RunningBroker {
     stop_accepting: Arc<Notify>,
     acceptors: Vec<tokio::task::JoinHandle<()>>,
     timers: JoinSet<()>,
-    /// The timer loops that run on dedicated threads. Each thread exits when its sender is dropped.
-    timer_threads: Vec<(oneshot::Sender<()>, JoinHandle<std::io::Result<()>>)>,
+    timer_threads: Vec<TimerThread>,
     workers: Vec<JoinHandle<std::io::Result<()>>>,
     controller: JoinHandle<()>,
 }
@@ -189,13 +188,16 @@ impl RunningBroker {
         crate::schemas::start(shared, &prepared.server, embedded, &mut self.timers)
             .map_err(StartError::CannotJoin)?;
         if !shared.certificates.listeners.is_empty() {
-            self.spawn_timer_thread("headwater-tls", Box::pin(reload::watch(Arc::clone(shared))))?;
+            self.spawn_loop("headwater-tls", reload::watch)?;
         }
-        let watch = hanging_disks::watch(Arc::clone(shared), Arc::clone(disk));
-        self.spawn_timer_thread("headwater-watch", Box::pin(watch))?;
+        let (watched, probed) = (Arc::clone(disk), Arc::clone(disk));
+        self.spawn_loop("headwater-watch", move |shared, stop| {
+            hanging_disks::watch(shared, &*watched, stop)
+        })?;
         if is_member {
-            let probe = hanging_disks::probe(Arc::clone(shared), Arc::clone(disk));
-            self.spawn_timer_thread("headwater-probe", Box::pin(probe))?;
+            self.spawn_loop("headwater-probe", move |shared, stop| {
+                hanging_disks::probe(shared, &*probed, stop)
+            })?;
         }
         if !is_member {
             headwater_node::start::check_directories(&prepared.shared.node)?;
@@ -244,10 +246,9 @@ impl RunningBroker {
                 accept(shared, listener, stop).await;
             })
         }));
-        self.spawn_timer_thread(
-            "headwater-timers",
-            Box::pin(run_partition_timers(Arc::clone(&shared))),
-        )?;
+        let timers = run_partition_timers(Arc::clone(&shared));
+        let thread = TimerThread::spawn("headwater-timers", |stop| stop.run(timers));
+        self.timer_threads.push(thread.map_err(StartError::Thread)?);
         self.timers.spawn_local(request_snapshots(Arc::clone(&shared)));
         if has_session {
             let session = heartbeat_loop(Arc::clone(&shared));
@@ -266,22 +267,18 @@ impl RunningBroker {
         })
     }
 
-    /// Runs an endless timer loop on a dedicated thread.
-    fn spawn_timer_thread(
+    /// Runs a loop of blocking work on a dedicated thread.
+    fn spawn_loop(
         &mut self,
         name: &str,
-        timer: Pin<Box<dyn Future<Output = ()> + Send>>,
+        body: impl FnOnce(&Shared, &StopSignal) + Send + 'static,
     ) -> Result<(), StartError> {
-        let (stop, stopped) = oneshot::channel();
-        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-            tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
-                tokio::select! {
-                    () = timer => Ok(()),
-                    _ = stopped => Ok(()),
-                }
-            })
+        let shared = Arc::clone(&self.shared);
+        let thread = TimerThread::spawn(name, move |stop| {
+            body(&shared, &stop);
+            Ok(())
         });
-        self.timer_threads.push((stop, thread.map_err(StartError::Thread)?));
+        self.timer_threads.push(thread.map_err(StartError::Thread)?);
         Ok(())
     }
 
@@ -289,7 +286,12 @@ impl RunningBroker {
     async fn wait_for_fatal_error(&mut self) -> String {
         let mut turns = tokio::time::interval(WATCH_EVERY);
         loop {
-            turns.tick().await;
+            tokio::select! {
+                _ = turns.tick() => {}
+                () = self.shared.has_failed.notified() => {}
+            }
+            // A failed sync is reported at once, but a failed write is not.
+            self.shared.report_failed_log_dirs();
             if let Some(why) = self.shared.fatal.get() {
                 return (*why).to_owned();
             }
@@ -299,7 +301,7 @@ impl RunningBroker {
                 return format!("the metadata cannot be kept: {why}");
             }
             if matches!(self.timers.try_join_next(), Some(Err(_)))
-                || self.timer_threads.iter().any(|(_, thread)| thread.is_finished())
+                || self.timer_threads.iter().any(TimerThread::is_finished)
             {
                 return "a timer has panicked".to_owned();
             }
@@ -312,18 +314,24 @@ impl RunningBroker {
 
 /// Runs the timer loops that access partitions: the periodic tick, the node's scheduled timers and log maintenance.
 async fn run_partition_timers(shared: Arc<Shared>) {
-    let share = || Arc::clone(&shared);
-    tokio::join!(tick(share()), run_node_timers(share()), maintenance_loop(share()));
+    let (share, ticked) = (|| Arc::clone(&shared), Notify::new());
+    tokio::join!(
+        tick(share(), &ticked),
+        run_node_timers(share()),
+        maintenance_loop(share(), &ticked)
+    );
 }
 
 /// Schedules the syncs that `flush.messages` and `flush.ms` require, and logs each failed log directory once.
-async fn tick(shared: Arc<Shared>) {
+/// Notifies `ticked` each time.
+async fn tick(shared: Arc<Shared>, ticked: &Notify) {
     let mut turns = tokio::time::interval(TICK_EVERY);
     turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut out = Outbox::new();
     let mut told = BTreeSet::new();
     loop {
         turns.tick().await;
+        ticked.notify_waiters();
         shared.node.tick(shared.clock.now(), &mut out);
         shared.deliver(&mut out);
         events::log_new_events(&shared.node);
@@ -370,14 +378,14 @@ fn run_expired_timers(shared: &Arc<Shared>, out: &mut Outbox) {
 }
 
 /// Periodically runs retention, deletions and checkpoints, on a thread that may block.
-async fn maintenance_loop(shared: Arc<Shared>) {
+async fn maintenance_loop(shared: Arc<Shared>, ticked: &Notify) {
     tokio::time::sleep(Duration::from_millis(shared.node.housekeeping_delay_ms())).await;
     loop {
-        // Sleep in steps, because the interval shrinks when a disk fills.
+        // Look again at each tick, because the interval shrinks when a disk fills.
         let began = tokio::time::Instant::now();
         let every = || Duration::from_millis(shared.node.housekeeping_every_ms());
         while began.elapsed() < every() {
-            tokio::time::sleep(every().saturating_sub(began.elapsed()).min(TICK_EVERY)).await;
+            let _ = tokio::time::timeout_at(began + every(), ticked.notified()).await;
         }
         let (told, done) = oneshot::channel();
         run_maintenance(&shared, told);
@@ -458,7 +466,7 @@ impl RunningBroker {
         }
         drop(self.timers);
         let mut workers = self.workers;
-        workers.extend(self.timer_threads.into_iter().map(|(_stop, thread)| thread));
+        workers.extend(self.timer_threads.into_iter().map(TimerThread::stop));
         workers.extend(self.shared.mirrors.stop());
         for mailbox in &self.shared.mailboxes {
             mailbox.send([Message::Stop]);

@@ -8,16 +8,16 @@ use crate::shared::Shared;
 use headwater_client::core::{Address, CallError, ConnectionConfig};
 use headwater_client::names::{Fallback, look_up};
 use headwater_client::{Connection, Security, TcpTransport};
-use headwater_node::PeerIdentity;
 use headwater_node::internal::PeerConnection;
 use headwater_node::replica_fetch::ReplicaIdentity;
+use headwater_node::{PeerIdentity, View};
 use headwater_protocol::Request;
 use headwater_protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource,
 };
 use headwater_types::{BrokerId, DirectoryId, ErrorCode};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The timeout for the DNS lookup and for connecting to each address, unless `socket.connection.setup.timeout.ms` is
@@ -109,6 +109,28 @@ pub(crate) struct Target {
     pub connect_timeout: Duration,
     pub receive_buffer_bytes: Option<usize>,
     pub security: Security,
+}
+
+/// The [`Target`] of one broker, which is looked up again only after the metadata has changed.
+pub(crate) struct CurrentTarget {
+    broker: BrokerId,
+    /// The weak reference keeps the view's address from being reused.
+    view: Weak<View>,
+    target: Option<Target>,
+}
+
+impl CurrentTarget {
+    pub fn new(broker: BrokerId) -> Self {
+        Self { broker, view: Weak::new(), target: None }
+    }
+
+    pub fn get(&mut self, shared: &Shared) -> Option<&Target> {
+        let view = shared.node.view();
+        if self.view.as_ptr() != Arc::as_ptr(&view) || self.target.is_none() {
+            (self.view, self.target) = (Arc::downgrade(&view), Target::of(shared, self.broker));
+        }
+        self.target.as_ref()
+    }
 }
 
 impl Target {

@@ -12,8 +12,8 @@ use headwater_node::start::{registration, registration_command};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often the broker checks for failed log directories. Each check also retries a report that has not reached the
-/// controller.
+/// How often the broker checks for further failed log directories after the first. Each check also retries a report
+/// that has not reached the controller.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
 /// The timeout for reporting failed log directories to the controller.
@@ -21,14 +21,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Watches the log directories for as long as the broker runs.
 pub(crate) async fn watch(shared: Arc<Shared>) {
+    while !shared.node.log_dirs().iter().any(|log_dir| log_dir.has_failed()) {
+        shared.log_dir_failed.notified().await;
+    }
     let mut turns = tokio::time::interval(CHECK_EVERY);
     let mut untold_since = None;
     loop {
         turns.tick().await;
         let node = &shared.node;
-        if !node.log_dirs().iter().any(|log_dir| log_dir.has_failed()) {
-            continue;
-        }
         if node.log_dirs().iter().all(|log_dir| log_dir.has_failed()) {
             controlled_shutdown(&shared).await;
             return shared.set_fatal_error("all its log directories are out of service");

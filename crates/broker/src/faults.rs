@@ -113,6 +113,11 @@ impl InjectedFaults {
         self.intercepts.store(true, Ordering::Release);
     }
 
+    /// Whether requests are delayed or may be intercepted.
+    pub fn affects_requests(&self) -> bool {
+        self.intercepts() || self.delay_ms.load(Ordering::Relaxed) > 0
+    }
+
     pub fn intercepts(&self) -> bool {
         self.intercepts.load(Ordering::Acquire)
     }

@@ -3,6 +3,7 @@
 //! One thread probes the directories, and may hang with them. Another thread only monitors, and never touches a disk.
 
 use crate::shared::Shared;
+use crate::timer_thread::StopSignal;
 use headwater_controller::{ControllerHandle, DiskWatch};
 use headwater_log::{Disk, DiskError, DiskFile, DiskTask, OpenMode};
 use parking_lot::Mutex;
@@ -34,17 +35,16 @@ impl HangingDisks {
 }
 
 /// Monitors the in-flight disk operations for as long as the node runs.
-pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
+pub(crate) fn watch(shared: &Shared, disk: &dyn Disk, stop: &StopSignal) {
     let Some(controller) = shared.controller.get() else { return };
     let limit_ms = shared.node.view().settings.disk_hang_timeout_ms;
     let mut watch = DiskWatch::new(Duration::from_millis(limit_ms));
     let HangingDisks { probe, hung_path } = &shared.disks;
     let number = |open: &Option<(u64, PathBuf)>| open.as_ref().map(|(number, _)| *number);
     let mut last_sync = None;
-    loop {
-        tokio::time::sleep(DiskWatch::CHECK_EVERY).await;
+    while stop.sleep(DiskWatch::CHECK_EVERY) {
         let (probe, sync) = (probe.lock().clone(), disk.oldest_sync());
-        let sync = sync.filter(|(_, path)| !is_offline(&shared, path));
+        let sync = sync.filter(|(_, path)| !is_offline(shared, path));
         let health = watch.check(number(&probe), number(&sync));
         // Report a sync's path as hung only if that sync was already in flight at the previous check. A newer sync may
         // be on a healthy disk.
@@ -70,24 +70,23 @@ pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
 }
 
 /// Writes to each directory periodically, so that an idle disk also shows whether it works. Blocks its thread.
-pub(crate) async fn probe(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
+pub(crate) fn probe(shared: &Shared, disk: &dyn Disk, stop: &StopSignal) {
     let server = shared.node.server();
     let dirs = server.log_dirs.iter().chain([&server.metadata_log_dir]);
     let mut files: BTreeMap<_, _> = dirs.map(|dir| (dir, None)).collect();
     let has_others = |own: &ControllerHandle| own.quorum().members().count() > 1;
     let mut number = 0;
-    loop {
-        tokio::time::sleep(DiskWatch::PROBE_EVERY).await;
+    while stop.sleep(DiskWatch::PROBE_EVERY) {
         // Skip the probe on a single node, so that its disks can sleep. No other node could take over if a disk hung.
         if !shared.controller.get().is_some_and(has_others) {
             continue;
         }
-        for (dir, file) in files.iter_mut().filter(|(path, _)| !is_offline(&shared, path)) {
+        for (dir, file) in files.iter_mut().filter(|(path, _)| !is_offline(shared, path)) {
             number += 1;
             *shared.disks.probe.lock() = Some((number, PathBuf::clone(dir)));
             // Ignore errors, because even a failed write shows that the disk does not hang. The partition logs detect a
             // full or broken disk themselves.
-            *file = write_and_sync(&*disk, dir, file.take(), number).ok();
+            *file = write_and_sync(disk, dir, file.take(), number).ok();
             *shared.disks.probe.lock() = None;
         }
     }

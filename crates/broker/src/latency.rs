@@ -1,7 +1,7 @@
 //! Measures request latency per API: Kafka's TotalTimeMs from RequestMetrics, and its components.
 //!
-//! Each worker has its own counters, so recording is a few additions to memory that no other thread writes. A scrape
-//! adds them up.
+//! Each worker has its own counters, so recording is a few additions to memory that only the holder of the
+//! worker's lock writes. A scrape adds them up.
 
 use headwater_protocol::ApiKey;
 use std::sync::OnceLock;
@@ -140,7 +140,7 @@ impl Latencies {
     }
 }
 
-/// Adds to a counter that only this thread writes.
+/// Adds to a counter that no other thread writes meanwhile.
 fn add(counter: &AtomicU64, more: u64) {
     counter.store(counter.load(Ordering::Relaxed).wrapping_add(more), Ordering::Relaxed);
 }

@@ -107,6 +107,7 @@ mod socket;
 mod start;
 pub mod testing;
 mod tier;
+mod timer_thread;
 mod timers;
 mod trust;
 mod volumes;

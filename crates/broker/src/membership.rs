@@ -50,14 +50,16 @@ pub(crate) async fn heartbeat_loop(shared: Arc<Shared>) {
         let every = Duration::from_millis(view.settings.broker_heartbeat_interval_ms);
         let next = begun + if state == Ok(SessionState::Active) { every } else { RETRY_INTERVAL };
         drop(view);
-        loop {
-            tokio::time::sleep(RETRY_INTERVAL).await;
-            // Send the next heartbeat early if the metadata shows that this broker is fenced, for example after its
-            // process was frozen.
-            if Instant::now() >= next || is_fenced(&shared) {
-                break;
+        let earliest = Instant::now() + RETRY_INTERVAL;
+        // Send the next heartbeat early if the metadata shows that this broker is fenced, for example after its process
+        // was frozen.
+        let early = async {
+            while !is_fenced(&shared) {
+                shared.metadata_applied.notified().await;
             }
-        }
+            tokio::time::sleep_until(earliest).await;
+        };
+        let _ = tokio::time::timeout_at(next.max(earliest), early).await;
     }
 }
 

@@ -3,12 +3,16 @@
 //! Each leader gets a fetcher thread, which also appends the fetched records. So an append does not delay fetches from
 //! other leaders, and records reach the log without a thread hop. One thread sends the requests of share groups,
 //! because their responses cause appends too. One more sends all other requests.
+//!
+//! If the next fetch waits for a short sync, the fetcher thread runs that commit too. Should the disk stall, the node
+//! soon stops waiting and sends a fetch. A new thread then takes over, so that the leader still hears from this broker.
 
 mod idle;
 
-use crate::dial::{PeerError, Target, call};
+use crate::dial::{CurrentTarget, PeerError, Target, call};
 use crate::shared::Shared;
 use headwater_client::{Address, CallError, Connection};
+use headwater_log::Completion;
 use headwater_node::Outbox;
 use headwater_node::internal::{
     ConnectionKey, OutboundRequest, PeerConnection, PeerRequest, PeerResponse, RequestId,
@@ -34,6 +38,8 @@ pub(crate) struct Peers(Mutex<Threads>);
 struct Threads {
     running: BTreeMap<Traffic, Thread>,
     connections: BTreeMap<ConnectionKey, Weak<IdleConnection>>,
+    /// Fetcher threads that were replaced during a commit. They end after it.
+    replaced: Vec<JoinHandle<()>>,
     is_stopped: bool,
 }
 
@@ -52,13 +58,28 @@ enum Traffic {
 impl Peers {
     pub fn send(&self, shared: &Arc<Shared>, request: Box<OutboundRequest>) {
         let idle = self.0.lock().connections.get(&request.id.key()).and_then(Weak::upgrade);
-        let sent = match idle.filter(|_| !shared.faults.is_paused()) {
-            Some(idle) => idle.try_send(request),
-            None => Err(request),
+        let sent = match idle {
+            Some(idle) if !idle.accepts_request() => {
+                self.replace_fetcher(request.id.key(), &idle);
+                Err(request)
+            }
+            Some(idle) if !shared.faults.is_paused() => idle.try_send(request),
+            _ => Err(request),
         };
         if let Err(request) = sent {
             self.queue(shared, request);
         }
+    }
+
+    fn replace_fetcher(&self, key @ (leader, _): ConnectionKey, stalled: &IdleConnection) {
+        let threads = &mut *self.0.lock();
+        if !threads.connections.get(&key).is_some_and(|one| std::ptr::eq(one.as_ptr(), stalled)) {
+            return;
+        }
+        threads.connections.remove(&key);
+        threads.replaced.retain(|thread| !thread.is_finished());
+        let running = threads.running.remove(&Traffic::Records(leader));
+        threads.replaced.extend(running.map(|(_, thread)| thread));
     }
 
     fn queue(&self, shared: &Arc<Shared>, request: Box<OutboundRequest>) {
@@ -84,8 +105,7 @@ impl Peers {
                 }
             },
         };
-        // Ignore a failed send. The receiving thread ends only when it is stopped, or after a panic that it has already
-        // reported.
+        // Ignore a failed send. A thread in `running` ends only after a panic that it has already reported.
         let _ = requests.send(request);
     }
 
@@ -94,7 +114,7 @@ impl Peers {
         let stopped = Threads { is_stopped: true, ..Threads::default() };
         let threads = std::mem::replace(&mut *self.0.lock(), stopped);
         let handles: Vec<_> = threads.running.into_values().map(|(_, handle)| handle).collect();
-        for handle in handles {
+        for handle in handles.into_iter().chain(threads.replaced) {
             // Ignore the join error, because a thread that panicked has already reported its panic.
             let _ = handle.join();
         }
@@ -149,14 +169,13 @@ async fn run_connection(
     let Some(broker) = shared.upgrade() else { return };
     let faults = Arc::clone(&broker.faults);
     broker.peers.0.lock().connections.insert(key, Arc::downgrade(&idle));
+    let mut target = CurrentTarget::new(key.0);
+    let mut out = Outbox::new();
     drop(broker);
     while let Some((request, sent)) = next.take() {
         last = request.id.number;
         faults.until_resumed().await;
-        let Some(target) = shared.upgrade().map(|shared| Target::of(&shared, request.id.broker))
-        else {
-            return;
-        };
+        let Some(target) = shared.upgrade().map(|shared| target.get(&shared)) else { return };
         let newer = next_request(&mut requests, &mut last);
         let exchanging = exchange(&mut connection, target, &request, sent, newer);
         let outcome = if request.id.connection.is_for_share_groups() {
@@ -175,16 +194,17 @@ async fn run_connection(
             }
             Err(error) => Err(error),
         };
-        let (weak, id) = (Weak::clone(&shared), request.id);
-        let handle = move || handle_response(&weak, id, answer);
+        let (id, open) = (request.id, connection.as_ref().map(|(_, open)| open));
         if id.connection == PeerConnection::Markers {
+            let (shared, idle) = (Weak::clone(&shared), Arc::clone(&idle));
+            let handle = move || handle_response(&shared, &idle, id, answer, &mut Outbox::new());
             // Handle this response on a blocking thread, because it may write further transaction markers to disk.
             // Requests to other brokers must not wait for that.
             drop(tokio::task::spawn_blocking(handle).await);
         } else {
-            handle();
+            idle.offer(open, last).await;
+            handle_response(&shared, &idle, id, answer, &mut out);
         }
-        let open = connection.as_ref().map(|(_, open)| open);
         next = idle.next_request(open, last, next_request(&mut requests, &mut last)).await;
     }
 }
@@ -209,15 +229,33 @@ async fn next_request(
 /// Passes the outcome of a request to the node, and delivers the resulting effects.
 fn handle_response(
     shared: &Weak<Shared>,
+    idle: &IdleConnection,
     id: RequestId,
     response: Result<PeerResponse, PeerError>,
+    out: &mut Outbox,
 ) {
     let Some(shared) = shared.upgrade() else { return };
     let handled = catch_unwind(AssertUnwindSafe(|| {
         log_failure(&shared, id, &response);
-        let (response, mut out) = (response.map_err(|error| error.to_string()), Outbox::new());
-        shared.node.handle_peer_response(id, response, shared.clock.now(), &mut out);
-        shared.deliver(&mut out);
+        let (node, response) = (&shared.node, response.map_err(|error| error.to_string()));
+        if let Some(token) =
+            node.handle_response_and_claim_commit(id, response, shared.clock.now(), out)
+            && let Some((disk, task)) = node.next_commit(token, out)
+        {
+            shared.deliver(out);
+            let result = match idle.commit(|| disk.run(&task)) {
+                Some(result) => {
+                    drop(task);
+                    Some(result)
+                }
+                None => disk.submit(token, task).err().map(|refused| disk.run(&refused.0)),
+            };
+            if let Some(result) = result {
+                node.complete(Completion { token, result }, out);
+                shared.report_failed_log_dirs();
+            }
+        }
+        shared.deliver(out);
     }));
     if handled.is_err() {
         shared.set_fatal_error("an answer of another broker could not be carried out");
@@ -263,7 +301,7 @@ enum Exchange {
 /// request is in flight on `open`.
 async fn exchange(
     open: &mut Option<OpenConnection>,
-    target: Option<Target>,
+    target: Option<&Target>,
     request: &OutboundRequest,
     sent: Option<PendingResponse>,
     newer: impl Future<Output = Option<Box<OutboundRequest>>>,
@@ -272,11 +310,11 @@ async fn exchange(
     let (target, mut newer) = (target.ok_or(PeerError::NoAddress)?, pin!(newer));
     // Box this large future, or each request would copy it.
     let dial = || Box::pin(target.dial(request.id.connection, request.response_bytes_max));
-    let connection = match known.filter(|(address, _)| *address == target.address) {
-        Some((_, connection)) if sent.is_some() || !connection.is_closed() => connection,
+    let (address, connection) = match known.filter(|(address, _)| *address == target.address) {
+        Some(known) if sent.is_some() || !known.1.is_closed() => known,
         None if sent.is_some() => return Err(PeerError::AddressChanged),
         _ => tokio::select! {
-            opened = dial() => opened?,
+            opened = dial() => (target.address.clone(), opened?),
             newer = &mut newer => return Ok(Exchange::Replaced(newer)),
         },
     };
@@ -296,7 +334,7 @@ async fn exchange(
             Ok(opened) = dial() => (opened, Ok(Exchange::Replaced(newer))),
         },
     };
-    *open = Some((target.address, kept));
+    *open = Some((address, kept));
     Ok(outcome?)
 }
 
@@ -439,7 +477,7 @@ mod tests {
         let mut open = None;
         let mut fetch = async |response_bytes_max| {
             let response =
-                exchange(&mut open, leader.clone(), &fetch(response_bytes_max), None, pending())
+                exchange(&mut open, leader.as_ref(), &fetch(response_bytes_max), None, pending())
                     .await;
             response
                 .map(|response| matches!(response, Exchange::Response(PeerResponse::Fetch(it)) if it.responses.len() == 1))
@@ -462,10 +500,10 @@ mod tests {
         });
         let (mut open, request) = (None, fetch(1_000));
         for _ in 0..2 {
-            let answered = exchange(&mut open, leader.clone(), &request, None, pending()).await;
+            let answered = exchange(&mut open, leader.as_ref(), &request, None, pending()).await;
             assert!(matches!(answered, Ok(Exchange::Response(_))));
             let newer = async { Some(Box::new(fetch(1_000))) };
-            let replaced = exchange(&mut open, leader.clone(), &request, None, newer).await;
+            let replaced = exchange(&mut open, leader.as_ref(), &request, None, newer).await;
             assert!(matches!(replaced, Ok(Exchange::Replaced(Some(_)))));
         }
     }

@@ -126,11 +126,8 @@ impl Receiver {
             frame.advance(PREFIX_BYTES);
             frames.push(frame.freeze());
         }
-        if !shared.is_empty() {
-            self.partial = BytesMut::with_capacity(shared.len());
-            self.partial.extend_from_slice(shared);
-        } else {
-            self.partial = BytesMut::new();
+        if !shared.is_empty() || !self.partial.is_empty() {
+            self.partial = BytesMut::from(&**shared);
         }
         Ok(())
     }

@@ -19,16 +19,19 @@ use crate::tier::Tier;
 use crate::timers::Timers;
 use crate::trust::PeerSecurity;
 use crate::warning_limiter::WarningLimiter;
+use crate::worker::{Wakes, WorkerState, resume_inline};
 use headwater_controller::ControllerHandle;
 use headwater_metadata::command::{Command, CommandReply};
 use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
 use headwater_node::internal::{OutboundRequest, Shell, Wake};
 use headwater_node::{Node, Outbox, Pool, Requester, Task, Ticket, Timer};
 use headwater_types::ErrorCode;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use tokio::sync::Notify;
 
 /// Why a connection was refused.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,6 +47,7 @@ pub(crate) struct Shared {
     pub node: Arc<Node>,
     pub clock: Clock,
     pub faults: Arc<InjectedFaults>,
+    pub workers: Vec<Arc<Mutex<WorkerState>>>,
     pub mailboxes: Vec<Arc<Mailbox>>,
     /// Each worker's connection count, for assigning new connections to the least loaded.
     pub loads: Vec<AtomicUsize>,
@@ -82,6 +86,12 @@ pub(crate) struct Shared {
     pub warning_limiter: WarningLimiter,
     /// The fatal error that stops the broker, if any.
     pub fatal: OnceLock<&'static str>,
+    /// Notified when `fatal` is set.
+    pub has_failed: Notify,
+    /// Notified when a log directory may have failed.
+    pub log_dir_failed: Notify,
+    /// Notified when the node has applied newer metadata.
+    pub metadata_applied: Notify,
     /// Dropping this tells the control thread that the log directories are unlocked, so it must be the last field.
     pub _in_use: std::sync::mpsc::Sender<()>,
 }
@@ -89,32 +99,59 @@ pub(crate) struct Shared {
 impl Shared {
     /// Carries out the actions that the node has queued in `out`, such as waking parked requests, until no more follow.
     pub fn deliver(self: &Arc<Self>, out: &mut Outbox) {
-        self.deliver_on(None, out);
+        let mut wakes = Vec::new();
+        while !out.is_empty() {
+            let due = self.deliver_once(out, &mut wakes);
+            self.send_wakes(wakes.drain(..));
+            self.run_timers(due, out);
+        }
     }
 
-    /// Like `deliver`, on a worker's thread. Returns the wake-ups for that worker's own parked requests instead of
-    /// sending them to its mailbox.
-    pub fn deliver_on(
-        self: &Arc<Self>,
-        worker: Option<u16>,
-        out: &mut Outbox,
-    ) -> Vec<(Ticket, Wake)> {
-        let mut own = Vec::new();
-        // Loop instead of recursing, because each expired timer may make another group's timer due.
+    /// Wakes the task that tells the controller of failed log directories, if there is one.
+    pub fn report_failed_log_dirs(&self) {
+        if self.node.log_dirs().iter().any(|log_dir| log_dir.has_failed()) {
+            self.log_dir_failed.notify_one();
+        }
+    }
+
+    /// Like `deliver`, but the woken requests may be answered on this thread. Only a thread that may wait for a
+    /// partition's lock, and has nothing else to do, should call it.
+    pub fn deliver_inline(self: &Arc<Self>, out: &mut Outbox) {
+        let mut wakes = Vec::new();
+        self.collect_wakes(out, &mut wakes);
+        resume_inline(self, &mut wakes);
+    }
+
+    /// Like `deliver`, but leaves the woken requests to the caller.
+    pub fn collect_wakes(self: &Arc<Self>, out: &mut Outbox, wakes: &mut Wakes) {
         while !out.is_empty() {
-            let (wakes, due) = (BTreeMap::new(), Vec::new());
-            let mut round = Delivery { shared: self, worker, own: &mut own, wakes, due };
-            out.deliver_to(&mut round);
-            for (worker, messages) in round.wakes {
-                if let Some(mailbox) = self.mailboxes.get(usize::from(worker)) {
-                    mailbox.send(messages);
-                }
-            }
-            for due in round.due {
-                self.node.run_timer(due, self.clock.now(), out);
+            let due = self.deliver_once(out, wakes);
+            self.run_timers(due, out);
+        }
+    }
+
+    /// Returns the timers that are due. They run after this pass, because each may make another one due.
+    fn deliver_once(self: &Arc<Self>, out: &mut Outbox, wakes: &mut Wakes) -> Vec<Timer> {
+        let mut pass = Delivery { shared: self, wakes, due: Vec::new() };
+        out.deliver_to(&mut pass);
+        pass.due
+    }
+
+    fn run_timers(&self, due: Vec<Timer>, out: &mut Outbox) {
+        due.into_iter().for_each(|timer| self.node.run_timer(timer, self.clock.now(), out));
+    }
+
+    /// Passes woken requests to their workers, and notifies each worker once.
+    pub fn send_wakes(&self, wakes: impl Iterator<Item = (Ticket, Wake)>) {
+        let mut by_worker: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (ticket, wake) in wakes {
+            by_worker.entry(ticket.worker.0).or_default().push(Message::Resume(ticket, wake));
+        }
+        for (worker, messages) in by_worker {
+            if let Some(mailbox) = self.mailboxes.get(usize::from(worker)) {
+                mailbox.send(messages);
             }
         }
-        own
     }
 
     /// Counts and logs a connection that was rejected, or closed because of what the client sent.
@@ -155,27 +192,21 @@ impl Shared {
     pub fn set_fatal_error(&self, why: &'static str) {
         // Keep the first fatal error, and ignore later ones.
         let _ = self.fatal.set(why);
+        self.has_failed.notify_one();
     }
 }
 
 /// The state of one pass that carries out the effects in an outbox.
 struct Delivery<'a> {
     shared: &'a Arc<Shared>,
-    /// The worker that runs on the current thread, if any. Wake-ups for its parked requests go into `own`.
-    worker: Option<u16>,
-    own: &'a mut Vec<(Ticket, Wake)>,
-    /// The wake-ups for other workers' parked requests, grouped so that each worker is notified once.
-    wakes: BTreeMap<u16, Vec<Message>>,
+    wakes: &'a mut Wakes,
     /// Timers that are already due. They run right after this pass.
     due: Vec<Timer>,
 }
 
 impl Shell for Delivery<'_> {
     fn wake(&mut self, ticket: Ticket, wake: Wake) {
-        if self.worker == Some(ticket.worker.0) {
-            return self.own.push((ticket, wake));
-        }
-        self.wakes.entry(ticket.worker.0).or_default().push(Message::Resume(ticket, wake));
+        self.wakes.push((ticket, wake));
     }
 
     fn submit(&mut self, command: OpenCommand, asker: Option<Requester>) {

@@ -60,6 +60,9 @@ impl SendQueue {
 
     /// Returns the number of unsent bytes, both in memory and in file ranges.
     pub fn bytes(&self) -> u64 {
+        if self.is_empty() {
+            return 0;
+        }
         let bytes = |part: &ReplyPart| match part {
             ReplyPart::Memory(bytes) => bytes.len() as u64,
             ReplyPart::File(slice) => u64::from(slice.length),
@@ -69,10 +72,15 @@ impl SendQueue {
 
     /// Writes as much as the socket accepts.
     pub fn flush(&mut self, stream: &TcpStream) -> io::Result<Flushed> {
-        loop {
+        while !self.parts.is_empty() {
+            let is_alone = self.parts.len() == 1;
             let gathered = self.parts_to_gather();
-            let Some(front) = self.parts.front_mut() else { return Ok(Flushed::All) };
+            let Some(front) = self.parts.front_mut() else { break };
             let sent = match front {
+                // `send` has less kernel overhead than `writev`.
+                ReplyPart::Memory(bytes) if is_alone => {
+                    stream.try_write(bytes).map(|sent| self.advance(sent))
+                }
                 _ if gathered > 0 => self.send_gathered(stream, gathered),
                 ReplyPart::Memory(_) => self.send_memory(stream),
                 ReplyPart::File(slice) => match send_file(stream, slice) {
@@ -100,6 +108,7 @@ impl SendQueue {
                 Err(error) => return Err(error),
             }
         }
+        Ok(Flushed::All)
     }
 
     /// The number of leading parts to copy into one buffer for a single write. Returns 0 if they include no short file
@@ -180,9 +189,6 @@ impl SendQueue {
         let pieces = pieces.get(..count).unwrap_or_default();
         let sent = if file_follows && count == 1 {
             send_more(stream, pieces)?
-        } else if let [only] = pieces {
-            // Use `send` for a single buffer, because it has less kernel overhead than `writev`.
-            stream.try_write(only)?
         } else {
             stream.try_write_vectored(pieces)?
         };

@@ -22,6 +22,7 @@ use crate::tier::{Bucket, Threads, Tier};
 use crate::timers::Timers;
 use crate::trust::PeerSecurity;
 use crate::warning_limiter::WarningLimiter;
+use crate::worker::WorkerState;
 use headwater_log::{Disk, DiskOptions, LogDir, LogDirError, LogDirOptions, RealDisk};
 use headwater_metadata::config::{BrokerConfig, Layers, Listener, MetricsListener, ServerConfig};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
@@ -215,6 +216,7 @@ pub(crate) fn prepare(
         node: Arc::new(node),
         clock,
         faults: Arc::clone(&options.faults),
+        workers: (0..workers).map(|index| Arc::new(WorkerState::new(index).into())).collect(),
         mailboxes: (0..workers).map(|_| Arc::new(Mailbox::default())).collect(),
         loads: (0..workers).map(|_| AtomicUsize::new(0)).collect(),
         latencies: (0..workers).map(|_| Latencies::default()).collect(),
@@ -240,6 +242,9 @@ pub(crate) fn prepare(
         failed_auto_creations: AtomicU64::new(0),
         warning_limiter: WarningLimiter::default(),
         fatal: OnceLock::new(),
+        has_failed: Default::default(),
+        log_dir_failed: Default::default(),
+        metadata_applied: Default::default(),
         _in_use: in_use,
     });
     shared.node.set_remote_tier(Arc::clone(&shared.tier) as _);

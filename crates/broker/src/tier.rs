@@ -32,7 +32,7 @@ impl Host for Shared {
     }
 
     fn deliver(self: Arc<Self>, out: &mut Outbox) {
-        self.deliver_on(None, out);
+        Shared::deliver(&self, out);
     }
 
     fn submit(self: Arc<Self>, command: OpenCommand, reply: Box<dyn FnOnce(OpenOutcome) + Send>) {

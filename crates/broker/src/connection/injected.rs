@@ -2,7 +2,6 @@
 
 use super::{CloseReason, Connection};
 use crate::testing::intercept::{Action, Interception};
-use crate::worker::WorkerShell;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -12,7 +11,7 @@ const HOLD_MAX: Duration = Duration::from_secs(10);
 impl Connection<'_> {
     /// Waits if a test has paused the broker or delays its requests. Otherwise returns at once.
     pub(super) async fn apply_injected_faults(&self, delay: Duration) -> Result<(), CloseReason> {
-        let faults = self.shell.faults();
+        let faults = &self.shell.shared.faults;
         if faults.is_paused() || !delay.is_zero() {
             let until = Instant::now() + delay;
             while !self.is_ending() {
@@ -28,20 +27,24 @@ impl Connection<'_> {
         if self.is_cut() { Err(CloseReason::InjectedDisconnect) } else { Ok(()) }
     }
 
-    /// Handles the received requests one by one, each with the fault that the test chooses for it.
-    pub(super) async fn handle_intercepted_frames(&mut self) -> Result<(), CloseReason> {
-        while self.may_handle()
-            && let Some(frame) = self.frames.pop_front()
-        {
+    /// Handles the received requests after the injected delay, each with the fault that the test chooses for it.
+    pub(super) async fn handle_frames_with_faults(&mut self) -> Result<(), CloseReason> {
+        let (shell, shared) = (self.shell, &self.shell.shared);
+        self.apply_injected_faults(shared.faults.delay()).await?;
+        if !shared.faults.intercepts() {
+            return self.handle_frames(&mut shell.lock());
+        }
+        loop {
+            let Some(frame) = self.next_frame(&mut shell.lock())? else { return Ok(()) };
             let (mut response, mut loss) = (None, None);
-            match self.shell.intercept(&frame) {
+            match shared.faults.intercept(&shared.node, &frame) {
                 None => {}
                 Some(Interception::Respond(reply)) => response = Some(reply),
                 Some(Interception::LoseResponse(action)) => {
                     // Earlier requests keep their responses, so that one fault hits one request.
-                    self.wait_for_responses().await;
+                    self.wait_for_responses().await?;
                     self.apply_injected_faults(Duration::ZERO).await?;
-                    self.flush()?;
+                    self.parts(&mut shell.lock())?.output.flush(shared)?;
                     loss = Some(action);
                 }
                 Some(Interception::Hold(action)) => {
@@ -49,26 +52,33 @@ impl Connection<'_> {
                     self.apply_injected_faults(Duration::ZERO).await?;
                 }
             }
-            self.handle_frame(frame, response, self.shell.elapsed_us());
-            self.shell.end_round();
+            {
+                let state = &mut *shell.lock();
+                self.handle_frame(state, frame, response, shared.clock.elapsed_us())?;
+                state.end_round(shared);
+            }
             if let Some(action) = loss {
-                self.wait_for_responses().await;
+                self.wait_for_responses().await?;
                 if let Some(action) = action {
                     self.wait_for(action).await;
                 }
                 return Err(CloseReason::InjectedDisconnect);
             }
         }
-        Ok(())
     }
 
     /// Waits until all handled requests have taken effect. It sends nothing.
-    async fn wait_for_responses(&mut self) {
+    async fn wait_for_responses(&mut self) -> Result<(), CloseReason> {
+        let shell = self.shell;
         loop {
-            self.collect_responses(WorkerShell::elapsed_us);
-            let is_done = self.responses_ready == self.in_flight.len();
+            let is_done = {
+                let state = &mut *shell.lock();
+                let parts = &mut self.parts(state)?;
+                self.collect_responses(parts, || shell.shared.clock.elapsed_us());
+                parts.output.has_all_responses()
+            };
             if is_done || self.close_reason.is_some() || self.is_ending() {
-                return;
+                return Ok(());
             }
             self.wakeup.notified().await;
         }
@@ -85,8 +95,8 @@ impl Connection<'_> {
         }
     }
 
-    fn is_cut(&self) -> bool {
-        self.shell.faults().disconnect_epoch() != self.disconnect_epoch
+    pub(super) fn is_cut(&self) -> bool {
+        self.shell.shared.faults.disconnect_epoch() != self.disconnect_epoch
     }
 
     fn is_ending(&self) -> bool {

@@ -67,6 +67,10 @@ fn replication(page: &mut Page, shared: &Shared) {
     ] {
         page.add(name, &[], value);
     }
+    let family = page.family("headwater_replica_fetches_total");
+    for (sent, count) in ["after_sync", "at_once"].iter().zip(shared.node.replica_fetch_counts()) {
+        family.add(&[("sent", sent)], count);
+    }
 }
 
 fn count(shared: &Shared) -> Counts {

@@ -1,13 +1,13 @@
 //! Lets any thread write a fetch to an idle connection.
 //!
-//! A follower's disk thread makes the fetch that follows a sync. It writes that fetch itself, so the connection's thread
+//! The thread that ends a follower's sync makes the next fetch. It writes that fetch itself, so the connection's task
 //! sleeps until the response arrives.
 
 use crate::dial::call;
 use headwater_client::{CallError, Connection};
 use headwater_node::internal::{OutboundRequest, PeerRequest, PeerResponse};
 use headwater_protocol::messages::fetch::FetchRequest;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::future::{poll_fn, ready};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
@@ -32,6 +32,10 @@ pub(super) struct IdleConnection {
 struct State {
     idle: Option<Idle>,
     sent: Option<NextRequest>,
+    /// Whether the task's thread is running a commit, and so would not read a response.
+    is_committing: bool,
+    /// Whether a request has come since the last response.
+    has_request: bool,
 }
 
 struct Idle {
@@ -45,6 +49,22 @@ impl IdleConnection {
     /// Must be called by the connection's task.
     pub fn new() -> Self {
         Self { runtime: Handle::current(), state: Mutex::default() }
+    }
+
+    /// Announces a request. Returns false if the task's thread is busy with a commit.
+    pub fn accepts_request(&self) -> bool {
+        let state = &mut *self.state.lock();
+        state.has_request = true;
+        !state.is_committing
+    }
+
+    /// Runs a commit on the task's thread. Returns `None` if a request has come, because it would have to wait.
+    pub fn commit<T>(&self, run: impl FnOnce() -> T) -> Option<T> {
+        let mut state = Some(self.state.lock()).filter(|state| !state.has_request)?;
+        state.is_committing = true;
+        let result = MutexGuard::unlocked(&mut state, run);
+        state.is_committing = false;
+        Some(result)
     }
 
     /// Sends a fetch without blocking.
@@ -72,6 +92,14 @@ impl IdleConnection {
         }
         state.sent = Some((request, Some(response)));
         Ok(())
+    }
+
+    /// Offers `connection` already while the task handles the last response.
+    pub async fn offer(&self, connection: Option<&Connection>, last: u64) {
+        let task = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        let state = &mut *self.state.lock();
+        state.idle = connection.cloned().map(|connection| Idle { connection, task, last });
+        state.has_request = false;
     }
 
     /// Offers `connection` to other threads, until one of them has used it or a request is `queued`.

@@ -3,6 +3,7 @@
 
 use super::certificates::Stores;
 use crate::shared::Shared;
+use crate::timer_thread::StopSignal;
 use headwater_metadata::command::{Command, CommandError, ConfigChange, ConfigOp};
 use headwater_metadata::config::{Layers, Overrides};
 use headwater_metadata::image::ConfigResource;
@@ -15,10 +16,9 @@ use std::time::Duration;
 /// times and file events miss a swapped symlink, as in Kubernetes.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
-pub(crate) async fn watch(shared: Arc<Shared>) {
-    loop {
-        tokio::time::sleep(WATCH_EVERY).await;
-        refresh(&shared);
+pub(crate) fn watch(shared: &Shared, stop: &StopSignal) {
+    while stop.sleep(WATCH_EVERY) {
+        refresh(shared);
     }
 }
 
