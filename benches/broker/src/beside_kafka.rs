@@ -2,6 +2,7 @@
 
 use super::figures::{self, BASELINE, Figures, KAFKA, OURS, REPLICATED, SLOW_DISK};
 use super::page::Section;
+use super::production::connection::{Connection, Request};
 use super::wire;
 use anyhow::{Context, Result, bail, ensure};
 use headwater_harness::brokers::{self, Broker, Kind, Setting};
@@ -16,20 +17,21 @@ const CELLS_OF_ONE_NODE: &str = "produce-1m,produce-16k,produce-1,produce-100b,p
 const CELLS_OF_A_CLUSTER: &str = "produce-all,produce-all-1m";
 const FLIGHT_CELLS: &str = "flight-1,flight-5";
 
-/// Holds each sync of a program for 2 ms more, as a cloud disk does. The program keeps its process id.
+/// Holds each sync of a program for 2 ms more, as a cloud disk does. The program keeps its process id. The broker calls
+/// `pwritev2` only for a write that syncs.
 const SLOW_SYNCS: [&str; 8] = [
     "strace",
     "-D",
     "-f",
     "--seccomp-bpf",
     "--output=/dev/null",
-    "--trace=fdatasync,fsync",
-    "--inject=fdatasync,fsync:delay_exit=2000",
+    "--trace=fdatasync,fsync,pwritev2",
+    "--inject=fdatasync,fsync,pwritev2:delay_exit=2000",
     "--",
 ];
 
-/// The share of the data that the slow disk gets.
-const SLOW_SCALE: f64 = 0.15;
+const INCREMENTAL_ALTER_CONFIGS: (i16, i16) = (44, 0);
+const BROKER_RESOURCE: u8 = 4;
 
 /// The records and the bytes of a batch in the cells `flight-*`.
 const BATCH: (u32, usize) = (15, 15_600);
@@ -76,6 +78,8 @@ impl Run {
         let brokers = [(OURS, &ours[..]), (BASELINE, &baseline), (KAFKA, &kafka)];
         let fast = self.compare(&brokers, FLIGHT_CELLS, scale, 0)?;
         let bare = bare_loop()?;
+        sync_each_write(&kafka)?;
+        let synced = self.compare(&[(OURS, &ours), (KAFKA, &kafka)], FLIGHT_CELLS, scale, 0)?;
         stop(ours)?;
         stop(baseline)?;
         let (own, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
@@ -84,13 +88,13 @@ impl Run {
         let script = self.baseline.as_ref().map(|it| brokers::under(&SLOW_SYNCS, it, other.path()));
         let baseline = start_baseline(script.transpose()?)?;
         let brokers = [(SLOW_DISK, &slowed[..]), (BASELINE, &baseline)];
-        let slow = self.compare(&brokers, FLIGHT_CELLS, scale * SLOW_SCALE, 0)?;
+        let slow = self.compare(&brokers, FLIGHT_CELLS, scale, 0)?;
         stop(slowed)?;
         stop(baseline)?;
         if self.baseline.is_some() {
             println!("\n{}", figures::baseline(nodes, [&cpu, &fast, &slow]));
         }
-        sections.push(figures::flight(nodes, (&fast, bare), (&slow, slow_bare_loop()?)));
+        sections.push(figures::flight(nodes, (&fast, bare), &synced, (&slow, slow_bare_loop()?)));
         Ok(sections)
     }
 
@@ -172,6 +176,18 @@ impl Run {
         }
         Ok(figures::median(&times))
     }
+}
+
+/// Sets `log.flush.interval.messages=1` while Kafka runs, so that it stays warm.
+fn sync_each_write(kafka: &[Broker]) -> Result<()> {
+    let mut request = Request::new(INCREMENTAL_ALTER_CONFIGS);
+    // The empty name stands for all brokers. The zeros mean "set", and not only a validation.
+    request.number(1).bytes(&[BROKER_RESOURCE]).text("");
+    request.number(1).text("log.flush.interval.messages").bytes(&[0]).text("1").bytes(&[0]);
+    let mut connection = Connection::open(&kafka.first().context("a node")?.bootstrap())?;
+    let mut response = connection.call(&mut request)?;
+    response.bytes(4 + 4)?; // throttle time, resources
+    response.success("IncrementalAlterConfigs")
 }
 
 /// Stops all nodes, and fails if one does not stop cleanly.

@@ -5,7 +5,11 @@ use headwater_harness::brokers::{self, Broker, Kind, Setting};
 use headwater_harness::commands;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use tempfile::TempDir;
+
+/// Holds the data of a cluster. On a real disk, the number of messages between the nodes would depend on its speed.
+const MEMORY_DIRECTORY: &str = "/dev/shm";
 
 /// A cluster under Callgrind.
 pub struct Counted {
@@ -28,7 +32,12 @@ impl Counted {
             &output,
         ];
         let kind = Kind::Headwater(brokers::under(&tool, binary, script.path())?);
-        Ok(Self { nodes: Broker::start_cluster(&kind, port, nodes, settings)?, dumps })
+        if nodes == 1 {
+            return Ok(Self { nodes: vec![Broker::start(&kind, port, settings)?], dumps });
+        }
+        let directories = (0..nodes).map(|_| tempfile::tempdir_in(MEMORY_DIRECTORY).map(Arc::new));
+        let directories = directories.collect::<Result<Vec<_>, _>>().context(MEMORY_DIRECTORY)?;
+        Ok(Self { nodes: Broker::start_cluster_in(&kind, port, &directories, settings)?, dumps })
     }
 
     /// HOST:PORT for clients.

@@ -120,20 +120,28 @@ pub fn cpu(nodes: u16, Figures(cells): &Figures) -> Section {
     Section { name: format!("cpu-{nodes}"), table: table(head, rows), plot: Some(plot.draw()) }
 }
 
-/// The records a second of one producer, on this disk and on a slow one. Each comes with its bare loop.
-pub fn flight(nodes: u16, fast: (&Figures, f64), slow: (&Figures, f64)) -> Section {
+/// The records a second of one producer, on this disk and on a slow one. Each comes with its bare loop. In `synced`,
+/// Kafka syncs each write too.
+pub fn flight(
+    nodes: u16,
+    fast: (&Figures, f64),
+    synced: &Figures,
+    slow: (&Figures, f64),
+) -> Section {
     let (mut rows, mut groups) = (Vec::new(), Vec::new());
-    for (cell, slow_cell) in fast.0.0.iter().zip(&slow.0.0) {
+    for ((cell, synced), slow_cell) in fast.0.0.iter().zip(&synced.0).zip(&slow.0.0) {
         let kafka = median(cell.of(KAFKA));
         let flight = format!("{} in flight", cell.name.trim_start_matches("flight-"));
-        let slow_ratios = slow_cell.of(SLOW_DISK).iter().map(|ours| ours / kafka).collect();
-        let disks = [
-            ("", median(cell.of(OURS)), cell.ratios(OURS), fast.1),
-            (", syncs 2 ms longer", median(slow_cell.of(SLOW_DISK)), slow_ratios, slow.1),
+        let slow_ratios: Vec<_> = slow_cell.of(SLOW_DISK).iter().map(|ours| ours / kafka).collect();
+        groups.push((flight.clone(), [median(&cell.ratios(OURS)), median(&slow_ratios)]));
+        let cases = [
+            ("", cell.of(KAFKA), cell.of(OURS), cell.ratios(OURS), fast.1),
+            (", Kafka syncs too", synced.of(KAFKA), synced.of(OURS), synced.ratios(OURS), fast.1),
+            (", syncs 2 ms longer", cell.of(KAFKA), slow_cell.of(SLOW_DISK), slow_ratios, slow.1),
         ];
-        groups.push((flight.clone(), disks.each_ref().map(|(_, _, ratios, _)| median(ratios))));
-        rows.extend(disks.map(|(disk, ours, ratios, bare)| {
-            let (name, of_bare) = (format!("{flight}{disk}"), format!("{:.2}", ours / bare));
+        rows.extend(cases.map(|(case, kafka, ours, ratios, bare)| {
+            let (kafka, ours) = (median(kafka), median(ours));
+            let (name, of_bare) = (format!("{flight}{case}"), format!("{:.2}", ours / bare));
             [name, rounded(kafka), rounded(ours), spread(&ratios), rounded(bare), of_bare]
         }));
     }

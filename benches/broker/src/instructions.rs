@@ -56,10 +56,8 @@ const PERIODIC_THREADS: [&str; 7] = [
 const ONE_NODE: [(&str, &str); 3] =
     [("durability", "replicated"), ("worker.threads", "1"), ("num.partitions", "1")];
 
-/// A slow node stays in the ISR, and a follower's fetch seldom expires. With one log directory, the number of messages
-/// would depend on the disk's speed.
-const CLUSTER: [(&str, &str); 6] = [
-    ("log.dirs", "data,second"),
+/// A slow node stays in the ISR, and a follower's fetch seldom expires.
+const CLUSTER: [(&str, &str); 5] = [
     ("worker.threads", "1"),
     ("min.insync.replicas", "3"),
     ("broker.session.timeout.ms", "600000"),
