@@ -2,6 +2,7 @@
 
 use crate::admission_queue::{AdmissionQueue, is_from_broker};
 use crate::connection_quotas::ConnectionQuotas;
+use crate::listening_socket::ListeningSocket;
 use crate::mailbox::Message;
 use crate::named_hosts::NamedHosts;
 use crate::shared::{RefusalReason, Shared};
@@ -100,7 +101,7 @@ fn open(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
 pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: Arc<Notify>) {
     let BoundListener { name, socket, .. } = listener;
     let socket = match tokio::net::TcpListener::from_std(socket) {
-        Ok(socket) => socket,
+        Ok(socket) => ListeningSocket::new(socket),
         Err(error) => {
             tracing::error!(listener = %name, %error, "the listener could not be registered");
             return;

@@ -7,6 +7,7 @@ pub(crate) mod access;
 mod routes;
 
 use crate::acceptor::{BoundListener, ListenError, bind};
+use crate::listening_socket::ListeningSocket;
 use crate::options::{GetLogLevel, SetLogLevel};
 use crate::security::handshake;
 use crate::shared::{RefusalReason, Shared};
@@ -45,7 +46,7 @@ pub(crate) fn open(host: &str, port: u16) -> Result<BoundListener, ListenError> 
 /// Serves HTTP requests on the admin port until the task is aborted.
 pub(crate) async fn serve(shared: Arc<Shared>, listener: BoundListener, log_level: LogLevel) {
     let socket = match tokio::net::TcpListener::from_std(listener.socket) {
-        Ok(socket) => socket,
+        Ok(socket) => ListeningSocket::new(socket),
         Err(error) => {
             tracing::error!(%error, "the metrics port could not be registered");
             return;

@@ -85,6 +85,7 @@ mod idleness;
 mod jobs;
 mod jwks;
 mod latency;
+mod listening_socket;
 mod log_dir_check;
 mod logins;
 mod mailbox;
