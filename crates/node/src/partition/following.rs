@@ -101,6 +101,12 @@ pub(crate) fn truncate_all(
             Some((&mut state.phase.serving().ok()?.log, truncation.end))
         });
         outcome = outcome.and(Log::truncate_all(logs, now.wall_ms));
+        // A disk error may have left a log shorter than planned.
+        for serving in locked.iter_mut().filter_map(|(_, state)| state.phase.serving().ok()) {
+            if let Role::Follower(follower) = &mut serving.role {
+                follower.start_failed(serving.log.log_end());
+            }
+        }
     }
     Ok(outcome?)
 }
