@@ -25,6 +25,8 @@ pub(crate) struct Receiver {
     expected_bytes: usize,
     /// Whether the last read filled the shared buffer, which suggests that the socket has more bytes to read.
     is_behind: bool,
+    /// Whether the last read emptied the socket. The next one is then skipped, and the caller waits for readiness.
+    is_drained: bool,
 }
 
 /// The result of one read.
@@ -74,6 +76,9 @@ impl Receiver {
         frame_bytes_max: usize,
         frames: &mut Vec<Bytes>,
     ) -> Result<Received, ReceiveError> {
+        if std::mem::take(&mut self.is_drained) {
+            return Ok(Received::Blocked);
+        }
         // If more bytes are waiting, read the rest of a short frame together with the following frames, to save a read.
         let goes_on = std::mem::take(&mut self.is_behind) && self.expected_bytes <= READ_BYTES / 2;
         if self.expected_bytes > 0 && !goes_on {
@@ -97,9 +102,12 @@ impl Receiver {
         shared.reserve(READ_BYTES);
         shared.extend_from_slice(&self.partial);
         let capacity = READ_BYTES.saturating_sub(shared.len());
+        // A TLS session may hold further bytes, which make no socket ready.
+        let is_plain = tls.is_none();
         match read_once(stream, tls, shared, capacity) {
             Ok(0) => return Ok(Received::End),
-            Ok(count) => self.is_behind = count == capacity,
+            Ok(count) if count == capacity => self.is_behind = true,
+            Ok(_) => self.is_drained = is_plain,
             Err(error) => return blocked_or(error),
         }
         self.expected_bytes = 0;

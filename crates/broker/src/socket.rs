@@ -51,7 +51,8 @@ pub(crate) enum Flushed {
 
 impl SendQueue {
     pub fn extend(&mut self, parts: Vec<ReplyPart>) {
-        self.parts.extend(parts);
+        // For the usual single part, this is cheaper than `VecDeque::extend`.
+        parts.into_iter().for_each(|part| self.parts.push_back(part));
     }
 
     pub fn is_empty(&self) -> bool {
