@@ -170,7 +170,7 @@ impl Reservation {
     }
 }
 
-/// What a connection's task does after a round.
+/// The next step of a connection's task after a round.
 enum Next {
     Again,
     /// Waits for the socket, for memory or for a parked request.
