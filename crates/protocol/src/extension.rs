@@ -6,6 +6,8 @@
 #[doc(hidden)]
 pub mod balancer;
 #[doc(hidden)]
+pub mod group;
+#[doc(hidden)]
 pub mod mirror;
 #[doc(hidden)]
 pub mod monitoring;

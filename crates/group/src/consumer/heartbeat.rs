@@ -12,6 +12,7 @@ use crate::classic::java_address;
 use crate::groups::Members;
 use crate::record::Record;
 use crate::{GroupCoordinator, Settings, Turn};
+use headwater_protocol::extension::group::{asks_for_session_timeout, set_session_timeout};
 use headwater_protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
@@ -165,13 +166,17 @@ impl GroupCoordinator {
         let assignment = member
             .filter(|_| request.member_epoch == JOIN_EPOCH || tells_all || has_other)
             .map(|member| assignment_of(member.current()));
-        Ok(ConsumerGroupHeartbeatResponse {
+        let mut response = ConsumerGroupHeartbeatResponse {
             member_epoch: member.map_or(0, Member::epoch),
             member_id: Some(member_id),
             heartbeat_interval_ms: self.next_heartbeat_ms(turn, &group_id),
             assignment,
             ..Default::default()
-        })
+        };
+        if asks_for_session_timeout(&request.unknown_tagged_fields) {
+            set_session_timeout(&mut response.unknown_tagged_fields, session_ms);
+        }
+        Ok(response)
     }
 
     /// The time until the member's next heartbeat, in ms. It is shorter while a new target assignment is being delayed;
