@@ -53,8 +53,11 @@ pub mod internal {
     pub use crate::net::token_response::TokenResponse;
     #[cfg(feature = "net")]
     pub use crate::net::{
-        backoff::ExponentialBackoff, latency::Latency, librdkafka::LibrdkafkaSettings,
-        meter::BrokerMeter, record_writer::RecordWriter,
+        backoff::ExponentialBackoff,
+        latency::Latency,
+        librdkafka::LibrdkafkaSettings,
+        meter::BrokerMeter,
+        record_writer::{RecordWriter, WriteFailure},
     };
     pub use crate::prometheus::{CONTENT_TYPE as METRICS_CONTENT_TYPE, Family, Page};
 }

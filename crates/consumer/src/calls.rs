@@ -1,19 +1,29 @@
 //! Performs a [`Call`] and returns its [`Outcome`], over any kind of connection. Both the tokio shell and the
 //! simulation send the core's requests through here.
 
-use crate::core::{Call, Farewell, GroupCall, GroupResponse, Outcome};
+use crate::core::{Call, Farewell, GroupCall, GroupResponse, Outcome, SIDE_HEARTBEAT};
 use headwater_client::calls::{Brokers, Link, connection, connection_to, refresh, run};
 use headwater_client::core::{CallError, Destination, Route, SendError, Unsupported, VersionRange};
 use headwater_membership::calls::{self as classic, forget_if_moved};
 use headwater_membership::core::Call as ClassicCall;
-use headwater_protocol::Request;
+use headwater_protocol::extension::group::{
+    ask_for_session_timeout, session_timeout_ms, set_session_timeout,
+};
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use headwater_protocol::messages::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource,
+};
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
+use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
 };
+use headwater_protocol::{ApiKey, Request};
 use headwater_types::BrokerId;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 // Former names, kept for compatibility with existing programs.
@@ -26,6 +36,9 @@ const FETCH_BY_ID_FROM: i16 = 13;
 const FETCH_EPOCH_FROM: i16 = 12;
 /// The first version of ConsumerGroupHeartbeat in which members generate their own ids (KIP-1082).
 const HEARTBEAT_FROM: i16 = 1;
+/// The resource type of a group in DescribeConfigs.
+const GROUP_RESOURCE: i8 = 32;
+const SESSION_CONFIG: &str = "consumer.session.timeout.ms";
 
 /// Separate connections for each kind of request. Brokers respond in order, so a long poll would block the requests
 /// after it.
@@ -45,6 +58,15 @@ pub struct Connections<B> {
 /// Sends a call and waits for its outcome.
 #[doc(alias = "carry_out")]
 pub async fn execute<B: Brokers>(connections: Connections<B>, call: Call) -> Outcome {
+    execute_within(connections, call, None).await
+}
+
+/// Like [`execute`], with a time limit for a heartbeat.
+pub(crate) async fn execute_within<B: Brokers>(
+    connections: Connections<B>,
+    call: Call,
+    heartbeat_timeout_ms: Option<u64>,
+) -> Outcome {
     match call {
         Call::Refresh(topics) => Outcome::Refreshed(refresh(&connections.plain, &topics).await),
         Call::Fetch { broker, request } => {
@@ -61,7 +83,15 @@ pub async fn execute<B: Brokers>(connections: Connections<B>, call: Call) -> Out
         Call::Commit(call) => Outcome::Committed(run(&connections.plain, call).await),
         Call::Group { member, call } => {
             let group = connections.group_id.as_deref().unwrap_or_default();
-            Outcome::Group(member, coordinate(&connections.group, group, call).await)
+            let is_side = member & SIDE_HEARTBEAT != 0;
+            let brokers = if is_side { &connections.plain } else { &connections.group };
+            let is_heartbeat =
+                matches!(call, GroupCall::Heartbeat(_) | GroupCall::ConsumerHeartbeat(_));
+            let response = match heartbeat_timeout_ms.filter(|_| is_heartbeat) {
+                Some(timeout_ms) => heartbeat_within(brokers, group, call, timeout_ms).await,
+                None => coordinate(brokers, group, call).await,
+            };
+            Outcome::Group(member, response)
         }
     }
 }
@@ -113,7 +143,8 @@ pub async fn coordinate<B: Brokers>(
 ) -> Result<GroupResponse, CallError> {
     let call = match call {
         GroupCall::ConsumerHeartbeat(request) => {
-            let response = consumer_heartbeat(brokers, group, &request).await;
+            let timeout = brokers.config().request_timeout;
+            let response = consumer_heartbeat(brokers, group, request, timeout).await;
             forget_if_moved(brokers, group, response.as_ref().ok().map(GroupResponse::code));
             return response;
         }
@@ -125,10 +156,48 @@ pub async fn coordinate<B: Brokers>(
     classic::coordinate(brokers, group, call).await.map(GroupResponse::classic)
 }
 
+/// Sends a heartbeat. The time limit includes the search for the coordinator.
+async fn heartbeat_within<B: Brokers>(
+    brokers: &B,
+    group: &str,
+    call: GroupCall,
+    timeout_ms: u64,
+) -> Result<GroupResponse, CallError> {
+    // The request gets a timeout too, because that closes a dead connection.
+    let timeout = brokers.config().request_timeout.min(Duration::from_millis(timeout_ms));
+    let is_classic = matches!(call, GroupCall::Heartbeat(_));
+    let api = if is_classic { ApiKey::Heartbeat } else { ApiKey::ConsumerGroupHeartbeat };
+    let mut heartbeat = pin!(async {
+        match call {
+            GroupCall::Heartbeat(request) => {
+                let coordinator = Destination::Coordinator { group: group.to_owned() };
+                let connection = connection_to(brokers, &coordinator).await?;
+                let version = connection.version::<HeartbeatRequest>()?;
+                connection.call(&request, version, timeout).await.map(GroupResponse::Heartbeat)
+            }
+            GroupCall::ConsumerHeartbeat(request) => {
+                consumer_heartbeat(brokers, group, request, timeout).await
+            }
+            call => coordinate(brokers, group, call).await,
+        }
+    });
+    let mut deadline = pin!(brokers.sleep_until(brokers.now_ms().saturating_add(timeout_ms)));
+    let timed_out = |()| Err(CallError::TimedOut { api, waited_ms: timeout_ms, last: None });
+    let response = poll_fn(|cx| match heartbeat.as_mut().poll(cx) {
+        Poll::Pending => deadline.as_mut().poll(cx).map(timed_out),
+        ready => ready,
+    });
+    let response = response.await;
+    forget_if_moved(brokers, group, response.as_ref().ok().map(GroupResponse::code));
+    response
+}
+
+/// Sends a KIP-848 heartbeat. The response to a join also has the session timeout, if the broker tells it.
 async fn consumer_heartbeat<B: Brokers>(
     brokers: &B,
     group: &str,
-    request: &ConsumerGroupHeartbeatRequest,
+    mut request: ConsumerGroupHeartbeatRequest,
+    timeout: Duration,
 ) -> Result<GroupResponse, CallError> {
     let connection =
         connection_to(brokers, &Destination::Coordinator { group: group.to_owned() }).await?;
@@ -140,6 +209,34 @@ async fn consumer_heartbeat<B: Brokers>(
         let cause = SendError::Unsupported(Unsupported { api, ours, theirs });
         return Err(CallError::Send { broker: connection.broker().clone(), api, cause });
     }
-    let timeout = brokers.config().request_timeout;
-    connection.call(request, version, timeout).await.map(GroupResponse::ConsumerHeartbeat)
+    ask_for_session_timeout(&mut request.unknown_tagged_fields);
+    let mut response = connection.call(&request, version, timeout).await?;
+    let fields = &mut response.unknown_tagged_fields;
+    if (request.member_epoch, response.error_code) == (0, 0)
+        && session_timeout_ms(fields).is_none()
+        && let Some(session_ms) = describe_session_timeout(&connection, group, timeout).await
+    {
+        set_session_timeout(fields, session_ms);
+    }
+    Ok(GroupResponse::ConsumerHeartbeat(response))
+}
+
+/// Reads the session timeout from the group's configs, which is the only way with Apache Kafka. `None` if the client
+/// lacks the permission.
+async fn describe_session_timeout(
+    connection: &impl Link,
+    group: &str,
+    timeout: Duration,
+) -> Option<i32> {
+    let resource = DescribeConfigsResource {
+        resource_type: GROUP_RESOURCE,
+        resource_name: group.into(),
+        configuration_keys: Some(vec![SESSION_CONFIG.into()]),
+        ..Default::default()
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let version = connection.version::<DescribeConfigsRequest>().ok()?;
+    let response = connection.call(&request, version, timeout).await.ok()?;
+    let mut configs = response.results.into_iter().flat_map(|result| result.configs);
+    configs.find(|config| config.name == SESSION_CONFIG)?.value?.parse().ok()
 }

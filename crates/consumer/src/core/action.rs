@@ -11,6 +11,9 @@ use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
+/// A bit in the `member` of a [`Call::Group`]. It marks a heartbeat that must not wait behind a JoinGroup or SyncGroup.
+pub(crate) const SIDE_HEARTBEAT: u64 = 1 << 63;
+
 /// A request to the cluster. Any number may be in flight at a time.
 #[derive(Debug)]
 pub enum Call {

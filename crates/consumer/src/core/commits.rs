@@ -4,7 +4,8 @@
 //! never overwrites a later one, and a busy application does not flood the coordinator.
 
 use super::error::ConsumerError;
-use super::limits::{COMMIT_ATTEMPTS_MAX, COMMITS_MAX};
+use super::finished::FinishedList;
+use super::limits::{COMMIT_ATTEMPTS_MAX, COMMITS_MAX, METADATA_CHARS_MAX};
 use super::offsets::{CommitOffsets, CommittedOffset, Identity};
 use super::partition::TopicPartition;
 use headwater_client::core::admin::PartitionKey;
@@ -35,6 +36,15 @@ struct Commit {
 }
 
 impl Commit {
+    fn shorten_lists(&mut self, chars_max: usize) {
+        let too_long = self.offsets.iter_mut().filter(|(_, it)| it.metadata.len() > chars_max);
+        for (key, CommittedOffset { offset, metadata, .. }) in too_long {
+            if let Some(list) = FinishedList::parse(key.partition, *offset, metadata) {
+                *metadata = list.encode(key.partition, *offset, chars_max).0;
+            }
+        }
+    }
+
     fn remove_revoked(&mut self, gone: &BTreeSet<PartitionKey>) {
         for partition in gone {
             self.has_revoked |= self.offsets.remove(partition).is_some();
@@ -58,6 +68,8 @@ pub(super) struct Commits {
     resume_ms: u64,
     done: Vec<Committed>,
     next_id: u64,
+    /// The length limit for a list of finished records. It shrinks each time that the coordinator refuses one.
+    metadata_chars_max: usize,
 }
 
 impl Commits {
@@ -73,6 +85,7 @@ impl Commits {
             resume_ms: 0,
             done: Vec::new(),
             next_id: 0,
+            metadata_chars_max: METADATA_CHARS_MAX,
         }
     }
 
@@ -116,7 +129,8 @@ impl Commits {
         self.has_rejoined = false;
         self.in_flight = std::mem::take(&mut self.waiting).into();
         let mut offsets = Offsets::new();
-        for commit in &self.in_flight {
+        for commit in &mut self.in_flight {
+            commit.shorten_lists(self.metadata_chars_max);
             offsets.extend(commit.offsets.clone());
         }
         if offsets.is_empty() {
@@ -131,7 +145,7 @@ impl Commits {
         &mut self,
         now_ms: u64,
         outcomes: BTreeMap<PartitionKey, Result<(), AdminError>>,
-    ) -> Vec<(PartitionKey, i64)> {
+    ) -> Offsets {
         // The member's epoch changed while the request was in flight, or the group is waiting for its leader: a classic
         // group rejects commits between a member's JoinGroup and its SyncGroup. Both are transient, so retry the
         // commit, even while the consumer is closing.
@@ -142,25 +156,45 @@ impl Commits {
         });
         let is_lost = std::mem::take(&mut self.lost);
         let given_up = std::mem::take(&mut self.revoked);
-        if is_early && !is_lost && self.backoff.failures() + 1 < COMMIT_ATTEMPTS_MAX {
-            self.resume_ms = now_ms.saturating_add(self.backoff.failed());
+        let is_too_long = self.lower_limit(&outcomes);
+        let may_wait = is_early && self.backoff.failures() + 1 < COMMIT_ATTEMPTS_MAX;
+        if (is_too_long || may_wait) && !is_lost {
+            if may_wait {
+                self.resume_ms = now_ms.saturating_add(self.backoff.failed());
+            }
             for mut commit in std::mem::take(&mut self.in_flight).into_iter().rev() {
                 commit.remove_revoked(&given_up);
                 self.waiting.push_front(commit);
             }
-            return Vec::new();
+            return Offsets::new();
         }
         self.backoff.succeeded();
         let mut stored = BTreeMap::new();
         for commit in &self.in_flight {
             for (key, offset) in &commit.offsets {
                 if matches!(outcomes.get(key), Some(Ok(()))) {
-                    stored.insert(key.clone(), offset.offset);
+                    stored.insert(key.clone(), offset.clone());
                 }
             }
         }
         self.complete(&outcomes);
-        stored.into_iter().collect()
+        stored
+    }
+
+    /// Halves the limit for lists of finished records if the coordinator has refused one. Returns whether it has.
+    fn lower_limit(&mut self, outcomes: &BTreeMap<PartitionKey, Result<(), AdminError>>) -> bool {
+        let sent: BTreeMap<_, _> = self.in_flight.iter().flat_map(|it| &it.offsets).collect();
+        let refused = sent.into_iter().filter(|(key, sent)| {
+            let code = outcomes.get(key).and_then(|it| it.as_ref().err()?.error_code());
+            code == Some(ErrorCode::OffsetMetadataTooLarge)
+                && FinishedList::parse(key.partition, sent.offset, &sent.metadata).is_some()
+        });
+        let shortest = refused.map(|(_, sent)| sent.metadata.len()).min();
+        shortest.inspect(|chars| self.metadata_chars_max = chars / 2).is_some()
+    }
+
+    pub(super) fn metadata_chars_max(&self) -> usize {
+        self.metadata_chars_max
     }
 
     /// Notes that the member sends a JoinGroup, which starts a new generation.
@@ -183,12 +217,9 @@ impl Commits {
 
     /// Removes an offset that the coordinator already has from the queued commits. They then do not fail when its
     /// partition is revoked.
-    pub(super) fn remove_stored(&mut self, partition: &PartitionKey, stored: i64) {
+    pub(super) fn remove_stored(&mut self, partition: &PartitionKey, stored: i64, list: &str) {
         for Commit { offsets, .. } in &mut self.waiting {
-            if offsets
-                .get(partition)
-                .is_some_and(|it| it.offset == stored && it.metadata.is_empty())
-            {
+            if offsets.get(partition).is_some_and(|it| it.offset == stored && it.metadata == list) {
                 offsets.remove(partition);
             }
         }
@@ -296,7 +327,9 @@ mod tests {
         let second = commits.push(offsets(&[(0, 2), (1, 5)])).unwrap();
         let third = commits.push(offsets(&[(0, 3)])).unwrap();
         assert_eq!(commits.next(0, &identity), None, "one at a time");
-        assert_eq!(commits.handle_response(0, ok(&[0])), [(PartitionKey::new("t", 0), 1)]);
+        let stored =
+            commits.handle_response(0, ok(&[0])).into_iter().map(|(at, it)| (at, it.offset));
+        assert_eq!(Vec::from_iter(stored), [(PartitionKey::new("t", 0), 1)]);
         assert_eq!(commits.take_done(), [(first, Ok(()))]);
         assert_eq!(commits.next(0, &identity).unwrap().offsets, offsets(&[(0, 3), (1, 5)]));
         commits.handle_response(0, ok(&[0, 1]));

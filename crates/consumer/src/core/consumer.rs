@@ -6,7 +6,7 @@
 //! again means that it has processed the previous records. Only then are their offsets auto-committed and revoked
 //! partitions released to other members.
 
-use super::action::{Action, Call, Outcome};
+use super::action::{Action, Call, Outcome, SIDE_HEARTBEAT};
 use super::commits::{CommitBarrier, Commits, Committed, Offsets};
 use super::error::ConsumerError;
 use super::fetcher::{Fetcher, MetadataChanges, is_transient};
@@ -17,7 +17,7 @@ use super::incidents::Incident;
 use super::limits::CLOSE_MS;
 use super::metadata_refresher::MetadataRefresher;
 use super::missing_topics::MissingTopics;
-use super::offsets::{CommittedOffset, FetchOffsets, Identity};
+use super::offsets::{FetchOffsets, Identity};
 use super::ownership::Ownership;
 use super::partition::TopicPartition;
 use super::positions::{Position, Positions};
@@ -30,8 +30,11 @@ use std::collections::{BTreeSet, VecDeque};
 mod acks;
 mod application;
 mod rejoining;
+mod session;
 #[cfg(feature = "net")]
 mod shell;
+#[cfg(feature = "net")]
+mod worker;
 
 /// How the consumer gets its partitions.
 #[derive(Debug)]
@@ -112,6 +115,11 @@ pub struct Consumer {
     uses_acks: bool,
     /// Whether the application has called `commit` since its last rebalance callback began.
     has_callback_committed: bool,
+    /// Whether the application has ever called `commit`.
+    #[cfg_attr(not(feature = "net"), allow(dead_code))]
+    has_committed: bool,
+    /// When the application last got records.
+    polled_ms: u64,
     /// The number of rebalances that have changed this consumer's assignment.
     rebalances: u64,
     positions: Positions,
@@ -150,6 +158,8 @@ impl Consumer {
             draining: None,
             uses_acks: false,
             has_callback_committed: false,
+            has_committed: false,
+            polled_ms: now_ms,
             rebalances: 0,
             positions,
             fetcher: Fetcher::new(settings.clone()),
@@ -186,7 +196,9 @@ impl Consumer {
         }
         self.check_missing_topics(cluster);
         self.check_poll_interval(now_ms);
+        self.check_session(now_ms);
         let mut until_ms = self.poll_member(now_ms, cluster);
+        until_ms = until_ms.min(self.poll_session(now_ms));
         until_ms = until_ms.min(self.poll_commits(now_ms));
         if let Some(call) = self.calls.pop_front() {
             return Action::Call(call);
@@ -265,10 +277,16 @@ impl Consumer {
                 self.positions.handle_committed_offsets(retry_ms, ticket, outcomes)
             }
             Outcome::Committed(outcomes) => {
+                let chars_max = self.commits.metadata_chars_max();
                 for (key, offset) in self.commits.handle_response(now_ms, outcomes) {
                     if let Some(assigned) = self.positions.get_mut(&TopicPartition::from(&key)) {
-                        assigned.committed = Some(offset);
+                        assigned.set_committed(offset);
                     }
+                }
+                let lower = self.commits.metadata_chars_max();
+                if lower < chars_max {
+                    let detail = format_args!("the list is now limited to {lower} bytes");
+                    self.fetcher.incidents.add(Incident::ListShortened, 1, detail);
                 }
                 Vec::new()
             }
@@ -280,6 +298,11 @@ impl Consumer {
                     let group = self.settings.group.as_ref().map(|group| group.id.as_str());
                     self.coordinator_error = coordinator_error(group.unwrap_or_default(), &outcome);
                     member.handle_response(now_ms, outcome);
+                } else if member == self.member_serial | SIDE_HEARTBEAT
+                    && let SubscriptionType::Group { member: Some(member), .. } =
+                        &mut self.subscription
+                {
+                    member.handle_side_response(now_ms, outcome);
                 } else if self.leave_in_flight == Some(member) {
                     self.leave_in_flight = None;
                 } else if let Some(leaving) = &mut self.leaving
@@ -446,8 +469,10 @@ impl Consumer {
         let (gone, come) = self.ownership.apply_target();
         self.rebalances += u64::from(!gone.is_empty() || !come.is_empty());
         for partition in &gone {
-            if let Some(stored) = self.positions.get(partition).and_then(|it| it.committed) {
-                self.commits.remove_stored(&partition.key(), stored);
+            if let Some(assigned) = self.positions.get(partition)
+                && let Some(stored) = assigned.committed
+            {
+                self.commits.remove_stored(&partition.key(), stored, &assigned.committed_list);
             }
         }
         self.commits.remove_revoked(&gone);
@@ -518,13 +543,11 @@ impl Consumer {
     fn uncommitted_offsets(&self, which: impl Fn(&TopicPartition) -> bool) -> Offsets {
         let wanted = self.positions.iter().filter(|(partition, _)| which(partition));
         let dirty = wanted.filter_map(|(partition, assigned)| {
-            let position = assigned.committable()?;
-            let offset = CommittedOffset {
-                offset: position.offset,
-                leader_epoch: position.epoch,
-                metadata: String::new(),
-            };
-            (assigned.committed != Some(position.offset)).then(|| (partition.key(), offset))
+            let chars_max = self.commits.metadata_chars_max();
+            let (commit, _) = assigned.commit(partition, self.fetcher.is_worker, chars_max)?;
+            let is_stored = assigned.committed == Some(commit.offset)
+                && assigned.committed_list == commit.metadata;
+            (!is_stored).then(|| (partition.key(), commit))
         });
         dirty.collect()
     }

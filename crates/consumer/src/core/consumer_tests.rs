@@ -1,7 +1,7 @@
 //! Tests the consumer against minimal fake brokers, with events in random order.
 
 use super::*;
-use crate::core::{CommitId, CommitOffsets, GroupCall, Next, Rebalance, Record};
+use crate::core::{CommitId, CommitOffsets, CommittedOffset, GroupCall, Next, Rebalance, Record};
 use headwater_client::core::admin::{ListedOffset, PartitionKey};
 use headwater_client::core::{CallError, ConnectionError};
 use headwater_protocol::ApiKey;

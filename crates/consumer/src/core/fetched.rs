@@ -4,13 +4,14 @@
 //! fetched bytes. Control records, aborted records and records before the position are skipped, but the position still
 //! advances.
 
+use super::finished::FinishedList;
 use super::limits::BATCH_BYTES_MAX;
 use super::partition::TopicPartition;
 use super::record::{BatchData, Record};
 use bytes::Bytes;
 use headwater_protocol::messages::fetch::AbortedTransaction;
 use headwater_protocol::records::{
-    self, BatchError, BatchHeader, ControlType, FetchedBatches, MAGIC, ReceivedBatch,
+    self, BatchError, BatchHeader, Codec, ControlType, FetchedBatches, MAGIC, ReceivedBatch,
     ReceivedBatches, RecordCursor, ValidBatch,
 };
 use std::collections::{BTreeSet, VecDeque};
@@ -38,6 +39,12 @@ pub struct Fetched {
     bytes: usize,
     /// Whether the last [`Fetched::take`] returned records.
     has_delivered: bool,
+    /// The records that the partition's last owner has finished. They are skipped.
+    pub(super) finished: Option<Arc<FinishedList>>,
+    /// Whether a record has proved that list void.
+    pub(super) has_voided: bool,
+    /// The number of finished records that the last [`Fetched::take`] skipped.
+    pub(crate) skipped: usize,
 }
 
 /// The batch that is being read.
@@ -46,6 +53,8 @@ struct OpenBatch {
     records: Records,
     /// The offset after the batch's last record.
     end: i64,
+    /// The memory that the batch takes beyond its fetched bytes.
+    decompressed_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -122,6 +131,9 @@ impl Fetched {
             aborted,
             bytes,
             has_delivered: false,
+            finished: None,
+            has_voided: false,
+            skipped: 0,
         };
         Ok(Some((fetched, end)))
     }
@@ -187,6 +199,10 @@ impl Fetched {
         self.bytes
     }
 
+    pub(super) fn decompressed_bytes(&self) -> usize {
+        self.open_batch.as_ref().map_or(0, |batch| batch.decompressed_bytes)
+    }
+
     /// Reads up to `count` records. The result is empty if only records that applications do not see remain, such as
     /// transaction markers.
     ///
@@ -195,12 +211,52 @@ impl Fetched {
     /// records before it.
     pub fn take(&mut self, count: usize) -> Result<Vec<Record>, BatchError> {
         let mut taken = Vec::new();
-        if let Err(error) = self.take_into(&mut taken, count) {
+        let outcome = self.take_into(&mut taken, count);
+        self.deliver(taken, outcome)
+    }
+
+    /// Like [`Fetched::take`], but also stops once the records have `bytes_max`.
+    #[cfg(feature = "net")]
+    pub(crate) fn take_within(
+        &mut self,
+        count: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<Record>, BatchError> {
+        let (mut taken, mut bytes, mut outcome) = (Vec::new(), 0, Ok(()));
+        for wanted in 1..=count {
+            outcome = self.take_into(&mut taken, wanted);
+            let Some(record) = taken.get_mut(wanted - 1) else { break };
+            // A record that waits must not keep its batch in memory.
+            *record = record.detached();
+            bytes += record.bytes();
+            if bytes >= bytes_max {
+                break;
+            }
+        }
+        self.deliver(taken, outcome)
+    }
+
+    fn deliver(
+        &mut self,
+        mut taken: Vec<Record>,
+        outcome: Result<(), BatchError>,
+    ) -> Result<Vec<Record>, BatchError> {
+        if let Err(error) = outcome {
             self.stop_at(error);
         }
+        let count = taken.len();
+        if let Some(list) = &self.finished {
+            taken.retain(|record| {
+                let is_finished = list.contains(record);
+                self.has_voided |= is_finished.is_none();
+                self.has_voided || is_finished == Some(false)
+            });
+            self.finished.take_if(|list| self.has_voided || list.end() <= self.next);
+        }
+        self.skipped = count - taken.len();
         self.has_delivered = !taken.is_empty();
         match &self.decode_error {
-            Some(error) if taken.is_empty() => Err(error.clone()),
+            Some(error) if count == 0 => Err(error.clone()),
             _ => Ok(taken),
         }
     }
@@ -214,7 +270,8 @@ impl Fetched {
     /// The fast path: the next record of the open batch, without allocating or checking other batches. Returns `None`
     /// at the batch's last record or without an open batch; [`Fetched::take`] handles those cases.
     pub(super) fn take_inner(&mut self) -> Option<Record> {
-        let Records::Current(cursor, origin) = &mut self.open_batch.as_mut()?.records else {
+        let open_batch = self.open_batch.as_mut().filter(|_| self.finished.is_none())?;
+        let Records::Current(cursor, origin) = &mut open_batch.records else {
             return None;
         };
         while cursor.left() > 1 {
@@ -285,14 +342,17 @@ impl Fetched {
                 } else {
                     let records = batch.records(BATCH_BYTES_MAX)?;
                     let bytes = records.bytes().clone();
+                    let is_compressed = batch.codec() != Codec::None;
+                    let decompressed_bytes = if is_compressed { bytes.len() } else { 0 };
                     let source = self.source.clone();
                     let origin = Arc::new(BatchData { source, bytes, epoch: end.epoch });
                     let records = Records::Current(RecordCursor::new(records), origin);
-                    Some(OpenBatch { records, end: end.offset })
+                    Some(OpenBatch { records, end: end.offset, decompressed_bytes })
                 }
             } else {
                 let records = batch.legacy_records(BATCH_BYTES_MAX)?.into_iter();
-                Some(OpenBatch { records: Records::Legacy(records), end: end.offset })
+                let records = Records::Legacy(records);
+                Some(OpenBatch { records, end: end.offset, decompressed_bytes: 0 })
             };
             self.epoch = end.epoch;
             self.batches.pop_front();
@@ -398,6 +458,36 @@ mod tests {
         let records = fetched.take(usize::MAX).unwrap();
         assert!(fetched.is_exhausted());
         records.iter().map(|record| (record.offset(), text(record.value()))).collect()
+    }
+
+    #[test]
+    fn the_records_of_the_worker_loop_keep_no_fetch_in_memory() {
+        let bytes = batch(0, &["a", "bb", "ccc", "dddd"], BatchOptions::default());
+        let bytes = Bytes::from(bytes.to_vec());
+        let new = Fetched::new(TopicPartition::new("t", 0), 0, 0, bytes.clone(), None);
+        let records = new.unwrap().unwrap().0.take_within(9, 4).unwrap();
+        let values: Vec<_> = records.iter().map(|record| record.value().unwrap()).collect();
+        assert_eq!(values, ["a", "bb", "ccc"].map(str::as_bytes));
+        assert!(bytes.is_unique());
+    }
+
+    #[test]
+    fn a_replaced_record_voids_the_list_of_finished_records() {
+        let read = |epoch, timestamp| {
+            let options = BatchOptions { leader_epoch: LeaderEpoch(epoch), ..Default::default() };
+            let mut builder = BatchBuilder::new(options);
+            (0..4)
+                .for_each(|_| builder.push(NewRecord { timestamp, ..Default::default() }).unwrap());
+            fetched(0, &[builder.finish().unwrap().into_bytes()], None)
+        };
+        let mut finished = crate::core::finished::Finished::starting_at(0);
+        finished.note_delivered(&read(3, 50).take(4).unwrap(), 0);
+        let list = Arc::new(finished.list(Default::default(), &[0, 2], 4));
+        for (epoch, timestamp, expected) in [(3, 50, 2), (4, 50, 4), (3, 51, 4)] {
+            let mut fetched =
+                Fetched { finished: Some(Arc::clone(&list)), ..read(epoch, timestamp) };
+            assert_eq!(fetched.take(4).unwrap().len(), expected);
+        }
     }
 
     fn expected(records: &[(i64, &str)]) -> Vec<(i64, String)> {

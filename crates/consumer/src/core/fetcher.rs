@@ -3,6 +3,10 @@
 //! Each broker has one fetch in flight at a time. The next is sent once the last is answered and that broker's buffered
 //! bytes are low enough. It covers all of the broker's partitions, so that the fetch session rarely changes.
 
+mod buffer;
+
+pub(super) use buffer::Flow;
+
 use super::error::ConsumerError;
 use super::fetched::Fetched;
 use super::incidents::{Incident, Incidents};
@@ -11,6 +15,8 @@ use super::partition::TopicPartition;
 use super::positions::{FetchState, Position, Positions};
 use super::session::{FetchParams, Session};
 use super::settings::{Isolation, Settings, StartAt};
+use buffer::is_deliverable;
+use bytes::Bytes;
 use headwater_client::core::{
     Backoff, Broker, BrokerAddress, CallError, Cluster, Disposition, LeaderHint, Refusal, Subject,
 };
@@ -19,6 +25,9 @@ use headwater_protocol::wire::Str;
 use headwater_protocol::{ApiKey, Request};
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The shortest long poll of a fetch that leaves out a partition of the worker loop, in ms.
+const SHORT_WAIT_MS_MIN: u64 = 25;
 
 /// The fetch state of one broker.
 #[derive(Debug)]
@@ -53,6 +62,13 @@ pub(super) struct Fetcher {
     pub(super) incidents: Incidents,
     /// Whether the application wants an event at each partition's end.
     pub(super) tracks_ends: bool,
+    /// Whether the worker loop reads the records.
+    pub(super) is_worker: bool,
+    /// Whether the application has ever paused a partition.
+    pub(super) has_paused: bool,
+    /// When the current partition's turn began.
+    #[cfg_attr(not(feature = "net"), allow(dead_code))]
+    turn_ms: u64,
 }
 
 impl Fetcher {
@@ -64,6 +80,9 @@ impl Fetcher {
             errors: VecDeque::new(),
             incidents: Incidents::default(),
             tracks_ends: false,
+            is_worker: false,
+            has_paused: false,
+            turn_ms: 0,
         }
     }
 
@@ -79,6 +98,9 @@ impl Fetcher {
         self.trim_buffer(positions);
         let mut partition_params: BTreeMap<BrokerId, BTreeMap<TopicPartition, FetchParams>> =
             BTreeMap::new();
+        let supplied = self.supplied_partitions();
+        // When the worker loop last read a partition that the broker's fetch leaves out.
+        let mut left_out: BTreeMap<BrokerId, u64> = BTreeMap::new();
         for (source, assigned) in positions.iter() {
             let FetchState::At(position) = assigned.fetch_state else { continue };
             if assigned.paused || assigned.pending_revocation || assigned.resume_ms > now_ms {
@@ -95,12 +117,18 @@ impl Fetcher {
             if !self.can_fetch(broker, now_ms) {
                 continue;
             }
+            if assigned.flow.is_evicted || supplied.contains(source) {
+                let read_ms = left_out.entry(broker).or_default();
+                *read_ms = assigned.flow.read_ms.max(*read_ms);
+                continue;
+            }
+            let bytes_max = assigned.flow.fetch_bytes_max.unwrap_or(i32::MAX);
             let params = FetchParams {
                 topic_id: cluster.topic(&source.topic).map_or(TopicId::ZERO, |topic| topic.id),
                 offset: position.offset,
                 leader_epoch: epoch.0,
                 last_epoch: position.epoch,
-                bytes_max: self.settings.partition_fetch_bytes,
+                bytes_max: self.settings.partition_fetch_bytes.min(bytes_max),
                 generation: assigned.generation,
                 from_follower: broker != leader,
             };
@@ -126,8 +154,11 @@ impl Fetcher {
         let rack = settings.rack.as_deref().filter(|_| !partition_params.keys().any(may_diverge));
         let session = source.session.request(partition_params);
         let share = i32::try_from(share).unwrap_or(i32::MAX);
+        // A partition that is left out may soon need records, and must not wait for a long poll of the others.
+        let wait_ms = left_out.get(&broker).map(|&read_ms| now_ms.saturating_sub(read_ms));
+        let wait_ms = wait_ms.and_then(|it| i32::try_from(it.max(SHORT_WAIT_MS_MIN)).ok());
         let request = FetchRequest {
-            max_wait_ms: settings.fetch_max_wait_ms,
+            max_wait_ms: settings.fetch_max_wait_ms.min(wait_ms.unwrap_or(i32::MAX)),
             min_bytes: settings.fetch_min_bytes,
             max_bytes: settings.fetch_max_bytes.min(share),
             isolation_level: i8::from(settings.isolation == Isolation::ReadCommitted),
@@ -281,6 +312,12 @@ impl Fetcher {
             .map(|(_, fetched)| &mut **fetched)
     }
 
+    /// Skips no more records of the partition as finished.
+    pub(super) fn void_finished(&mut self, source: &TopicPartition) {
+        let of_source = self.buffered.iter_mut().filter(|(_, it)| it.source() == source);
+        of_source.for_each(|(_, fetched)| fetched.finished = None);
+    }
+
     /// Puts partly read records back at the front of the queue.
     pub(super) fn put_back(&mut self, broker: BrokerId, fetched: Box<Fetched>) {
         self.buffered.push_front((broker, fetched));
@@ -321,39 +358,6 @@ impl Fetcher {
     fn prefetch_bytes_per_broker(&self, cluster: &Cluster) -> usize {
         let brokers = self.brokers.len().clamp(1, cluster.brokers().len().max(1));
         (self.settings.prefetch_bytes / brokers).max(FETCH_BYTES_MIN)
-    }
-
-    /// The buffered bytes from this broker that can be delivered now. Other buffered records, e.g. of paused
-    /// partitions, do not count: polling does not drain them, so they would block further fetches.
-    fn buffered_bytes(&self, broker: BrokerId, positions: &Positions) -> usize {
-        let of_broker = self.buffered.iter().filter(|(from, _)| *from == broker);
-        let wanted = of_broker.filter(|(_, fetched)| is_deliverable(fetched, positions));
-        wanted.map(|(_, fetched)| fetched.bytes()).sum()
-    }
-
-    /// Discards buffered records that a seek or a revocation has made obsolete. Records of paused partitions are kept
-    /// up to a separate limit; the excess is dropped and fetched again later.
-    fn trim_buffer(&mut self, positions: &mut Positions) {
-        let mut paused_bytes = 0;
-        self.buffered.retain(|(_, fetched)| {
-            let Some(assigned) = positions.current(fetched.source(), fetched.generation) else {
-                return false;
-            };
-            if !assigned.paused {
-                return true;
-            }
-            let position = Position { offset: fetched.next_offset(), epoch: fetched.epoch() };
-            let is_behind_a_gap =
-                matches!(assigned.fetch_state, FetchState::At(next) if next.offset <= position.offset);
-            if !is_behind_a_gap && paused_bytes + fetched.bytes() <= self.settings.prefetch_bytes {
-                paused_bytes += fetched.bytes();
-                return true;
-            }
-            if !is_behind_a_gap {
-                assigned.fetch_state = FetchState::At(position);
-            }
-            false
-        });
     }
 
     fn handle_partition_data(
@@ -415,6 +419,7 @@ impl Fetcher {
                 let partition = at.clone();
                 let offset = params.offset;
                 let error = ConsumerError::OffsetOutOfRange { partition, offset, log_start };
+                positions.forget_records(at);
                 self.reset(positions, at, Incident::OffsetReset, error);
                 return;
             }
@@ -462,6 +467,7 @@ impl Fetcher {
             // After compaction a replica may not know the last record's epoch, although it has lost nothing.
             if end < params.offset {
                 self.incidents.add(Incident::Truncation, 1, error);
+                positions.forget_records(at);
             }
             // Resume at the point of divergence, because the log up to there matches the records that were read.
             positions.reposition(at, StartAt::Offset(end));
@@ -486,15 +492,21 @@ impl Fetcher {
         });
         let records = data.records.and_then(|records| records.into_memory()).unwrap_or_default();
         if records.is_empty() {
+            // The partition has caught up, or its next batch is too large for a smaller fetch.
+            assigned.flow.fetch_bytes_max = None;
             return;
         }
+        // Records that may wait for long must not keep the other partitions' part of the response in memory.
+        let may_wait = self.is_worker || self.has_paused;
+        let records = if may_wait { Bytes::copy_from_slice(&records) } else { records };
         let aborted = match self.settings.isolation {
             Isolation::ReadCommitted => Some(data.aborted_transactions.unwrap_or_default()),
             Isolation::ReadUncommitted => None,
         };
         match Fetched::new(at.clone(), params.generation, params.offset, records, aborted) {
             Ok(None) => {}
-            Ok(Some((fetched, end))) => {
+            Ok(Some((mut fetched, end))) => {
+                fetched.finished = assigned.finished.to_skip(params.topic_id, params.offset);
                 let position = Position { offset: end.offset.max(params.offset), epoch: end.epoch };
                 assigned.fetch_state = FetchState::At(position);
                 self.buffered.push_back((broker, Box::new(fetched)));
@@ -507,15 +519,6 @@ impl Fetcher {
             }
         }
     }
-}
-
-/// Whether these records can be delivered now.
-fn is_deliverable(fetched: &Fetched, positions: &Positions) -> bool {
-    positions.get(fetched.source()).is_some_and(|assigned| {
-        assigned.generation == fetched.generation
-            && !assigned.paused
-            && !assigned.pending_revocation
-    })
 }
 
 /// Whether the error is transient, so that it need not be reported to the application.

@@ -15,14 +15,19 @@ pub(crate) enum Incident {
     Truncation,
     TopicRecreated,
     PollTimeout,
+    SessionExpired,
     PartitionLost,
     CommitFailed,
     Abandoned,
     Unfinished,
     Skipped,
     HandlerFailed,
+    HandlerStalled,
+    ListShortened,
     DeadLetter,
     DeadLetterFailed,
+    DeadLetterShortened,
+    DeadLetterLoop,
 }
 
 /// The count and the details of each kind of incident that the shell has not taken yet.

@@ -18,6 +18,14 @@ pub const COMMITS_MAX: usize = 1_000;
 /// The maximum number of attempts for a commit that is rejected because of a rebalance or a stale member epoch.
 pub const COMMIT_ATTEMPTS_MAX: u32 = 12;
 
+/// The longest list of finished records in a commit, until a broker refuses one. It is the default of
+/// `offset.metadata.max.bytes`.
+pub(super) const METADATA_CHARS_MAX: usize = 4_096;
+
+/// The limit on the bytes of the records that wait in a worker loop for their turn or for a retry.
+#[cfg(feature = "net")]
+pub(super) const WAITING_BYTES_MAX: usize = 32 << 20;
+
 /// How long a closing consumer waits for its last commit before it leaves its group anyway, in milliseconds.
 pub const CLOSE_MS: u64 = 30_000;
 

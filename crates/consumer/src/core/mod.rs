@@ -2,7 +2,8 @@
 //! come out.
 //!
 //! Start with [`Consumer`]. Below it, `positions` tracks the position in each partition, `fetcher` fetches records (in
-//! `session`s), [`Fetched`] decodes them, `commits` orders offset commits, `group` implements both membership
+//! `session`s), [`Fetched`] decodes them, `commits` orders offset commits, `finished` lists
+//! the finished records in them, `group` implements both membership
 //! protocols, and `ownership` applies assignment changes.
 
 mod action;
@@ -11,6 +12,7 @@ mod consumer;
 mod error;
 mod fetched;
 mod fetcher;
+pub(crate) mod finished;
 mod group;
 mod in_progress;
 pub(crate) mod incidents;
@@ -32,6 +34,7 @@ mod settings;
 pub(crate) mod share;
 mod unreadable;
 
+pub(crate) use action::SIDE_HEARTBEAT;
 pub use action::{Action, Call, Next, Outcome};
 pub use commits::{CommitId, Committed};
 pub use consumer::Consumer;

@@ -88,6 +88,14 @@ impl Ownership {
         self.current_event.is_some() || !self.events.is_empty()
     }
 
+    /// Whether the application must handle an event before it gets any record. A revocation concerns only its own
+    /// partitions.
+    #[cfg(feature = "net")]
+    pub(super) fn blocks_records(&self) -> bool {
+        let mut events = self.current_event.iter().chain(&self.events);
+        events.any(|event| !matches!(event, Rebalance::Revoked(_)))
+    }
+
     /// Whether partitions were lost and the application has not confirmed that yet.
     pub(super) fn has_lost(&self) -> bool {
         self.current_event

@@ -5,6 +5,8 @@
 //! responses to requests of earlier generations are ignored.
 
 use super::error::ConsumerError;
+use super::fetcher::Flow;
+use super::finished::{Finished, FinishedList};
 use super::in_progress::InProgress;
 use super::offsets::CommittedOffset;
 use super::partition::TopicPartition;
@@ -65,6 +67,10 @@ pub(super) struct PartitionState {
     pub processed: Option<Position>,
     /// The last known committed offset.
     pub committed: Option<i64>,
+    /// The list of finished records in that commit, or an empty string.
+    pub committed_list: String,
+    pub finished: Finished,
+    pub flow: Flow,
     /// Where to begin if the pending lookup finds no committed offset, instead of `auto.offset.reset`.
     pub fallback: Option<i64>,
     /// Set when a possibly stale leader reports the position as out of range: the position's leader epoch, and the time
@@ -127,6 +133,10 @@ impl Positions {
         self.partitions.iter()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.partitions.len()
+    }
+
     pub(super) fn get(&self, source: &TopicPartition) -> Option<&PartitionState> {
         self.partitions.get(source)
     }
@@ -162,6 +172,9 @@ impl Positions {
             next: None,
             processed: None,
             committed: None,
+            committed_list: String::new(),
+            finished: Finished::default(),
+            flow: Flow::default(),
             fallback: None,
             out_of_range_since: None,
             paused: false,
@@ -250,6 +263,14 @@ impl Positions {
         assigned.fetch_state = FetchState::At(position);
         assigned.next = Some(position);
         Some(new)
+    }
+
+    /// Notes that other records may have the offsets of delivered ones. An ack from before then finishes none of them.
+    pub(super) fn forget_records(&mut self, source: &TopicPartition) {
+        let held_since = self.next_number();
+        if let Some(assigned) = self.partitions.get_mut(source) {
+            assigned.held_since = held_since;
+        }
     }
 
     /// Applies `auto.offset.reset` to an invalid position. If that is `none`, returns `error` for the application.
@@ -347,7 +368,12 @@ impl Positions {
             match outcome {
                 Ok(Some(found)) => {
                     assigned.start_at(Position { offset: found.offset, epoch: found.leader_epoch });
-                    assigned.committed = Some(found.offset);
+                    if let Some(list) =
+                        FinishedList::parse(key.partition, found.offset, &found.metadata)
+                    {
+                        assigned.finished.inherit(list);
+                    }
+                    assigned.set_committed(found);
                 }
                 Ok(None) => match assigned.fallback.take() {
                     Some(offset) => assigned.start_at(Position::at(offset)),
@@ -426,6 +452,29 @@ impl PartitionState {
         self.first = Some(self.first.map_or(position.offset, |first| first.min(position.offset)));
         self.next = Some(position);
         self.processed = Some(position);
+        self.finished = Finished::starting_at(position.offset);
+    }
+
+    pub(super) fn set_committed(&mut self, committed: CommittedOffset) {
+        self.committed = Some(committed.offset);
+        let list = Some(committed.metadata).filter(|it| FinishedList::is_list(it));
+        self.committed_list = list.unwrap_or_default();
+    }
+
+    /// The offset to commit, and whether its metadata has all finished records. Only the worker loop lists its own.
+    pub(super) fn commit(
+        &self,
+        source: &TopicPartition,
+        is_worker: bool,
+        chars_max: usize,
+    ) -> Option<(CommittedOffset, bool)> {
+        let (Position { offset, epoch }, processed) = (self.committable()?, self.processed?.offset);
+        let own = self.topic_id.filter(|_| is_worker);
+        let own = own.map(|id| self.finished.list(id, &self.in_progress.offsets(), processed));
+        let list = own.as_ref().or(self.finished.inherited());
+        let encoded = list.map(|list| list.encode(source.partition, offset, chars_max));
+        let (metadata, is_complete) = encoded.unwrap_or_default();
+        Some((CommittedOffset { offset, leader_epoch: epoch, metadata }, is_complete))
     }
 
     /// Whether to wait for a newer leader instead of resetting the offset, after the leader with `leader_epoch` has
@@ -559,7 +608,8 @@ mod tests {
         positions.add(source(), StartAt::Offset(0));
         let assigned = positions.get_mut(&source()).unwrap();
         assigned.processed = Some(Position { offset: 10, epoch: 2 });
-        assigned.in_progress.held.extend([(4, 0), (7, 0)]);
+        let held = crate::core::in_progress::Held { generation: 0, polled_ms: 0 };
+        assigned.in_progress.held.extend([4, 7].map(|at| (at, held)));
         assert_eq!(assigned.committable(), Some(Position::at(4)));
         assigned.in_progress.held.remove(&4);
         assert_eq!(assigned.committable(), Some(Position::at(7)));

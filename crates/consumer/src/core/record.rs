@@ -22,7 +22,6 @@ pub(super) struct BatchData {
     /// The batch's records, uncompressed.
     pub bytes: Bytes,
     /// The epoch of the leader that appended the batch, or -1.
-    #[cfg_attr(not(feature = "net"), allow(dead_code))]
     pub epoch: i32,
 }
 
@@ -97,6 +96,20 @@ impl Record {
         spans.into_iter().filter_map(Span::range).map(|range| range.len()).sum()
     }
 
+    /// A copy that keeps only its own bytes in memory.
+    #[cfg(feature = "net")]
+    pub(crate) fn detached(&self) -> Self {
+        let mut bytes = Vec::with_capacity(self.bytes());
+        let [key, value, headers] = [self.key, self.value, self.headers].map(|span| {
+            let start = bytes.len() as u32;
+            bytes.extend_from_slice(span.read(&self.batch.bytes).unwrap_or_default());
+            Span { start, ..span }
+        });
+        let (source, epoch) = (self.source().clone(), self.batch.epoch);
+        let batch = Arc::new(BatchData { source, bytes: bytes.into(), epoch });
+        Self { batch, key, value, headers, ..*self }
+    }
+
     /// A record in a format from before Kafka 0.11. Copying it is acceptable, because that format is no longer written.
     pub(super) fn legacy(source: &TopicPartition, record: &records::Record) -> Self {
         let mut bytes = BytesMut::new();
@@ -140,7 +153,6 @@ impl Record {
     }
 
     /// The epoch of the leader that appended the record, or -1.
-    #[cfg(feature = "net")]
     pub(crate) fn leader_epoch(&self) -> i32 {
         self.batch.epoch
     }

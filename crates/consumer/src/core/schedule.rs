@@ -1,18 +1,29 @@
 //! Decides which of the worker loop's jobs may run.
 //!
 //! Jobs with the same key in the same partition run one after another, even across retries. Among the others, the
-//! oldest runs first, because it holds back the commit.
+//! oldest runs first, because it holds back the commit. Each partition has a queue with limits of its own, so a slow
+//! key fills only that queue.
 
+use super::limits::WAITING_BYTES_MAX;
 use super::partition::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The worker takes no more records while those that wait for their turn or for a retry have this many bytes.
-const WAITING_BYTES_MAX: usize = 32 << 20;
-
 /// Identifies a job. Ids grow in the order of delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct JobId(u64);
+pub(crate) struct JobId {
+    serial: u64,
+    queue: QueueId,
+}
+
+type QueueId = u64;
+
+/// A number of records and of bytes. The last record may exceed the bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Room {
+    pub records: usize,
+    pub bytes: usize,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -22,71 +33,113 @@ enum Phase {
 }
 
 struct Entry<T> {
-    partition: TopicPartition,
     key: Option<Arc<[u8]>>,
     bytes: usize,
     phase: Phase,
     job: T,
 }
 
-/// The unfinished jobs of a worker.
-pub(crate) struct Schedule<T> {
+/// The unfinished jobs of one partition.
+struct Queue<T> {
     entries: BTreeMap<JobId, Entry<T>>,
     /// The jobs of each key, oldest first. Only the first may run.
-    keys: BTreeMap<(TopicPartition, Arc<[u8]>), VecDeque<JobId>>,
+    keys: BTreeMap<Arc<[u8]>, VecDeque<JobId>>,
+    newest_finished: Option<JobId>,
+    /// The jobs that are not running.
+    waiting: Room,
+}
+
+/// The unfinished jobs of a worker.
+pub(crate) struct Schedule<T> {
+    ids: BTreeMap<TopicPartition, QueueId>,
+    queues: BTreeMap<QueueId, Queue<T>>,
     ready: BTreeSet<JobId>,
     delayed: BTreeSet<(u64, JobId)>,
-    /// The newest finished job of each partition.
-    finished: BTreeMap<TopicPartition, JobId>,
-    jobs_max: usize,
-    /// The size of the jobs that are not running.
-    waiting_bytes: usize,
-    next_id: u64,
+    /// The limit on the waiting jobs of each partition.
+    waiting_max: usize,
+    next_serial: u64,
 }
 
 impl<T> Schedule<T> {
-    pub(crate) fn new(jobs_max: usize) -> Self {
+    pub(crate) fn new(waiting_max: usize) -> Self {
         Self {
-            entries: BTreeMap::new(),
-            keys: BTreeMap::new(),
+            ids: BTreeMap::new(),
+            queues: BTreeMap::new(),
             ready: BTreeSet::new(),
             delayed: BTreeSet::new(),
-            finished: BTreeMap::new(),
-            jobs_max,
-            waiting_bytes: 0,
-            next_id: 0,
+            waiting_max,
+            next_serial: 0,
         }
     }
 
-    /// How many more jobs the worker may take.
-    pub(crate) fn room(&self) -> usize {
-        let is_full = self.waiting_bytes >= WAITING_BYTES_MAX;
-        if is_full { 0 } else { self.jobs_max.saturating_sub(self.entries.len()) }
+    fn queue(&self, partition: &TopicPartition) -> Option<&Queue<T>> {
+        self.queues.get(self.ids.get(partition)?)
     }
 
-    pub(crate) fn has_jobs(&self, which: impl Fn(&TopicPartition) -> bool) -> bool {
-        self.entries.values().any(|entry| which(&entry.partition))
+    /// The limits of a partition's waiting jobs, if the worker has so many partitions.
+    fn limits(&self, partitions: usize) -> Room {
+        Room { records: self.waiting_max, bytes: (WAITING_BYTES_MAX / partitions.max(1)).max(1) }
+    }
+
+    /// How much more a partition may queue. `None` if its queue is full.
+    pub(crate) fn room(&self, partition: &TopicPartition, partitions: usize) -> Option<Room> {
+        let (limits, waiting) = (self.limits(partitions), self.waiting(partition));
+        let records = limits.records.saturating_sub(waiting.records);
+        let bytes = limits.bytes.saturating_sub(waiting.bytes);
+        (records > 0 && bytes > 0).then_some(Room { records, bytes })
+    }
+
+    pub(crate) fn is_half_empty(&self, partition: &TopicPartition, partitions: usize) -> bool {
+        let (limits, waiting) = (self.limits(partitions), self.waiting(partition));
+        waiting.records <= limits.records / 2 && waiting.bytes <= limits.bytes / 2
+    }
+
+    fn waiting(&self, partition: &TopicPartition) -> Room {
+        self.queue(partition).map(|queue| queue.waiting).unwrap_or_default()
+    }
+
+    /// The partitions that have had jobs since they were last cleared.
+    pub(crate) fn partitions(&self) -> Vec<TopicPartition> {
+        self.ids.keys().cloned().collect()
+    }
+
+    pub(crate) fn has_jobs(&self, partition: &TopicPartition) -> bool {
+        self.queue(partition).is_some_and(|queue| !queue.entries.is_empty())
+    }
+
+    /// Whether the partition has a job that is not running.
+    pub(crate) fn has_waiting(&self, partition: &TopicPartition) -> bool {
+        self.waiting(partition).records > 0
     }
 
     pub(crate) fn push(
         &mut self,
-        partition: TopicPartition,
+        partition: &TopicPartition,
         key: Option<&[u8]>,
         bytes: usize,
         job: T,
     ) {
-        let (id, key) = (JobId(self.next_id), key.map(Arc::from));
-        self.next_id += 1;
+        let serial = self.next_serial;
+        self.next_serial += 1;
+        let known = self.ids.get(partition).copied();
+        let queue = known.unwrap_or_else(|| *self.ids.entry(partition.clone()).or_insert(serial));
+        let (id, key) = (JobId { serial, queue }, key.map(Arc::from));
+        let queue = self.queues.entry(queue).or_insert_with(|| Queue {
+            entries: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            newest_finished: None,
+            waiting: Room::default(),
+        });
         let is_first = key.as_ref().is_none_or(|key| {
-            let queue = self.keys.entry((partition.clone(), Arc::clone(key))).or_default();
-            queue.push_back(id);
-            queue.len() == 1
+            let of_key = queue.keys.entry(Arc::clone(key)).or_default();
+            of_key.push_back(id);
+            of_key.len() == 1
         });
         if is_first {
             self.ready.insert(id);
         }
-        self.waiting_bytes += bytes;
-        self.entries.insert(id, Entry { partition, key, bytes, phase: Phase::Queued, job });
+        queue.waiting.add(bytes);
+        queue.entries.insert(id, Entry { key, bytes, phase: Phase::Queued, job });
     }
 
     /// Marks the next job that may run as running, and returns it.
@@ -95,21 +148,24 @@ impl<T> Schedule<T> {
             self.ready.extend(self.delayed.pop_first().map(|(_, id)| id));
         }
         let id = self.ready.pop_first()?;
-        let entry = self.entries.get_mut(&id)?;
+        let queue = self.queues.get_mut(&id.queue)?;
+        let entry = queue.entries.get_mut(&id)?;
         entry.phase = Phase::Running;
-        self.waiting_bytes -= entry.bytes;
+        queue.waiting.remove(entry.bytes);
         Some((id, &entry.job))
     }
 
     pub(crate) fn get_mut(&mut self, id: JobId) -> Option<&mut T> {
-        self.entries.get_mut(&id).map(|entry| &mut entry.job)
+        Some(&mut self.queues.get_mut(&id.queue)?.entries.get_mut(&id)?.job)
     }
 
     /// Lets a running job start again at `until_ms`.
     pub(crate) fn retry(&mut self, id: JobId, until_ms: u64) {
-        if let Some(entry) = self.entries.get_mut(&id) {
+        if let Some(queue) = self.queues.get_mut(&id.queue)
+            && let Some(entry) = queue.entries.get_mut(&id)
+        {
             entry.phase = Phase::Delayed { until_ms };
-            self.waiting_bytes += entry.bytes;
+            queue.waiting.add(entry.bytes);
             self.delayed.insert((until_ms, id));
         }
     }
@@ -121,67 +177,83 @@ impl<T> Schedule<T> {
 
     /// Removes a job that has succeeded.
     pub(crate) fn finish(&mut self, id: JobId) -> Option<T> {
-        let entry = self.remove(id)?;
-        let newest = self.finished.entry(entry.partition).or_insert(id);
-        *newest = id.max(*newest);
-        Some(entry.job)
+        let newest = &mut self.queues.get_mut(&id.queue)?.newest_finished;
+        *newest = Some(id).max(*newest);
+        self.remove(id)
     }
 
-    /// Removes a job that has failed for good, and the later jobs of its partition that are not running. No commit can
-    /// cover those, and some of them may have the same key.
+    /// Removes a job that has failed for good, and the later jobs of its partition that are not running. Some of them
+    /// may have the same key.
     pub(crate) fn fail(&mut self, failed: JobId) -> Vec<T> {
-        let Some(entry) = self.entries.get(&failed) else { return Vec::new() };
-        let partition = entry.partition.clone();
-        self.remove_if(|id, entry| {
-            let is_later = id > failed && entry.partition == partition;
-            id == failed || (is_later && entry.phase != Phase::Running)
+        self.remove_if(failed.queue, |id, phase| {
+            id == failed || (id > failed && phase != Phase::Running)
         })
     }
 
-    /// Removes the jobs that these partitions' next owner can take over without repeating a record: those after the
-    /// newest job that is running or finished.
-    pub(crate) fn trim(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<T> {
-        let mut newest = self.finished.clone();
-        for (&id, entry) in self.entries.iter().filter(|(_, it)| it.phase == Phase::Running) {
-            let newest = newest.entry(entry.partition.clone()).or_insert(id);
-            *newest = id.max(*newest);
-        }
-        self.remove_if(|id, it| which(&it.partition) && newest.get(&it.partition) < Some(&id))
+    /// Removes the partition's jobs that are not running.
+    pub(crate) fn remove_waiting(&mut self, partition: &TopicPartition) -> Vec<T> {
+        let Some(&queue) = self.ids.get(partition) else { return Vec::new() };
+        self.remove_if(queue, |_, phase| phase != Phase::Running)
     }
 
-    /// Removes all jobs of these partitions.
-    pub(crate) fn clear(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<T> {
-        self.finished.retain(|partition, _| !which(partition));
-        self.remove_if(|_, entry| which(&entry.partition))
+    /// Removes the jobs that a committed offset alone can leave to the next owner without repeating a record: those
+    /// after the newest job that is running or finished.
+    pub(crate) fn trim(&mut self, partition: &TopicPartition) -> Vec<T> {
+        let Some((&id, queue)) = self.ids.get(partition).zip(self.queue(partition)) else {
+            return Vec::new();
+        };
+        let running = queue.entries.iter().rev().find(|(_, it)| it.phase == Phase::Running);
+        let newest = running.map(|(&id, _)| id).max(queue.newest_finished);
+        self.remove_if(id, |id, _| newest < Some(id))
     }
 
-    fn remove_if(&mut self, which: impl Fn(JobId, &Entry<T>) -> bool) -> Vec<T> {
-        let entries = self.entries.iter().filter(|&(&id, entry)| which(id, entry));
-        let ids: Vec<_> = entries.map(|(&id, _)| id).collect();
-        ids.into_iter().filter_map(|id| Some(self.remove(id)?.job)).collect()
+    /// Removes all jobs of the partition.
+    pub(crate) fn clear(&mut self, partition: &TopicPartition) -> Vec<T> {
+        let Some(queue) = self.ids.remove(partition) else { return Vec::new() };
+        let jobs = self.remove_if(queue, |_, _| true);
+        self.queues.remove(&queue);
+        jobs
     }
 
-    fn remove(&mut self, id: JobId) -> Option<Entry<T>> {
-        let mut entry = self.entries.remove(&id)?;
-        self.ready.remove(&id);
+    fn remove_if(&mut self, queue: QueueId, which: impl Fn(JobId, Phase) -> bool) -> Vec<T> {
+        let entries = self.queues.get(&queue).into_iter().flat_map(|queue| &queue.entries);
+        let ids: Vec<_> =
+            entries.filter(|&(&id, it)| which(id, it.phase)).map(|it| *it.0).collect();
+        ids.into_iter().filter_map(|id| self.remove(id)).collect()
+    }
+
+    fn remove(&mut self, id: JobId) -> Option<T> {
+        let queue = self.queues.get_mut(&id.queue)?;
+        let entry = queue.entries.remove(&id)?;
         if let Phase::Delayed { until_ms } = entry.phase {
             self.delayed.remove(&(until_ms, id));
         }
         if entry.phase != Phase::Running {
-            self.waiting_bytes -= entry.bytes;
+            self.ready.remove(&id);
+            queue.waiting.remove(entry.bytes);
         }
-        if let Some(key) = entry.key.take().map(|key| (entry.partition.clone(), key))
-            && let Some(queue) = self.keys.get_mut(&key)
-            && let Ok(index) = queue.binary_search(&id)
+        if let Some(key) = entry.key
+            && let Some(of_key) = queue.keys.get_mut(&key)
+            && let Ok(index) = of_key.binary_search(&id)
         {
-            queue.remove(index);
-            match queue.front() {
+            of_key.remove(index);
+            match of_key.front() {
                 Some(&next) if index == 0 => _ = self.ready.insert(next),
                 Some(_) => {}
-                None => _ = self.keys.remove(&key),
+                None => _ = queue.keys.remove(&key),
             }
         }
-        Some(entry)
+        Some(entry.job)
+    }
+}
+
+impl Room {
+    pub(super) fn add(&mut self, bytes: usize) {
+        (self.records, self.bytes) = (self.records + 1, self.bytes + bytes);
+    }
+
+    pub(super) fn remove(&mut self, bytes: usize) {
+        (self.records, self.bytes) = (self.records - 1, self.bytes - bytes);
     }
 }
 
@@ -189,11 +261,19 @@ impl<T> Schedule<T> {
 mod tests {
     use super::*;
 
+    fn at(partition: i32) -> TopicPartition {
+        TopicPartition::new("t", partition)
+    }
+
+    fn id(serial: u64) -> JobId {
+        JobId { serial, queue: 0 }
+    }
+
     /// A schedule with one job for each key. `-` stands for no key, and a job is its own id.
     fn with_keys(keys: &str, bytes: usize) -> Schedule<u64> {
         let mut schedule = Schedule::new(6);
         for (job, key) in (0..).zip(keys.as_bytes().chunks(1)) {
-            schedule.push(TopicPartition::new("t", 0), (key != b"-").then_some(key), bytes, job);
+            schedule.push(&at(0), (key != b"-").then_some(key), bytes, job);
         }
         schedule
     }
@@ -206,10 +286,10 @@ mod tests {
     fn a_key_waits_for_its_retry() {
         let mut schedule = with_keys("aab--", 1);
         assert_eq!(start_all(&mut schedule, 0), [0, 2, 3, 4]);
-        schedule.retry(JobId(0), 10);
+        schedule.retry(id(0), 10);
         assert!(start_all(&mut schedule, 9).is_empty());
         assert_eq!(start_all(&mut schedule, 10), [0]);
-        schedule.finish(JobId(0));
+        schedule.finish(id(0));
         assert_eq!(start_all(&mut schedule, 10), [1]);
     }
 
@@ -217,21 +297,33 @@ mod tests {
     fn trimming_leaves_no_gap_before_a_finished_job() {
         let mut schedule = with_keys("aabac", 1);
         assert_eq!(start_all(&mut schedule, 0), [0, 2, 4]);
-        schedule.finish(JobId(2));
-        assert!(schedule.trim(|_| true).is_empty());
-        schedule.retry(JobId(4), 10);
-        assert_eq!(schedule.trim(|_| true), [3, 4]);
-        assert_eq!(schedule.fail(JobId(0)), [0, 1]);
-        assert!(schedule.keys.is_empty() && schedule.ready.is_empty());
-        assert_eq!((schedule.retry_ms(), schedule.waiting_bytes), (None, 0));
+        schedule.finish(id(2));
+        assert!(schedule.trim(&at(0)).is_empty());
+        schedule.retry(id(4), 10);
+        assert_eq!(schedule.trim(&at(0)), [3, 4]);
+        assert_eq!(schedule.fail(id(0)), [0, 1]);
+        assert!(schedule.queues[&0].keys.is_empty() && schedule.ready.is_empty());
+        assert_eq!((schedule.retry_ms(), schedule.waiting(&at(0))), (None, Room::default()));
     }
 
     #[test]
-    fn jobs_and_waiting_bytes_are_limited() {
-        assert_eq!([with_keys("aaaaa", 1).room(), with_keys("aaaaaa", 1).room()], [1, 0]);
+    fn only_running_jobs_stay_for_a_stop() {
+        let mut schedule = with_keys("aabac", 1);
+        assert_eq!(start_all(&mut schedule, 0), [0, 2, 4]);
+        schedule.retry(id(2), 10);
+        assert_eq!(schedule.remove_waiting(&at(0)), [1, 2, 3]);
+        assert!(start_all(&mut schedule, 10).is_empty() && schedule.has_jobs(&at(0)));
+    }
+
+    #[test]
+    fn the_waiting_jobs_and_bytes_of_each_partition_are_limited() {
+        let room = |schedule: &Schedule<u64>, partition, partitions| {
+            schedule.room(&at(partition), partitions).map(|room| room.records)
+        };
+        assert_eq!(["aaaaa", "aaaaaa"].map(|it| room(&with_keys(it, 1), 0, 1)), [Some(1), None]);
         let mut schedule = with_keys("aa", WAITING_BYTES_MAX / 2);
-        assert_eq!(schedule.room(), 0);
+        assert_eq!([room(&schedule, 0, 1), room(&schedule, 1, 2)], [None, Some(6)]);
         start_all(&mut schedule, 0);
-        assert_eq!(schedule.room(), 4);
+        assert_eq!([room(&schedule, 0, 1), room(&schedule, 0, 2)], [Some(5), None]);
     }
 }

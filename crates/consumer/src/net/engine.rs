@@ -5,7 +5,8 @@
 
 use super::meter::ConsumerMetrics;
 use super::warnings::Warnings;
-use crate::calls::{Connections, execute};
+use crate::calls::{Connections, execute_within};
+use crate::core::finished::FinishedList;
 use crate::core::incidents::Incident;
 use crate::core::{
     self, Action, Call, CommitId, CommittedOffset, ConsumerError, ConsumerInterceptor, Outcome,
@@ -224,7 +225,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
                     {
                         committing = call.offsets.clone();
                     }
-                    in_flight.push(execute(connections.clone(), call));
+                    let timeout_ms = matches!(call, Call::Group { .. })
+                        .then(|| shared.state.lock().core.heartbeat_timeout_ms(client.now_ms()));
+                    in_flight.push(execute_within(connections.clone(), call, timeout_ms.flatten()));
                 }
                 Action::Learn(hint) => client.update_cluster(|cluster| cluster.after_hint(&hint)),
                 Action::Wait { until_ms } => break until_ms,
@@ -311,6 +314,14 @@ fn log_outcome(outcome: &Outcome) {
             for (key, _) in outcomes.iter().filter(|(_, outcome)| matches!(outcome, Ok(None))) {
                 let partition = TopicPartition::from(key);
                 tracing::info!(%partition, "the group has no committed offset");
+            }
+            for (key, outcome) in outcomes {
+                if let Ok(Some(CommittedOffset { offset, metadata, .. })) = outcome
+                    && let Some(list) = FinishedList::parse(key.partition, *offset, metadata)
+                {
+                    let (partition, end) = (TopicPartition::from(key), list.end());
+                    tracing::info!(%partition, offset, end, "skipping the records that are finished");
+                }
             }
             for error in outcomes.values().filter_map(|outcome| outcome.as_ref().err()) {
                 tracing::warn!(%error, "a committed offset cannot be looked up");

@@ -17,6 +17,7 @@ mod properties;
 mod rebalance;
 mod share;
 mod shutdown;
+mod stalls;
 mod stream;
 mod trace;
 mod typed;

@@ -2,6 +2,7 @@
 
 use super::Consumer;
 use crate::core::{Batch, ConsumerError, Fetched, Next, Rebalance, Record, TopicPartition};
+use headwater_protocol::records::BatchError;
 use headwater_types::BrokerId;
 use std::task::{Context, Poll, ready};
 
@@ -100,6 +101,7 @@ impl Consumer {
                 return Poll::Ready(Err(ConsumerError::Closed));
             }
             let now_ms = shared.client.now_ms();
+            state.core.check_session(now_ms);
             if shared.shares_runtime() && self.pacer.is_due(now_ms) && state.core.has_backlog() {
                 drop(state);
                 ready!(self.pacer.poll_yield(cx, now_ms));
@@ -118,7 +120,7 @@ impl Consumer {
                 }
                 Next::Records(broker, fetched) => {
                     drop(state);
-                    if let Some(batch) = self.read(broker, fetched, count)? {
+                    if let Some(batch) = self.read(broker, fetched, |it| it.take(count))? {
                         return Poll::Ready(Ok(Polled::Event(Event::Records(batch))));
                     }
                 }
@@ -138,15 +140,15 @@ impl Consumer {
         }
     }
 
-    /// Decodes up to `count` records. Returns `None` if none of them is for the application.
-    fn read(
+    /// Decodes the records that `take` selects. Returns `None` if none of them is for the application.
+    pub(super) fn read(
         &self,
         broker: BrokerId,
         mut fetched: Box<Fetched>,
-        count: usize,
+        take: impl FnOnce(&mut Fetched) -> Result<Vec<Record>, BatchError>,
     ) -> Result<Option<Batch>, ConsumerError> {
         let (shared, source) = (&self.handle.shared, fetched.source().clone());
-        let mut records = fetched.take(count).map_err(|cause| {
+        let mut records = take(&mut fetched).map_err(|cause| {
             self.handle.change(|core| core.damaged(&source));
             ConsumerError::Damaged {
                 partition: source.clone(),
@@ -156,6 +158,9 @@ impl Consumer {
         })?;
         let exhausted = fetched.is_exhausted();
         shared.metrics.records.add(records.len());
+        if fetched.skipped > 0 {
+            shared.metrics.finished_before.add(fetched.skipped);
+        }
         shared.metrics.bytes.add(if exhausted { fetched.bytes() } else { 0 });
         shared.intercept(&mut records);
         let mut state = shared.state.lock();

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use std::sync::{Mutex, PoisonError};
 
 /// Each incident with its metric and its warning. The warning is also the metric's help text.
-const KINDS: [(Incident, &str, &str); 12] = [
+const KINDS: [(Incident, &str, &str); 17] = [
     (
         Incident::OffsetReset,
         "offset-reset-total",
@@ -26,6 +26,11 @@ const KINDS: [(Incident, &str, &str); 12] = [
         Incident::PollTimeout,
         "poll-timeout-total",
         "no poll within max.poll.interval.ms; the consumer leaves its group",
+    ),
+    (
+        Incident::SessionExpired,
+        "session-expired-total",
+        "the coordinator has not answered within the session timeout",
     ),
     (
         Incident::PartitionLost,
@@ -49,8 +54,24 @@ const KINDS: [(Incident, &str, &str); 12] = [
     ),
     (Incident::Skipped, "records-skipped-total", "a record was skipped"),
     (Incident::HandlerFailed, "handler-failed-total", "a handler failed"),
+    (Incident::HandlerStalled, "handler-stalled-total", "a handler is still running"),
+    (
+        Incident::ListShortened,
+        "commit-metadata-refused-total",
+        "offset.metadata.max.bytes is too low for the list of finished records; fewer records run at a time",
+    ),
     (Incident::DeadLetter, "dead-letter-total", "a record was sent to the dead letter topic"),
     (Incident::DeadLetterFailed, "dead-letter-failed-total", "a dead letter was not delivered"),
+    (
+        Incident::DeadLetterShortened,
+        "dead-letter-shortened-total",
+        "a dead letter was too large, and lacks parts of its record",
+    ),
+    (
+        Incident::DeadLetterLoop,
+        "dead-letter-loop-total",
+        "a dead letter has failed again, and stays where it is",
+    ),
 ];
 
 /// A consumer's incident counters and log limiters.

@@ -6,7 +6,7 @@ use super::queue::Waiter;
 use super::shared::{Shared, ThreadOwner, Token, UnderlyingClient};
 use crate::core::{self, Draft, ProduceError, ProducerConfig, Record, Refused};
 use headwater_client::core::{ConfigError, ConnectionConfig};
-use headwater_client::internal::{BrokerMeter, RecordWriter};
+use headwater_client::internal::{BoxFuture, BrokerMeter, RecordWriter, WriteFailure};
 use headwater_client::metrics::Metrics;
 use headwater_client::{
     Client, ClientConfig, Security, TcpTransport, Transport, environment, parse_bootstrap,
@@ -468,11 +468,36 @@ impl RecordWriter for Producer {
         value: Option<&'a [u8]>,
         headers: &'a [RecordHeader<'a>],
     ) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>> {
+        let written = self.try_write(topic, key, value, headers);
+        Box::pin(async { written.await.map_err(|(_, error)| error) })
+    }
+
+    fn try_write<'a>(
+        &'a self,
+        topic: &'a str,
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
+        headers: &'a [RecordHeader<'a>],
+    ) -> BoxFuture<'a, Result<(), (WriteFailure, String)>> {
         Box::pin(async move {
             let record = Record { key, value, headers, ..Record::to(topic) };
             let outcome = async { self.send(record).await?.await }.await;
-            outcome.map(drop).map_err(|error| without_broker_message(&error).to_string())
+            let failure =
+                |error| (write_failure(&error), without_broker_message(&error).to_string());
+            outcome.map(drop).map_err(failure)
         })
+    }
+}
+
+fn write_failure(error: &ProduceError) -> WriteFailure {
+    use headwater_client::ErrorCode::{InvalidRecord, MessageTooLarge, RecordListTooLarge};
+    match (error, error.error_code()) {
+        (ProduceError::RecordTooLarge { .. }, _)
+        | (ProduceError::Refused(_), Some(MessageTooLarge | RecordListTooLarge)) => {
+            WriteFailure::TooLarge
+        }
+        (ProduceError::Refused(_), Some(InvalidRecord)) => WriteFailure::Invalid,
+        _ => WriteFailure::Other,
     }
 }
 

@@ -16,12 +16,14 @@
 
 mod cluster;
 mod flow;
+mod gate;
 mod kafka;
 mod network;
 mod patience;
 
 pub use cluster::{Cluster, await_topic};
 pub use flow::flow;
+pub use gate::Gate;
 pub use kafka::Kafka;
 pub use network::{Cut, Cutting, Trickling};
 pub use patience::{PATIENCE, give_up_after, soon, until};

@@ -3,6 +3,7 @@
 #![cfg_attr(not(feature = "net"), allow(dead_code))]
 
 use super::{Closing, Consumer};
+use crate::core::in_progress::Held;
 use crate::core::incidents::Incident;
 use crate::core::{ConsumerError, Record, RetryDelay, StartAt, TopicPartition};
 
@@ -33,7 +34,8 @@ impl Consumer {
             // would commit its older offset, overwriting later commits by other members.
             assigned.first.filter(|&first| first <= offset)?;
         }
-        assigned.in_progress.held.insert(offset, assigned.held_since);
+        let held = Held { generation: assigned.held_since, polled_ms: self.polled_ms };
+        assigned.in_progress.held.insert(offset, held);
         Some(assigned.held_since)
     }
 
@@ -64,8 +66,7 @@ impl Consumer {
         if let Some(assigned) = self.positions.get_mut(partition)
             && assigned.in_progress.take_held(generation, offset)
         {
-            let first = assigned.in_progress.handed_over.get_or_insert(offset);
-            *first = offset.min(*first);
+            assigned.in_progress.handed_over.insert(offset);
         }
     }
 
@@ -121,6 +122,10 @@ impl Consumer {
             polled.extend(records.iter().map(Record::offset));
             // An interceptor may have reordered the records.
             polled.make_contiguous().sort_unstable();
+            if self.fetcher.is_worker {
+                let committable = assigned.committable().map_or(0, |position| position.offset);
+                assigned.finished.note_delivered(records, committable);
+            }
         }
     }
 
@@ -129,6 +134,21 @@ impl Consumer {
         if !self.uses_acks {
             self.mark_processed();
         }
+    }
+
+    /// How long ago the application got the partition's oldest unfinished record, or 0 if it has none.
+    pub(crate) fn unfinished_age_ms(&self, partition: &TopicPartition, now_ms: u64) -> u64 {
+        let polled_ms = self.positions.get(partition).and_then(|assigned| {
+            let held = assigned.in_progress.held.values().next().map(|held| held.polled_ms);
+            held.or(assigned.in_progress.polled.front().map(|_| self.polled_ms))
+        });
+        polled_ms.map_or(0, |polled_ms| now_ms.saturating_sub(polled_ms))
+    }
+
+    /// The distance from the committed offset to the position, or from the start of reading if there is no commit.
+    pub(crate) fn uncommitted(&self, partition: &TopicPartition) -> Option<i64> {
+        let assigned = self.positions.get(partition).filter(|_| self.settings.group.is_some())?;
+        Some(assigned.next?.offset.saturating_sub(assigned.committed.or(assigned.first)?).max(0))
     }
 
     pub(crate) fn open_acks(&self) -> usize {

@@ -4,6 +4,7 @@ use super::super::action::Next;
 use super::super::commits::CommitId;
 use super::super::error::ConsumerError;
 use super::super::fetched::Fetched;
+use super::super::finished::Finished;
 use super::super::group::Topics;
 use super::super::offsets::CommittedOffset;
 use super::super::partition::TopicPartition;
@@ -96,7 +97,7 @@ impl Consumer {
     /// Ends an application poll, whether or not it returned records.
     #[doc(alias = "go")]
     pub fn end_poll(&mut self, now_ms: u64) {
-        self.last_poll_ms = Some(now_ms);
+        (self.last_poll_ms, self.polled_ms) = (Some(now_ms), now_ms);
     }
 
     /// Marks all delivered records as processed.
@@ -114,6 +115,7 @@ impl Consumer {
     /// The fast path for polling one record: marks the previous one as processed, and returns the next from the current
     /// batch. `None` means that the caller must take the full path: `begin_poll`, [`Consumer::take_next`], then `end_poll`.
     pub fn read_on(&mut self, now_ms: u64) -> Option<Record> {
+        self.check_session(now_ms);
         if self.closing != Closing::No || self.ownership.has_events() {
             return None;
         }
@@ -128,7 +130,7 @@ impl Consumer {
             assigned.in_progress.polled.push_back(record.offset());
         }
         self.delivered.push(DeliveredPosition { source, generation, position });
-        self.last_poll_ms = Some(now_ms);
+        (self.last_poll_ms, self.polled_ms) = (Some(now_ms), now_ms);
         Some(record)
     }
 
@@ -157,7 +159,7 @@ impl Consumer {
     }
 
     /// Whether no record can ever arrive, because nothing is subscribed or assigned.
-    fn reads_nothing(&self) -> bool {
+    pub(super) fn reads_nothing(&self) -> bool {
         match &self.subscription {
             SubscriptionType::None => true,
             SubscriptionType::Assigned => self.positions.iter().next().is_none(),
@@ -167,12 +169,16 @@ impl Consumer {
     }
 
     /// Advances the position after the application has read from the result of [`Consumer::take_next`].
-    pub fn read(&mut self, broker: BrokerId, fetched: Box<Fetched>) {
+    pub fn read(&mut self, broker: BrokerId, mut fetched: Box<Fetched>) {
         let generation = fetched.generation;
         let source = fetched.source().clone();
         let Some(assigned) = self.positions.current(&source, generation) else { return };
         let position = Position { offset: fetched.next_offset(), epoch: fetched.epoch() };
         assigned.next = Some(position);
+        if std::mem::take(&mut fetched.has_voided) {
+            assigned.finished = Finished::starting_at(position.offset);
+            self.fetcher.void_finished(&source);
+        }
         let delivered = self.delivered.iter_mut().find(|delivered| delivered.source == source);
         if let Some(delivered) = delivered {
             (delivered.generation, delivered.position) = (generation, position);
@@ -225,7 +231,7 @@ impl Consumer {
     /// There is no group, or too many commits are queued. If the partitions were lost since the last poll, the commit's
     /// result is [`ConsumerError::Rebalanced`].
     pub fn commit(&mut self) -> Result<CommitId, ConsumerError> {
-        self.has_callback_committed = true;
+        (self.has_callback_committed, self.has_committed) = (true, true);
         if self.ownership.has_lost() {
             return Ok(self.commits.push_lost());
         }
@@ -337,6 +343,7 @@ impl Consumer {
     pub fn pause(&mut self, partition: &TopicPartition, paused: bool) -> Result<(), ConsumerError> {
         let assigned = self.positions.get_mut(partition);
         assigned.ok_or_else(|| not_assigned(partition))?.paused = paused;
+        self.fetcher.has_paused |= paused;
         Ok(())
     }
 

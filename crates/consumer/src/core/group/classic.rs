@@ -26,6 +26,9 @@ use std::sync::Arc;
 /// The protocol type of consumer groups.
 const PROTOCOL_TYPE: &str = "consumer";
 
+/// The longest pause after a side heartbeat that has not renewed the session, in ms.
+const SIDE_RETRY_MS_MAX: u64 = 250;
+
 /// A member that uses the classic protocol.
 #[derive(Debug)]
 pub(crate) struct ClassicMember {
@@ -34,6 +37,13 @@ pub(crate) struct ClassicMember {
     member: classic::Member,
     phase: Phase,
     in_flight: bool,
+    /// When the last request was sent.
+    sent_ms: u64,
+    session_ends_ms: u64,
+    /// When the side heartbeat in flight was sent.
+    side_sent_ms: Option<u64>,
+    /// The earliest time for the next side heartbeat.
+    side_due_ms: u64,
     /// The earliest time at which the member may send a JoinGroup after a failed heartbeat.
     resume_ms: u64,
     assignor: Assignor,
@@ -94,6 +104,10 @@ impl ClassicMember {
             member: classic::Member::new(options, Backoff::new(settings.backoff, settings.seed)),
             phase: Phase::Unjoined,
             in_flight: false,
+            sent_ms: 0,
+            session_ends_ms: 0,
+            side_sent_ms: None,
+            side_due_ms: 0,
             resume_ms: 0,
             assignor: group.assignors.first().copied().unwrap_or(Assignor::Range),
             owned: BTreeSet::new(),
@@ -127,12 +141,43 @@ impl ClassicMember {
         }
         self.member.join(now_ms, protocols);
         self.phase = Phase::Joining;
-        self.send()
+        self.send(now_ms)
     }
 
-    fn send(&mut self) -> Step {
-        let call = self.member.request();
-        self.in_flight = call.is_some();
+    fn session_ms(&self) -> u64 {
+        u64::try_from(self.group.session_timeout_ms).unwrap_or(0)
+    }
+
+    /// Renews the session if this is a successful outcome of a request from `sent_ms`.
+    fn renew(&mut self, sent_ms: u64, outcome: &Result<GroupResponse, CallError>) {
+        let code = outcome.as_ref().ok().and_then(|it| ErrorCode::from_code(it.code()));
+        if matches!(code, Some(ErrorCode::None | ErrorCode::RebalanceInProgress)) {
+            let after = |ms: u64| sent_ms.saturating_add(ms);
+            self.session_ends_ms = self.session_ends_ms.max(after(self.session_ms()));
+            self.side_due_ms = self.side_due_ms.max(after(self.group.heartbeat_interval_ms));
+        }
+    }
+
+    fn poll_heartbeat(&mut self, now_ms: u64) -> Step {
+        let due_ms = if self.member.is_assigned() { self.member.due_ms() } else { u64::MAX };
+        // After a slow response, the session ends sooner than the heartbeat interval suggests.
+        let half_ms = self.session_ends_ms.saturating_sub(self.session_ms() / 2);
+        let is_first = self.member.is_assigned() && self.sent_ms < half_ms;
+        let due_ms = if is_first { due_ms.min(half_ms) } else { due_ms };
+        if due_ms <= now_ms { self.send(now_ms) } else { Step::Wait(due_ms) }
+    }
+
+    fn send(&mut self, now_ms: u64) -> Step {
+        let mut call = self.member.request();
+        // Side heartbeats keep a member with partitions in the group, so the group would wait for a request that a
+        // failed coordinator has lost. Repeating the request does no harm.
+        if let Some(classic::Call::Join { wait_ms, .. } | classic::Call::Sync { wait_ms, .. }) =
+            &mut call
+            && !self.owned.is_empty()
+        {
+            *wait_ms = self.session_ms().min(*wait_ms);
+        }
+        (self.in_flight, self.sent_ms) = (call.is_some(), now_ms);
         call.map_or(Step::Wait(u64::MAX), |call| Step::Send(GroupCall::classic(call)))
     }
 
@@ -174,7 +219,9 @@ impl ClassicMember {
             (Some(Change::Lost), _) if self.owned.is_empty() => self.phase = Phase::Unjoined,
             (Some(Change::Lost), _) => self.phase = Phase::Fenced,
             (Some(Change::Rebalancing), Phase::Reconciling { rejoin: again }) => *again = true,
-            (Some(Change::Rebalancing), Phase::Stable) => self.phase = Phase::Unjoined,
+            (Some(Change::Rebalancing), Phase::Stable | Phase::AssignmentReceived(_)) => {
+                self.phase = Phase::Unjoined
+            }
             (None, Phase::Joining) if self.member.is_syncing() => {
                 self.on_joined();
                 self.phase = Phase::ReadyToSync(Vec::new());
@@ -301,7 +348,11 @@ impl Member for ClassicMember {
                 Phase::ReadyToSync(assignments) => {
                     self.member.assign(std::mem::take(assignments));
                     self.phase = Phase::Syncing;
-                    return self.send();
+                    return self.send(now_ms);
+                }
+                // The assignment took so long that other members may have it by now.
+                Phase::AssignmentReceived(_) if self.session_ends_ms <= now_ms => {
+                    return self.poll_heartbeat(now_ms);
                 }
                 Phase::AssignmentReceived(share) => {
                     let share = std::mem::take(share);
@@ -312,9 +363,7 @@ impl Member for ClassicMember {
                     return Step::Reconcile(share);
                 }
                 Phase::Stable | Phase::Reconciling { .. } | Phase::Revoking => {
-                    let beat_ms =
-                        if self.member.is_assigned() { self.member.due_ms() } else { u64::MAX };
-                    return if beat_ms <= now_ms { self.send() } else { Step::Wait(beat_ms) };
+                    return self.poll_heartbeat(now_ms);
                 }
                 Phase::Fenced => {
                     self.phase = Phase::Unjoined;
@@ -332,6 +381,7 @@ impl Member for ClassicMember {
 
     fn handle_response(&mut self, now_ms: u64, outcome: Result<GroupResponse, CallError>) {
         self.in_flight = false;
+        self.renew(self.sent_ms, &outcome);
         let Some(outcome) = outcome.map(GroupResponse::into_classic).transpose() else {
             return self.handle_change(None);
         };
@@ -357,6 +407,46 @@ impl Member for ClassicMember {
                 self.phase = if again { Phase::Unjoined } else { Phase::Stable };
             }
             _ => {}
+        }
+    }
+
+    fn session_ends_ms(&self) -> u64 {
+        self.session_ends_ms
+    }
+
+    fn expire(&mut self) {
+        self.owned.clear();
+        if matches!(
+            self.phase,
+            Phase::Unjoined | Phase::Revoking | Phase::Reconciling { .. } | Phase::Stable
+        ) {
+            self.member.lose();
+            self.phase = Phase::Unjoined;
+        }
+    }
+
+    /// The coordinator may hold a JoinGroup for the whole rebalance timeout. A cooperative member keeps its partitions
+    /// meanwhile, and only a heartbeat shows that it is not cut off.
+    fn poll_side_heartbeat(&mut self, now_ms: u64) -> Step {
+        if self.identity().is_some() || self.side_sent_ms.is_some() {
+            return Step::Wait(u64::MAX);
+        }
+        if self.side_due_ms > now_ms {
+            return Step::Wait(self.side_due_ms);
+        }
+        self.side_sent_ms = Some(now_ms);
+        Step::Send(GroupCall::classic(self.member.heartbeat().1))
+    }
+
+    fn handle_side_response(&mut self, now_ms: u64, outcome: Result<GroupResponse, CallError>) {
+        let Some(sent_ms) = self.side_sent_ms.take() else { return };
+        let pause_ms = self.group.heartbeat_interval_ms.min(SIDE_RETRY_MS_MAX);
+        self.side_due_ms = self.side_due_ms.max(now_ms.saturating_add(pause_ms));
+        self.renew(sent_ms, &outcome);
+        if outcome.is_ok_and(|it| it.code() == ErrorCode::UnknownMemberId.code())
+            && sent_ms >= self.sent_ms
+        {
+            self.session_ends_ms = 0;
         }
     }
 

@@ -11,6 +11,7 @@ use crate::core::partition::TopicPartition;
 use crate::core::settings::{GroupSettings, Settings};
 use headwater_client::core::{Backoff, CallError, Cluster, Disposition, SendError};
 use headwater_protocol::Request;
+use headwater_protocol::extension::group::session_timeout_ms;
 use headwater_protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
@@ -40,6 +41,11 @@ pub(crate) struct ConsumerMember {
     in_flight: bool,
     next_ms: u64,
     interval_ms: u64,
+    /// When the last heartbeat was sent.
+    sent_ms: u64,
+    /// The coordinator's session timeout, if it has told it.
+    session_ms: Option<u64>,
+    session_ends_ms: u64,
     backoff: Backoff,
     /// The subscription and owned partitions that the coordinator is known to have received. `None` if the next
     /// heartbeat must send all fields.
@@ -48,6 +54,8 @@ pub(crate) struct ConsumerMember {
     in_flight_fields: Option<SentFields>,
     /// The target assignment, by topic id.
     target: Option<Assignment>,
+    /// The target that the consumer was given last.
+    applied: Option<Assignment>,
     /// The consumer is applying the last [`Step::Reconcile`].
     reconciling: bool,
     owned: BTreeSet<TopicPartition>,
@@ -88,10 +96,14 @@ impl ConsumerMember {
             in_flight: false,
             next_ms: 0,
             interval_ms: 0,
+            sent_ms: 0,
+            session_ms: None,
+            session_ends_ms: 0,
             backoff: Backoff::new(settings.backoff, settings.seed),
             confirmed_fields: None,
             in_flight_fields: None,
             target: None,
+            applied: None,
             reconciling: false,
             owned: BTreeSet::new(),
             ids: BTreeMap::new(),
@@ -170,7 +182,13 @@ impl ConsumerMember {
         }
         self.epoch = response.member_epoch;
         self.interval_ms = u64::try_from(response.heartbeat_interval_ms).unwrap_or(0).max(1);
-        self.next_ms = now_ms.saturating_add(self.interval_ms);
+        self.session_ms = session_timeout_ms(&response.unknown_tagged_fields).or(self.session_ms);
+        let assumed_ms = u64::try_from(self.group.session_timeout_ms).unwrap_or(0);
+        let session_ms = self.session_ms.unwrap_or(assumed_ms.max(self.interval_ms * 2));
+        self.session_ends_ms = self.sent_ms.saturating_add(session_ms);
+        // After a slow response, the session ends sooner than the interval suggests.
+        let latest_ms = self.sent_ms.saturating_add(self.interval_ms.max(session_ms / 2));
+        self.next_ms = now_ms.saturating_add(self.interval_ms).min(latest_ms);
         self.confirmed_fields = self.in_flight_fields.take();
         if let Some(assignment) = response.assignment {
             self.target = Some(assignment);
@@ -192,7 +210,7 @@ impl ConsumerMember {
             ) => {
                 self.epoch = JOIN_EPOCH;
                 self.confirmed_fields = None;
-                self.target = None;
+                (self.target, self.applied) = (None, None);
                 self.reconciling = false;
                 self.next_ms = now_ms;
                 // Enter the fenced phase even if the member has no partitions, because pending commits must still be
@@ -237,11 +255,13 @@ impl Member for ConsumerMember {
                 return error.take().map_or(Step::Wait(u64::MAX), |error| Step::Failed(*error));
             }
         }
+        let has_session = now_ms < self.session_ends_ms;
         if !self.reconciling
+            && has_session
             && let Some(target) = self.target.take()
         {
             if let Some(wanted) = self.resolve(&target, cluster) {
-                self.reconciling = true;
+                (self.reconciling, self.applied) = (true, Some(target));
                 return Step::Reconcile(wanted);
             }
             self.target = Some(target);
@@ -258,10 +278,12 @@ impl Member for ConsumerMember {
             confirmed.topics != *topics || (!self.reconciling && confirmed.owned != self.owned)
         });
         if !self.in_flight && (self.next_ms <= now_ms || changed) {
+            self.sent_ms = now_ms;
             return Step::Send(self.heartbeat(topics, cluster));
         }
         let next_ms = if self.in_flight { u64::MAX } else { self.next_ms };
-        let refresh_ms = if self.target.is_some() { self.refresh_ms } else { u64::MAX };
+        let refresh_ms =
+            if self.target.is_some() && has_session { self.refresh_ms } else { u64::MAX };
         Step::Wait(next_ms.min(refresh_ms.max(now_ms + 1)))
     }
 
@@ -293,6 +315,18 @@ impl Member for ConsumerMember {
         self.reconciling = false;
         self.owned = owned.clone();
         self.ids.retain(|topic, _| owned.iter().any(|partition| partition.topic == *topic));
+    }
+
+    fn session_ends_ms(&self) -> u64 {
+        self.session_ends_ms
+    }
+
+    /// The member keeps its epoch. If a later heartbeat succeeds, the coordinator has not removed it, and its assignment
+    /// still holds. A new join would be refused for a static member then.
+    fn expire(&mut self) {
+        self.owned.clear();
+        self.reconciling = false;
+        self.target = self.target.take().or(self.applied.take());
     }
 
     fn identity(&self) -> Option<Identity> {

@@ -175,6 +175,21 @@ pub(crate) trait Member: std::fmt::Debug + Send {
     /// Notifies the member that the consumer now owns exactly these partitions.
     fn set_owned(&mut self, now_ms: u64, owned: &BTreeSet<TopicPartition>);
 
+    /// The earliest time at which the coordinator may remove the member. It counts from the last successful request's
+    /// departure, because the response may have been delayed.
+    fn session_ends_ms(&self) -> u64;
+
+    /// Notifies the member that the consumer has dropped all partitions, because the session has ended.
+    fn expire(&mut self);
+
+    /// Returns [`Step::Send`] with a heartbeat for a second connection, or [`Step::Wait`].
+    fn poll_side_heartbeat(&mut self, _now_ms: u64) -> Step {
+        Step::Wait(u64::MAX)
+    }
+
+    /// Handles the outcome of that heartbeat.
+    fn handle_side_response(&mut self, _now_ms: u64, _outcome: Result<GroupResponse, CallError>) {}
+
     /// The subscribed topics that do not exist, and that this member would otherwise assign as the group leader.
     fn missing_topics(&self, _cluster: &Cluster) -> Vec<String> {
         Vec::new()

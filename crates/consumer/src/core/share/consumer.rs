@@ -143,6 +143,20 @@ impl Consumer {
         self.demand = count;
     }
 
+    /// Fetches no records of these partitions, unless they are all that the member has.
+    #[cfg(feature = "net")]
+    pub(super) fn set_paused(&mut self, mut paused: std::collections::BTreeSet<Key>) {
+        if self.member.assignment.is_subset(&paused) {
+            paused.clear();
+        }
+        self.sessions.values_mut().for_each(|session| session.paused.clone_from(&paused));
+    }
+
+    #[cfg(feature = "net")]
+    pub(crate) fn poll_interval_max_ms(&self) -> u64 {
+        self.settings.poll_interval_max_ms
+    }
+
     /// Whether this delivery is still locked, and not acknowledged.
     pub fn holds(&mut self, now_ms: u64, record: &ShareRecord) -> bool {
         self.sessions.get_mut(&record.broker).is_some_and(|session| session.holds(now_ms, record))

@@ -8,6 +8,8 @@
 
 use super::{Acknowledgement, Consumer, Key, ShareRecord};
 use crate::core::ConsumerError;
+use crate::core::limits::WAITING_BYTES_MAX;
+use crate::core::schedule::Room;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The results of at least this many jobs are remembered, and of at most twice as many.
@@ -88,8 +90,8 @@ pub(crate) struct Jobs {
     /// The last one runs first.
     suspects: Vec<ShareRecord>,
     running: BTreeMap<JobId, Running>,
-    /// The number of failed records that wait for their release.
-    delayed: usize,
+    /// The failed records of each partition that wait for their release.
+    delayed: BTreeMap<Key, Room>,
     results: Results,
     /// No other job starts while this suspect runs.
     isolated: Option<JobId>,
@@ -103,7 +105,7 @@ impl Jobs {
             waiting: VecDeque::new(),
             suspects: Vec::new(),
             running: BTreeMap::new(),
-            delayed: 0,
+            delayed: BTreeMap::new(),
             results: Results::default(),
             isolated: None,
             phase: Phase::Fetching,
@@ -142,6 +144,13 @@ impl Jobs {
             self.running.insert(id, Running { record: record.clone(), started_ms: now_ms });
             started.records.push(record);
         }
+        // A partition whose records keep failing must not take the other partitions' share.
+        let partitions = consumer.assigned().max(1);
+        let full = self.delayed.iter().filter(|(_, delayed)| {
+            delayed.records >= self.limits.records_max / partitions
+                || delayed.bytes >= WAITING_BYTES_MAX / partitions
+        });
+        consumer.set_paused(full.map(|(&key, _)| key).collect());
         consumer.set_demand(self.demand());
         Ok(started)
     }
@@ -158,7 +167,7 @@ impl Jobs {
         self.isolated.take_if(|isolated| *isolated == id);
         self.results.insert(&record, result);
         if result == Acknowledgement::Release {
-            self.delayed += 1;
+            self.delayed.entry(record.key).or_default().add(record.bytes());
         } else {
             consumer.acknowledge(&record, result);
         }
@@ -166,7 +175,10 @@ impl Jobs {
     }
 
     pub fn release(&mut self, consumer: &mut Consumer, record: &ShareRecord) {
-        self.delayed = self.delayed.saturating_sub(1);
+        if let Some(delayed) = self.delayed.get_mut(&record.key) {
+            delayed.remove(record.bytes());
+        }
+        self.delayed.retain(|_, delayed| delayed.records > 0);
         // A busy worker has forgotten the result during the delay.
         if self.results.get(JobId::of(record)).is_none() {
             self.results.insert(record, Acknowledgement::Release);
@@ -186,6 +198,15 @@ impl Jobs {
         };
         self.waiting.retain(&mut stays);
         self.suspects.retain(stays);
+    }
+
+    /// The running jobs, each with the time of its start.
+    pub fn running(&self) -> impl Iterator<Item = (u64, &ShareRecord)> + Clone {
+        self.running.values().map(|job| (job.started_ms, &job.record))
+    }
+
+    pub fn started_ms(&self, id: JobId) -> Option<u64> {
+        Some(self.running.get(&id)?.started_ms)
     }
 
     pub fn is_stopping(&self) -> bool {
@@ -210,7 +231,9 @@ impl Jobs {
     /// Queues the records that need a handler, and returns the number of duplicates.
     fn admit(&mut self, consumer: &mut Consumer, records: Vec<ShareRecord>) -> u64 {
         let mut duplicates = 0;
-        for record in records {
+        for mut record in records {
+            // A record that runs or waits for long must not keep its fetch in memory.
+            record.record = record.record.detached();
             if self.absorb(consumer, &record) {
                 duplicates += 1;
             } else if self.is_stopping() && !may_be_last(&record) {
@@ -286,7 +309,8 @@ impl Jobs {
         }
         // Each delayed record beyond `records_max` takes a slot. Otherwise a handler that keeps failing would pull the
         // whole queue into memory.
-        let delayed = if self.is_stopping() { 0 } else { self.delayed };
+        let delayed = self.delayed.values().filter(|_| !self.is_stopping());
+        let delayed: usize = delayed.map(|delayed| delayed.records).sum();
         let busy = self.running.len() + delayed.saturating_sub(self.limits.records_max);
         self.limits.concurrency.saturating_sub(busy)
     }
@@ -294,7 +318,8 @@ impl Jobs {
     fn demand(&self) -> usize {
         let JobLimits { prefetch, records_max, .. } = self.limits;
         // Refill only a half-empty queue, because each fetch downloads whole batches, however few records it acquires.
-        let has_enough = self.waiting.len() > prefetch / 2;
+        let has_enough = self.waiting.len() > prefetch / 2
+            || self.delayed.values().map(|it| it.bytes).sum::<usize>() >= WAITING_BYTES_MAX;
         if has_enough || self.is_stopping() || self.is_blocked() {
             return 0;
         }

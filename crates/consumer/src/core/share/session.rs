@@ -23,7 +23,7 @@ use headwater_protocol::messages::share_fetch::{
 };
 use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, TopicId};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
@@ -154,6 +154,8 @@ pub(super) struct Session {
     broker: BrokerId,
     /// The assigned partitions that this broker leads.
     pub wanted: BTreeMap<Key, TopicPartition>,
+    /// The partitions that fetches leave out. Their locks stay.
+    pub paused: BTreeSet<Key>,
     /// The partitions that the broker has in the session.
     in_session: BTreeMap<Key, TopicPartition>,
     held: BTreeMap<Key, PartitionLocks>,
@@ -181,6 +183,7 @@ impl Session {
         Self {
             broker,
             wanted: BTreeMap::new(),
+            paused: BTreeSet::new(),
             in_session: BTreeMap::new(),
             held: BTreeMap::new(),
             epoch: INITIAL_EPOCH,
@@ -223,7 +226,7 @@ impl Session {
     /// records, fetches and acknowledgements alternate, so that fetches do not starve.
     pub fn can_fetch(&self, now_ms: u64) -> bool {
         self.in_flight.is_none()
-            && !self.wanted.is_empty()
+            && self.wanted.keys().any(|key| !self.paused.contains(key))
             && self.resume_ms <= now_ms
             && ((self.has_records && !self.has_fetched) || self.is_settled())
     }
@@ -300,12 +303,14 @@ impl Session {
             let wait_ms = (worked_ms / 4).max(SHARE_WAIT_MIN_MS).min(self.lock_ms / 6);
             limits.wait_ms.min(i32::try_from(wait_ms).unwrap_or(i32::MAX))
         };
-        let topics = by_topic(self.wanted.keys().map(|&(id, partition_index)| {
+        let mut wanted = self.wanted.clone();
+        wanted.retain(|key, _| !self.paused.contains(key));
+        let topics = by_topic(wanted.keys().map(|&(id, partition_index)| {
             (id, FetchPartition { partition_index, ..Default::default() })
         }));
         let gone =
-            by_topic(self.in_session.keys().filter(|&key| !self.wanted.contains_key(key)).copied());
-        self.in_session.clone_from(&self.wanted);
+            by_topic(self.in_session.keys().filter(|&key| !wanted.contains_key(key)).copied());
+        self.in_session = wanted;
         self.has_fetched = true;
         self.in_flight =
             Some(InFlight::Fetch { records: limits.records, is_probe: limits.is_probe });

@@ -18,6 +18,9 @@ pub(super) struct Counts {
     pub isolated: u64,
     pub deduplicated: u64,
     pub poll_timeouts: u64,
+    pub stalled: u64,
+    /// When the worker loop started its oldest running handler.
+    pub oldest_started_ms: Option<u64>,
     pub fetches: u64,
     pub locks_lost: u64,
     acknowledged: u64,
@@ -75,7 +78,11 @@ impl ShareMeter {
             labels: vec![("client-id", client_id.to_owned())],
             value: value as f64,
         };
+        let now_ms = self.shared.client.now_ms();
+        let age_ms = counts.oldest_started_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
         let fetching = [
+            ("records-unfinished-age-ms-max", "The longest time that a handler has run.", age_ms),
+            ("handler-stalled-total", "Times that a handler was found stalled.", counts.stalled),
             ("records-consumed-total", "Records handed out.", counts.records),
             ("records-redelivered-total", "Those that were delivered before.", counts.redelivered),
             ("records-isolated-total", "Jobs that ran alone.", counts.isolated),

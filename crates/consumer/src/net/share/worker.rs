@@ -8,6 +8,7 @@ use crate::core::ConsumerError;
 use crate::core::share::jobs::{JobId, JobLimits, Jobs, Started};
 use crate::core::share::{Acknowledgement, Options, ShareRecord};
 use crate::net::pacer::Pacer;
+use crate::net::stalls::Stalls;
 use headwater_client::core::Disposition;
 use headwater_client::internal::LogLimiter;
 use std::collections::BTreeMap;
@@ -128,6 +129,8 @@ impl ShareConsumer {
         let mut outcome = Ok(());
         while !worker.jobs.is_stopped() {
             poll_fn(|cx| pacer.poll_yield(cx, self.shared.client.now_ms())).await;
+            worker.report_stalls();
+            let check = self.shared.client.at(worker.stalls.check_ms);
             tokio::select! {
                 biased;
                 () = &mut shutdown, if !worker.jobs.is_stopping() => worker.stop(),
@@ -163,6 +166,7 @@ impl ShareConsumer {
                     Err(_) => {}
                 },
                 () = async { tokio::time::sleep(BLOCKED_CHECK_INTERVAL).await }, if worker.jobs.is_blocked() => {}
+                () = async { tokio::time::sleep_until(check).await }, if !worker.running.is_empty() => {}
             }
         }
         // Closing releases the delayed records. Ignore its result: failed acknowledgements were already logged and
@@ -181,12 +185,30 @@ struct Worker<'a> {
     rejections: LogLimiter,
     isolations: LogLimiter,
     long_jobs: LogLimiter,
+    stalls: Stalls,
 }
 
 impl<'a> Worker<'a> {
     fn new(shared: &'a Shared, jobs: Jobs) -> Self {
         let (retries, rejections, isolations, long_jobs) = Default::default();
-        Self { shared, jobs, running: BTreeMap::new(), retries, rejections, isolations, long_jobs }
+        let stalls = Stalls::new(shared.state.lock().core.poll_interval_max_ms());
+        let running = BTreeMap::new();
+        Self { shared, jobs, running, retries, rejections, isolations, long_jobs, stalls }
+    }
+
+    /// Warns of the handlers that have run for too long.
+    fn report_stalls(&mut self) {
+        let now_ms = self.shared.client.now_ms();
+        if !self.stalls.is_due(now_ms) {
+            return;
+        }
+        let stalled = self.jobs.running().filter(|job| self.stalls.is_stalled(job.0, now_ms));
+        if let Some((started_ms, record)) = stalled.clone().min_by_key(|job| job.0) {
+            let (partition, offset, count) = (record.source(), record.offset(), stalled.count());
+            self.shared.state.lock().counts.stalled += count as u64;
+            let seconds = (now_ms - started_ms) / 1_000;
+            tracing::warn!(%partition, offset, seconds, count, "a handler is still running");
+        }
     }
 
     /// Waits for records whose handlers may start. Returns none if only the state of the worker has changed.
@@ -203,6 +225,10 @@ impl<'a> Worker<'a> {
         state.counts.record_consumed(&records);
         state.counts.isolated += u64::from(is_isolated);
         state.counts.deduplicated += duplicates;
+        // Look for the oldest job only after it has ended, because a worker may have thousands.
+        if state.counts.oldest_started_ms.is_none() {
+            state.counts.oldest_started_ms = self.jobs.running().map(|job| job.0).min();
+        }
         let has_changed = self.jobs.is_stopped()
             || self.jobs.is_blocked() != was_blocked
             || not_isolated.is_some();
@@ -246,7 +272,9 @@ impl<'a> Worker<'a> {
         let (id, error) = (self.running.remove(&task)?, result.err());
         let acknowledgement =
             error.as_ref().map_or(Acknowledgement::Accept, JobError::acknowledgement);
+        let started_ms = self.jobs.started_ms(id);
         let record = self.shared.change(|core, _| self.jobs.finish(core, id, acknowledgement))?;
+        self.shared.state.lock().counts.oldest_started_ms.take_if(|ms| Some(*ms) == started_ms);
         let reason = error?.reason;
         let is_retry = acknowledgement == Acknowledgement::Release;
         let limiter = if is_retry { &mut self.retries } else { &mut self.rejections };

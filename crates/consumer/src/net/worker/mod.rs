@@ -2,6 +2,7 @@
 //! [`Ack`] for each record until the record is finished.
 
 mod dead_letter;
+mod handlers;
 mod options;
 
 pub use options::WorkOptions;
@@ -9,33 +10,33 @@ pub use options::WorkOptions;
 use super::pacer::Pacer;
 use super::polling::{Polled, StopAt};
 use super::shutdown::Deadlines;
+use super::stalls::Stalls;
 use super::{Ack, Consumer, JobError};
 use crate::core::incidents::Incident;
-use crate::core::schedule::{JobId, Schedule};
-use crate::core::share::Acknowledgement;
-use crate::core::{ConsumerError, Rebalance, Record, TopicPartition};
+use crate::core::schedule::{Room, Schedule};
+use crate::core::{self, ConsumerError, Next, Rebalance, Record, TopicPartition};
+use handlers::{Attempt, Running};
 use headwater_client::core::Disposition;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
-use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
+use std::task::{Context, Poll};
+use tokio::task::{Id, JoinSet};
 use tokio::time::sleep_until;
-use tracing::Instrument;
 
 impl Consumer {
     /// Runs `handler` for each record, each in a task of its own, until `shutdown` completes. `options` is a concurrency
     /// limit or a [`WorkOptions`].
     ///
     /// - Records with the same key in the same partition run in order, one at a time. Records without a key run in any
-    ///   order. Up to `max.poll.records` records wait for their turn or for a retry.
-    /// - `Ok` finishes the record, and auto-commit covers only finished records. With auto-commit off, the worker
-    ///   commits nothing itself.
+    ///   order. In each partition, up to `max.poll.records` records wait for their turn or for a retry.
+    /// - `Ok` finishes the record. A commit stops at the oldest unfinished record, and lists the finished ones after it,
+    ///   so that the next owner skips them. With auto-commit off, the worker commits nothing itself.
     /// - An error or a panic is retried with a backoff. After the last attempt or [`JobError::reject`], the record goes
     ///   to the [dead letter topic](WorkOptions::dead_letter_topic). Without one, the worker stops.
-    /// - Before a revocation or a shutdown, the worker finishes its work and then runs the rebalance callbacks. A
-    ///   revocation waits for half of `max.poll.interval.ms` at most.
+    /// - Before a revocation or a shutdown, the worker waits for the running handlers and then runs the rebalance
+    ///   callbacks. A revocation waits for half of `max.poll.interval.ms` at most.
     /// - Handlers are aborted when that wait times out, when their partition is lost, or when this future is dropped.
     ///   Otherwise they may run for any time, so a handler that may hang needs its own timeout.
     ///
@@ -75,15 +76,16 @@ impl Consumer {
         let deadlines = loop {
             // Handlers that never wait would otherwise keep the runtime from its timers and sockets.
             poll_fn(|cx| pacer.poll_yield(cx, client.now_ms())).await;
-            if let Some(deadlines) = worker.wind_down() {
-                break deadlines;
-            }
-            worker.start_jobs(&handler);
+            let wake_ms = worker.wake_ms();
             tokio::select! {
                 biased;
                 () = &mut shutdown, if worker.stopping.is_none() => worker.stop(None),
-                () = sleep_until(client.at(worker.wake_ms())) => {}
-                () = poll_fn(|cx| worker.poll_progress(cx)) => {}
+                stopped = poll_fn(|cx| worker.poll_step(cx, &handler)) => {
+                    if let Some(deadlines) = stopped {
+                        break deadlines;
+                    }
+                }
+                () = async { sleep_until(client.at(wake_ms)).await } => {}
             }
         };
         let outcome = worker.consumer.shutdown_by(deadlines).await;
@@ -105,10 +107,13 @@ struct Worker {
     consumer: Consumer,
     options: WorkOptions,
     schedule: Schedule<Job>,
-    tasks: JoinSet<Result<(), JobError>>,
-    running: BTreeMap<Id, (JobId, TopicPartition, AbortHandle)>,
-    /// The partitions that are being revoked or were lost, and when to abort their handlers.
-    leaving: Option<(Vec<TopicPartition>, u64)>,
+    tasks: JoinSet<Attempt>,
+    running: BTreeMap<Id, Running>,
+    /// The partitions that have no room for more records.
+    full: BTreeSet<TopicPartition>,
+    stalls: Stalls,
+    /// When to abort the handlers of the partitions that are being revoked.
+    revocation_ms: Option<u64>,
     stopping: Option<Deadlines>,
     /// The first error. The worker stops polling after it.
     error: Option<ConsumerError>,
@@ -121,13 +126,19 @@ impl Worker {
         {
             tracing::warn!(group, "auto-commit is off, so the worker loop commits no offsets");
         }
+        let poll_interval_max_ms = consumer.handle.change(|core| {
+            core.begin_work();
+            core.poll_interval_max_ms()
+        });
         Self {
-            schedule: Schedule::new(options.concurrency.saturating_add(consumer.records_max)),
+            schedule: Schedule::new(consumer.records_max),
             consumer,
             options,
             tasks: JoinSet::new(),
             running: BTreeMap::new(),
-            leaving: None,
+            full: BTreeSet::new(),
+            stalls: Stalls::new(poll_interval_max_ms),
+            revocation_ms: None,
             stopping: None,
             error: None,
         }
@@ -143,9 +154,8 @@ impl Worker {
 
     fn wake_ms(&self) -> u64 {
         let retry_ms = self.schedule.retry_ms().filter(|_| self.free_slots() > 0);
-        let leaving = self.leaving.as_ref();
-        let leaving = leaving.filter(|(all, _)| self.schedule.has_jobs(|it| all.contains(it)));
-        let times = [retry_ms, leaving.map(|it| it.1), self.stopping.map(|it| it.work_ms)];
+        let stalls_ms = (!self.running.is_empty()).then_some(self.stalls.check_ms);
+        let times = [retry_ms, stalls_ms, self.revocation_ms, self.stopping.map(|it| it.work_ms)];
         times.into_iter().flatten().min().unwrap_or(u64::MAX)
     }
 
@@ -155,163 +165,190 @@ impl Worker {
         self.consumer.handle.change(|core| core.stop_poll_timer());
     }
 
-    /// Advances a revocation or a shutdown. Returns the deadlines once the consumer may shut down.
-    fn wind_down(&mut self) -> Option<Deadlines> {
-        if let Some((partitions, deadline_ms)) = self.leaving.take() {
-            self.drain(|it| partitions.contains(it), deadline_ms);
-            self.leaving = Some((partitions, deadline_ms));
-        }
-        let deadlines = self.stopping?;
-        let unfinished = self.drain(|_| true, deadlines.work_ms);
-        if unfinished > 0 {
-            self.stop(Some(ConsumerError::ShutdownTimedOut { unfinished }));
-        }
-        (!self.schedule.has_jobs(|_| true)).then_some(deadlines)
-    }
-
-    /// Hands over the records of these partitions that need not run. At the deadline it aborts the others, and returns
-    /// their number.
-    fn drain(&mut self, which: impl Fn(&TopicPartition) -> bool, deadline_ms: u64) -> usize {
-        hand_over(self.schedule.trim(&which));
-        if self.now_ms() < deadline_ms && self.schedule.has_jobs(&which) {
-            return 0;
-        }
-        self.running.values().filter(|(_, it, _)| which(it)).for_each(|(.., task)| task.abort());
-        let jobs = self.schedule.clear(&which);
-        let unfinished = jobs.len();
-        if let Some(Job { record, .. }) = jobs.first() {
-            let detail = format_args!("{} from offset {}", record.source(), record.offset());
-            self.consumer.handle.shared.report(Incident::Unfinished, unfinished, detail);
-        }
-        hand_over(jobs);
-        unfinished
-    }
-
-    fn start_jobs<H, F>(&mut self, handler: &Arc<H>)
+    /// Does all work that is due. Returns the deadlines once the consumer may shut down.
+    fn poll_step<H, F>(&mut self, cx: &mut Context<'_>, handler: &Arc<H>) -> Poll<Option<Deadlines>>
     where
         H: Fn(Record) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), JobError>> + Send + 'static,
     {
         let now_ms = self.now_ms();
-        while self.free_slots() > 0
-            && let Some((id, job)) = self.schedule.start(now_ms)
-        {
-            let (record, handler) = (job.record.clone(), Arc::clone(handler));
-            let dead_letter = job.dead_letter.clone().zip(self.options.dead_letters.clone());
-            // Call the handler inside the task, because it may panic even before it returns its future.
-            let attempt = async move {
-                match dead_letter {
-                    Some((reason, topic)) => topic.send(&record, &reason).await,
-                    None => handler(record).await,
-                }
-            };
-            let task = self.tasks.spawn(attempt.instrument(job.record.span()));
-            self.running.insert(task.id(), (id, job.record.source().clone(), task));
-        }
-    }
-
-    /// Handles the tasks that have ended, and one result of the consumer.
-    fn poll_progress(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut progress = Poll::Pending;
-        while let Poll::Ready(Some(joined)) = self.tasks.poll_join_next_with_id(cx) {
-            let (task, result) = joined.unwrap_or_else(|it| (it.id(), Err(task_failure(it))));
-            match (self.running.remove(&task), result) {
-                (Some((id, ..)), Ok(())) => self.handle_success(id),
-                (Some((id, ..)), Err(error)) => self.handle_failure(id, &error),
-                (None, _) => {}
+        let mut has_changed = self.poll_tasks(cx, now_ms);
+        self.abort_if_lost(cx, now_ms);
+        has_changed |= self.poll_notices(cx, now_ms);
+        if let Some(deadlines) = self.stopping {
+            let partitions = self.schedule.partitions();
+            let unfinished = self.drain(&partitions, deadlines.work_ms <= now_ms);
+            if unfinished > 0 {
+                self.stop(Some(ConsumerError::ShutdownTimedOut { unfinished }));
             }
-            progress = Poll::Ready(());
+            if !partitions.iter().any(|it| self.schedule.has_jobs(it)) {
+                return Poll::Ready(Some(deadlines));
+            }
         }
-        if self.error.is_none() && self.poll_consumer(cx).is_ready() {
-            Poll::Ready(())
-        } else {
-            progress
+        has_changed |= self.stalls.check_ms <= now_ms;
+        self.report_stalls(now_ms);
+        has_changed |= self.start_jobs(handler, now_ms);
+        if self.free_slots() > 0 && self.stopping.is_none() && self.consumer.hook.is_idle() {
+            has_changed |= self.take_records(now_ms);
+            self.start_jobs(handler, now_ms);
+        }
+        if has_changed { Poll::Ready(None) } else { Poll::Pending }
+    }
+
+    /// Aborts all jobs if the partitions are lost. It does not wait for a poll, which a rebalance hook may block.
+    fn abort_if_lost(&mut self, cx: &Context<'_>, now_ms: u64) {
+        let mut state = self.consumer.handle.shared.state.lock();
+        state.core.check_session(now_ms);
+        if state.reader.as_ref().is_none_or(|reader| !reader.will_wake(cx.waker())) {
+            state.reader = Some(cx.waker().clone());
+        }
+        let has_lost = state.core.has_lost();
+        drop(state);
+        if has_lost {
+            self.drain(&self.schedule.partitions(), true);
         }
     }
 
-    fn poll_consumer(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let room = if self.stopping.is_some() { 0 } else { self.schedule.room() };
-        let count = room.min(self.free_slots()).min(self.consumer.records_max);
-        match ready!(self.consumer.poll_next(cx, count, StopAt::Revocation)) {
-            Ok(Polled::Revocation(rebalance)) => return self.handle_revocation(rebalance),
-            Ok(polled) => polled.into_batch().into_iter().flatten().for_each(|it| self.push(&it)),
-            Err(error) if error.disposition() == Disposition::Fatal => self.stop(Some(error)),
-            Err(error) => tracing::debug!(%error, "a poll failed and is retried"),
+    /// Handles a rebalance or an error of the consumer. Returns whether anything has changed.
+    fn poll_notices(&mut self, cx: &mut Context<'_>, now_ms: u64) -> bool {
+        let before = self.revocation_ms.take();
+        if self.error.is_some() {
+            return false;
         }
-        Poll::Ready(())
+        match self.consumer.poll_next(cx, 0, StopAt::Revocation) {
+            Poll::Ready(Ok(Polled::Revocation(rebalance))) => {
+                self.handle_revocation(rebalance, now_ms) || self.revocation_ms != before
+            }
+            Poll::Ready(Err(error)) => {
+                self.handle_error(error);
+                true
+            }
+            polled => polled.is_ready(),
+        }
     }
 
-    fn push(&mut self, record: &Record) {
-        let ack = self.consumer.ack_later(record);
-        let job = Job { record: record.clone(), ack, failures: 0, dead_letter: None };
-        self.schedule.push(record.source().clone(), record.key(), record.bytes(), job);
+    fn handle_error(&mut self, error: ConsumerError) {
+        match error.disposition() {
+            Disposition::Fatal => self.stop(Some(error)),
+            _ => tracing::debug!(%error, "a poll failed and is retried"),
+        }
     }
 
-    /// Handles a revocation or a loss. Each poll returns it again until its callbacks have started.
-    fn handle_revocation(&mut self, rebalance: Rebalance) -> Poll<()> {
+    /// Handles a revocation or a loss. Each poll returns it again until its callbacks have started. Returns whether
+    /// they have.
+    fn handle_revocation(&mut self, rebalance: Rebalance, now_ms: u64) -> bool {
         let (partitions, deadline_ms) = match &rebalance {
             Rebalance::Revoked(partitions) => {
                 (partitions, self.consumer.handle.shared.state.lock().core.revocation_deadline_ms())
             }
             Rebalance::Lost(partitions) | Rebalance::Assigned(partitions) => (partitions, 0),
         };
-        if self.leaving.as_ref().is_none_or(|it| (&it.0, it.1) != (partitions, deadline_ms)) {
-            self.leaving = Some((partitions.clone(), deadline_ms));
-            return Poll::Ready(());
+        self.drain(partitions, deadline_ms <= now_ms);
+        if partitions.iter().any(|it| self.schedule.has_jobs(it)) {
+            self.revocation_ms = Some(deadline_ms);
+            return false;
         }
         // Wait for aborted tasks too. If the partition returns, a key must not run twice at once.
-        let is_running = self.running.values().any(|(_, it, _)| partitions.contains(it));
-        if is_running || self.schedule.has_jobs(|it| partitions.contains(it)) {
-            return Poll::Pending;
+        if self.running.values().any(|it| partitions.contains(&it.partition)) {
+            return false;
         }
-        self.leaving = None;
+        for partition in partitions {
+            self.schedule.clear(partition);
+            self.full.remove(partition);
+        }
         self.consumer.begin_rebalance(rebalance);
-        Poll::Ready(())
+        true
     }
 
-    fn handle_success(&mut self, id: JobId) {
-        let Some(Job { record, ack, dead_letter, .. }) = self.schedule.finish(id) else { return };
-        ack.done();
-        if dead_letter.is_some() {
-            let detail = format_args!("{}@{}", record.source(), record.offset());
-            self.consumer.handle.shared.report(Incident::DeadLetter, 1, detail);
+    /// Hands over the records of these partitions that need not run. If the time is up, it aborts the others, and
+    /// returns their number.
+    fn drain(&mut self, partitions: &[TopicPartition], is_time_up: bool) -> usize {
+        let mut unfinished = 0;
+        for partition in partitions {
+            let shared = &self.consumer.handle.shared;
+            if self.schedule.has_waiting(partition) {
+                let may_leave_gaps = shared.state.lock().core.can_leave_gaps(partition);
+                hand_over(match may_leave_gaps {
+                    true => self.schedule.remove_waiting(partition),
+                    false => self.schedule.trim(partition),
+                });
+            }
+            if !is_time_up || !self.schedule.has_jobs(partition) {
+                continue;
+            }
+            let running = self.running.values().filter(|it| it.partition == *partition);
+            running.for_each(|it| it.task.abort());
+            let jobs = self.schedule.clear(partition);
+            if let Some(Job { record, .. }) = jobs.first() {
+                let detail = format_args!("{partition} from offset {}", record.offset());
+                shared.report(Incident::Unfinished, jobs.len(), detail);
+            }
+            unfinished += jobs.len();
+            hand_over(jobs);
         }
+        unfinished
     }
 
-    fn handle_failure(&mut self, id: JobId, error: &JobError) {
-        let now_ms = self.now_ms();
-        let Some(job) = self.schedule.get_mut(id) else { return };
-        job.failures = job.failures.saturating_add(1);
-        let (partition, offset) = (job.record.source().clone(), job.record.offset());
-        let (failures, reason) = (job.failures, error.reason().to_owned());
-        let detail = format_args!("{partition}@{offset}, attempt {failures}: {reason}");
-        let incident = match job.dead_letter {
-            Some(_) => Incident::DeadLetterFailed,
-            None => Incident::HandlerFailed,
+    /// Queues records for the free slots, or marks their partition as full. Returns whether there were any.
+    fn take_records(&mut self, now_ms: u64) -> bool {
+        let shared = &self.consumer.handle.shared;
+        let mut state = shared.state.lock();
+        let (broker, fetched) = match state.core.take_records(now_ms) {
+            Next::Records(broker, fetched) => (broker, fetched),
+            Next::Error(error) => {
+                drop(state);
+                self.handle_error(error);
+                return true;
+            }
+            Next::Rebalance(_) | Next::Nothing => return false,
         };
-        self.consumer.handle.shared.report(incident, 1, detail);
-        if error.acknowledgement() != Acknowledgement::Reject
-            && failures < self.options.attempts_max
+        let Some(room) = self.room(&state.core, fetched.source()) else {
+            self.full.insert(fetched.source().clone());
+            state.core.put_back_full(broker, fetched);
+            drop(state);
+            // The partition's records no longer count toward the prefetch limit.
+            shared.changed.notify_one();
+            return true;
+        };
+        drop(state);
+        let count = room.records.min(self.free_slots());
+        match self.consumer.read(broker, fetched, |it| it.take_within(count, room.bytes)) {
+            Ok(batch) => batch.into_iter().flatten().for_each(|record| self.push(&record)),
+            Err(error) => self.handle_error(error),
+        }
+        true
+    }
+
+    /// The room in a partition's queue and in its list of finished records.
+    fn room(&self, core: &core::Consumer, partition: &TopicPartition) -> Option<Room> {
+        let room = self.schedule.room(partition, core.partition_count())?;
+        let is_idle = !self.schedule.has_jobs(partition);
+        let records = room.records.min(core.list_room(partition).max(usize::from(is_idle)));
+        (records > 0).then_some(Room { records, ..room })
+    }
+
+    /// Lets a full partition's records through again, once its queue is half empty.
+    fn reopen(&mut self, partition: &TopicPartition) {
+        if !self.full.contains(partition) {
+            return;
+        }
+        let shared = &self.consumer.handle.shared;
+        let mut state = shared.state.lock();
+        if self.schedule.is_half_empty(partition, state.core.partition_count())
+            && self.room(&state.core, partition).is_some()
         {
-            self.schedule.retry(id, self.options.retry_delay.due_ms(now_ms, failures));
-        } else if self.options.dead_letters.is_some() && job.dead_letter.is_none() {
-            (job.dead_letter, job.failures) = (Some(reason), 0);
-            self.schedule.retry(id, now_ms);
-        } else {
-            hand_over(self.schedule.fail(id));
-            self.stop(Some(ConsumerError::HandlerFailed { partition, offset, reason }));
+            self.full.remove(partition);
+            state.core.reopen(partition);
+            drop(state);
+            shared.changed.notify_one();
         }
     }
-}
 
-/// Describes a panic without tokio's task id, which would differ between two runs of a simulation.
-fn task_failure(error: JoinError) -> JobError {
-    let Ok(panic) = error.try_into_panic() else {
-        return JobError::retry("the handler was aborted");
-    };
-    let message = panic.downcast_ref::<String>().map(String::as_str);
-    let message = message.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-    JobError::retry(format_args!("the handler panicked: {message}"))
+    fn push(&mut self, record: &Record) {
+        let ack = self.consumer.ack_later(record);
+        let job = Job { record: record.clone(), ack, failures: 0, dead_letter: None };
+        self.schedule.push(record.source(), record.key(), record.bytes(), job);
+    }
 }
 
 fn hand_over(jobs: Vec<Job>) {

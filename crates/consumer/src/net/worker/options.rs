@@ -50,6 +50,9 @@ impl WorkOptions {
     /// The copy has the record's key, value and headers. It also gets the headers `dead-letter.topic`,
     /// `dead-letter.partition`, `dead-letter.offset` and `dead-letter.reason`. The record is finished once the copy is
     /// delivered. A failed delivery is retried like a handler, and then ends the worker.
+    ///
+    /// A copy that is too large omits the value, and says so in the header `dead-letter.omitted`. A dead letter that
+    /// fails again is never copied to a topic that it has been in.
     pub fn dead_letter_topic(self, producer: impl RecordWriter, topic: impl Into<String>) -> Self {
         let topic = DeadLetterTopic { producer: Box::new(producer), name: topic.into() };
         Self { dead_letters: Some(Arc::new(topic)), ..self }

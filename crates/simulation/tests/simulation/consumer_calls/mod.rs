@@ -5,8 +5,12 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod failover;
+#[path = "../../../../tests/client-tests/src/gate.rs"]
+mod gate;
 mod ledger;
 mod member;
+mod uneven;
 mod worker;
 
 use headwater_consumer::{Consumer, ConsumerConfig, GroupProtocol, TopicPartition};
@@ -60,16 +64,19 @@ fn seeds() -> std::ops::Range<u64> {
     first.parse().unwrap()..end.parse().unwrap()
 }
 
-/// Without a `protocol`, each member draws its own.
-fn run(cluster: Cluster, mode: Mode, protocol: Option<GroupProtocol>) {
-    let cluster = cluster
+fn with_short_sessions(cluster: Cluster) -> Cluster {
+    cluster
         .set("num.partitions", &PARTITIONS.to_string())
         .set("group.initial.rebalance.delay.ms", "0")
         .set("group.consumer.min.session.timeout.ms", "6000")
         .set("group.consumer.session.timeout.ms", "6000")
         .set("group.consumer.min.heartbeat.interval.ms", "500")
-        .set("group.consumer.heartbeat.interval.ms", "500");
-    let report = cluster.run(move |scenario| {
+        .set("group.consumer.heartbeat.interval.ms", "500")
+}
+
+/// Without a `protocol`, each member draws its own.
+fn run(cluster: Cluster, mode: Mode, protocol: Option<GroupProtocol>) {
+    let report = with_short_sessions(cluster).run(move |scenario| {
         let ledger = Ledger::new(mode);
         scenario.program("source", source);
         for name in ["a", "b", "c"] {

@@ -15,3 +15,4 @@ mod secured;
 mod share;
 mod three_nodes;
 mod transactions;
+mod worker;

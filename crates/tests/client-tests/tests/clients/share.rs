@@ -63,7 +63,7 @@ async fn queue(cluster: &Cluster, name: &str, values: &[&'static str]) -> ShareC
     ShareConfig::new(&cluster.bootstrap(), name).unwrap()
 }
 
-async fn configure(cluster: &Cluster, group: &str, name: &str, value: &str) {
+pub async fn configure(cluster: &Cluster, group: &str, name: &str, value: &str) {
     let group = ConfigResource { kind: ConfigResourceKind::Group, name: group.to_owned() };
     let change =
         ConfigChange { name: name.to_owned(), operation: ConfigOperation::Set(value.to_owned()) };

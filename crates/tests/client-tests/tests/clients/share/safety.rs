@@ -20,7 +20,50 @@ pub async fn all(cluster: &mut Cluster) {
     a_busy_poll_loop_lets_acknowledgements_through(cluster).await;
     a_poll_timeout_is_counted(cluster).await;
     a_shutdown_accepts_only_acknowledged_records(cluster).await;
+    a_stalled_handler_is_visible(cluster).await;
+    a_failing_partition_stops_no_other(cluster).await;
     a_broken_connection_starts_no_second_copy(cluster).await;
+}
+
+async fn a_stalled_handler_is_visible(cluster: &Cluster) {
+    queue(cluster, "stalled", &["a"]).await;
+    let mut consumer = ShareConsumer::from_properties([
+        ("bootstrap.servers", &*cluster.bootstrap()),
+        ("group.id", "stalled"),
+        ("max.poll.interval.ms", "200"),
+    ])
+    .unwrap();
+    consumer.subscribe(["stalled"]);
+    let meter = consumer.meter();
+    tokio::select! {
+        ended = consumer.work(2, |_| pending(), pending()) => panic!("{ended:?}"),
+        () = until(async || count(&meter, "handler-stalled-total") >= 1.0) => {}
+    }
+    assert!(count(&meter, "records-unfinished-age-ms-max") >= 200.0);
+}
+
+async fn a_failing_partition_stops_no_other(cluster: &Cluster) {
+    let config = queue(cluster, "failing", &["fail"; 40]).await;
+    queue(cluster, "working", &[]).await;
+    let config = config.poll_records_max(8).retry_delay(PATIENCE, PATIENCE);
+    let mut consumer = member(&config, "failing");
+    consumer.subscribe(["failing", "working"]);
+    let (meter, finished) = (consumer.meter(), Arc::new(AtomicUsize::new(0)));
+    let counted = Arc::clone(&finished);
+    let handler = move |record: ShareRecord| {
+        let works = record.topic() == "working";
+        counted.fetch_add(usize::from(works), Ordering::Relaxed);
+        async move { if works { Ok(()) } else { Err(JobError::retry("unavailable")) } }
+    };
+    let producer = Producer::new(ProducerConfig::new(cluster.bootstrap())).unwrap();
+    let scenario = async {
+        until(async || count(&meter, "records-consumed-total") >= 4.0).await;
+        for _ in 0..20 {
+            producer.send(Record::to("working").value("a")).await.unwrap().await.unwrap();
+        }
+        until(async || finished.load(Ordering::Relaxed) == 20).await;
+    };
+    soon(consumer.work(2, handler, scenario)).await.unwrap();
 }
 
 /// Runs a program on one thread. Its tasks and connections end with it, as in a crash.

@@ -1,0 +1,114 @@
+//! Keeps the fetched records within their memory limits, and shares those among the partitions.
+
+use super::Fetcher;
+use crate::core::fetched::Fetched;
+use crate::core::limits::FETCH_BYTES_MIN;
+use crate::core::partition::TopicPartition;
+use crate::core::positions::{FetchState, Position, Positions};
+use headwater_types::BrokerId;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The worker loop fetches no more of a partition that has this fraction of the prefetch limit.
+const PARTITION_FRACTION: usize = 8;
+
+/// A fetch counts as at least this many bytes toward that fraction, so that tiny fetches cannot pile up.
+const FETCH_WEIGHT_MIN: usize = 16 << 10;
+
+/// A partition's state in the buffer.
+#[derive(Clone, Debug, Default)]
+pub(in crate::core) struct Flow {
+    /// Whether the worker loop has no room for more records of the partition.
+    pub is_full: bool,
+    /// Whether fetched records were dropped since then.
+    pub is_evicted: bool,
+    /// A smaller `max.partition.fetch.bytes`, after the buffer had no room for a whole fetch.
+    pub fetch_bytes_max: Option<i32>,
+    /// When the worker loop last took records.
+    pub read_ms: u64,
+}
+
+impl Fetcher {
+    /// Like `next_fetched`, but the partitions take turns.
+    #[cfg(feature = "net")]
+    pub(in crate::core) fn next_in_turn(
+        &mut self,
+        now_ms: u64,
+        positions: &mut Positions,
+    ) -> Option<(BrokerId, Box<Fetched>)> {
+        // A turn lasts a millisecond, because the change takes time. Each partition that has had a turn keeps a
+        // decompressed batch, so the turns stop while those exceed the limit.
+        if std::mem::replace(&mut self.turn_ms, now_ms) != now_ms
+            && let Some(last) = self.buffered.front().map(|(_, it)| it.source().clone())
+            && self.buffered.iter().map(|(_, it)| it.decompressed_bytes()).sum::<usize>()
+                <= self.settings.prefetch_bytes
+        {
+            let all = std::mem::take(&mut self.buffered).into_iter();
+            let (mut served, others): (VecDeque<_>, _) = all.partition(|it| *it.1.source() == last);
+            self.buffered = others;
+            self.buffered.append(&mut served);
+        }
+        let next = self.next_fetched(positions)?;
+        positions.get_mut(next.1.source())?.flow.read_ms = now_ms;
+        Some(next)
+    }
+
+    /// The partitions of which the worker loop has enough records.
+    pub(super) fn supplied_partitions(&self) -> BTreeSet<TopicPartition> {
+        let mut bytes: BTreeMap<&TopicPartition, usize> = BTreeMap::new();
+        for (_, fetched) in self.buffered.iter().filter(|_| self.is_worker) {
+            *bytes.entry(fetched.source()).or_default() += fetched.bytes().max(FETCH_WEIGHT_MIN);
+        }
+        bytes.retain(|_, bytes| *bytes >= self.settings.prefetch_bytes / PARTITION_FRACTION);
+        bytes.into_keys().cloned().collect()
+    }
+
+    /// The buffered bytes from this broker that can be delivered now. Other buffered records, e.g. of paused
+    /// partitions, do not count: polling does not drain them, so they would block further fetches.
+    pub(super) fn buffered_bytes(&self, broker: BrokerId, positions: &Positions) -> usize {
+        let of_broker = self.buffered.iter().filter(|(from, _)| *from == broker);
+        let wanted = of_broker.filter(|(_, fetched)| is_deliverable(fetched, positions));
+        wanted.map(|(_, fetched)| fetched.bytes()).sum()
+    }
+
+    /// Discards buffered records that a seek or a revocation has made obsolete. Records of paused and full partitions
+    /// are kept up to a separate limit; the excess is dropped and fetched again later.
+    pub(super) fn trim_buffer(&mut self, positions: &mut Positions) {
+        let (mut paused_bytes, limit_bytes) = (0, self.settings.prefetch_bytes);
+        let share_bytes = (limit_bytes / positions.len().max(1)).max(FETCH_BYTES_MIN);
+        self.buffered.retain(|(_, fetched)| {
+            let Some(assigned) = positions.current(fetched.source(), fetched.generation) else {
+                return false;
+            };
+            if !assigned.paused && !assigned.flow.is_full {
+                return true;
+            }
+            let position = Position { offset: fetched.next_offset(), epoch: fetched.epoch() };
+            let is_behind_a_gap =
+                matches!(assigned.fetch_state, FetchState::At(next) if next.offset <= position.offset);
+            if is_behind_a_gap {
+                return false;
+            }
+            let bytes = fetched.bytes() + fetched.decompressed_bytes();
+            if paused_bytes + bytes <= limit_bytes || (paused_bytes == 0 && !assigned.paused) {
+                paused_bytes += bytes;
+                return true;
+            }
+            assigned.fetch_state = FetchState::At(position);
+            if assigned.flow.is_full {
+                assigned.flow.is_evicted = true;
+                assigned.flow.fetch_bytes_max = i32::try_from(share_bytes).ok();
+            }
+            false
+        });
+    }
+}
+
+/// Whether these records can be delivered now.
+pub(super) fn is_deliverable(fetched: &Fetched, positions: &Positions) -> bool {
+    positions.get(fetched.source()).is_some_and(|assigned| {
+        assigned.generation == fetched.generation
+            && !assigned.paused
+            && !assigned.flow.is_full
+            && !assigned.pending_revocation
+    })
+}
