@@ -49,6 +49,9 @@ pub mod version;
 pub mod internal {
     //! Items for Headwater's own crates. Any release may change them.
     pub use crate::command::open::{OpenCommand, OpenOutcome, OpenReply, UnreadableExtension};
+    pub use crate::config::topic_rules::{
+        DELETION_PROTECTION, TOPIC_RULES, TopicFacts, TopicRule, TopicRules, Violation,
+    };
     pub use crate::decide::dispatch::{OpenDecision, decide_open};
     pub use crate::drill::rewrite_for_drill;
 }

@@ -37,6 +37,10 @@ pub const BALANCER: i16 = 6;
 #[doc(hidden)]
 pub const PLACEMENTS: i16 = 7;
 
+/// The feature level whose nodes enforce `topic.rules` and `deletion.protection`. The cluster upgrades to it when one of
+/// them is first stored.
+pub(crate) const RULES: i16 = 7;
+
 /// The feature levels that this release supports.
 pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: PLACEMENTS };
 

@@ -14,7 +14,9 @@ const CREATED_AT_ONCE_MAX: usize = 1000;
 
 /// Asks the controller to create the missing topics that a request names. The caller has checked the names, the
 /// broker's settings and the sender's permissions.
-pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
+pub(crate) fn create(call: &mut Call<'_>, mut missing: Vec<Str>) {
+    // Only the broker can enforce this rule, because the controller gets an ordinary CreateTopics.
+    missing.retain(|name| call.view.settings.topic_rules.allows_auto_creation(name));
     if missing.is_empty() {
         return;
     }

@@ -12,6 +12,7 @@ use headwater_metadata::config::{
 use headwater_metadata::image::{
     ConfigResource, Configs, Image, MIN_IN_SYNC_UNSET, TopicImage, default_min_in_sync,
 };
+use headwater_metadata::internal::{DELETION_PROTECTION, TopicRules};
 use headwater_replication::Durability;
 use headwater_tier::internal::Retention;
 use headwater_types::BrokerId;
@@ -61,10 +62,17 @@ const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// Every config of a topic with the given replica count, as reported to clients.
 pub(crate) fn described_topic(
     layers: Layers<'_>,
+    rules: &TopicRules,
+    name: &str,
     configs: &Configs,
     replicas: usize,
 ) -> Vec<DescribedConfig> {
     let mut described = describe_topic(layers, configs);
+    if rules.protecting(name).is_some()
+        && let Some(config) = described.iter_mut().find(|one| one.name == DELETION_PROTECTION)
+    {
+        config.value = Some(true.to_string());
+    }
     let minimum = described.iter_mut().find(|config| config.name == MIN_IN_SYNC);
     if let Some(config) = minimum.filter(|config| config.source == ConfigSource::Default) {
         config.value = Some(default_min_in_sync(replicas).to_string());

@@ -5,6 +5,7 @@
 
 use super::layers::Layers;
 use super::spec::split_list;
+use super::topic_rules::TopicRules;
 use super::typed::{Source, Typed, typed_config};
 use std::collections::BTreeMap;
 
@@ -26,6 +27,9 @@ typed_config! {
         min_insync_replicas: Option<i32> = "min.insync.replicas", if_set;
         auto_create_topics_enable: bool = "auto.create.topics.enable";
         delete_topic_enable: bool = "delete.topic.enable";
+        /// The static rules together with the dynamic ones.
+        #[doc(hidden)]
+        topic_rules: TopicRules = "topic.rules", topic_rules;
         message_max_bytes: i32 = "message.max.bytes";
         /// The maximum size of a Fetch response.
         fetch_max_bytes: i32 = "fetch.max.bytes";
@@ -249,6 +253,12 @@ impl BrokerConfig {
 
 fn if_set<T: Typed>(layers: Layers<'_>, name: &str) -> Option<T> {
     layers.set_text(name).map(|_| layers.get(name))
+}
+
+fn topic_rules(layers: Layers<'_>, name: &str) -> TopicRules {
+    let [of_node, of_cluster] = [layers.server.given(), layers.cluster_default]
+        .map(|layer| layer.get(name).map(AsRef::as_ref));
+    TopicRules::new(of_node, of_cluster)
 }
 
 fn list(layers: Layers<'_>, name: &str) -> Vec<String> {

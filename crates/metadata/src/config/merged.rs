@@ -21,6 +21,7 @@ use super::server::{
 use super::sources::{Setting, SourceLocation};
 use super::spec::{ConfigSpec, Value, split_list};
 use super::table::ConfigTable;
+use super::topic_rules::{TOPIC_RULES, first_invalid};
 use super::warnings::{Warning, warning_for};
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -454,6 +455,9 @@ fn check(spec: &ConfigSpec, setting: &Setting) -> Result<(), ServerConfigError> 
         ("log.roll.jitter.ms", Value::Int(n)) if *n < 0 => Err(value(ConfigProblem::invalid(
             "log.roll.jitter.ms must be greater than or equal to 0",
         ))),
+        (TOPIC_RULES, _) => first_invalid(&setting.value).map_or(Ok(()), |(rule, why)| {
+            Err(value(ConfigProblem::invalid_value(spec.name, rule, &why)))
+        }),
         (PER_IP_OVERRIDES, Value::Text(text)) => check_counts(text).map_err(value),
         ("cluster.id", Value::Text(id)) if !id.chars().all(is_cluster_id_char) => {
             let why = "expected only letters, digits, '.', '_' and '-'";

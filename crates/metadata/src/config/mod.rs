@@ -38,6 +38,7 @@ mod table;
 mod tests;
 mod tiering;
 mod topic;
+pub(crate) mod topic_rules;
 mod typed;
 mod warnings;
 

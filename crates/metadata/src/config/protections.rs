@@ -68,9 +68,11 @@ pub(super) fn split_key_error(setting: &Setting) -> Option<ServerConfigError> {
 
 fn unsupported_reason(name: &str, value: &str) -> Option<String> {
     let (_, without) = PROTECTIONS.iter().find(|(protection, _)| *protection == name)?;
-    let why = format!(
-        "{name} is not yet supported, and without it {without}: remove it if that is acceptable"
-    );
+    let remedy = match name.ends_with(".policy.class.name") {
+        true => "state the policy in topic.rules (see `headwater rule set --help`), and remove it",
+        false => "remove it if that is acceptable",
+    };
+    let why = format!("{name} is not yet supported, and without it {without}: {remedy}");
     (!value.trim().is_empty()).then_some(why)
 }
 

@@ -11,6 +11,8 @@ use super::server::ServerConfig;
 use super::spec::{ConfigSpec, ConfigType, UpdateMode, Value};
 use super::table::ConfigTable;
 use super::tiering;
+use super::topic::inherited;
+use super::topic_rules::{TOPIC_RULES, first_invalid};
 use crate::command::CommandError;
 use crate::decide::ConfigRules;
 use crate::extension::ScramChange;
@@ -65,6 +67,7 @@ impl ConfigRules for TableRules {
                 validate_broker_configs(scope, configs)
                     .and_then(|()| check_protections(configs, existing))
                     .and_then(|()| check_balancer(scope, configs, existing))
+                    .and_then(|()| check_topic_rules(scope, configs, existing))
                     .and_then(|()| self.check_cleaners(configs))
                     .and_then(|()| check_min_insync(scope, configs, existing))
             }
@@ -78,6 +81,10 @@ impl ConfigRules for TableRules {
 
     fn default_value(&self, resource: &ConfigResource, name: &str) -> Option<String> {
         spec_for_alter(resource, name)?.default_text().map(str::to_owned)
+    }
+
+    fn inherited(&self, cluster_default: &Configs, name: &str) -> Option<Value> {
+        inherited(Layers { cluster_default, ..Layers::at_start(&self.server) }, name)
     }
 
     fn first_users(&self) -> &[ScramChange] {
@@ -319,6 +326,22 @@ fn check_balancer(
         }
     }
     Ok(())
+}
+
+/// Rejects changed rules that are invalid, or that are set for one broker.
+fn check_topic_rules(
+    scope: BrokerScope,
+    wanted: &Overrides,
+    existing: &Overrides,
+) -> Result<(), ConfigProblem> {
+    let changed = wanted.get(TOPIC_RULES).filter(|list| existing.get(TOPIC_RULES) != Some(*list));
+    let Some(list) = changed else { return Ok(()) };
+    if scope != BrokerScope::ClusterDefault {
+        return Err(ConfigProblem::request(format!("{TOPIC_RULES} is set for the whole cluster.")));
+    }
+    first_invalid(list).map_or(Ok(()), |(rule, why)| {
+        Err(ConfigProblem::request(ConfigProblem::invalid_value(TOPIC_RULES, rule, &why).message))
+    })
 }
 
 /// Rejects a dynamic security setting that would have no effect. Unchanged values are not checked, so one that an

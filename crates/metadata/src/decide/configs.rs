@@ -3,6 +3,7 @@
 //! The caller supplies the rules for individual configs ([`ConfigRules`](super::ConfigRules)). This module has the
 //! common rules: which resources may have configs, which operations exist, and that a resource changes atomically.
 
+use super::admission::{self, Admission, GUARDS, TopicState};
 use super::extensions::tiers;
 use super::placement::CORDONED;
 use super::topics::check_topic_name;
@@ -12,6 +13,7 @@ use crate::command::{
     AlterConfigs, CommandError, CommandReply, ConfigChange, ConfigOp, IncrementalAlterConfigs,
     ItemResult, ResourceChanges,
 };
+use crate::config::topic_rules::{TOPIC_RULES, rules_without};
 use crate::image::{
     ConfigResource, ConfigResourceKind, Configs, Image, MIN_IN_SYNC_UNSET, PartitionImage,
     TopicImage,
@@ -36,7 +38,11 @@ pub(super) fn alter(
                 touched.push(Arc::from(change.name.as_str()));
             }
         }
-        // Configs that the request omits revert to their defaults.
+        // Configs that the request omits revert to their defaults. Rules and protection stay, because a tool that does
+        // not know them would lift them by accident.
+        for (name, value) in GUARDS.iter().filter_map(|name| existing.get_key_value(*name)) {
+            configs.entry(Arc::clone(name)).or_insert_with(|| Arc::clone(value));
+        }
         let dropped = existing.keys().filter(|name| !configs.contains_key(*name));
         touched.extend(dropped.cloned().collect::<Vec<_>>());
         Ok(PlannedConfigs { configs, touched })
@@ -91,6 +97,7 @@ fn alter_all(
 ) -> Result<CommandReply, CommandError> {
     check_item_count(resources.len())?;
     let duplicates = super::topics::duplicates(resources.iter().map(|changes| &changes.resource));
+    let admission = Admission::new(out.image(), context);
     let mut results = Vec::with_capacity(resources.len());
     for changes in resources {
         let resource = &changes.resource;
@@ -106,11 +113,20 @@ fn alter_all(
                 check_sizes(&planned.configs)?;
                 check_exists(out.image(), resource)?;
                 tiers::check_level(out.image(), &planned.configs)?;
+                admission::check_level(out.image(), &planned.configs)?;
+                if resource.kind == ConfigResourceKind::Topic
+                    && let Some(topic) = out.image().topic_named(&resource.name)
+                {
+                    let old = TopicState::of(topic);
+                    let new = TopicState { configs: &planned.configs, ..old };
+                    admission.check(out.image(), &topic.name, Some(old), new, context)?;
+                }
                 Ok((existing, planned))
             })
         };
         match outcome {
             Ok((existing, planned)) => {
+                admission::require_level(out, &planned.configs)?;
                 emit_changes(out, resource, &existing, &planned)?;
                 if resource.kind == ConfigResourceKind::Topic {
                     tiers::handle_config_change(out, &resource.name, context)?;
@@ -212,6 +228,12 @@ fn changed_value(
     let current = existing.get(change.name.as_str()).map(|value| value.to_string());
     let current = current.or_else(|| rules.default_value(resource, &change.name));
     let current = current.unwrap_or_default();
+    if change.name == TOPIC_RULES {
+        // A rule is identified by its topics and its name, so an appended one replaces the old one.
+        let mut kept = rules_without(&current, operand);
+        kept.extend((change.op == ConfigOp::Append).then_some(operand));
+        return Ok((!kept.is_empty()).then(|| kept.join(",")));
+    }
     let mut parts: Vec<&str> = current.split(',').filter(|part| !part.is_empty()).collect();
     for part in operand.split(',') {
         let index = parts.iter().position(|&known| known == part);

@@ -3,6 +3,9 @@
 //! Every record is applied as it is emitted, so a handler sees its own earlier changes, and the second topic of a
 //! request sees the first. A decision is atomic, and its only outputs are its records and its reply.
 
+mod admission;
+#[cfg(test)]
+mod admission_tests;
 mod adopt;
 #[cfg(test)]
 mod balancer_tests;
@@ -40,6 +43,7 @@ pub use topic_changes::{INTERNAL_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANS
 pub use topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment, check_topic_name};
 
 use crate::command::{CommandError, CommandReply, InitializeCluster};
+use crate::config::Value;
 use crate::extension::{Record, ScramChange};
 use crate::image::{ConfigResource, Configs, FeatureRange, Image, ImageBuilder};
 use crate::limits;
@@ -131,6 +135,12 @@ pub trait ConfigRules: Send + Sync {
         None
     }
 
+    /// The value that a topic config inherits from the cluster's dynamic defaults and this node's settings.
+    #[doc(hidden)]
+    fn inherited(&self, _cluster_default: &Configs, _name: &str) -> Option<Value> {
+        None
+    }
+
     /// The SCRAM users that a new cluster begins with.
     #[doc(hidden)]
     fn first_users(&self) -> &[ScramChange] {
@@ -164,6 +174,10 @@ impl<R: ConfigRules + ?Sized> ConfigRules for &R {
 
     fn set_at_start(&self, name: &str) -> Option<String> {
         (**self).set_at_start(name)
+    }
+
+    fn inherited(&self, cluster_default: &Configs, name: &str) -> Option<Value> {
+        (**self).inherited(cluster_default, name)
     }
 
     fn first_users(&self) -> &[ScramChange] {

@@ -3,6 +3,7 @@
 //! A reassignment adds the new replicas and marks the old ones for removal. [`Transition`] removes them once the new
 //! ones are in the ISR.
 
+use super::admission::{Admission, TopicState};
 use super::configs::ElectionRules;
 use super::extensions::balancer;
 use super::placement::Placer;
@@ -42,8 +43,9 @@ pub(super) fn reassign_and_pin(
     let mut accepted: BTreeMap<TopicId, Vec<_>> = BTreeMap::new();
     let mut results = Vec::with_capacity(command.partitions.len());
     let (mut left, mut joined) = (BTreeSet::new(), BTreeSet::new());
+    let admission = Admission::new(out.image(), context);
     for request in &command.partitions {
-        let planned = plan(out.image(), command, request, context);
+        let planned = plan(out.image(), command, request, &admission, context);
         if let Ok((topic, Some(new))) = &planned {
             let old = out.image().topic(*topic).and_then(|it| it.partition(request.partition));
             let before = old.map(PartitionImage::target_replicas).unwrap_or_default();
@@ -80,6 +82,7 @@ fn plan(
     image: &Image,
     command: &ReassignPartitions,
     request: &Reassignment,
+    admission: &Admission,
     context: &DecideContext<'_>,
 ) -> ItemResult<(TopicId, Option<PartitionState>)> {
     let unknown = |text: String| CommandError::new(ErrorCode::UnknownTopicOrPartition, text);
@@ -99,6 +102,10 @@ fn plan(
     if from != to && !command.allow_replication_factor_change {
         let text = format!("The replication factor is changed from {from} to {to}");
         return Err(CommandError::new(ErrorCode::InvalidReplicationFactor, text));
+    }
+    if from != to {
+        let with = |replicas| TopicState { replicas, ..TopicState::of(topic) };
+        admission.check(image, name, Some(with(from)), with(to), context)?;
     }
     begin(&mut transition, target);
     Ok((topic.id, transition.finish()))

@@ -1,5 +1,6 @@
 //! Adding partitions to topics, and deleting topics.
 
+use super::admission::Admission;
 use super::configs::ElectionRules;
 use super::extensions::{balancer, check_not_mirrored, tiers};
 use super::placement::Placer;
@@ -38,6 +39,7 @@ pub(super) fn create_partitions(
     check_item_count(command.topics.len())?;
     let duplicates = duplicates(command.topics.iter().map(|topic| topic.name.as_str()));
     let mut placer = Placer::new(out.image(), (context.ids)());
+    let mut admission = Admission::new(out.image(), context);
     let mut results: Vec<ItemResult<()>> = Vec::with_capacity(command.topics.len());
     for more in &command.topics {
         if duplicates.contains(more.name.as_str()) {
@@ -47,6 +49,10 @@ pub(super) fn create_partitions(
         }
         let planned = check_not_mirrored(out.image(), &more.name)
             .and_then(|()| plan_new_partitions(out.image(), more, &mut placer));
+        let planned = planned.and_then(|(topic, new)| {
+            admission.admit_partitions(out.image(), &topic, new.len(), context)?;
+            Ok((topic, new))
+        });
         let outcome = match planned {
             Err(error) => Err(error),
             Ok((_, partitions)) if out.remaining_capacity() < partitions.len() => Err(too_large()),
@@ -167,6 +173,7 @@ pub(super) fn delete(
         let ids = command.topics.iter().filter_map(|topic| find(image, topic).ok());
         self::duplicates(ids.map(|topic| topic.id))
     };
+    let admission = Admission::new(out.image(), context);
     let mut results = Vec::with_capacity(command.topics.len());
     for topic in &command.topics {
         let invalid = |text: &str| CommandError::new(ErrorCode::InvalidRequest, text);
@@ -202,6 +209,7 @@ pub(super) fn delete(
                 result.name = Some(Arc::clone(&found.name));
                 let record = RemoveTopicRecord { topic_id: Some(found.id.into()) };
                 check_not_mirrored(out.image(), &found.name)
+                    .and_then(|()| admission.check_deletion(&found))
                     .and_then(|()| tiers::delete_data(out, &found))
                     .and_then(|()| out.emit(Kind::RemoveTopic(record)))
             }

@@ -1,5 +1,6 @@
 //! Creating topics.
 
+use super::admission::{self, Admission, TopicState};
 use super::configs::ElectionRules;
 use super::extensions::{balancer, tiers};
 use super::placement::Placer;
@@ -31,6 +32,7 @@ pub(super) fn create(
     // two colliding names, such as `a.b` and `a_b`.
     let before = out.image().clone();
     let mut placer = Placer::new(&before, (context.ids)());
+    let mut admission = Admission::new(&before, context);
     let mut results: Vec<ItemResult<CreatedTopic>> = Vec::with_capacity(command.topics.len());
     for topic in &command.topics {
         let result = if duplicates.contains(topic.name.as_str()) {
@@ -38,6 +40,9 @@ pub(super) fn create(
         } else {
             plan(&before, topic, context, &mut placer)
         };
+        let result = result.and_then(|plan| {
+            admission.admit_topic(&before, &topic.name, plan.state(), context).map(|()| plan)
+        });
         results.push(match result {
             Err(error) => Err(error),
             Ok(plan) => Ok(emit_topic(out, topic, plan, context)?),
@@ -55,6 +60,13 @@ pub(super) struct Plan {
     /// The initial state of each partition; never empty.
     pub partitions: Vec<PartitionImage>,
     replication_factor: i16,
+}
+
+impl Plan {
+    pub(super) fn state(&self) -> TopicState<'_> {
+        let replicas = self.replication_factor.unsigned_abs().into();
+        TopicState { partitions: self.partitions.len(), replicas, configs: &self.configs }
+    }
 }
 
 /// As in Kafka, rejects the whole request if its topics have too many partitions in total.
@@ -410,6 +422,7 @@ pub(super) fn emit_records(
     configs: &Configs,
     partitions: &[PartitionImage],
 ) -> Result<(), CommandError> {
+    admission::require_level(out, configs)?;
     out.emit(Kind::Topic(TopicRecord { topic_id: Some(id.into()), name: name.to_owned() }))?;
     for (name, value) in configs {
         out.emit(Kind::Config(ConfigRecord {

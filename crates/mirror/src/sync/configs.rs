@@ -11,7 +11,7 @@ use headwater_metadata::config::{ConfigTable, Layers, TableRules, describe_topic
 use headwater_metadata::decide::ConfigRules;
 use headwater_metadata::extension::MirrorTopic;
 use headwater_metadata::image::{ConfigResource, Configs};
-use headwater_metadata::internal::OpenReply;
+use headwater_metadata::internal::{DELETION_PROTECTION, OpenReply};
 use headwater_protocol::extension::mirror::finding;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -101,6 +101,12 @@ impl DesiredConfigs {
             if name.starts_with(TABLE_PREFIX) {
                 if entry.source == ConfigSource::DynamicTopic && name != TABLE_IS_MIRRORED {
                     desired.table.insert(name.to_owned(), text.to_owned());
+                }
+                continue;
+            } else if name == DELETION_PROTECTION {
+                // The copy gets the source's protection, but never loses its own.
+                if entry.source == ConfigSource::DynamicTopic && text == "true" {
+                    desired.set.insert(name.into(), text.into());
                 }
                 continue;
             } else if is_cluster_specific(name) {
@@ -404,6 +410,15 @@ mod tests {
         assert_eq!(off.changes(&on).len(), 1);
         assert_eq!(off.keep_protections(&on), [format!("{name}=true")]);
         assert!(off.changes(&on).is_empty());
+    }
+
+    #[test]
+    fn deletion_protection_is_copied_and_never_lifted() {
+        let on = configs(&[(DELETION_PROTECTION, "true")]);
+        assert_eq!(wanted(&[(DELETION_PROTECTION, "true", ConfigSource::DynamicTopic)]).set, on);
+        for source in [ConfigSource::DynamicTopic, ConfigSource::Default] {
+            assert!(wanted(&[(DELETION_PROTECTION, "false", source)]).changes(&on).is_empty());
+        }
     }
 
     #[test]

@@ -208,15 +208,15 @@ fn apply_outcome(
     result.replication_factor = created.replication_factor;
     let layers = layers(call.node.server(), &call.view.image, call.node.me());
     let replicas = usize::try_from(created.replication_factor).unwrap_or(0);
-    let described = described_topic(layers, configs, replicas).into_iter().map(|config| {
-        CreatableTopicConfigs {
-            name: Str::from(config.name),
-            value: config.value.map(Str::from),
-            read_only: config.read_only,
-            config_source: config.source.code(),
-            is_sensitive: config.sensitive,
-            ..CreatableTopicConfigs::default()
-        }
+    let rules = &call.view.settings.topic_rules;
+    let described = described_topic(layers, rules, &result.name, configs, replicas);
+    let described = described.into_iter().map(|config| CreatableTopicConfigs {
+        name: Str::from(config.name),
+        value: config.value.map(Str::from),
+        read_only: config.read_only,
+        config_source: config.source.code(),
+        is_sensitive: config.sensitive,
+        ..CreatableTopicConfigs::default()
     });
     result.configs = Some(described.collect());
 }

@@ -133,8 +133,11 @@ fn delete(
     if is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let policy = partition.config().cleanup_policy;
-    if (policy.compact && !policy.delete) || read_only(&call.view.image, topic).is_some() {
+    let (policy, image) = (partition.config().cleanup_policy, &call.view.image);
+    let is_protected = image
+        .topic_named(topic)
+        .is_some_and(|found| call.view.settings.topic_rules.is_protected(topic, &found.configs));
+    if is_protected || (policy.compact && !policy.delete) || read_only(image, topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
     let before = (offset != HIGH_WATERMARK).then_some(Offset(offset));

@@ -127,7 +127,8 @@ fn resource_configs(
             check_topic_name(name).map_err(super::support::refusal_of)?;
             let topic =
                 image.topic_named(name).ok_or((ErrorCode::UnknownTopicOrPartition, None))?;
-            Ok(described_topic(layers, &topic.configs, topic.replication_factor()))
+            let rules = &call.view.settings.topic_rules;
+            Ok(described_topic(layers, rules, name, &topic.configs, topic.replication_factor()))
         }
         ConfigResourceKind::Broker => broker_configs(call, layers, name),
         ConfigResourceKind::ClientMetrics if name.is_empty() => {

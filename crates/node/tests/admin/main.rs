@@ -19,6 +19,7 @@ mod partitions;
 mod quorum;
 mod records;
 mod rights;
+mod rules;
 #[path = "../support/mod.rs"]
 mod support;
 mod tokens;

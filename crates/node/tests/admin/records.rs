@@ -34,7 +34,7 @@ fn request(topics: &[(&str, &[(i32, i64)])]) -> DeleteRecordsRequest {
 }
 
 /// Sends a DeleteRecords request. Returns the topic, partition, error code and low watermark of each result.
-fn delete(
+pub(crate) fn delete(
     broker: &mut Broker,
     topics: &[(&str, &[(i32, i64)])],
 ) -> Vec<(String, i32, ErrorCode, i64)> {

@@ -68,6 +68,9 @@ configs! {
         "The references to config providers that a mirror's settings may have, each without its \
          dollar sign and braces: `dir:/run/secrets:mirror`. Any user with ALTER on the cluster can \
          send their values to a source of their choice.";
+    List "topic.rules" = "", Any, Medium, ClusterWide, Works, own:
+        "Limits for topics, each as `TOPICS:NAME=ALLOWED`: `team.*:partitions=..50`. The cluster's \
+         dynamic rules, which `headwater rule set` changes, are added to those in a node's settings.";
     Int "worker.threads" = "0", Between(0, 1024), Medium, ReadOnly, Works, own:
         "Threads that serve connections; 0 takes one a processor core.";
 }

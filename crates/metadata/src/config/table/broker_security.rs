@@ -7,7 +7,8 @@ configs! {
     Boolean "allow.everyone.if.no.acl.found" = "false", Any, Low, ReadOnly, Works, internal:
         "Whether everybody may use a resource that has no ACL.";
     Class "alter.config.policy.class.name" = null, Any, Low, ReadOnly, Inapplicable:
-        "A Java class that judges changed configs; a broker that is given one does not start.";
+        "A Java class that judges changed configs; a broker that is given one does not start. Use \
+         `topic.rules`.";
     String "authorizer.class.name" = "", Any, Low, ReadOnly, Works:
         "`org.apache.kafka.metadata.authorizer.StandardAuthorizer` turns ACLs on. Empty allows everything.";
     Int "connection.failed.authentication.delay.ms" = "100", AtLeast(0), Low, ReadOnly, Works:
@@ -15,7 +16,8 @@ configs! {
     Long "connections.max.reauth.ms" = "0", Any, Medium, ReadOnly, Works:
         "How long a login lasts; 0 for as long as the connection.";
     Class "create.topic.policy.class.name" = null, Any, Low, ReadOnly, Inapplicable:
-        "A Java class that judges new topics; a broker that is given one does not start.";
+        "A Java class that judges new topics; a broker that is given one does not start. Use \
+         `topic.rules`.";
     Long "delegation.token.expiry.check.interval.ms" = "3600000", AtLeast(1), Low, ReadOnly, Works:
         "How often outdated delegation tokens are looked for.";
     Long "delegation.token.expiry.time.ms" = "86400000", AtLeast(1), Medium, ReadOnly, Works:

@@ -39,6 +39,9 @@ configs! {
          name them.";
     Long "delete.retention.ms" = "86400000", AtLeast(0), Medium, ClusterWide, Works:
         "How long a delete marker stays readable in a compacted topic.";
+    Boolean "deletion.protection" = "false", Any, Medium, ClusterWide, Works, own:
+        "Reject requests that delete the topic or its records. Retention and compaction go on. A rule \
+         in `topic.rules` can protect the topic too.";
     String "durability" = "fsync", OneOf(&["fsync", "replicated"]), High, ClusterWide, Works, own:
         "When acks=all counts as done: `fsync` once every in-sync replica has the records on \
          stable storage, `replicated` once every in-sync replica has them in memory, as in Kafka.";

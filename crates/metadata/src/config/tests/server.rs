@@ -163,6 +163,7 @@ fn unsupported_policy_and_quota_classes_are_rejected() {
         let error = refused(file(&format!("\n{name}=a")));
         let expected = format!("server.properties:2: {name} is not yet supported, and without it ");
         assert!(error.starts_with(&expected), "{error}");
+        assert_eq!(error.contains("topic.rules"), name.contains("policy"), "{error}");
         assert!(
             file(&format!("{name}=")).build().is_ok(),
             "{name} without a value asks for nothing"

@@ -2,6 +2,7 @@
 
 use super::{emit, epoch_above, frozen, invalid, put_topic, raise_epochs};
 use crate::command::{CommandError, ItemResult, MorePartitions, NewTopic};
+use crate::decide::admission::Admission;
 use crate::decide::configs::ElectionRules;
 use crate::decide::extensions::tiers;
 use crate::decide::topic_changes::plan_new_partitions;
@@ -152,6 +153,12 @@ pub(in crate::decide) fn create_topic(
     let image = out.image().clone();
     let mut planned = plan(&image, &source.topic, context, placer)?;
     check_cluster_size(&image, planned.partitions.len())?;
+    Admission::new(&image, context).admit_topic(
+        &image,
+        &source.topic.name,
+        planned.state(),
+        context,
+    )?;
     let rules = ElectionRules::of_configs(&image, &planned.configs, context);
     make_absent_eligible(&mut planned.partitions, rules);
     for partition in &mut planned.partitions {
@@ -180,6 +187,12 @@ fn add_partitions(
     }
     let more = MorePartitions { name: source.topic.name.clone(), count, assignments: None };
     let (_, mut partitions) = plan_new_partitions(out.image(), &more, placer)?;
+    Admission::new(out.image(), context).admit_partitions(
+        out.image(),
+        topic,
+        partitions.len(),
+        context,
+    )?;
     make_absent_eligible(&mut partitions, ElectionRules::of(out.image(), topic, context));
     for (index, mut partition) in (first..count).map(PartitionIndex).zip(partitions) {
         partition.leader_epoch = partition.leader_epoch.max(source.epoch);
