@@ -34,6 +34,11 @@ impl Refusal {
         Self::Answer(StatusCode::INTERNAL_SERVER_ERROR, message.to_string())
     }
 
+    /// The parser's error may quote the whole body.
+    pub fn invalid_options(error: serde_json::Error) -> Self {
+        Self::invalid(headwater_http::internal::shortened(error))
+    }
+
     /// Java's worker answers 500 to a body that it cannot read.
     pub fn malformed(reason: impl Display) -> Self {
         Self::failed(format_args!("The body of the request is unusable: {reason}"))

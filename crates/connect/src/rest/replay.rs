@@ -16,7 +16,7 @@ impl Api {
     pub(super) fn replay(&self, caller: &Permissions, config: Properties, body: &str) -> Outcome {
         let options = match body.trim() {
             "" => ReplayOptions::default(),
-            body => serde_json::from_str(body).map_err(Refusal::invalid)?,
+            body => serde_json::from_str(body).map_err(Refusal::invalid_options)?,
         };
         let topic = config.get("topics").filter(|_| is_managed(&config)).ok_or_else(|| {
             Refusal::invalid(

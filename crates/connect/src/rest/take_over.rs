@@ -14,7 +14,7 @@ impl Api {
     pub(super) fn take_over(&self, config: Properties, body: &str) -> Outcome {
         let options = match body.trim() {
             "" => TakeOverOptions::default(),
-            body => serde_json::from_str(body).map_err(Refusal::invalid)?,
+            body => serde_json::from_str(body).map_err(Refusal::invalid_options)?,
         };
         if !is_managed(&config) {
             let rule = "Only the connector of a topic's Iceberg table can take a table over";

@@ -30,7 +30,7 @@ impl Api {
     ) -> Outcome {
         let Request { tables, wait_ms } = match body.trim() {
             "" => Request::default(),
-            body => serde_json::from_str(body).map_err(Refusal::invalid)?,
+            body => serde_json::from_str(body).map_err(Refusal::invalid_options)?,
         };
         let wait = Duration::from_millis(wait_ms.unwrap_or(DEFAULT_WAIT_MS));
         let permit = self.verifications.clone().try_acquire_owned().map_err(|_| {

@@ -249,6 +249,9 @@ async fn a_replay_is_refused_while_the_connector_has_an_old_mode() {
     create(&admin, "orders", "key_value").await;
     let first = worker(&broker, CATALOG).with(Table::default()).start().await.unwrap();
     until_replay_says(&first, "report").await;
+    let long = json!("x".repeat(100_000));
+    let (status, error) = call(&first, "POST /connectors/iceberg-orders/replay", long).await;
+    assert_eq!((status, error.to_string().len() < 3_000), (400, true), "it quotes the whole body");
     first.shutdown().await;
 
     // This worker reads the topics' settings at most once.
