@@ -7,6 +7,7 @@ use crate::report::noted;
 use crate::{Error, ItemError, Status};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{ConfigResource, DeleteRecords, DescribeConfigs, PartitionKey};
+use headwater_metadata::internal::DELETION_PROTECTION;
 use headwater_types::{EndOffset, ErrorCode};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ pub struct Row {
 /// Looks up where the logs end. Records that arrive later stay.
 ///
 /// # Errors
-/// The topic or a partition does not exist, the topic is compacted, or a leader does not answer.
+/// The topic or a partition does not exist, the topic is compacted or protected, or a leader does not answer.
 pub async fn plan(admin: &AdminClient, topic: &TopicPartitions) -> Result<Plan, Error> {
     Ok(Plan::deleting(deletable_logs(admin, topic).await?))
 }
@@ -66,21 +67,26 @@ pub(crate) async fn deletable_logs(
     if let Some(error) = errors.into_iter().next() {
         return Err(error);
     }
-    if let Some(key) = logs.keys().next()
-        && is_only_compacted(admin, &key.topic).await
-    {
-        return Err(Error::Compacted(key.topic.clone()));
+    if let Some(key) = logs.keys().next() {
+        check_configs(admin, &key.topic).await?;
     }
     Ok(logs)
 }
 
-/// A deletion does not need `DESCRIBE_CONFIGS`. If the policy is unknown, the brokers decide at execution.
-async fn is_only_compacted(admin: &AdminClient, topic: &str) -> bool {
-    let resource = (ConfigResource::topic(topic), Some(vec!["cleanup.policy".to_owned()]));
+/// A deletion does not need `DESCRIBE_CONFIGS`. If the configs are unknown, the brokers decide at execution.
+async fn check_configs(admin: &AdminClient, topic: &str) -> Result<(), Error> {
+    let names = ["cleanup.policy", DELETION_PROTECTION].map(str::to_owned);
+    let resource = (ConfigResource::topic(topic), Some(names.into()));
     let call = DescribeConfigs { resources: [resource].into(), ..Default::default() };
-    let entries = admin.describe_configs(call).await.into_values().flatten().flatten();
-    let mut policies = entries.filter_map(|entry| entry.value);
-    policies.any(|policy| policy.contains("compact") && !policy.contains("delete"))
+    for entry in admin.describe_configs(call).await.into_values().flatten().flatten() {
+        let value = entry.value.unwrap_or_default();
+        if entry.name == DELETION_PROTECTION && value == "true" {
+            return Err(Error::Protected(topic.to_owned()));
+        } else if value.contains("compact") && !value.contains("delete") {
+            return Err(Error::Compacted(topic.to_owned()));
+        }
+    }
+    Ok(())
 }
 
 impl Plan {

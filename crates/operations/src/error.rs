@@ -209,6 +209,9 @@ pub enum Error {
         /// Its free bytes, without the reserve.
         usable_bytes: u64,
     },
+    /// The topic's config or a rule protects it.
+    #[error("topic {0} is protected from deletion")]
+    Protected(String),
     /// No broker has this `broker.rack`.
     #[error("the cluster has no rack {0}")]
     NoSuchRack(String),

@@ -24,8 +24,11 @@ impl Error {
                 &format!("stop broker {empty}, run the command again, and start the broker")
             }
             Error::Compacted(_) => {
-                "set cleanup.policy=compact,delete and retention.ms=-1 for the deletion, or produce tombstones"
+                "set cleanup.policy=compact,delete and retention.ms=-1 for the deletion, or produce tombstones; a topic with deletion.protection is refused too"
             }
+            Error::Protected(topic) => &format!(
+                "run `headwater config alter --topic {topic} --set deletion.protection=false` first, unless `headwater rule list` shows a rule for it"
+            ),
             Error::NothingMoves => {
                 "give --throttle to `headwater partition reassign` or `headwater cluster drain`"
             }

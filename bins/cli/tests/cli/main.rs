@@ -22,6 +22,7 @@ mod monitoring;
 mod process;
 mod producing;
 mod quorum;
+mod rules;
 mod schemas;
 mod service_state;
 mod services;

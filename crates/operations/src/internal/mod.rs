@@ -8,6 +8,7 @@ mod growth;
 pub mod iceberg;
 mod offsets;
 pub mod removal;
+pub mod rules;
 mod topics;
 pub mod trim;
 

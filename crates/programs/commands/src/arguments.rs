@@ -84,6 +84,9 @@ pub enum Command {
     /// List and set the quotas of users, client ids and addresses
     #[command(subcommand)]
     Quota(quota::Command),
+    /// Limit the partitions, replicas and configs of topics, and protect them from deletion
+    #[command(subcommand)]
+    Rule(crate::commands::rule::Command),
     /// List, register, check, compare, delete, export and import the schemas of a registry
     Schema(schema::Schema),
     /// Create, show, pause and delete the connectors of a Connect worker
@@ -155,6 +158,7 @@ pub fn run(arguments: Arguments) -> Result<(), Failures> {
         Command::User(command) => command.run(&global()?),
         Command::Token(command) => command.run(&global()?),
         Command::Quota(command) => command.run(&global()?),
+        Command::Rule(command) => command.run(&global()?),
         Command::Schema(command) => command.run(&global()?),
         Command::Connector(command) => command.run(&global()?),
         Command::Iceberg(command) => command.run(&global()?),

@@ -22,6 +22,7 @@ pub mod produce;
 pub mod profile;
 pub mod quorum;
 pub mod quota;
+pub mod rule;
 pub mod schema;
 pub mod set_aside;
 pub mod sql;

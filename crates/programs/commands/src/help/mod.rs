@@ -21,7 +21,7 @@ macro_rules! files {
 /// The name and the text of each file.
 const FILES: &[(&str, &str)] = files!(
     acl cluster completions config connector consume dev drill feature generate group headwater iceberg log mirror node
-    partition perf produce profile quorum quota schema set_aside sql streams tier token topic transaction user more json
+    partition perf produce profile quorum quota rule schema set_aside sql streams tier token topic transaction user more json
 );
 
 /// The text of each command by its path, such as `headwater topic create`.
