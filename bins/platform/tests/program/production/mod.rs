@@ -48,6 +48,7 @@ fn one_user_has_her_acls_everywhere_and_the_platform_survives_the_death_of_each_
     });
     check_totals(&site, &orders.into_inner().unwrap());
     site.run("headwater cluster health --wait --timeout 5m");
+    check_protection(&site);
     check_deletion(&site);
     for node in &nodes {
         assert!(!node.log().contains("_PASSWORD"), "a log shows a password");
@@ -297,6 +298,16 @@ fn check_totals(site: &Site, orders: &Orders) {
         ids.retain(|id| *id < least);
         if ids.iter().copied().eq(0..least) { Ok(()) } else { Err(format!("of {least}: {ids:?}")) }
     });
+}
+
+fn check_protection(site: &Site) {
+    let rules = parse(&site.run("headwater rule list -o json"));
+    assert_eq!(rules["rules"].as_array().unwrap().len(), 5);
+    for rule in rules["rules"].as_array().unwrap() {
+        let topic = rule["topics"].as_str().unwrap();
+        let said = site.run(&format!("! headwater topic delete {topic} --force 2>&1"));
+        assert!(said.contains("protects topic"), "{said}");
+    }
 }
 
 #[expect(clippy::print_stdout, reason = "the time is a result")]
