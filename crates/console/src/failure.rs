@@ -3,7 +3,7 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use headwater_client::{AdminError, CallError, ErrorCode};
-use headwater_http::internal::Denial;
+use headwater_http::internal::{Denial, shortened};
 use serde::Serialize;
 use std::fmt::Display;
 use ts_rs::TS;
@@ -92,8 +92,8 @@ impl From<headwater_operations::Error> for Failure {
         let remedy = error.remedy();
         match error {
             Admin(error) => error.into(),
-            NoSuchGroup(_) | NoSuchNode(_) | NoSuchTopic(_) => Failure::missing(error),
-            _ => Failure { remedy, ..Failure::bad(error) },
+            NoSuchGroup(_) | NoSuchNode(_) | NoSuchTopic(_) => Failure::missing(shortened(error)),
+            _ => Failure { remedy, ..Failure::bad(shortened(error)) },
         }
     }
 }

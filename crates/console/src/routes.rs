@@ -91,7 +91,8 @@ table! {
     "POST" "brokers.list", "list brokers", Cluster(Describe), NONE;
     "POST" "brokers.quorum", "describe the quorum", Cluster(Describe), NONE;
     "POST" "balancer.status", "describe the balancer", Cluster(Describe), NONE, "shows only the topics with DESCRIBE";
-    "POST" "balancer.preview", "preview the loss of brokers", Cluster(Describe), NONE, "shows only the topics with DESCRIBE";
+    "POST" "balancer.preview", "preview the loss of brokers", Cluster(Describe), NONE,
+        "shows only the topics with DESCRIBE. With the login form, also DESCRIBE_CONFIGS on the cluster";
     "POST" "moves.list", "list reassignments", Cluster(Describe), NONE;
     "POST" "moves.cancel", "cancel reassignments", Cluster(Alter), NONE;
     "POST" "moves.unthrottle", "remove the throttle", Cluster(Alter), NONE;
@@ -105,7 +106,7 @@ table! {
     "POST" "drain.start", "drain a broker", Cluster(Alter), BROKER;
     "POST" "drain.list", "list one's own drains", Login, NONE;
     "POST" "mirrors.list", "list mirrors", Cluster(Describe), NONE,
-        "shows only the topics with DESCRIBE, and the text of findings only with ALTER on the cluster";
+        "shows only the topics with DESCRIBE, and the text of findings only with ALTER on the cluster. With the login form, it shows every topic and finding";
 
     "POST" "acls.list", "list ACLs", Cluster(Describe), NONE;
     "POST" "acls.add", "add ACLs", Cluster(Alter), ACLS;
@@ -115,6 +116,7 @@ table! {
     "POST" "users.delete", "delete a user", Cluster(Alter), USER;
     "POST" "quotas.list", "list quotas", Cluster(DescribeConfigs), NONE;
     "POST" "quotas.set", "set a quota", Cluster(AlterConfigs), &[("quota", "/quota")];
+    "POST" "rules.list", "list the rules for topics", Cluster(DescribeConfigs), NONE, "checks only the topics with DESCRIBE_CONFIGS";
 
     "POST" "schemas.list", "list subjects", OF_REGISTRY, NONE;
     "POST" "schemas.subject", "describe a subject", Subject(Describe), &[("subject", "/name")];

@@ -4,7 +4,7 @@ use crate::support::*;
 use headwater_broker::testing::TestCluster;
 use headwater_client::AdminClient;
 use headwater_client::admin::{
-    AlterGroupOffsets, CommittedOffset, CreateTopics, NewTopic, PartitionKey,
+    AlterGroupOffsets, CommittedOffset, ConfigOperation, CreateTopics, NewTopic, PartitionKey,
 };
 use headwater_producer::{Producer, Record, TransactionalProducer};
 use serde_json::{Value, json};
@@ -53,6 +53,33 @@ async fn both_kinds_of_login_get_the_same_reasons() {
         let too_many = json!(vec![need("READ", "topic", "orders"); 201]);
         assert_eq!(page.call("permissions.check", too_many).await.0, 400);
     }
+}
+
+#[tokio::test]
+async fn the_rules_are_listed_with_the_violations_that_the_user_may_see() {
+    let site = Site::with_acls();
+    for topic in ["orders", "hidden"] {
+        site.fill(topic, &[]).await;
+    }
+    let rule = ConfigOperation::Append("*:retention.ms=..5".to_owned());
+    headwater_operations::internal::rules::change(&site.admin, rule).await.unwrap();
+    site.allow(&[("alice", "DESCRIBE_CONFIGS cluster, DESCRIBE_CONFIGS topic orders")]).await;
+    let page = site.console_as_node(&site.users_file(["alice"].into_iter())).await.of("alice");
+    let expected = json!({
+        "rules": [{"topics": "*", "name": "retention.ms", "allowed": "..5", "source": "dynamic"}],
+        "violations": [{"topic": "orders", "value": "604800000", "rule": "*:retention.ms=..5"}],
+        "unchecked_topics": 0,
+    });
+    eventually(async || read(&page, "rules.list", json!({})).await == expected).await;
+}
+
+#[tokio::test]
+async fn an_error_quotes_only_the_start_of_a_long_rack() {
+    let site = Site::start("");
+    let loss = json!({"brokers": [], "racks": ["r".repeat(100_000)]});
+    let (status, answer) = site.console_as_node("").await.call("balancer.preview", loss).await;
+    assert_eq!(status, 400);
+    assert!(answer.contains("has no rack rrr") && answer.len() < 3_000, "{}", answer.len());
 }
 
 #[tokio::test]

@@ -116,6 +116,7 @@ fn cases() -> Vec<Case> {
         ("users.delete", name("carol"), LOOK, ALTER, Denied),
         ("quotas.list", none(), LOOK, "DESCRIBE_CONFIGS cluster", Denied),
         ("quotas.set", json!({"quota": {"entity": {"user": "x"}, "limits": {"producer_byte_rate": 9}}, "was": {}}), ALTER, "ALTER_CONFIGS cluster", Denied),
+        ("rules.list", none(), LOOK, "DESCRIBE_CONFIGS cluster", Denied),
         ("schemas.list", none(), SEE, LOOK, Denied),
         ("schemas.subject", name("orders-value"), LOOK, SCHEMA, Denied),
         ("schemas.version", schema(), SEE, SCHEMA, Denied),

@@ -588,6 +588,8 @@ lag: Counted | null, };
 
 export type ResetTarget = "earliest" | "latest" | { "time": number } | { "offset": Long } | { "shift": Long };
 
+export type RuleList = { rules: { topics: string, name: string, allowed: string, source: string }[], violations: { topic: string, value: string, rule: string }[], unchecked_topics: number, };
+
 export type SchemaDeletion = { subject: string, is_permanent: boolean, };
 
 export type SchemaDraft = { subject: string, kind: string, schema: string, references: Array<SchemaReference>, };
@@ -804,6 +806,7 @@ export type Reads = {
   "drain.list": { input: Nothing; output: Array<Drain> };
   "cluster.overview": { input: Nothing; output: Overview };
   "reassign.plan": { input: Reassignment; output: Moves };
+  "rules.list": { input: Nothing; output: RuleList };
   "transactions.open": { input: Nothing; output: Transactions<OpenTransaction> };
   "transactions.hanging": { input: Nothing; output: Transactions<HangingTransaction> };
   "acls.list": { input: Nothing; output: Acls };

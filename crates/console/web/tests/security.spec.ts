@@ -168,13 +168,20 @@ const CHANGES = {
   "quotas.set": { quota: { entity: { user: "intruder" }, limits: { producer_byte_rate: 1 } }, was: {} },
 };
 
+test("the rules are shown with the topics that violate them", async ({ page, secured }) => {
+  await secured.shell("headwater topic create ruled.wide --partitions 3; headwater rule set 'ruled.*' partitions=..2");
+  await logIn(page, secured, "admin", "/security/rules");
+  await expect(page.getByRole("row", { name: "ruled.* partitions ..2 dynamic" })).toBeVisible();
+  await expect(page.getByRole("row", { name: "ruled.wide 3 ruled.*:partitions=..2" })).toBeVisible();
+});
+
 test("a user without permissions is refused, and nothing changes", async ({ page, secured }) => {
   await secured.shell("headwater user set kept --generate; headwater acl add User:kept read topic kept");
   const state = (): Promise<string> => secured.shell("headwater user list; headwater acl list; headwater quota list");
   await expect.poll(state).toMatch(/kept[^]*User:kept/);
   const before = await state();
   await logIn(page, secured, "nobody", "/security");
-  for (const tab of ["Users", "ACLs", "Quotas"]) {
+  for (const tab of ["Users", "ACLs", "Quotas", "Topic rules"]) {
     await page.getByRole("link", { name: tab, exact: true }).click();
     await expect(page.getByRole("alert")).toContainText("AUTHORIZATION_FAILED");
   }

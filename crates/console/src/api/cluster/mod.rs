@@ -12,6 +12,7 @@ mod moves;
 mod overview;
 mod reassign;
 mod recent;
+mod rules;
 mod services;
 mod transactions;
 
@@ -48,6 +49,7 @@ pub(super) fn add(calls: &mut Calls) {
     moves::add(calls);
     overview::add(calls);
     reassign::add(calls);
+    rules::add(calls);
     transactions::add(calls);
 }
 
