@@ -60,7 +60,6 @@ pub struct Violation<'a> {
 
 /// The properties of a topic that rules can restrict.
 #[derive(Clone, Copy)]
-#[expect(clippy::exhaustive_structs, reason = "only our own crates build it")]
 pub struct TopicFacts<'a> {
     /// The partition count.
     pub partitions: usize,
