@@ -4,6 +4,7 @@
 //!
 //! # Main types
 //!
+//! - [`EmbeddedLog`] is a complete log for one program.
 //! - [`Log`] appends, reads, syncs, truncates and applies retention. [`Log::log_end`] follows the last written record,
 //!   and [`Log::durable_end`] follows the last record on stable storage.
 //! - [`LogDir`] manages a directory of logs: its lock, identity, checkpoints and clean shutdown.
@@ -89,6 +90,7 @@ mod compat;
 mod config;
 mod disk;
 pub mod dump;
+mod embedded;
 mod error;
 mod journal;
 mod log;
@@ -102,6 +104,7 @@ pub use disk::{
     Node, OpenMode, OperationKind, PendingEffect, QueueFull, RealDisk, Space, Trace, TraceStep,
     create_dir_durably, read_whole, write_whole_durably,
 };
+pub use embedded::{EmbeddedError, EmbeddedLog, EmbeddedOptions, EmbeddedRecord, EmbeddedRecords};
 pub use error::{
     AppendError, ChangeError, EpochEnd, FollowError, LeadError, OpenError, ReadError, RecordProblem,
 };

@@ -21,6 +21,7 @@ cargo xtask crash [OPTIONS]
   --flips 100000     bits that are flipped afterwards
   --chains 2000      chains of several crashes that are tried afterwards
   --chain S          shows one chain in detail, as a finding names it
+  --embedded 200     runs of the embedded log that are cut at every step, and then damaged
   --operations 10000 file operations of the run of which every sync fails once
   --mutants          takes one sync or one order after the other out of a copy of the log, and
                      demands that each is noticed
@@ -59,6 +60,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let flips: u64 = arguments.value("--flips")?.map_or(Ok(100_000), |text| text.parse())?;
     let operations: u64 =
         arguments.value("--operations")?.map_or(Ok(10_000), |text| text.parse())?;
+    let embedded: u64 = arguments.value("--embedded")?.map_or(Ok(200), |text| text.parse())?;
     let protocol = arguments.value("--protocol")?;
     let seed = arguments.value("--seed")?;
     arguments.finish()?;
@@ -72,9 +74,12 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     test(&crashes)?;
     if protocol.is_none() && seed.is_none() {
         let seed = from.unwrap_or_else(|| "0".to_owned());
-        for (name, count) in
-            [("--failing-syncs", operations), ("--flips", flips), ("--chains", chains)]
-        {
+        for (name, count) in [
+            ("--failing-syncs", operations),
+            ("--flips", flips),
+            ("--chains", chains),
+            ("--embedded", embedded),
+        ] {
             test(&[name.to_owned(), count.to_string(), "--seed".to_owned(), seed.clone()])?;
         }
     }

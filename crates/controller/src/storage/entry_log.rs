@@ -54,7 +54,7 @@ impl EntryLog {
             file_delete_delay_ms: 0,
             ..LogConfig::default()
         };
-        let log = Log::open(
+        let log = Log::open_checkpointed(
             Arc::clone(&disk),
             dir,
             identity,

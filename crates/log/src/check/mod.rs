@@ -29,6 +29,7 @@ pub(crate) use partition::DAMAGED;
 pub use partition::{
     CheckOptions, PartitionReport, check_partition, check_segment, find_first_gap,
 };
+pub(crate) use repair::save_bytes;
 pub use repair::{NewEnd, RepairPlan, RepairStep, plan_repair};
 
 use crate::disk::{Disk, DiskError};

@@ -482,21 +482,31 @@ fn save_removed_bytes(
         Some(_) => edit.end.min(edit.position + header_bytes_max()),
         None => edit.end,
     };
+    save_bytes(disk, file, path, edit.position..end)
+}
+
+/// Copies a range of the segment at `path` to a file beside it. The caller must sync the directory.
+pub(crate) fn save_bytes(
+    disk: &dyn Disk,
+    file: &dyn DiskFile,
+    path: &Path,
+    std::ops::Range { start, end }: std::ops::Range<u64>,
+) -> Result<(), DiskError> {
     let mut number = 0u32;
     loop {
         let suffix = match number {
-            0 => format!("{DAMAGED}{}", edit.position),
-            number => format!("{DAMAGED}{}-{number}", edit.position),
+            0 => format!("{DAMAGED}{start}"),
+            number => format!("{DAMAGED}{start}-{number}"),
         };
         let aside = with_suffix(path, &suffix);
         match disk.open(&aside, OpenMode::Read) {
-            Ok(kept) if has_same_bytes(file, edit.position, end, &*kept)? => return Ok(()),
+            Ok(kept) if has_same_bytes(file, start, end, &*kept)? => return Ok(()),
             // This file is from another repair, so try the next name.
             Ok(_) => number += 1,
             Err(error) if error.is_not_found() => {
                 let temporary = with_suffix(&aside, ".tmp");
                 let kept = disk.open(&temporary, OpenMode::Truncate)?;
-                copy(file, edit.position, end, &*kept, &mut 0)?;
+                copy(file, start, end, &*kept, &mut 0)?;
                 kept.sync()?;
                 return disk.rename(&temporary, &aside);
             }

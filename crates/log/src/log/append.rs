@@ -68,7 +68,7 @@ impl Log {
         outcome
     }
 
-    pub(super) fn check_online(&self) -> Result<(), AppendError> {
+    pub(crate) fn check_online(&self) -> Result<(), AppendError> {
         match &self.failure {
             Some(failure) => Err(AppendError::Offline(failure.clone())),
             None => self.check_tail().map_err(AppendError::Damaged),

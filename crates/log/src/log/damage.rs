@@ -225,6 +225,21 @@ impl Log {
         Ok(next.map_or(self.log_end, |part| self.log_end.min(part.damage.offset.as_end())))
     }
 
+    /// The first intact offset after the damage that contains `offset`.
+    pub(crate) fn damage_end(&self, offset: Offset) -> Option<Offset> {
+        let parts = self.quarantine.parts.lock();
+        parts.iter().find(|part| part.holds(offset.0)).map(|part| Offset(part.resync_point.offset))
+    }
+
+    /// Checks the segment of `offset` again, and fails if that offset is damaged.
+    pub(crate) fn verify_at(&self, offset: Offset) -> Result<(), ReadError> {
+        if let Some((base, _)) = self.segments().rfind(|(base, _)| *base <= offset.0) {
+            self.cursors.clear();
+            self.verify_segment(base)?;
+        }
+        self.intact_until(offset).map(drop)
+    }
+
     /// Where intact data resumes after the damage that contains `position`.
     pub(super) fn resync_point_after(&self, segment: i64, position: u64) -> Option<ResyncPoint> {
         if self.quarantine.is_empty() {

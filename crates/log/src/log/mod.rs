@@ -49,6 +49,7 @@ mod truncations;
 mod txn_index;
 mod txn_summary;
 mod types;
+mod unknown;
 mod varint;
 mod verification;
 mod verified;
@@ -132,6 +133,8 @@ pub struct Log {
     sync: SyncState,
     /// The summary of the recovery, if the log was opened after a crash.
     recovered: Option<Recovered>,
+    /// Whether the log was opened without knowing which records were synced. See [`unknown`].
+    lacks_checkpoint: bool,
     /// The error that took the log offline.
     failure: Option<DiskError>,
     /// The files of removed segments, each with the time at which to delete it.

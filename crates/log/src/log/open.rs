@@ -43,6 +43,18 @@ pub(super) struct Inventory {
 impl Log {
     /// Opens a log. Its directory need not exist: the first append creates it.
     ///
+    /// This is the broker's building block. [`EmbeddedLog`](crate::EmbeddedLog) takes over all of the caller's duties,
+    /// and [`LogDir`](crate::LogDir) helps with them:
+    ///
+    /// - Lock the directory. Two open logs on the same files overwrite each other's records without an error.
+    /// - Store the recovery point and the log start durably, and pass them back in `kind`. Without the log start,
+    ///   deleted records return.
+    /// - Sync the log, apply its retention, and close it with [`Log::close_clean`].
+    ///
+    /// With [`OpenKind::UNKNOWN`], the log cannot always tell damage from a torn tail. It reports a bad batch in a
+    /// closed segment that it knows to be synced as [damage](Log::damage). At any other bad batch it cuts the log, which
+    /// [`Log::recovered`] shows, and keeps the later batches in files named `*.log.damaged-*`. That needs free space.
+    ///
     /// # Errors
     /// The directory belongs to another topic, cannot be read or is damaged.
     pub fn open(
@@ -53,8 +65,37 @@ impl Log {
         now_ms: i64,
         kind: OpenKind,
     ) -> Result<Log, OpenError> {
+        let mut log = Self::unopened(disk, dir, identity, config, kind);
+        let Checkpointed { recovery_point, known_end, .. } = kind.checkpointed();
+        log.lacks_checkpoint = recovery_point.max(known_end) == EndOffset(0);
+        log.load(kind, now_ms)
+    }
+
+    /// Like [`Log::open`], for a caller that knows of all synced records. Any later bad batch begins a torn tail.
+    ///
+    /// # Errors
+    /// As [`Log::open`].
+    #[doc(hidden)]
+    pub fn open_checkpointed(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        identity: LogIdentity,
+        config: Arc<LogConfig>,
+        now_ms: i64,
+        kind: OpenKind,
+    ) -> Result<Log, OpenError> {
+        Self::unopened(disk, dir, identity, config, kind).load(kind, now_ms)
+    }
+
+    fn unopened(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        identity: LogIdentity,
+        config: Arc<LogConfig>,
+        kind: OpenKind,
+    ) -> Self {
         let checkpointed = kind.checkpointed();
-        let mut log = Self {
+        Self {
             disk,
             dir: dir.to_owned(),
             identity: Arc::new(identity),
@@ -71,6 +112,7 @@ impl Log {
             epoch_before_start: None,
             sync: SyncState::default(),
             recovered: None,
+            lacks_checkpoint: false,
             failure: None,
             removed: Vec::new(),
             removal_unsynced: false,
@@ -87,8 +129,12 @@ impl Log {
             rejection: None,
             journal: None,
             future_journal: None,
-        };
-        match log.disk.list(dir) {
+        }
+    }
+
+    fn load(self, kind: OpenKind, now_ms: i64) -> Result<Log, OpenError> {
+        let (mut log, checkpointed) = (self, kind.checkpointed());
+        match log.disk.list(&log.dir) {
             Ok(entries) => log.open_dir(entries, checkpointed, kind, now_ms)?,
             Err(error) if error.is_not_found() => log.open_without_dir(checkpointed, now_ms)?,
             Err(error) => return Err(error.into()),

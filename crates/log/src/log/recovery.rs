@@ -143,7 +143,7 @@ impl Log {
                 let compacted = self.log_end.0 < self.cleaned_to.0;
                 let lost = gap && known_end <= self.log_end && !compacted;
                 if overlap || lost {
-                    self.count_removed_segment(inventory, base);
+                    self.count_removed_segment(inventory, base)?;
                     self.remove_segment_files(base);
                     continue;
                 }
@@ -162,7 +162,7 @@ impl Log {
                 SegmentOutcome::Truncated => {
                     cut = true;
                     for torn in bases.by_ref() {
-                        self.count_removed_segment(inventory, torn);
+                        self.count_removed_segment(inventory, torn)?;
                         self.remove_segment_files(torn);
                     }
                 }
@@ -268,9 +268,10 @@ impl Log {
     }
 
     /// Adds the size of a segment that recovery removes entirely to the truncated bytes in the recovery summary.
-    fn count_removed_segment(&mut self, inventory: &Inventory, base: i64) {
+    fn count_removed_segment(&mut self, inventory: &Inventory, base: i64) -> Result<(), DiskError> {
         let (size, _) = inventory.logs.get(&base).copied().unwrap_or_default();
         self.recovered.get_or_insert_default().cut_bytes += size;
+        self.keep_segment(base, size)
     }
 
     /// Queues everything for another sync, because a killed process's data and directory entries may exist only in the
@@ -344,6 +345,8 @@ impl Log {
                 Step::Corrupt { problem, .. } => Some(problem),
             };
             let Some(problem) = problem else { continue };
+            let complete_end = self.complete_end(base, size, limits.next_segment)?;
+            let limits = Limits { known_end: complete_end.unwrap_or(limits.known_end), ..limits };
             match self.skip_damage(&mut active, (&*file, size), limits, epochs, problem)? {
                 Some(position) => scanner.seek(position),
                 None => break Some(problem),
@@ -361,6 +364,7 @@ impl Log {
         recovered.walked_bytes += size.saturating_sub(walked_from);
         recovered.cut_bytes += size.saturating_sub(position);
         if cut {
+            self.keep_tail(base, &*file, position, size)?;
             file.set_length(position)?;
         }
         if let Some(from) = unknown_from {

@@ -41,6 +41,7 @@ impl Log {
             self.write_epochs()?;
             self.cover_only_segment()?;
             self.sync_first_segment_entry()?;
+            self.note_synced();
         } else {
             self.create_dir()?;
         }

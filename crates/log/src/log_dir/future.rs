@@ -60,8 +60,14 @@ impl LogDir {
         }
         let dir = self.path.join(future_name(topic, *partition, unique));
         let kind = OpenKind::AfterCrash(Checkpointed { log_start: start, ..Default::default() });
-        let mut log =
-            Log::open(Arc::clone(&self.disk), &dir, identity.clone(), config, now_ms, kind)?;
+        let mut log = Log::open_checkpointed(
+            Arc::clone(&self.disk),
+            &dir,
+            identity.clone(),
+            config,
+            now_ms,
+            kind,
+        )?;
         log.share_tail_budget(&self.tail_budget);
         log.set_future_journal(&self.journal);
         Ok(FutureLog { log, unique })
@@ -121,7 +127,8 @@ impl LogDir {
         self.state.lock().opened.insert(name.clone(), identity.topic_id);
         let config = Arc::clone(from.config());
         let kind = OpenKind::AfterCleanStop(closed);
-        let mut log = Log::open(Arc::clone(&self.disk), &dir, identity, config, now_ms, kind)?;
+        let mut log =
+            Log::open_checkpointed(Arc::clone(&self.disk), &dir, identity, config, now_ms, kind)?;
         log.share_tail_budget(&self.tail_budget);
         log.use_journal(&self.journal);
         Ok(log)

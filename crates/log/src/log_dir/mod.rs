@@ -390,11 +390,12 @@ impl LogDir {
             }
         };
         let is_journaled = config.journaled;
-        let mut log = Log::open(Arc::clone(&self.disk), &dir, identity, config, now_ms, kind)
-            .inspect_err(|error| match error {
-                OpenError::Disk(error) => self.journal.fail(error),
-                OpenError::OtherTopic { .. } | OpenError::Damaged { .. } => {}
-            })?;
+        let mut log =
+            Log::open_checkpointed(Arc::clone(&self.disk), &dir, identity, config, now_ms, kind)
+                .inspect_err(|error| match error {
+                    OpenError::Disk(error) => self.journal.fail(error),
+                    OpenError::OtherTopic { .. } | OpenError::Damaged { .. } => {}
+                })?;
         log.share_tail_budget(&self.tail_budget);
         log.use_journal(&self.journal);
         let (OpenKind::AfterCleanStop(known) | OpenKind::AfterCrash(known)) = kind;

@@ -3,8 +3,8 @@
 //! `cargo test -p headwater-log --test crash` tries a fixed number of crash states, failing syncs and flipped bits;
 //! `cargo xtask crash` tries many more. `--seconds N` tests crashes for that long, `--runs N` runs each protocol N
 //! times, and `--from S` sets the first run. `--protocol NAME` and `--seed S` choose a run, and
-//! `--replay NAME:SEED:STEP:FATES` replays one crash. `--failing-syncs OPERATIONS`, `--flips COUNT` and
-//! `--chains COUNT` run only that check, and `--failing-sync NUMBER` shows one failing sync. Start reading at
+//! `--replay NAME:SEED:STEP:FATES` replays one crash. `--failing-syncs OPERATIONS`, `--flips COUNT`, `--chains COUNT`
+//! and `--embedded COUNT` run only that check, and `--failing-sync NUMBER` shows one failing sync. Start reading at
 //! [`enumerate`], then [`world`] and [`model`].
 
 #![allow(
@@ -22,6 +22,7 @@
 mod common;
 
 mod chains;
+mod embedded;
 mod enumerate;
 mod failing;
 mod flips;
@@ -52,6 +53,7 @@ struct Options {
     failing_sync: Option<u64>,
     flips: Option<u64>,
     chains: Option<u64>,
+    embedded: Option<u64>,
     /// Stops at the first failure, and rotates through the workloads to find one quickly.
     hunt: bool,
 }
@@ -89,6 +91,9 @@ fn main() -> ExitCode {
     if let Some(count) = options.chains {
         return code(chains(options.seed.unwrap_or(0), count));
     }
+    if let Some(count) = options.embedded {
+        return code(embedded::check(options.seed.unwrap_or(0), count));
+    }
     if options.hunt {
         let limit = Duration::from_secs(options.seconds.unwrap_or(20));
         return code(run_until_failure(limit, options.protocol.as_deref()));
@@ -99,7 +104,7 @@ fn main() -> ExitCode {
     }
     let syncs = failing_syncs(0, 400, 5);
     let flips = flips(0, 200);
-    code(crashes && syncs && flips && chains(0, 100))
+    code(crashes && syncs && flips && chains(0, 100) && embedded::check(0, 4))
 }
 
 fn code(passed: bool) -> ExitCode {
@@ -433,6 +438,7 @@ fn parse(words: impl Iterator<Item = String>) -> Result<Options, String> {
             "--failing-sync" => options.failing_sync = Some(number(value()?)?),
             "--flips" => options.flips = Some(number(value()?)?),
             "--chains" => options.chains = Some(number(value()?)?),
+            "--embedded" => options.embedded = Some(number(value()?)?),
             "--from" => options.from = number(value()?)?,
             "--hunt" => options.hunt = true,
             "--protocol" => options.protocol = Some(value()?),

@@ -19,6 +19,8 @@ mod damage;
 #[cfg(test)]
 mod dump;
 #[cfg(test)]
+mod embedded;
+#[cfg(test)]
 mod epochs;
 #[cfg(test)]
 mod failures;
