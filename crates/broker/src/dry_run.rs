@@ -134,7 +134,7 @@ fn dry_run(
         let Some(known) = known else { return Ok((node, None)) };
         (Arc::clone(&known.image), Some(known))
     } else {
-        let (controller, thread) = ControllerHandle::start(options, Box::new(|_| {}))?;
+        let (controller, thread) = ControllerHandle::start_unlocked(options, Box::new(|_| {}))?;
         let image = controller.image();
         controller.shutdown();
         thread.join().map_err(|_| StartError::Panicked)?;

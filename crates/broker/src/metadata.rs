@@ -126,7 +126,7 @@ pub(crate) fn start_controller(
                 let should_log = follower.controller.get().is_some();
                 apply_metadata(&follower, committed, should_log);
             });
-            ControllerHandle::start(options, on_committed)?
+            ControllerHandle::start_unlocked(options, on_committed)?
         }
         Some(member) => {
             let apply = move |shared: &Arc<Shared>, committed: &Committed| {

@@ -155,8 +155,22 @@ impl ControllerHandle {
     ///
     /// # Errors
     ///
-    /// The metadata directory cannot be opened or trusted, or the thread cannot be started.
+    /// Another controller uses the directory, its metadata cannot be opened or trusted, or the thread cannot be started.
     pub fn start(
+        options: ControllerOptions,
+        on_committed: OnCommitted,
+    ) -> Result<(Self, JoinHandle<()>), StartError> {
+        let on_committed = super::lock::with_lock(&options, on_committed)?;
+        Self::start_unlocked(options, on_committed)
+    }
+
+    /// [`ControllerHandle::start`] for a caller that has locked the log directory.
+    ///
+    /// # Errors
+    ///
+    /// The same as for `start`.
+    #[doc(hidden)]
+    pub fn start_unlocked(
         options: ControllerOptions,
         on_committed: OnCommitted,
     ) -> Result<(Self, JoinHandle<()>), StartError> {

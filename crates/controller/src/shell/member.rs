@@ -131,17 +131,19 @@ impl ControllerHandle {
     ///
     /// # Errors
     ///
-    /// An address cannot be used, or the thread cannot be started. [`ControllerHandle::failure`] reports an unusable
-    /// metadata directory.
+    /// Another controller uses the directory, an address cannot be used, or the thread cannot be started.
+    /// [`ControllerHandle::failure`] reports an unusable metadata directory.
     pub fn start_member(
         options: ControllerOptions,
         quorum: QuorumOptions,
         on_committed: OnCommitted,
     ) -> Result<(Self, JoinHandle<()>), MemberError> {
+        let on_committed = super::lock::with_lock(&options, on_committed)?;
         Self::start_member_with(options, quorum, QuorumNetwork::default(), on_committed)
     }
 
-    /// [`ControllerHandle::start_member`] with further settings.
+    /// [`ControllerHandle::start_member`] with further settings. The caller must lock the log directory, as
+    /// [`LogDir`](headwater_log::LogDir) does.
     ///
     /// # Errors
     ///

@@ -4,6 +4,7 @@ pub(crate) mod handle;
 mod input_queue;
 mod keep_alive;
 mod links;
+mod lock;
 mod member;
 #[cfg(test)]
 mod member_tests;

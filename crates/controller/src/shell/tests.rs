@@ -342,3 +342,13 @@ fn an_extension_gets_the_same_reply_as_an_open_and_as_a_released_command() {
     assert_eq!(running.submit(extension.into()), Ok(reply.into()));
     running.stop();
 }
+
+#[test]
+fn a_second_controller_in_the_same_directory_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = start(options(dir.path()));
+    let second = ControllerHandle::start(options(dir.path()), Box::new(|_| {}));
+    assert!(second.is_err_and(|error| error.to_string().contains("another controller uses it")));
+    first.stop();
+    start(options(dir.path())).stop();
+}

@@ -143,7 +143,7 @@ fn decide_alone(
         },
         snapshot_every: SnapshotEvery::default(),
     };
-    let started = ControllerHandle::start(options, Box::new(|_| {}));
+    let started = ControllerHandle::start_unlocked(options, Box::new(|_| {}));
     let (handle, thread) = started.map_err(|error| Error::Controller(error.into()))?;
     let decide = |command| {
         let (answer, answered) = mpsc::channel();
