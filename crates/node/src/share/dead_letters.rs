@@ -250,9 +250,6 @@ impl Entry {
                 "the name must begin with {prefix} (errors.deadletterqueue.topic.name.prefix)"
             ));
         }
-        if name == &**self.log.name() {
-            return refuse("the records come from this topic");
-        }
         let Some(topic) = view.image.topic_named(name) else {
             if !view.settings.dead_letter_auto_create_topics {
                 return refuse("the topic does not exist");

@@ -102,12 +102,17 @@ impl State {
         Some((self.core.as_ref()?.next_offset()?, self.end))
     }
 
-    pub fn limits(&self) -> Limits {
+    /// The limits for a partition of `topic`. A dead letter that fails again stays in its topic, and gets no other.
+    pub fn limits(&self, topic: &str) -> Limits {
         Limits {
             delivery_count: self.config.delivery_count_limit,
             record_locks: self.config.max_record_locks,
             lock_ms: self.config.record_lock_duration_ms.unsigned_abs().into(),
-            has_dead_letters: self.config.dead_letter_topic.is_some(),
+            has_dead_letters: self
+                .config
+                .dead_letter_topic
+                .as_deref()
+                .is_some_and(|it| it != topic),
         }
     }
 
@@ -287,7 +292,7 @@ impl Entry {
             state.config = config.clone();
             // Forget the cached end offset, because it depends on the isolation level, which may have changed.
             state.end = EndOffset(0);
-            let limits = state.limits();
+            let limits = state.limits(self.log.name());
             if let Some(core) = &mut state.core {
                 core.set_limits(limits);
             }
@@ -420,7 +425,10 @@ impl Entry {
         }
         for run in core.take_dropped() {
             let (first, last, count) = (run.first.0, run.last.0, run.delivery_count);
-            let message = "a share group has dropped records, because it has no dead letter topic";
+            let message = match state.config.dead_letter_topic {
+                None => "a share group has dropped records, because it has no dead letter topic",
+                Some(_) => "a share group has dropped records of its own dead letter topic",
+            };
             self.notify(
                 env,
                 message,

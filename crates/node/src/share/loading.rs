@@ -117,7 +117,7 @@ impl Entry {
     fn finish_load(&self, state: &mut State, env: &Env<'_>, stored: ShareState) {
         state.delivered_end =
             stored.batches.last().map_or(EndOffset(0), |batch| EndOffset::after(batch.last));
-        let mut core = SharePartition::load(stored, self.epoch, state.limits());
+        let mut core = SharePartition::load(stored, self.epoch, state.limits(self.log.name()));
         core.request_write();
         state.core = Some(core);
         state.load.phase = Phase::Done;

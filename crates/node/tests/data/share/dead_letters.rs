@@ -93,6 +93,18 @@ fn records_are_kept_until_the_topic_accepts_their_dead_letters() {
 }
 
 #[test]
+fn a_rejected_record_of_the_dead_letter_topic_neither_loops_nor_stalls() {
+    let mut broker = started();
+    set_prefix(&mut broker, "");
+    let mut a = holding(&mut broker, &["0", "1"]);
+    assert_eq!(a.acknowledge(&mut broker, &[(0, 0, REJECT)]), OK);
+    configure(&mut broker, "errors.deadletterqueue.topic.name", "t");
+    assert_eq!(a.fetch(&mut broker, &[(1, 1, REJECT)]), []);
+    assert_eq!((stored_start(&mut broker), problem(&broker)), (2, String::new()));
+    assert_eq!(broker.node.share_metrics(broker.now).counts.dead_letters, 0);
+}
+
+#[test]
 fn a_topic_without_the_current_prefix_is_rejected() {
     let (mut broker, name) = (started(), "errors.deadletterqueue.topic.name");
     assert_eq!(set_config(&mut broker, GROUP_CONFIGS, name, "failed.t"), ErrorCode::InvalidConfig);
