@@ -15,6 +15,7 @@ use crate::groups::{GroupRef, Members};
 use crate::record::Record;
 use crate::{ClusterView, GroupCoordinator, StreamsSettings, Turn};
 use headwater_protocol::Refuse;
+use headwater_protocol::extension::group::{asks_for_session_timeout, set_session_timeout};
 use headwater_protocol::messages::streams_group_heartbeat::{
     Endpoint, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
 };
@@ -69,11 +70,15 @@ impl GroupCoordinator {
                 self.update_streams_member(turn, caller, request, admitted, settings)
             }
         });
-        let answer = answer.unwrap_or_else(|refusal| {
+        let mut answer = answer.unwrap_or_else(|refusal| {
             let (error_code, error_message) =
                 (refusal.code().code(), Some(refusal.to_string().into()));
             StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() }.into()
         });
+        if asks_for_session_timeout(&request.unknown_tagged_fields) {
+            let fields = &mut answer.response.unknown_tagged_fields;
+            set_session_timeout(fields, settings.session_timeout_ms);
+        }
         turn.reply(ticket, Response::StreamsGroupHeartbeat(Box::new(answer)));
     }
 

@@ -1,4 +1,4 @@
-//! Tagged fields of ConsumerGroupHeartbeat: the session timeout, which KIP-848 keeps from the members.
+//! Tagged fields of ConsumerGroupHeartbeat and StreamsGroupHeartbeat: the session timeout, which Kafka keeps from the members.
 
 use crate::wire::{Reader, TaggedFields};
 use bytes::Bytes;

@@ -204,6 +204,12 @@ impl Link {
         self.unanswered_since_ms.lock().is_some_and(|since| now_ms > since + UNANSWERED_MS_MAX)
     }
 
+    /// Since when the coordinator has not answered, if the worker has tasks that another one could get.
+    pub fn at_risk_since_ms(&self) -> Option<u64> {
+        let has_tasks = !self.assignment.lock().active.is_empty();
+        self.unanswered_since_ms.lock().filter(|_| has_tasks)
+    }
+
     pub fn assign(&self, active: Tasks, standby: Tasks, member: Option<GroupMember>) {
         self.change(|it| {
             (it.active, it.standby, it.member, it.is_settled) = (active, standby, member, true)

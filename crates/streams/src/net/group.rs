@@ -12,6 +12,7 @@ use super::{StreamsError, topics};
 use crate::runtime::assignor::Tasks;
 use crate::runtime::layout::TaskKey;
 use headwater_client::core::Backoff;
+use headwater_client::protocol::extension::group::{ask_for_session_timeout, session_timeout_ms};
 use headwater_client::protocol::messages::streams_group_heartbeat::{
     Status, StreamsGroupHeartbeatRequest, Subtopology, Topology,
 };
@@ -24,7 +25,7 @@ use headwater_membership::core::Call;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::{sleep, timeout, timeout_at};
 
@@ -33,6 +34,11 @@ const OTHER_PROTOCOL_MS_MAX: u64 = 120_000;
 
 /// The heartbeat interval after an eviction.
 const HURRIED_HEARTBEAT_MS: u64 = 200;
+
+/// Kafka's shortest session of a streams group by default, less its heartbeat interval. Headwater tells the real one.
+const STREAMS_SESSION_MS: u64 = 40_000;
+
+const SESSION_CHECK_MS_MAX: u64 = 5_000;
 
 const FAREWELL_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -53,32 +59,39 @@ pub(super) struct Member {
     client: Client,
     farewell: Option<Farewell>,
     refused_since_ms: Option<u64>,
+    /// How long a heartbeat may stay unanswered before the session may end, with the current protocol.
+    session_ms: Arc<AtomicU64>,
 }
 
 impl Member {
     pub fn new(application: Arc<Application>, link: Arc<Link>) -> Self {
         let client = application.client.with_own_connections();
-        Self { application, link, client, farewell: None, refused_since_ms: None }
+        let session_ms = Arc::new(AtomicU64::new(STREAMS_SESSION_MS));
+        Self { application, link, client, farewell: None, refused_since_ms: None, session_ms }
     }
 
     /// Stays in the group until the worker has ended. A worker that hangs is out of the group meanwhile.
     pub async fn run(mut self, worker: impl Future<Output = Result<(), StreamsError>>) {
         let (application, link) = (Arc::clone(&self.application), Arc::clone(&self.link));
         let patience = Duration::from_millis(application.settings.consumer.poll_interval_max_ms);
+        let session_ms = Arc::clone(&self.session_ms);
         let stay = async {
             loop {
-                tokio::select! {
+                let reason = tokio::select! {
                     biased;
                     Err(error) = self.stay() => {
                         link.lose();
                         application.fail(error);
                         return std::future::pending().await;
                     }
-                    () = async { while link.take_sign_of_life() { sleep(patience).await } } => {}
-                }
-                tracing::warn!(
-                    "a thread has hung for max.poll.interval.ms; other copies get its tasks"
-                );
+                    () = async { while link.take_sign_of_life() { sleep(patience).await } } => {
+                        "a thread has hung for max.poll.interval.ms"
+                    }
+                    () = session_end(&application.client, &link, &session_ms) => {
+                        "the coordinator has not answered within the session timeout"
+                    }
+                };
+                tracing::warn!("{reason}; other copies get its tasks");
                 link.lose();
                 self.leave().await;
                 while !link.is_confirmed() {
@@ -93,6 +106,7 @@ impl Member {
 
     async fn stay(&mut self) -> Result<Infallible, StreamsError> {
         if self.application.settings.streams_protocol {
+            self.session_ms.store(STREAMS_SESSION_MS, Ordering::Relaxed);
             let reason = self.stay_in_streams_group().await?;
             tracing::warn!(reason, "the application uses an ordinary consumer group");
             self.refused_since_ms = None;
@@ -123,9 +137,15 @@ impl Member {
             if !self.is_due(member.due_ms()).await {
                 continue;
             }
-            let request = member.request();
+            let mut request = member.request();
+            ask_for_session_timeout(&mut request.unknown_tagged_fields);
             let heartbeat = streams_heartbeat(&self.client, &request);
             let outcome = self.link.call(self.client.now_ms(), heartbeat, |it| it.error_code).await;
+            if let Ok(response) = &outcome
+                && let Some(session_ms) = session_timeout_ms(&response.unknown_tagged_fields)
+            {
+                self.set_session(session_ms, response.heartbeat_interval_ms.unsigned_abs().into());
+            }
             match member.answered(self.client.now_ms(), outcome) {
                 Ok(Some(StreamsEvent::Assigned(tasks))) => {
                     self.link.assign(keys(&tasks.active), keys(&tasks.standby), member.identity())
@@ -161,6 +181,12 @@ impl Member {
                 status.iter().try_for_each(|status| self.heed(status))?;
             }
         }
+    }
+
+    /// The session began up to one interval before the first unanswered heartbeat.
+    fn set_session(&self, session_ms: u64, heartbeat_interval_ms: u64) {
+        let unanswered_ms = session_ms.saturating_sub(heartbeat_interval_ms);
+        self.session_ms.store(unanswered_ms.max(session_ms / 2).max(1), Ordering::Relaxed);
     }
 
     fn heed(&self, Status { status_code, status_detail, .. }: &Status) -> Result<(), StreamsError> {
@@ -236,6 +262,19 @@ impl Member {
             ),
             None => {}
         }
+    }
+}
+
+/// Returns once the group may have given the worker's tasks to another one.
+async fn session_end(client: &Client, link: &Link, session_ms: &AtomicU64) {
+    loop {
+        let (now_ms, session_ms) = (client.now_ms(), session_ms.load(Ordering::Relaxed));
+        let waited_ms = link.at_risk_since_ms().map_or(0, |since| now_ms.saturating_sub(since));
+        if waited_ms >= session_ms {
+            return;
+        }
+        // The limit shrinks if the member falls back to the classic protocol.
+        sleep(Duration::from_millis((session_ms - waited_ms).min(SESSION_CHECK_MS_MAX))).await;
     }
 }
 

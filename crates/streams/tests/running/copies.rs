@@ -305,3 +305,22 @@ async fn a_protection_of_the_port_is_honoured_or_rejected() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_copy_that_outlives_its_session_gives_up_its_tasks_and_rejoins() {
+    let check = async |protocol| {
+        let shop = Shop::open(&[("group.streams.session.timeout.ms", "6000")]).await;
+        let config = shop.config("only").set("group.protocol", protocol);
+        let copy = Instance::start(topology(), config.set("session.timeout.ms", 6000));
+        shop.customer.order(1).await;
+        shop.customer.expect(1).await;
+        shop.broker.pause();
+        // The default session would take 45 s.
+        tokio::time::timeout(Duration::from_secs(35), copy.has(0, Running)).await.unwrap();
+        shop.broker.resume();
+        shop.customer.order(1).await;
+        shop.customer.expect(2).await;
+        copy.close().await;
+    };
+    tokio::join!(check("streams"), check("classic"));
+}

@@ -38,6 +38,8 @@ impl Member {
         settings.session_timeout_ms = group.session_timeout_ms;
         settings.rebalance_timeout_ms = claim.rebalance_timeout_ms;
         settings.heartbeat_interval_ms = group.heartbeat_interval_ms;
+        let session_ms = group.session_timeout_ms.unsigned_abs().into();
+        self.set_session(session_ms, group.heartbeat_interval_ms);
         let mut member = classic::Member::new(settings, self.backoff());
         let (mut must_join, mut layout) = (true, application.layout());
         loop {
