@@ -184,13 +184,17 @@ impl Commits {
     /// Halves the limit for lists of finished records if the coordinator has refused one. Returns whether it has.
     fn lower_limit(&mut self, outcomes: &BTreeMap<PartitionKey, Result<(), AdminError>>) -> bool {
         let sent: BTreeMap<_, _> = self.in_flight.iter().flat_map(|it| &it.offsets).collect();
-        let refused = sent.into_iter().filter(|(key, sent)| {
-            let code = outcomes.get(key).and_then(|it| it.as_ref().err()?.error_code());
-            code == Some(ErrorCode::OffsetMetadataTooLarge)
-                && FinishedList::parse(key.partition, sent.offset, &sent.metadata).is_some()
-        });
-        let shortest = refused.map(|(_, sent)| sent.metadata.len()).min();
-        shortest.inspect(|chars| self.metadata_chars_max = chars / 2).is_some()
+        let refused = |code| {
+            let lists = sent.iter().filter(move |(key, sent)| {
+                outcomes.get(key).and_then(|it| it.as_ref().err()?.error_code()) == Some(code)
+                    && FinishedList::parse(key.partition, sent.offset, &sent.metadata).is_some()
+            });
+            lists.map(|(_, sent)| sent.metadata.len())
+        };
+        let shortest = refused(ErrorCode::OffsetMetadataTooLarge).min();
+        // All lists together may exceed the batch size of the offsets topic.
+        let chars = shortest.or_else(|| refused(ErrorCode::InvalidCommitOffsetSize).max());
+        chars.inspect(|chars| self.metadata_chars_max = chars / 2).is_some()
     }
 
     pub(super) fn metadata_chars_max(&self) -> usize {

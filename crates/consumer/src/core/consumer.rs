@@ -118,6 +118,8 @@ pub struct Consumer {
     /// Whether the application has ever called `commit`.
     #[cfg_attr(not(feature = "net"), allow(dead_code))]
     has_committed: bool,
+    /// Whether the partitions are lost when the session may have ended.
+    checks_session: bool,
     /// When the application last got records.
     polled_ms: u64,
     /// The number of rebalances that have changed this consumer's assignment.
@@ -159,6 +161,7 @@ impl Consumer {
             uses_acks: false,
             has_callback_committed: false,
             has_committed: false,
+            checks_session: false,
             polled_ms: now_ms,
             rebalances: 0,
             positions,

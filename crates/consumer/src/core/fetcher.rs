@@ -5,7 +5,7 @@
 
 mod buffer;
 
-pub(super) use buffer::Flow;
+pub(super) use buffer::BufferState;
 
 use super::error::ConsumerError;
 use super::fetched::Fetched;
@@ -98,7 +98,7 @@ impl Fetcher {
         self.trim_buffer(positions);
         let mut partition_params: BTreeMap<BrokerId, BTreeMap<TopicPartition, FetchParams>> =
             BTreeMap::new();
-        let supplied = self.supplied_partitions();
+        let enough = self.buffered_enough();
         // When the worker loop last read a partition that the broker's fetch leaves out.
         let mut left_out: BTreeMap<BrokerId, u64> = BTreeMap::new();
         for (source, assigned) in positions.iter() {
@@ -117,12 +117,12 @@ impl Fetcher {
             if !self.can_fetch(broker, now_ms) {
                 continue;
             }
-            if assigned.flow.is_evicted || supplied.contains(source) {
+            if assigned.buffer.is_evicted || enough.contains(source) {
                 let read_ms = left_out.entry(broker).or_default();
-                *read_ms = assigned.flow.read_ms.max(*read_ms);
+                *read_ms = assigned.buffer.read_ms.max(*read_ms);
                 continue;
             }
-            let bytes_max = assigned.flow.fetch_bytes_max.unwrap_or(i32::MAX);
+            let bytes_max = assigned.buffer.fetch_bytes_max.unwrap_or(i32::MAX);
             let params = FetchParams {
                 topic_id: cluster.topic(&source.topic).map_or(TopicId::ZERO, |topic| topic.id),
                 offset: position.offset,
@@ -493,7 +493,7 @@ impl Fetcher {
         let records = data.records.and_then(|records| records.into_memory()).unwrap_or_default();
         if records.is_empty() {
             // The partition has caught up, or its next batch is too large for a smaller fetch.
-            assigned.flow.fetch_bytes_max = None;
+            assigned.buffer.fetch_bytes_max = None;
             return;
         }
         // Records that may wait for long must not keep the other partitions' part of the response in memory.

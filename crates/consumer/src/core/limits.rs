@@ -22,6 +22,9 @@ pub const COMMIT_ATTEMPTS_MAX: u32 = 12;
 /// `offset.metadata.max.bytes`.
 pub(super) const METADATA_CHARS_MAX: usize = 4_096;
 
+/// A rebalance timeout below this time, in ms, does not make a member give up sooner. It is Kafka's shortest session.
+pub(super) const SILENCE_MS_MIN: u64 = 6_000;
+
 /// The limit on the bytes of the records that wait in a worker loop for their turn or for a retry.
 #[cfg(feature = "net")]
 pub(super) const WAITING_BYTES_MAX: usize = 32 << 20;

@@ -5,7 +5,7 @@
 //! responses to requests of earlier generations are ignored.
 
 use super::error::ConsumerError;
-use super::fetcher::Flow;
+use super::fetcher::BufferState;
 use super::finished::{Finished, FinishedList};
 use super::in_progress::InProgress;
 use super::offsets::CommittedOffset;
@@ -70,7 +70,7 @@ pub(super) struct PartitionState {
     /// The list of finished records in that commit, or an empty string.
     pub committed_list: String,
     pub finished: Finished,
-    pub flow: Flow,
+    pub buffer: BufferState,
     /// Where to begin if the pending lookup finds no committed offset, instead of `auto.offset.reset`.
     pub fallback: Option<i64>,
     /// Set when a possibly stale leader reports the position as out of range: the position's leader epoch, and the time
@@ -174,7 +174,7 @@ impl Positions {
             committed: None,
             committed_list: String::new(),
             finished: Finished::default(),
-            flow: Flow::default(),
+            buffer: BufferState::default(),
             fallback: None,
             out_of_range_since: None,
             paused: false,

@@ -69,7 +69,8 @@ impl Shared {
     pub(super) fn new(client: Client, settings: Settings, callbacks: Callbacks) -> Self {
         let group = settings.group.as_ref().map(|group| group.id.clone());
         let interceptors = settings.interceptors.clone();
-        let core = core::Consumer::new(settings, client.now_ms());
+        let mut core = core::Consumer::new(settings, client.now_ms());
+        core.enable_session_check();
         let state = State {
             core,
             reader: None,

@@ -65,7 +65,7 @@ const KINDS: [(Incident, &str, &str); 17] = [
     (
         Incident::DeadLetterShortened,
         "dead-letter-shortened-total",
-        "a dead letter was too large, and lacks parts of its record",
+        "a dead letter was refused as it was, and lacks parts of its record",
     ),
     (
         Incident::DeadLetterLoop,

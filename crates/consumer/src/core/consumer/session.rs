@@ -9,12 +9,20 @@ use crate::core::incidents::Incident;
 const HEARTBEAT_TIMEOUT_MS_MIN: u64 = 1_000;
 
 impl Consumer {
+    /// Turns these rules on. The caller must send each call that has [`SIDE_HEARTBEAT`] on a second connection.
+    #[cfg(feature = "net")]
+    pub(crate) fn enable_session_check(&mut self) {
+        self.checks_session = true;
+    }
+
     /// The earliest time at which other members may get this one's partitions. `None` if it has none.
     pub(super) fn session_ends_ms(&self) -> Option<u64> {
         let SubscriptionType::Group { member: Some(member), .. } = &self.subscription else {
             return None;
         };
-        let is_at_risk = self.closing == Closing::No && !self.ownership.owned().is_empty();
+        let is_at_risk = self.checks_session
+            && self.closing == Closing::No
+            && !self.ownership.owned().is_empty();
         is_at_risk.then(|| member.session_ends_ms())
     }
 

@@ -36,14 +36,14 @@ impl Consumer {
     /// [`Consumer::reopen`].
     pub(crate) fn put_back_full(&mut self, broker: BrokerId, fetched: Box<Fetched>) {
         if let Some(assigned) = self.positions.get_mut(fetched.source()) {
-            assigned.flow.is_full = true;
+            assigned.buffer.is_full = true;
         }
         self.fetcher.put_back(broker, fetched);
     }
 
     pub(crate) fn reopen(&mut self, partition: &TopicPartition) {
         if let Some(assigned) = self.positions.get_mut(partition) {
-            (assigned.flow.is_full, assigned.flow.is_evicted) = (false, false);
+            (assigned.buffer.is_full, assigned.buffer.is_evicted) = (false, false);
         }
     }
 

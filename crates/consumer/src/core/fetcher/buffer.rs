@@ -16,10 +16,10 @@ const FETCH_WEIGHT_MIN: usize = 16 << 10;
 
 /// A partition's state in the buffer.
 #[derive(Clone, Debug, Default)]
-pub(in crate::core) struct Flow {
+pub(in crate::core) struct BufferState {
     /// Whether the worker loop has no room for more records of the partition.
     pub is_full: bool,
-    /// Whether fetched records were dropped since then.
+    /// Whether fetched records were dropped since the partition became full.
     pub is_evicted: bool,
     /// A smaller `max.partition.fetch.bytes`, after the buffer had no room for a whole fetch.
     pub fetch_bytes_max: Option<i32>,
@@ -48,12 +48,12 @@ impl Fetcher {
             self.buffered.append(&mut served);
         }
         let next = self.next_fetched(positions)?;
-        positions.get_mut(next.1.source())?.flow.read_ms = now_ms;
+        positions.get_mut(next.1.source())?.buffer.read_ms = now_ms;
         Some(next)
     }
 
     /// The partitions of which the worker loop has enough records.
-    pub(super) fn supplied_partitions(&self) -> BTreeSet<TopicPartition> {
+    pub(super) fn buffered_enough(&self) -> BTreeSet<TopicPartition> {
         let mut bytes: BTreeMap<&TopicPartition, usize> = BTreeMap::new();
         for (_, fetched) in self.buffered.iter().filter(|_| self.is_worker) {
             *bytes.entry(fetched.source()).or_default() += fetched.bytes().max(FETCH_WEIGHT_MIN);
@@ -79,7 +79,7 @@ impl Fetcher {
             let Some(assigned) = positions.current(fetched.source(), fetched.generation) else {
                 return false;
             };
-            if !assigned.paused && !assigned.flow.is_full {
+            if !assigned.paused && !assigned.buffer.is_full {
                 return true;
             }
             let position = Position { offset: fetched.next_offset(), epoch: fetched.epoch() };
@@ -94,9 +94,9 @@ impl Fetcher {
                 return true;
             }
             assigned.fetch_state = FetchState::At(position);
-            if assigned.flow.is_full {
-                assigned.flow.is_evicted = true;
-                assigned.flow.fetch_bytes_max = i32::try_from(share_bytes).ok();
+            if assigned.buffer.is_full {
+                assigned.buffer.is_evicted = true;
+                assigned.buffer.fetch_bytes_max = i32::try_from(share_bytes).ok();
             }
             false
         });
@@ -108,7 +108,7 @@ pub(super) fn is_deliverable(fetched: &Fetched, positions: &Positions) -> bool {
     positions.get(fetched.source()).is_some_and(|assigned| {
         assigned.generation == fetched.generation
             && !assigned.paused
-            && !assigned.flow.is_full
+            && !assigned.buffer.is_full
             && !assigned.pending_revocation
     })
 }

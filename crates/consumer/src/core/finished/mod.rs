@@ -86,7 +86,8 @@ impl Finished {
             self.split_by_epoch(start, end, &mut ranges);
             start = start.max(end.saturating_add(1));
         }
-        let inherited = self.inherited.iter().flat_map(|list| &list.ranges);
+        let inherited = self.inherited.iter().filter(|list| list.topic_id == topic_id);
+        let inherited = inherited.flat_map(|list| &list.ranges);
         for range in inherited.filter(|range| range.end > processed) {
             ranges.push(Range { start: range.start.max(processed), ..*range });
         }
@@ -112,7 +113,7 @@ impl Finished {
         span: std::ops::Range<i64>,
         unfinished: usize,
     ) -> usize {
-        // The last owner has listed these offsets, so they fit.
+        // Within the last owner's list, one more record always fits.
         let listed = self.inherited.as_ref().map_or(0, |list| list.end().saturating_sub(span.end));
         let length = span.end.abs_diff(span.start);
         let capacity = list::capacity(chars_max, length, unfinished, self.epochs.len());

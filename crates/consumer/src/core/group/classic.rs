@@ -40,6 +40,7 @@ pub(crate) struct ClassicMember {
     /// When the last request was sent.
     sent_ms: u64,
     session_ends_ms: u64,
+    rebalance_timeout_ms: u64,
     /// When the side heartbeat in flight was sent.
     side_sent_ms: Option<u64>,
     /// The earliest time for the next side heartbeat.
@@ -106,6 +107,7 @@ impl ClassicMember {
             in_flight: false,
             sent_ms: 0,
             session_ends_ms: 0,
+            rebalance_timeout_ms: settings.poll_interval_max_ms,
             side_sent_ms: None,
             side_due_ms: 0,
             resume_ms: 0,
@@ -145,7 +147,12 @@ impl ClassicMember {
     }
 
     fn session_ms(&self) -> u64 {
-        u64::try_from(self.group.session_timeout_ms).unwrap_or(0)
+        let session_ms = u64::try_from(self.group.session_timeout_ms).unwrap_or(0);
+        super::silence_ms_max(
+            session_ms,
+            self.rebalance_timeout_ms,
+            self.group.heartbeat_interval_ms,
+        )
     }
 
     /// Renews the session if this is a successful outcome of a request from `sent_ms`.

@@ -185,6 +185,8 @@ impl ConsumerMember {
         self.session_ms = session_timeout_ms(&response.unknown_tagged_fields).or(self.session_ms);
         let assumed_ms = u64::try_from(self.group.session_timeout_ms).unwrap_or(0);
         let session_ms = self.session_ms.unwrap_or(assumed_ms.max(self.interval_ms * 2));
+        let rebalance_ms = self.rebalance_timeout_ms.unsigned_abs().into();
+        let session_ms = super::silence_ms_max(session_ms, rebalance_ms, self.interval_ms);
         self.session_ends_ms = self.sent_ms.saturating_add(session_ms);
         // After a slow response, the session ends sooner than the interval suggests.
         let latest_ms = self.sent_ms.saturating_add(self.interval_ms.max(session_ms / 2));

@@ -18,6 +18,7 @@ pub(crate) use classic::ClassicMember;
 pub(crate) use consumer::ConsumerMember;
 
 use super::error::ConsumerError;
+use super::limits::SILENCE_MS_MIN;
 use super::offsets::Identity;
 use super::partition::TopicPartition;
 use headwater_client::core::{CallError, Cluster, MetadataRequestFor, Refusal, Subject};
@@ -162,6 +163,13 @@ pub(crate) enum Step {
     Failed(ConsumerError),
     /// Wait until this time, or until a response arrives.
     Wait(u64),
+}
+
+/// How long a member may keep its partitions without an answer. A rebalance removes a silent member after the rebalance
+/// timeout, even within its session.
+fn silence_ms_max(session_ms: u64, rebalance_timeout_ms: u64, heartbeat_interval_ms: u64) -> u64 {
+    let lowest_ms = heartbeat_interval_ms.saturating_mul(2).max(SILENCE_MS_MIN);
+    session_ms.min(rebalance_timeout_ms.max(lowest_ms))
 }
 
 /// A member of a group.

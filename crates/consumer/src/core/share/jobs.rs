@@ -12,6 +12,9 @@ use crate::core::limits::WAITING_BYTES_MAX;
 use crate::core::schedule::Room;
 use std::collections::{BTreeMap, VecDeque};
 
+/// The limits on delayed records are divided into at most so many parts, so that one failure pauses no partition.
+const DELAYED_PARTS_MAX: usize = 16;
+
 /// The results of at least this many jobs are remembered, and of at most twice as many.
 pub(super) const RESULTS_MIN: usize = 4_096;
 
@@ -145,7 +148,7 @@ impl Jobs {
             started.records.push(record);
         }
         // A partition whose records keep failing must not take the other partitions' share.
-        let partitions = consumer.assigned().max(1);
+        let partitions = consumer.assigned().clamp(1, DELAYED_PARTS_MAX);
         let full = self.delayed.iter().filter(|(_, delayed)| {
             delayed.records >= self.limits.records_max / partitions
                 || delayed.bytes >= WAITING_BYTES_MAX / partitions

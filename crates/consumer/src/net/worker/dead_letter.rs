@@ -38,6 +38,8 @@ impl DeadLetterTopic {
         }
         let position = format!("{}@{}", record.source(), record.offset());
         let (mut omitted, mut needs_key) = (0, false);
+        // A null value would delete the key's earlier dead letters in a compacted topic.
+        let mut no_value = record.value().map(|_| &b""[..]);
         loop {
             let omits = |part| PARTS.iter().take(omitted).any(|it| *it == part);
             let chars_max =
@@ -60,12 +62,16 @@ impl DeadLetterTopic {
             }
             let key = record.key().filter(|_| !omits("key"));
             let key = key.or(needs_key.then_some(position.as_bytes()));
-            let value = record.value().filter(|_| !omits("value"));
+            let value = if omits("value") { no_value } else { record.value() };
             match self.producer.try_write(&self.name, key, value, &headers).await {
                 Ok(()) => return Ok(if omitted == 0 { Sent::Whole } else { Sent::Shortened }),
                 Err((WriteFailure::TooLarge, _)) if omitted < PARTS.len() => omitted += 1,
                 // A compacted topic needs a key.
                 Err((WriteFailure::Invalid, _)) if key.is_none() => needs_key = true,
+                // A topic that validates values accepts only a null in their place.
+                Err((WriteFailure::Invalid, _)) if value.is_some() => {
+                    (omitted, no_value) = (omitted.max(1), None);
+                }
                 Err((_, error)) => {
                     return Err(
                         format!("{reason}; the dead letter was not delivered: {error}").into()
@@ -76,11 +82,11 @@ impl DeadLetterTopic {
     }
 }
 
-/// The other topics that a dead letter was read from.
+/// The other topics that a dead letter was read from. If someone has replayed it, those after its topic do not count.
 fn earlier_topics(record: &Record) -> Vec<&str> {
     let lists = [EARLIER_TOPICS, TOPIC].map(|name| str::from_utf8(record.header(name)?).ok());
     let topics = lists.into_iter().flatten().flat_map(|list| list.split(','));
-    topics.filter(|topic| *topic != record.topic()).collect()
+    topics.take_while(|topic| *topic != record.topic()).collect()
 }
 
 impl std::fmt::Debug for DeadLetterTopic {

@@ -46,9 +46,14 @@ async fn all(cluster: &Cluster) {
     a_list_that_is_too_long_makes_the_worker_wait(cluster).await;
     a_stalled_handler_is_visible(cluster).await;
     a_bad_record_neither_loops_nor_stops_the_worker(cluster).await;
+    let cut = |protocol, is_session_short| {
+        a_member_without_a_network_loses_its_partitions(cluster, protocol, is_session_short)
+    };
     tokio::join!(
-        a_member_without_a_network_loses_its_partitions(cluster, GroupProtocol::Consumer),
-        a_member_without_a_network_loses_its_partitions(cluster, GroupProtocol::Classic),
+        cut(GroupProtocol::Consumer, true),
+        cut(GroupProtocol::Classic, true),
+        cut(GroupProtocol::Consumer, false),
+        cut(GroupProtocol::Classic, false),
     );
 }
 
@@ -349,8 +354,8 @@ async fn a_bad_record_neither_loops_nor_stops_the_worker(cluster: &Cluster) {
     let mut reader = dead.member();
     for (offset, key, value, omitted) in [
         ("0", "bad", Some("small"), None),
-        ("1", "bad", None, Some("value")),
-        ("2", "bad", None, Some("value,headers")),
+        ("1", "bad", Some(""), Some("value")),
+        ("2", "bad", Some(""), Some("value,headers")),
         ("3", "bad-0@3", Some("no key"), None),
     ] {
         let letter = soon(reader.poll_one()).await.unwrap();
@@ -374,15 +379,31 @@ async fn a_bad_record_neither_loops_nor_stops_the_worker(cluster: &Cluster) {
         until(async || worker.metric(metric) == 3).await;
         worker.stop().await;
     }
+
+    // An operator replays a letter with its headers. It gets a new dead letter.
+    let mut reader = next.observer();
+    reader.assign([(("next-dead", 0), headwater_consumer::StartAt::Earliest)]);
+    let letter = soon(reader.poll_one()).await.unwrap();
+    let headers: Vec<_> = letter.headers().collect();
+    let replay = headwater_producer::Record { headers: &headers, ..new().key("bad") };
+    topic.producer.send(replay).await.unwrap().await.unwrap();
+    let options = WorkOptions::new(1).dead_letter_topic(dead.producer.clone(), "bad-dead");
+    let worker = topic.work(topic.member(), options);
+    until(async || worker.metric("dead-letter-total") == 1).await;
+    worker.stop().await;
 }
 
+/// Either the session or the rebalance timeout is short.
 async fn a_member_without_a_network_loses_its_partitions(
     cluster: &Cluster,
     protocol: GroupProtocol,
+    is_session_short: bool,
 ) {
-    let mut topic = Topic::new(cluster, &format!("cut-{protocol:?}"), 1).await;
+    let mut topic = Topic::new(cluster, &format!("cut-{protocol:?}-{is_session_short}"), 1).await;
     topic.config = topic.config.group_protocol(protocol);
-    if protocol == GroupProtocol::Classic {
+    if !is_session_short {
+        topic.config = topic.config.poll_interval_max(Duration::from_secs(6));
+    } else if protocol == GroupProtocol::Classic {
         topic.config = topic.config.session_timeout(Duration::from_secs(3));
         topic.config = topic.config.heartbeat_interval(Duration::from_millis(100));
     } else {
