@@ -251,7 +251,9 @@ impl Entry {
             ));
         }
         let Some(topic) = view.image.topic_named(name) else {
-            if !view.settings.dead_letter_auto_create_topics {
+            if !view.settings.dead_letter_auto_create_topics
+                || !view.settings.topic_rules.allows_auto_creation(name)
+            {
                 return refuse("the topic does not exist");
             }
             let configs = vec![(OPT_IN_CONFIG.to_owned(), Some("true".to_owned()))];

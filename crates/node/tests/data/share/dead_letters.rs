@@ -124,6 +124,18 @@ fn the_broker_creates_the_topic_if_it_may() {
 }
 
 #[test]
+fn a_rule_keeps_the_broker_from_creating_the_topic() {
+    let settings = vec![
+        ("errors.deadletterqueue.auto.create.topics.enable", "true"),
+        ("topic.rules", "dlq.*:auto.create=false"),
+    ];
+    let mut broker = started_with(Options { settings, ..Options::default() });
+    let mut a = holding(&mut broker, &["0"]);
+    assert_eq!(a.acknowledge(&mut broker, &[(0, 0, REJECT)]), OK);
+    assert!(broker.image.topic_named("dlq.t").is_none());
+}
+
+#[test]
 fn dead_letters_omit_records_that_are_deleted_or_too_large_for_the_topic() {
     let mut broker = started();
     create(&mut broker, "dlq.t", 1, &[CONSENT, ("max.message.bytes", "1000")]);
