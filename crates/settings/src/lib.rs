@@ -11,10 +11,12 @@
 //!
 //! # Internals
 //!
-//! The crate does no I/O. The broker has its own table, and uses only the config providers and the syntax of partition specs.
+//! Only the config providers and the memory limit read files. The broker has its own table, and uses only those two and
+//! the syntax of partition specs.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+mod memory;
 mod node_file;
 mod partition_spec;
 #[cfg(feature = "providers")]
@@ -31,6 +33,7 @@ pub use settings::{Finding, Properties, Settings};
 /// For the crates of Headwater. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::memory::{Budget, Memory, Servers};
     pub use crate::node_file::{full_name, use_node_file, uses_node_file};
     pub use crate::partition_spec::{Term, Transform, parse_terms};
     #[cfg(feature = "providers")]
