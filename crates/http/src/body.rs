@@ -6,6 +6,7 @@ use crate::limits::{self, Limits, PROCESS_BODIES_BYTES, SMALL_BODY_BYTES};
 use crate::request::Refusal;
 use axum::http::StatusCode;
 use bytes::Bytes;
+use headwater_settings::internal::{Budget::HttpBodies, Memory};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use std::sync::Arc;
@@ -99,7 +100,8 @@ impl Held {
                 used.fetch_update(Relaxed, Relaxed, add)
             };
             let taken = take(&self.used, limits.bodies_bytes).and_then(|_| {
-                take(&IN_PROCESS, limits.bodies_bytes.max(PROCESS_BODIES_BYTES)).inspect_err(|_| {
+                let usual = Memory::of_process().cap(HttpBodies, PROCESS_BODIES_BYTES);
+                take(&IN_PROCESS, limits.bodies_bytes.max(usual)).inspect_err(|_| {
                     self.used.fetch_sub(more, Relaxed);
                 })
             });

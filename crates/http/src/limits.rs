@@ -2,7 +2,7 @@
 
 use crate::settings::SettingsError;
 use headwater_settings::Settings;
-use headwater_settings::internal::number;
+use headwater_settings::internal::{Budget, Memory, number};
 use std::time::Duration;
 
 /// A body up to this size does not count against [`Limits::bodies_bytes`], so large uploads cannot keep small
@@ -115,15 +115,20 @@ impl Limits {
 
     pub fn parse(given: &Settings) -> Result<Limits, SettingsError> {
         let usual = Limits::DEFAULT;
-        let body_bytes: usize = given.value(BODY_BYTES).unwrap_or(usual.body_bytes);
-        let bodies_bytes: usize =
-            given.value(BODIES_BYTES).unwrap_or(usual.bodies_bytes.max(body_bytes));
+        let memory = Memory::of_process();
+        let body_bytes = given.value(BODY_BYTES);
+        let body_bytes = body_bytes.unwrap_or(memory.cap(Budget::HttpBodies, usual.body_bytes));
+        let usual_bodies = memory.cap(Budget::HttpBodies, usual.bodies_bytes).max(body_bytes);
+        let bodies_bytes: usize = given.value(BODIES_BYTES).unwrap_or(usual_bodies);
         if bodies_bytes < body_bytes {
             return Err(SettingsError(format!(
                 "{BODIES_BYTES} must be at least {BODY_BYTES}, which is {body_bytes}"
             )));
         }
         let usual_memory = usual.memory_bytes.max(body_bytes.saturating_mul(MEMORY_PER_BODY_BYTE));
+        // The three tiers have nine quarters of this size together.
+        let budget = memory.bytes(Budget::HttpRequests).map_or(usize::MAX, |bytes| bytes / 9 * 4);
+        let usual_memory = usual_memory.min(budget);
         let limit = |setting| given.value::<usize>(setting).filter(|limit| *limit > 0);
         let connections = [CONNECTIONS, CONNECTOR_CONNECTIONS].into_iter().filter_map(limit).min();
         Ok(Limits {

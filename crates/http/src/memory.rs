@@ -10,6 +10,7 @@ use crate::limits::{
 use crate::request::Refusal;
 use axum::http::StatusCode;
 use headwater_client::internal::Page;
+use headwater_settings::internal::{Budget, Memory as ProcessMemory};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +18,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
+
+const TIERS: usize = 3;
 
 /// The pools of this process, by their setting.
 static POOLS: Mutex<BTreeMap<usize, Arc<Pools>>> = Mutex::new(BTreeMap::new());
@@ -48,6 +51,8 @@ struct Pools {
 /// A permit stands for one KiB.
 struct Pool {
     bytes: usize,
+    /// The largest request that may use the small share.
+    small_cost_bytes: usize,
     general: Arc<Semaphore>,
     small: Arc<Semaphore>,
 }
@@ -55,7 +60,13 @@ struct Pool {
 impl Pool {
     fn new(bytes: usize) -> Pool {
         let permits = |bytes: usize| Arc::new(Semaphore::new(bytes.div_ceil(1024)));
-        Pool { bytes, general: permits(bytes), small: permits(SMALL_COSTS_BYTES) }
+        let small = ProcessMemory::of_process().cap_count(
+            Budget::SmallHttpRequests,
+            TIERS,
+            SMALL_COSTS_BYTES,
+        );
+        let small_cost_bytes = SMALL_COST_BYTES.min(small);
+        Pool { bytes, small_cost_bytes, general: permits(bytes), small: permits(small) }
     }
 }
 
@@ -96,7 +107,7 @@ impl Account {
         let granted = async {
             tokio::select! {
                 biased;
-                permit = Arc::clone(&pool.small).acquire_many_owned(count), if bytes <= SMALL_COST_BYTES => permit,
+                permit = Arc::clone(&pool.small).acquire_many_owned(count), if bytes <= pool.small_cost_bytes => permit,
                 permit = Arc::clone(&pool.general).acquire_many_owned(count) => permit,
             }
         };
@@ -225,7 +236,7 @@ impl Memory {
         let more = (bytes - *covered).max(FREE_COST_BYTES);
         let take =
             |from: &Arc<Semaphore>| Arc::clone(from).try_acquire_many_owned(permits(more)).ok();
-        let small = if bytes <= SMALL_COST_BYTES { take(&pool.small) } else { None };
+        let small = if bytes <= pool.small_cost_bytes { take(&pool.small) } else { None };
         let permit = small.or_else(|| take(&pool.general));
         reservations.push(account.record(permit, more).map_err(rejection)?);
         *covered += more;

@@ -1,7 +1,7 @@
 //! The proxy's settings, under the names of Confluent's `kafka-rest.properties`.
 
 use crate::encode::Strategy;
-use crate::limits::{ANSWER_BYTES_MAX, INSTANCES_MAX, READERS_MAX};
+use crate::limits::{ANSWER_BYTES_MAX, INSTANCE_BYTES, INSTANCES_MAX, READERS_MAX};
 use headwater_client::{CLIENT_SETTINGS, ClientConfig, Security};
 use headwater_consumer::ConsumerConfig;
 use headwater_http::HttpSettings;
@@ -9,6 +9,7 @@ use headwater_http::internal::{cap_numbers, log_warnings, unknown_settings, with
 use headwater_producer::ProducerConfig;
 use headwater_registry_client::RegistryClient;
 use headwater_registry_client::formats::internal::{JsonForm, JsonStyle};
+use headwater_settings::internal::{Budget, Memory};
 use headwater_settings::internal::{at_least, flag, number, take, take_table, text};
 use headwater_settings::{Finding, Properties, Setting, Settings};
 use std::collections::BTreeMap;
@@ -175,7 +176,9 @@ impl RestConfig {
             value_strategy: strategy(&serializers, VALUE_STRATEGY)?,
             registry: None,
             instance_timeout: own.millis(INSTANCE_TIMEOUT).unwrap_or_default(),
-            instances_max: own.value(INSTANCES).unwrap_or(INSTANCES_MAX),
+            instances_max: own.value(INSTANCES).unwrap_or_else(|| {
+                Memory::of_process().cap_count(Budget::RestConsumers, INSTANCE_BYTES, INSTANCES_MAX)
+            }),
             readers_max: own.value::<u16>(READERS).unwrap_or(READERS_MAX).into(),
             fetch_wait: own.millis(FETCH_WAIT).unwrap_or_default(),
             fetch_bytes_min: own.number(FETCH_BYTES),

@@ -19,6 +19,7 @@ use headwater_registry_client::{
     Definition, Deleted, Part, RecordWriter, RegistryClient, RegistryError, Version,
 };
 use headwater_settings::internal::full_name;
+use headwater_settings::internal::{Budget, Memory as ProcessMemory};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,7 +82,8 @@ impl Encoders {
             + choice.subject.as_ref().map_or(0, String::len);
         let (all, all_bytes) = &mut *self.0.lock();
         *all_bytes -= all.remove(&key).map_or(0, |cached| cached.bytes);
-        if all.len() >= ENCODERS_MAX || *all_bytes + bytes > ENCODER_BYTES_MAX {
+        let limit = ProcessMemory::of_process().cap(Budget::RestEncoders, ENCODER_BYTES_MAX);
+        if all.len() >= ENCODERS_MAX || *all_bytes + bytes > limit {
             (*all, *all_bytes) = (BTreeMap::new(), 0);
         }
         all.insert(key, Cached { encoder, bytes, due, is_stale: false });

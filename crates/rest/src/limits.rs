@@ -46,6 +46,8 @@ pub(crate) const TOPIC_WAIT: Duration = Duration::from_secs(3);
 /// The defaults of `consumer.instances.max` and `stream.readers.max`.
 pub(crate) const INSTANCES_MAX: usize = 256;
 pub(crate) const READERS_MAX: u16 = 64;
+/// The memory of a consumer instance that has fetched ahead. A memory limit lowers their number by it.
+pub(crate) const INSTANCE_BYTES: usize = 2 << 20;
 /// The default of `consumer.request.max.bytes`.
 pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// The longest wait for records. It ends before the default of `request.handler.timeout.ms`.

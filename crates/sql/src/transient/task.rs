@@ -7,6 +7,7 @@ use crate::refusal::{Outcome, Refusal};
 use crate::shared::now_ms;
 use crate::throttle::Throttle;
 use headwater_consumer::Record;
+use headwater_settings::internal::{Budget, Memory};
 use headwater_streams::core::{
     ByteStore, Dropped, Host, MemoryStore, Plan, RawRecord, Route, StoreError, Task, TopicKind,
 };
@@ -165,12 +166,13 @@ impl ByteStore for Store {
         self.bytes += bytes;
         let used = self.used.fetch_add(bytes, Ordering::Relaxed) + bytes;
         self.entries.put(key, value)?;
-        if used <= PUSH_STORE_BYTES_MAX {
+        let limit = Memory::of_process().cap(Budget::PushQueries, PUSH_STORE_BYTES_MAX);
+        if used <= limit {
             return Ok(());
         }
         Err(StoreError::new(format_args!(
             "the push queries of this server need more than {} MiB; keep the result in a table",
-            PUSH_STORE_BYTES_MAX >> 20
+            limit >> 20
         )))
     }
 
