@@ -12,6 +12,7 @@ mod greeting;
 use arguments::Arguments;
 use clap::Parser;
 use headwater_broker::{Broker, ServerConfig};
+use headwater_launch::internal::{Servers, limit_memory};
 use headwater_launch::{Loaded, check_folders, check_new_folders, with_remedy};
 use headwater_service::{Signals, logging, open_files, systemd};
 use std::process::ExitCode;
@@ -90,6 +91,7 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
     }
     headwater_service::internal::warn_if_unoptimised();
     open_files::raise_limit();
+    limit_memory(&server, Servers::Broker);
     check_new_folders(&server).map_err(|text| Failure::new(Outcome::CannotStart, text))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| {

@@ -5,6 +5,7 @@
 //! larger than [`MEDIUM_FRAME_MAX`] needs one of a few slots, so that huge frames, real or only declared, starve only
 //! each other. A client with a reservation must send at [`MIN_RATE_BYTES_PER_S`], or it is disconnected.
 
+use headwater_metadata::internal::{Budget, Memory};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -13,7 +14,7 @@ pub(crate) const SMALL_FRAME_MAX: usize = 64 * 1024;
 /// The largest frame, in bytes, that reserves its memory from the shared pool. A larger frame takes one of the slots
 /// for huge frames.
 pub(crate) const MEDIUM_FRAME_MAX: usize = 2 * 1024 * 1024;
-/// The size of the memory pool for partly received frames, in bytes.
+/// The size of the memory pool for partly received frames, in bytes. A memory limit lowers it.
 const POOL_BYTES: usize = 128 * 1024 * 1024;
 /// How many frames above [`MEDIUM_FRAME_MAX`] may be received at once.
 const HUGE_FRAMES_MAX: usize = 4;
@@ -31,12 +32,17 @@ const _: () = assert!(POOL_BYTES / UNIT_BYTES < u32::MAX as usize);
 pub(crate) struct FrameBudget {
     pool: Arc<Semaphore>,
     huge_frames: Arc<Semaphore>,
+    /// The share of the memory limit for one slot. A larger frame takes several slots.
+    slot_bytes: usize,
 }
 
 impl FrameBudget {
-    pub fn new() -> Self {
+    pub fn new(memory: Memory) -> Self {
+        let pool_bytes = memory.cap(Budget::Frames, POOL_BYTES).max(MEDIUM_FRAME_MAX);
+        let huge_bytes = memory.cap(Budget::HugeFrames, usize::MAX);
         Self {
-            pool: Arc::new(Semaphore::new(POOL_BYTES / UNIT_BYTES)),
+            pool: Arc::new(Semaphore::new(pool_bytes / UNIT_BYTES)),
+            slot_bytes: huge_bytes.div_ceil(HUGE_FRAMES_MAX),
             huge_frames: Arc::new(Semaphore::new(HUGE_FRAMES_MAX)),
         }
     }
@@ -53,7 +59,7 @@ impl FrameBudget {
         let (semaphore, permits) = if length <= MEDIUM_FRAME_MAX {
             (&self.pool, u32::try_from(length.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX))
         } else {
-            (&self.huge_frames, 1)
+            (&self.huge_frames, length.div_ceil(self.slot_bytes).min(HUGE_FRAMES_MAX) as u32)
         };
         let semaphore = Arc::clone(semaphore);
         Some(async move { semaphore.acquire_many_owned(permits).await.ok() })
@@ -111,7 +117,7 @@ mod tests {
 
     #[test]
     fn huge_frames_starve_only_other_huge_frames() {
-        let budget = FrameBudget::new();
+        let budget = FrameBudget::new(Memory::default());
         let held: Vec<_> = (0..HUGE_FRAMES_MAX)
             .map(|_| try_reserve(&budget, 100 << 20).expect("a place"))
             .collect();
@@ -124,13 +130,23 @@ mod tests {
 
     #[test]
     fn the_pool_is_charged_by_length_and_given_back() {
-        let budget = FrameBudget::new();
+        let budget = FrameBudget::new(Memory::default());
         let held: Vec<_> = (0..POOL_BYTES / MEDIUM_FRAME_MAX)
             .map(|_| try_reserve(&budget, MEDIUM_FRAME_MAX).expect("room"))
             .collect();
         assert!(try_reserve(&budget, SMALL_FRAME_MAX + 1).is_none(), "the pool is used up");
         drop(held);
         assert!(try_reserve(&budget, SMALL_FRAME_MAX + 1).is_some());
+    }
+
+    #[test]
+    fn under_a_memory_limit_a_huge_frame_takes_slots_by_its_length() {
+        let memory = Memory::new(256 << 20, headwater_metadata::internal::Servers::Broker);
+        let (budget, all) = (FrameBudget::new(memory), memory.bytes(Budget::HugeFrames).unwrap());
+        let held = [try_reserve(&budget, all / 2).unwrap(), try_reserve(&budget, all / 2).unwrap()];
+        assert!(try_reserve(&budget, MEDIUM_FRAME_MAX + 1).is_none());
+        drop(held);
+        assert!(try_reserve(&budget, 10 * all).is_some(), "an operator may allow larger requests");
     }
 
     #[test]

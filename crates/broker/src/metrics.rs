@@ -6,6 +6,7 @@ mod balancer;
 mod certificates;
 mod groups;
 mod logins;
+mod memory;
 mod quotas;
 mod raft;
 mod replicas;
@@ -88,6 +89,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     balancer::render(&mut page, shared);
     acls::render(&mut page, shared);
     quotas::render(&mut page, shared);
+    memory::render(&mut page, shared);
     schemas::render(&mut page, shared);
     shares::render(&mut page, shared);
     crate::mirror::render_metrics(&mut page, shared);

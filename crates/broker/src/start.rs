@@ -206,6 +206,7 @@ pub(crate) fn prepare(
         seed,
     });
     let settings = Arc::clone(&node.view().settings);
+    let budget = FrameBudget::new(settings.memory);
     let shared = Arc::new_cyclic(|shared| Shared {
         tier: Tier::new(
             Weak::<Shared>::clone(shared),
@@ -233,7 +234,7 @@ pub(crate) fn prepare(
         logins,
         schema_lookups: Lookups::default(),
         mirrors: Mirrors::default(),
-        budget: FrameBudget::new(),
+        budget,
         connection_quotas: ConnectionQuotas::default(),
         timers: Timers::default(),
         peers: Peers::default(),

@@ -265,6 +265,12 @@ impl<M: Machine> Shard<M> {
         &self.machine
     }
 
+    /// The records of open transactions, which the machine has not applied.
+    #[doc(hidden)]
+    pub fn pending_records(&self) -> impl Iterator<Item = &M::Record> {
+        self.open_transactions.records()
+    }
+
     fn defer_effects(&mut self, effects: Vec<M::Event>) {
         self.effects.extend(effects.into_iter().map(|effect| (self.log_end, effect)));
     }

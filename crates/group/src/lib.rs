@@ -41,6 +41,7 @@ mod deadlines;
 mod environment;
 mod event;
 mod groups;
+mod memory;
 mod metadata_hash;
 mod offsets;
 mod record;

@@ -8,15 +8,43 @@ use crate::clients::quotas::Excess;
 use crate::coordinators::internal_topic;
 use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 use headwater_protocol::wire::Str;
+use headwater_types::Now;
 
 /// The maximum number of topics that one request creates. The client's retry creates the rest.
 const CREATED_AT_ONCE_MAX: usize = 1000;
+
+/// The maximum number of topics that a broker with a memory limit requests in a second. No request waits for these
+/// commands, so they would otherwise pile up in the controller's queue.
+const CREATED_IN_SECOND_MAX: usize = 2 * CREATED_AT_ONCE_MAX;
+
+/// The number of topics that this broker has requested in one second of the monotonic clock.
+#[derive(Default)]
+pub(crate) struct RecentCreations {
+    second: u64,
+    count: usize,
+}
+
+impl RecentCreations {
+    fn admit(&mut self, now: Now) -> bool {
+        let second = now.monotonic_ms / 1_000;
+        if second > self.second {
+            *self = Self { second, count: 0 };
+        }
+        self.count += 1;
+        self.count <= CREATED_IN_SECOND_MAX
+    }
+}
 
 /// Asks the controller to create the missing topics that a request names. The caller has checked the names, the
 /// broker's settings and the sender's permissions.
 pub(crate) fn create(call: &mut Call<'_>, mut missing: Vec<Str>) {
     // Only the broker can enforce this rule, because the controller gets an ordinary CreateTopics.
     missing.retain(|name| call.view.settings.topic_rules.allows_auto_creation(name));
+    missing.truncate(CREATED_AT_ONCE_MAX);
+    if call.view.settings.memory.limit().is_some() && !missing.is_empty() {
+        let mut recent = call.node.clients.auto_creations.lock();
+        missing.retain(|_| recent.admit(call.now));
+    }
     if missing.is_empty() {
         return;
     }
@@ -31,7 +59,6 @@ pub(crate) fn create(call: &mut Call<'_>, mut missing: Vec<Str>) {
     };
     let mut topics: Vec<_> = missing
         .into_iter()
-        .take(CREATED_AT_ONCE_MAX)
         .map(|name| {
             // An internal topic needs its coordinator's settings, even if a client triggers its creation.
             let internal = internal_topic(&name, call.node.server(), &call.view.image);

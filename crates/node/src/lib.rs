@@ -213,7 +213,7 @@ pub mod internal {
         Lookup, Rejection, RejectionReason, Rejections, SchemaCache, SchemaId, SchemaQuery,
         Subjects,
     };
-    pub use crate::coordinators::OversizedWrite;
+    pub use crate::coordinators::{BudgetUsage, OversizedWrite};
     pub use crate::events::MirrorAbort;
     pub use crate::groups::{GroupTotals, LagMeasurement, LagResponse};
     pub use crate::outbox::Wake;

@@ -217,6 +217,12 @@ impl Node {
         self.clients.fetch_sessions.counts()
     }
 
+    /// The number of requests for a fetch session that found no room.
+    #[doc(hidden)]
+    pub fn declined_fetch_sessions(&self) -> u64 {
+        self.clients.fetch_sessions.declined()
+    }
+
     /// Some of the producers that, in the last minute, spent most of their time waiting for disk syncs with one request
     /// in flight.
     #[doc(hidden)]

@@ -12,6 +12,7 @@ use headwater_metadata::command::{Command, InitializeCluster, LoseDirectories, R
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, TableRules};
 use headwater_metadata::decide::{DEFAULT_REPLICATION_FACTOR_MAX, Policy};
 use headwater_metadata::image::{Endpoint, FeatureRange};
+use headwater_metadata::internal::capacity_features;
 use headwater_metadata::version;
 use headwater_metadata::version::LEADER_TRANSFER;
 use headwater_types::{DirectoryId, TopicId, TopicPartition, Uuid};
@@ -387,7 +388,10 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
         cluster_id: None,
         incarnation_id,
         endpoints,
-        features: supported.chain([transfers]).collect(),
+        features: supported
+            .chain([transfers])
+            .chain(capacity_features(&node.view().settings))
+            .collect(),
         rack: node.server().rack.clone(),
         log_dirs: working.map(|dir| dir.id()).collect(),
         fenced: false,

@@ -24,7 +24,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 /// The memory limit for decoding one request. It excludes record bytes, which stay slices of the frame. A fetch of
-/// 100,000 partitions takes a tenth of it.
+/// 100,000 partitions takes a tenth of it. A memory limit for the process lowers it.
 pub const REQUEST_MEMORY_BYTES_MAX: usize = 64 << 20;
 
 /// The reason why a request frame cannot be answered. Its connection must then be closed.
@@ -106,7 +106,7 @@ impl Worker {
     ) -> Result<(), FrameError> {
         let connection = self.connections.get_mut(&id).ok_or(FrameError::UnknownConnection)?;
         let frame_bytes = frame.len();
-        let mut reader = Reader::with_memory_limit(frame, REQUEST_MEMORY_BYTES_MAX);
+        let mut reader = Reader::with_memory_limit(frame, node.clients.decoding_bytes_max);
         let header = match connection.login.as_deref().is_some_and(Login::expects_bare_message) {
             true => {
                 RequestHeader { api_key: ApiKey::SaslAuthenticate.code(), ..Default::default() }

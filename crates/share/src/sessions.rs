@@ -11,6 +11,10 @@ pub const SESSION_PARTITIONS_MAX: usize = 10_000;
 /// The size limit of a member id. Clients use a UUID.
 const MEMBER_ID_BYTES_MAX: usize = 255;
 
+/// The estimated memory of a session without its group id, and of each of its partitions.
+const SESSION_BYTES: usize = 2 << 10;
+const PARTITION_BYTES: usize = 48;
+
 const OPENING_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 
@@ -58,6 +62,10 @@ pub struct SessionStep {
 pub struct Sessions {
     /// The sessions, by group id and member id. A group without sessions has no entry.
     groups: BTreeMap<Arc<str>, BTreeMap<Arc<str>, Session>>,
+    /// The estimated memory of all sessions.
+    bytes: usize,
+    /// A request that would raise `bytes` above this gets SHARE_SESSION_LIMIT_REACHED.
+    pub bytes_max: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -91,9 +99,13 @@ impl Sessions {
         }
         let members = self.groups.get_mut(request.group).ok_or(ErrorCode::ShareSessionNotFound)?;
         let session = members.get_mut(request.member).ok_or(ErrorCode::ShareSessionNotFound)?;
+        let others = self.bytes - session.memory_bytes();
         if request.epoch != FINAL_EPOCH {
-            return session.advance(request);
+            let step = session.advance(request, room(self.bytes_max, others))?;
+            self.bytes = others + session.memory_bytes();
+            return Ok(step);
         }
+        self.bytes = others;
         let step = SessionStep { is_final: true, ..session.empty_step() };
         members.remove(request.member);
         if members.is_empty() {
@@ -115,8 +127,11 @@ impl Sessions {
             return Err(ErrorCode::InvalidRequest);
         }
         let known = self.groups.get_key_value(request.group);
-        let replaces = known.is_some_and(|(_, members)| members.contains_key(request.member));
-        if !replaces && self.groups.values().map(BTreeMap::len).sum::<usize>() >= sessions_max {
+        let replaced = known.and_then(|(_, members)| members.get(request.member));
+        let others = self.bytes - replaced.map_or(0, Session::memory_bytes);
+        if replaced.is_none()
+            && self.groups.values().map(BTreeMap::len).sum::<usize>() >= sessions_max
+        {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
         let mut session = Session {
@@ -127,7 +142,8 @@ impl Sessions {
             partitions: BTreeSet::new(),
             fetches: 0,
         };
-        let step = session.advance(request)?;
+        let step = session.advance(request, room(self.bytes_max, others))?;
+        self.bytes = others + session.memory_bytes();
         let members = self.groups.entry(Arc::clone(&step.group)).or_default();
         members.insert(Arc::clone(&step.member), session);
         Ok(step)
@@ -139,6 +155,7 @@ impl Sessions {
         self.groups.retain(|group, members| {
             members.retain(|member, session| {
                 if session.connection == connection {
+                    self.bytes -= session.memory_bytes();
                     closed.push((Arc::clone(group), Arc::clone(member)));
                 }
                 session.connection != connection
@@ -155,14 +172,31 @@ impl Sessions {
     }
 }
 
+/// The memory that one session may have, beside that of the others.
+fn room(bytes_max: Option<usize>, others: usize) -> usize {
+    bytes_max.map_or(usize::MAX, |max| max.saturating_sub(others))
+}
+
 impl Session {
-    fn advance(&mut self, request: &SessionRequest<'_>) -> Result<SessionStep, ErrorCode> {
+    fn memory_bytes(&self) -> usize {
+        self.bytes_with(self.partitions.len())
+    }
+
+    fn bytes_with(&self, partitions: usize) -> usize {
+        SESSION_BYTES + self.group.len() + partitions * PARTITION_BYTES
+    }
+
+    fn advance(
+        &mut self,
+        request: &SessionRequest<'_>,
+        bytes_max: usize,
+    ) -> Result<SessionStep, ErrorCode> {
         if request.epoch != self.epoch {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         let mut step = self.empty_step();
         if request.is_fetch {
-            step.added = self.update(request)?;
+            step.added = self.update(request, bytes_max)?;
             step.partitions.extend(&self.partitions);
             let turn = self.fetches.checked_rem(step.partitions.len()).unwrap_or(0);
             step.partitions.rotate_left(turn);
@@ -174,7 +208,11 @@ impl Session {
     }
 
     /// Adds and removes partitions, and returns the added ones.
-    fn update(&mut self, request: &SessionRequest<'_>) -> Result<Vec<TopicPartition>, ErrorCode> {
+    fn update(
+        &mut self,
+        request: &SessionRequest<'_>,
+        bytes_max: usize,
+    ) -> Result<Vec<TopicPartition>, ErrorCode> {
         let forgotten: BTreeSet<TopicPartition> = request.forgotten.iter().copied().collect();
         let mut added = request.named.to_vec();
         added.retain(|one| !self.partitions.contains(one) && !forgotten.contains(one));
@@ -183,6 +221,9 @@ impl Session {
         let kept = self.partitions.len() - self.partitions.intersection(&forgotten).count();
         if kept + added.len() > SESSION_PARTITIONS_MAX {
             return Err(ErrorCode::InvalidRequest);
+        }
+        if self.bytes_with(kept + added.len()) > bytes_max {
+            return Err(ErrorCode::ShareSessionLimitReached);
         }
         for partition in &forgotten {
             self.partitions.remove(partition);

@@ -2,8 +2,8 @@
 
 use crate::decide::{Verdict, decide, fenced};
 use crate::{
-    Answer, Change, ClusterView, Decision, Event, Markers, Notification, Producer, Record, Request,
-    Response, State, Transaction,
+    Answer, Change, ClusterView, Decision, Event, Markers, Notification, Partitions, Producer,
+    Record, Request, Response, State, Transaction,
 };
 use bytes::Bytes;
 use headwater_coordinator::{LogRecord, Machine, Replies, Timers};
@@ -32,6 +32,15 @@ const EXPIRED_BYTES_MAX: usize = 512 << 10;
 
 /// The pause between two steps of the expiry scan, in ms.
 const EXPIRY_SCAN_PAUSE_MS: u64 = 10;
+
+/// The estimated memory of a transactional id without its text, of a topic in its transaction, and of a partition.
+const ID_BYTES: usize = 1 << 10;
+const TOPIC_BYTES: usize = 256;
+const PARTITION_BYTES: usize = 16;
+
+/// A transaction's partitions may take this much memory without a reservation, so that a full budget stops no ordinary
+/// producer.
+const FREE_BYTES: usize = 8 << 10;
 
 type Turn<'a> = headwater_coordinator::Turn<'a, Transactions>;
 
@@ -86,6 +95,33 @@ impl Transactions {
     /// The ids whose transaction is not complete, with their states.
     pub fn open(&self) -> impl Iterator<Item = (&Str, &Transaction)> {
         self.open.iter().filter_map(|id| self.by_id.get_key_value(id))
+    }
+
+    /// The estimated memory of all transactional ids.
+    #[doc(hidden)]
+    pub fn memory_bytes(&self) -> usize {
+        self.by_id.iter().map(|(id, transaction)| bytes_of(id, transaction)).sum()
+    }
+
+    /// The estimated memory of one transactional id.
+    #[doc(hidden)]
+    pub fn id_bytes(&self, id: &str) -> usize {
+        self.by_id.get(id).map_or(0, |transaction| bytes_of(id, transaction))
+    }
+
+    /// The transactional id of a request that may add memory, and the estimated bytes.
+    #[doc(hidden)]
+    pub fn growth<'r>(&self, request: &'r Request) -> Option<(&'r str, usize)> {
+        let Request::Change(id, change) = request else { return None };
+        let bytes = match change {
+            Change::Init { .. } if !self.by_id.contains_key(id) => ID_BYTES + id.len(),
+            Change::Add { partitions, .. } => {
+                let known = partitions_bytes(&self.by_id.get(id)?.partitions);
+                (known + partitions_bytes(partitions)).saturating_sub(known.max(FREE_BYTES))
+            }
+            _ => 0,
+        };
+        (bytes > 0).then_some((&**id, bytes))
     }
 
     /// Handles a producer's request for a transactional id. Either responds, or holds the request until the previous
@@ -253,6 +289,17 @@ fn decision_of(id: &Str, current: &Transaction) -> Option<Decision> {
         protocol: current.protocol,
         decided_ms: current.updated_ms,
     })
+}
+
+fn bytes_of(id: &str, transaction: &Transaction) -> usize {
+    ID_BYTES + id.len() + partitions_bytes(&transaction.partitions)
+}
+
+fn partitions_bytes(partitions: &Partitions) -> usize {
+    let bytes = |(topic, indexes): (&Str, &BTreeSet<i32>)| {
+        TOPIC_BYTES + topic.len() + indexes.len() * PARTITION_BYTES
+    };
+    partitions.iter().map(bytes).sum()
 }
 
 fn refusal(id: &Str, error: ErrorCode) -> Response {

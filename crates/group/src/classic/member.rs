@@ -2,6 +2,7 @@
 
 use crate::api::{Response, refused_join};
 use crate::copy::{copy_bytes, copy_str};
+use crate::memory::{protocols_bytes, texts_bytes};
 use bytes::Bytes;
 use headwater_protocol::messages::join_group::JoinGroupRequestProtocol;
 use headwater_protocol::messages::sync_group::SyncGroupResponse;
@@ -35,6 +36,12 @@ pub(crate) struct ClassicMember {
 }
 
 impl ClassicMember {
+    /// The estimated memory of the texts that the member has sent.
+    pub fn subscription_bytes(&self) -> usize {
+        let protocols = self.protocols.iter().map(|(name, metadata)| (name, metadata.len()));
+        protocols_bytes(protocols) + texts_bytes(&self.instance_id)
+    }
+
     /// The member's metadata for a protocol.
     pub fn metadata(&self, protocol: &str) -> Bytes {
         let known = self.protocols.iter().find(|(name, _)| name == protocol);

@@ -17,6 +17,7 @@ mod rebalance;
 mod sync;
 
 use crate::api::Response;
+use crate::memory::{MEMBER_BYTES, MEMBERS_BYTES, texts_bytes};
 use crate::timer::Timer;
 use crate::{Cause, GroupCoordinator, Settings, Turn};
 use headwater_coordinator::Timers;
@@ -317,5 +318,18 @@ impl ClassicGroup {
         let Some(member) = self.members.get_mut(member_id) else { return };
         member.deadline_ms = step.now.deadline_after(member.session_timeout_ms.into());
         step.schedule_session_timer(&id, member.deadline_ms);
+    }
+}
+
+impl ClassicGroup {
+    /// The estimated memory of the members.
+    pub fn memory_bytes(&self) -> usize {
+        let ids = self.issued_ids().map(|id| MEMBER_BYTES + texts_bytes([id]));
+        let members = self.members.values().map(|member| {
+            member.subscription_bytes() + member.client_id.len() + 2 * member.assignment.len()
+        });
+        let members: usize = ids.chain(members).sum();
+        let texts = self.topics.iter().flatten().chain(&self.protocol_type);
+        texts_bytes(texts) + if members == 0 { 0 } else { MEMBERS_BYTES + members }
     }
 }

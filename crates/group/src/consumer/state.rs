@@ -8,6 +8,7 @@ use super::reconcile::{CurrentAssignment, MemberState, PartitionEpochs};
 use super::subscriptions::Subscriptions;
 use crate::copy::{copy_bytes, copy_str};
 use crate::deadlines::Deadlines;
+use crate::memory::{ENTRY_BYTES, MEMBER_BYTES, MEMBERS_BYTES, protocols_bytes, texts_bytes};
 use headwater_protocol::messages::consumer_group_records::{
     ClassicMemberMetadata, ConsumerGroupCurrentMemberAssignmentValue,
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue,
@@ -511,5 +512,34 @@ fn current_of(value: &ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssig
         state: MemberState::from_code(value.state),
         assigned: owned(&value.assigned_partitions),
         revoking: owned(&value.partitions_pending_revocation),
+    }
+}
+
+impl ConsumerGroup {
+    /// The estimated memory of the members.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let members = self.members.iter().map(|(id, member)| {
+            let current = member.current();
+            let partitions =
+                member.target().len() + current.assigned.len() + current.revoking.len();
+            let client_id = member.metadata().map(|metadata| &metadata.client_id);
+            let texts =
+                texts_bytes(client_id.into_iter().chain([id])) + member.subscription_bytes();
+            MEMBER_BYTES + texts + partitions * ENTRY_BYTES
+        });
+        let resolved = self.resolved.iter().flat_map(|(text, it)| it.topics.iter().chain([text]));
+        let texts = texts_bytes(resolved.chain(&self.transient.pending_ids));
+        MEMBERS_BYTES + members.sum::<usize>() + texts + self.owners.len() * ENTRY_BYTES
+    }
+}
+
+impl Member {
+    /// The estimated memory of the texts that the member has sent.
+    pub(crate) fn subscription_bytes(&self) -> usize {
+        let Some(sent) = self.metadata() else { return 0 };
+        let others = [&sent.subscribed_topic_regex, &sent.instance_id, &sent.rack_id];
+        let protocols = self.classic().into_iter().flat_map(|it| &it.supported_protocols);
+        texts_bytes(sent.subscribed_topic_names.iter().chain(others.into_iter().flatten()))
+            + protocols_bytes(protocols.map(|one| (&one.name, one.metadata.len())))
     }
 }

@@ -10,6 +10,7 @@ pub(crate) use pending::PendingOffsets;
 
 use crate::copy::copy_str;
 use crate::groups::GroupCoordinator;
+use crate::memory::{OFFSET_BYTES, TOPIC_BYTES};
 use crate::record::Record;
 use headwater_protocol::messages::classic_group_records::OffsetCommitValue;
 use headwater_protocol::messages::group_record_keys::OffsetCommitKey;
@@ -21,6 +22,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     topics: BTreeMap<Str, BTreeMap<i32, CommittedOffset>>,
+    /// The estimated memory of all topics and offsets.
+    bytes: usize,
 }
 
 /// A committed offset with its metadata. It is kept small, because there may be millions.
@@ -46,6 +49,14 @@ impl Offsets {
         self.topics.is_empty()
     }
 
+    pub fn has_topic(&self, topic: &str) -> bool {
+        self.topics.contains_key(topic)
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// The committed offset of a partition.
     pub fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
         self.topics.get(topic)?.get(&partition)
@@ -66,8 +77,12 @@ impl Offsets {
     ) -> Option<CommittedOffset> {
         if !self.topics.contains_key(topic) {
             self.topics.insert(copy_str(topic), BTreeMap::new());
+            self.bytes += TOPIC_BYTES + topic.len();
         }
-        self.topics.entry(topic.clone()).or_default().insert(partition, offset)
+        self.bytes += offset.memory_bytes();
+        let replaced = self.topics.entry(topic.clone()).or_default().insert(partition, offset);
+        self.bytes -= replaced.as_ref().map_or(0, CommittedOffset::memory_bytes);
+        replaced
     }
 
     fn remove(&mut self, topic: &str, partition: i32) -> Option<CommittedOffset> {
@@ -75,12 +90,18 @@ impl Offsets {
         let removed = partitions.remove(&partition);
         if partitions.is_empty() {
             self.topics.remove(topic);
+            self.bytes -= TOPIC_BYTES + topic.len();
         }
+        self.bytes -= removed.as_ref().map_or(0, CommittedOffset::memory_bytes);
         removed
     }
 }
 
 impl CommittedOffset {
+    fn memory_bytes(&self) -> usize {
+        OFFSET_BYTES + self.metadata.as_deref().map_or(0, str::len)
+    }
+
     fn from_value(value: &OffsetCommitValue) -> Self {
         Self {
             offset: value.offset,

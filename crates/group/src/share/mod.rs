@@ -190,3 +190,10 @@ impl Record {
         }
     }
 }
+
+impl ShareGroups {
+    /// The estimated memory of all share groups.
+    pub fn memory_bytes(&self) -> usize {
+        self.groups.iter().map(|(id, group)| group.memory_bytes(id)).sum()
+    }
+}

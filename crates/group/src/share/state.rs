@@ -3,6 +3,7 @@
 use crate::ClusterView;
 use crate::consumer::{by_topic, group_key, member_key};
 use crate::copy::copy_str;
+use crate::memory::{GROUP_BYTES, MEMBER_BYTES, MEMBERS_BYTES, message_bytes, texts_bytes};
 use crate::record::Record;
 use headwater_protocol::messages::consumer_group_records::{
     ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue,
@@ -239,4 +240,26 @@ pub(super) fn group_tombstones(group_id: &Str) -> [Record; 3] {
         Record::ShareGroupStatePartitionMetadata(key(), None),
         Record::ShareGroupMetadata(key(), None),
     ]
+}
+
+impl ShareGroup {
+    /// The estimated memory of the group and its members.
+    pub fn memory_bytes(&self, id: &str) -> usize {
+        let members = self.members.iter().map(|(id, member)| {
+            let client_id = member.metadata.as_ref().map(|metadata| &metadata.client_id);
+            let texts =
+                texts_bytes(client_id.into_iter().chain([id])) + member.subscription_bytes();
+            MEMBER_BYTES + texts + 2 * member.target.as_ref().map_or(0, message_bytes)
+        });
+        let partitions = self.partitions.as_ref().map_or(0, message_bytes);
+        GROUP_BYTES + MEMBERS_BYTES + 2 * id.len() + partitions + members.sum::<usize>()
+    }
+}
+
+impl Member {
+    /// The estimated memory of the texts that the member has sent.
+    pub fn subscription_bytes(&self) -> usize {
+        let rack = self.metadata.as_ref().and_then(|metadata| metadata.rack_id.as_ref());
+        texts_bytes(self.topics().iter().chain(rack))
+    }
 }

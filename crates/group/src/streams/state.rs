@@ -7,6 +7,7 @@ use super::topology::{ConfiguredTopology, source_topics};
 use crate::consumer::{group_key, member_key};
 use crate::copy::copy_str;
 use crate::deadlines::Deadlines;
+use crate::memory::{ENTRY_BYTES, MEMBER_BYTES, MEMBERS_BYTES, message_bytes, texts_bytes};
 use crate::record::Record;
 use headwater_protocol::messages::streams_group_records::{
     StreamsGroupMemberMetadataValue, StreamsGroupMetadataValue,
@@ -239,4 +240,27 @@ pub(super) fn member_tombstones(group_id: &Str, member_id: &Str) -> [Record; 3] 
         Record::StreamsGroupTargetAssignmentMember(key(), None),
         Record::StreamsGroupMemberMetadata(key(), None),
     ]
+}
+
+impl StreamsGroup {
+    /// The estimated memory of the topology and the members.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let members = self.members.iter().map(|(id, member)| {
+            let (target, current) = (member.target().map_or(0, Tasks::len), member.current());
+            let tasks = target + current.assigned.len() + current.revoking.len();
+            let metadata = member.metadata.as_ref().map_or(0, message_bytes);
+            MEMBER_BYTES + texts_bytes([id]) + metadata + tasks * ENTRY_BYTES
+        });
+        MEMBERS_BYTES + self.topology_bytes() + members.sum::<usize>()
+    }
+
+    /// The estimated memory of the messages that a member has sent.
+    pub(crate) fn subscription_bytes(&self, member: &str) -> Option<usize> {
+        Some(message_bytes(self.member(member)?.1) + self.topology_bytes())
+    }
+
+    /// The configured topology repeats most of the stored one.
+    fn topology_bytes(&self) -> usize {
+        2 * self.topology.as_ref().map_or(0, message_bytes)
+    }
 }

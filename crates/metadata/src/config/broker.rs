@@ -7,11 +7,19 @@ use super::layers::Layers;
 use super::spec::split_list;
 use super::topic_rules::TopicRules;
 use super::typed::{Source, Typed, typed_config};
+use headwater_settings::internal::{Budget, Memory};
 use std::collections::BTreeMap;
 
 /// The value of `replica.selector.class` that Headwater has built in.
 pub(super) const RACK_AWARE_SELECTOR: &str =
     "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
+/// The memory of a replica in use, with its metadata.
+const REPLICA_BYTES: usize = 10 << 10;
+/// The memory of a producer id in one replica.
+const PRODUCER_ID_BYTES: usize = 300;
+/// A memory limit leaves at least this much for a request, so that a batch of the default size fits.
+const REQUEST_BYTES_MIN: usize = 2 << 20;
 
 typed_config! {
     /// The broker configs that subsystems read at runtime. Times are in ms, sizes in bytes.
@@ -37,7 +45,10 @@ typed_config! {
         /// The maximum number of partitions in a DescribeTopicPartitions response.
         max_request_partitions: usize = "max.request.partition.size.limit";
         /// The maximum size of a request frame.
-        socket_request_max_bytes: usize = "socket.request.max.bytes";
+        socket_request_max_bytes: usize = "socket.request.max.bytes", |from, name| {
+            let derived = || memory(from).cap(Budget::HugeFrames, from.get(name)).max(REQUEST_BYTES_MIN);
+            if_set(from, name).unwrap_or_else(derived)
+        };
         /// `None` uses the OS default.
         socket_send_buffer_bytes: Option<usize> = "socket.send.buffer.bytes", socket_buffer;
         /// The socket receive buffer size, or `None` for the OS default.
@@ -91,7 +102,8 @@ typed_config! {
         log_cleaner_threads: usize = "log.cleaner.threads";
         log_cleaner_backoff_ms: u64 = "log.cleaner.backoff.ms";
         /// The size of the dedupe buffer, in total for all cleaner threads.
-        log_cleaner_dedupe_buffer_bytes: usize = "log.cleaner.dedupe.buffer.size";
+        log_cleaner_dedupe_buffer_bytes: usize = "log.cleaner.dedupe.buffer.size",
+            |from, name| capped(from, name, Budget::Compaction, 1);
         /// The maximum fill ratio of the dedupe buffer; 1 means full.
         log_cleaner_dedupe_buffer_load_factor: f64 = "log.cleaner.io.buffer.load.factor";
         /// The size of the I/O buffers, in total for all cleaner threads.
@@ -114,7 +126,19 @@ typed_config! {
             if_set;
         /// -1 derives it from the size of the disk.
         log_dir_reserved_bytes: i64 = "log.dir.reserved.bytes";
-        max_producer_ids: u64 = "max.producer.ids";
+        max_producer_ids: u64 = "max.producer.ids",
+            |from, name| capped(from, name, Budget::ProducerIds, PRODUCER_ID_BYTES) as u64;
+        #[doc(hidden)]
+        memory: Memory = "memory.limit.bytes", |from, _| memory(from);
+        #[doc(hidden)]
+        max_replicas: Option<usize> = "max.replicas",
+            |from, name| budget(from, name, Budget::Replicas, REPLICA_BYTES);
+        #[doc(hidden)]
+        group_memory_bytes: Option<usize> = "group.coordinator.memory.bytes",
+            |from, name| budget(from, name, Budget::Groups, 1);
+        #[doc(hidden)]
+        transaction_memory_bytes: Option<usize> = "transaction.coordinator.memory.bytes",
+            |from, name| budget(from, name, Budget::Transactions, 1);
         num_recovery_threads_per_data_dir: usize = "num.recovery.threads.per.data.dir";
         producer_id_expiration_ms: i64 = "producer.id.expiration.ms";
         producer_id_expiration_check_interval_ms: u64 = "producer.id.expiration.check.interval.ms";
@@ -259,6 +283,24 @@ fn topic_rules(layers: Layers<'_>, name: &str) -> TopicRules {
     let [of_node, of_cluster] = [layers.server.given(), layers.cluster_default]
         .map(|layer| layer.get(name).map(AsRef::as_ref));
     TopicRules::new(of_node, of_cluster)
+}
+
+fn memory(layers: Layers<'_>) -> Memory {
+    Memory::of_broker(if_set(layers, "memory.limit.bytes"))
+}
+
+/// The value that is set, or else the default, lowered until that many items fit their budget.
+fn capped(layers: Layers<'_>, name: &str, budget: Budget, item_bytes: usize) -> usize {
+    let derived = || memory(layers).cap_count(budget, item_bytes, layers.get(name));
+    if_set(layers, name).unwrap_or_else(derived)
+}
+
+/// The value that is set, or else the number of items that fit their budget. `None` stands for no limit.
+fn budget(layers: Layers<'_>, name: &str, budget: Budget, item_bytes: usize) -> Option<usize> {
+    match if_set::<i64>(layers, name) {
+        Some(set) => set.try_into().ok(),
+        None => memory(layers).bytes(budget)?.checked_div(item_bytes),
+    }
 }
 
 fn list(layers: Layers<'_>, name: &str) -> Vec<String> {

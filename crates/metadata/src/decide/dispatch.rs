@@ -1,5 +1,6 @@
 //! Passes each command to the function that decides it.
 
+use super::capacity::Check;
 use super::{
     DecideContext, Emitter, adopt, brokers, configs, elections, extensions, features,
     initialize_cluster, log_dirs, partitions, producer_ids, reassignments, topic_changes, topics,
@@ -33,6 +34,7 @@ pub fn decide_open(
     context: &mut DecideContext<'_>,
 ) -> Result<OpenDecision, CommandError> {
     let mut out = Emitter::new(image);
+    let capacity = Check::of(&command);
     let reply = match command {
         OpenCommand::Plain(command) => OpenReply::Plain(decide_plain(&mut out, &command, context)?),
         OpenCommand::Extension(command) => {
@@ -45,6 +47,7 @@ pub fn decide_open(
             ));
         }
     };
+    capacity.run(&out)?;
     extensions::tiers::record_unclean_elections(&mut out)?;
     Ok(OpenDecision { records: out.records, reply, after: out.image })
 }

@@ -10,6 +10,7 @@ mod adopt;
 #[cfg(test)]
 mod balancer_tests;
 mod brokers;
+pub(crate) mod capacity;
 mod configs;
 pub(crate) mod dispatch;
 mod elections;
@@ -213,6 +214,8 @@ struct Emitter {
     image: ImageBuilder,
     records: Vec<MetadataRecord>,
     records_max: usize,
+    /// The image that a command with `validate_only` would have produced.
+    discarded: Option<Image>,
 }
 
 impl Emitter {
@@ -222,6 +225,7 @@ impl Emitter {
             image: ImageBuilder::new(image),
             records: Vec::new(),
             records_max: limits::RECORDS_PER_COMMAND_MAX,
+            discarded: None,
         }
     }
 
@@ -271,6 +275,7 @@ impl Emitter {
 
     /// Discards all records, for a command with `validate_only`.
     fn discard(&mut self) {
+        self.discarded = Some(self.image().clone());
         self.image = ImageBuilder::new(&self.base);
         self.records.clear();
     }

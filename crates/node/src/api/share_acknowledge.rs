@@ -61,12 +61,11 @@ fn begin(
         named: &[],
         forgotten: &[],
     };
-    let sessions_max = call.view.settings.group_share_max_share_sessions;
     let (step, _) = call
         .node
         .shares
         .partitions
-        .step_session(&session, sessions_max)
+        .step_session(&session, &call.view.settings)
         .map_err(|error| (error, None))?;
     let mut sent = AcksByPartition::new();
     for topic in &request.topics {

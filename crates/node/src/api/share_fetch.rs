@@ -94,12 +94,11 @@ fn begin(
         named: &named,
         forgotten: &forgotten,
     };
-    let sessions_max = call.view.settings.group_share_max_share_sessions;
     let (step, session) = call
         .node
         .shares
         .partitions
-        .step_session(&session, sessions_max)
+        .step_session(&session, &call.view.settings)
         .map_err(|error| (error, None))?;
     // Each partition's `Slot` must wait for a share state write (`required_write`) before it acquires records. Create
     // the slots first, so that the write that stores the acknowledgements also ends this wait, which saves a write.

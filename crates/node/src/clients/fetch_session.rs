@@ -9,6 +9,7 @@
 
 use super::consumer_session::SessionPartitions;
 use bytestring::ByteString;
+use headwater_metadata::limits::TOPIC_NAME_CHARS_MAX;
 use headwater_types::{ErrorCode, LeaderEpoch, Offset, SplitMix64, Ticket, TopicId};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -21,9 +22,12 @@ pub const IDLE_BEFORE_EVICTION_MS: u64 = 120_000;
 /// The maximum number of partitions in a session. A client with more sends full fetches.
 pub const SESSION_PARTITIONS_MAX: usize = 50_000;
 
-/// The maximum total number of partitions in all fetch sessions. That many take about 70 MB. Implicit sessions may
-/// have as many again.
+/// The maximum total number of partitions in all fetch sessions. Implicit sessions may have as many again. A
+/// memory limit lowers both.
 pub const CACHED_PARTITIONS_MAX: usize = 200_000;
+
+/// The most memory that a partition takes in a session, which may hold two copies of its topic's name.
+pub const PARTITION_BYTES_MAX: usize = 350 + 2 * TOPIC_NAME_CHARS_MAX;
 
 const _: () = assert!(SESSION_PARTITIONS_MAX <= CACHED_PARTITIONS_MAX);
 
@@ -58,6 +62,13 @@ pub struct PartitionFetch {
     pub current_leader_epoch: LeaderEpoch,
     /// The leader epoch of the last record that the client has fetched, or -1.
     pub last_fetched_epoch: LeaderEpoch,
+}
+
+impl PartitionFetch {
+    /// Whether the name is too long for a topic. No session keeps such a name, because it may have 32 KiB.
+    pub fn has_long_name(&self) -> bool {
+        self.key.topic_name.len() > TOPIC_NAME_CHARS_MAX
+    }
 }
 
 struct Session {
@@ -141,6 +152,9 @@ struct State {
     sessions: BTreeMap<i32, Session>,
     /// The sum over all sessions.
     partitions_count: usize,
+    partitions_max: usize,
+    /// The number of requests for a session that found no room.
+    declined: u64,
     /// Removed sessions. Dropping one visits all its partitions, so that happens after the lock is released.
     ended: Vec<Session>,
     /// Generates the session ids.
@@ -148,13 +162,15 @@ struct State {
 }
 
 impl FetchSessions {
-    /// A cache for `slots_max` sessions. `seed` seeds the random ids.
-    pub fn new(slots_max: usize, seed: u64) -> Self {
+    /// A cache for `slots_max` sessions with `partitions_max` partitions in all. `seed` seeds the random ids.
+    pub fn new(slots_max: usize, partitions_max: usize, seed: u64) -> Self {
         Self {
             slots_max,
             state: Mutex::new(State {
                 sessions: BTreeMap::new(),
                 partitions_count: 0,
+                partitions_max,
+                declined: 0,
                 ended: Vec::new(),
                 random: SplitMix64::new(seed),
             }),
@@ -176,6 +192,7 @@ impl FetchSessions {
         if (request.id, request.epoch) == (NO_SESSION, FINAL_EPOCH) {
             return Ok(SessionPlan::Full { requested: named });
         }
+        let has_long_name = named.iter().any(PartitionFetch::has_long_name);
         let found = self.with_state(|state| {
             if state
                 .sessions
@@ -189,9 +206,17 @@ impl FetchSessions {
                     state.remove(request.id);
                     None
                 }
+                INITIAL_EPOCH if has_long_name => {
+                    state.remove(request.id);
+                    None
+                }
                 INITIAL_EPOCH => {
                     state.remove(request.id);
                     state.create(self.slots_max, request, named.len(), now_ms)
+                }
+                _ if has_long_name => {
+                    state.remove(request.id);
+                    return Err(ErrorCode::FetchSessionIdNotFound);
                 }
                 _ => Some((request.id, state.advance(request, named.len(), now_ms)?)),
             })
@@ -226,6 +251,11 @@ impl FetchSessions {
         let state = self.state.lock();
         (state.sessions.len(), state.partitions_count)
     }
+
+    /// The number of requests for a session that found no room.
+    pub fn declined(&self) -> u64 {
+        self.state.lock().declined
+    }
 }
 
 impl State {
@@ -240,10 +270,15 @@ impl State {
         if !(1..=SESSION_PARTITIONS_MAX).contains(&partitions_count) {
             return None;
         }
+        if partitions_count > self.partitions_max {
+            self.declined += 1;
+            return None;
+        }
         while self.sessions.len() >= slots_max
-            || self.partitions_count + partitions_count > CACHED_PARTITIONS_MAX
+            || self.partitions_count + partitions_count > self.partitions_max
         {
             if !self.evict(partitions_count, now_ms) {
+                self.declined += 1;
                 return None;
             }
         }
@@ -278,7 +313,7 @@ impl State {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
         if session.partitions_count + named_count > SESSION_PARTITIONS_MAX
-            || self.partitions_count + named_count > CACHED_PARTITIONS_MAX
+            || self.partitions_count + named_count > self.partitions_max
         {
             self.remove(request.id);
             return Err(ErrorCode::FetchSessionIdNotFound);
@@ -295,7 +330,7 @@ impl State {
         self.partitions_count += count;
         if count == 0 {
             self.ended.extend(self.sessions.remove(&id));
-        } else if self.partitions_count > CACHED_PARTITIONS_MAX {
+        } else if self.partitions_count > self.partitions_max {
             self.remove(id);
         }
     }
@@ -385,7 +420,7 @@ mod tests {
 
     #[test]
     fn a_session_remembers_adds_and_forgets() {
-        let sessions = FetchSessions::new(10, 1);
+        let sessions = FetchSessions::new(10, CACHED_PARTITIONS_MAX, 1);
         let id = created(&sessions, vec![partition_fetch(0, 5), partition_fetch(1, 6)], 0);
         let plan = sessions.begin(
             request(id, 1),
@@ -398,7 +433,7 @@ mod tests {
 
     #[test]
     fn a_served_partition_moves_to_the_end() {
-        let sessions = FetchSessions::new(10, 1);
+        let sessions = FetchSessions::new(10, CACHED_PARTITIONS_MAX, 1);
         let id = created(
             &sessions,
             vec![partition_fetch(0, 0), partition_fetch(1, 0), partition_fetch(2, 0)],
@@ -412,7 +447,7 @@ mod tests {
 
     #[test]
     fn epochs_must_be_consecutive_and_wrap_to_one() {
-        let sessions = FetchSessions::new(10, 1);
+        let sessions = FetchSessions::new(10, CACHED_PARTITIONS_MAX, 1);
         let id = created(&sessions, vec![partition_fetch(0, 0)], 0);
         let bad = sessions.begin(request(id, 2), Vec::new(), &[], 0);
         assert_eq!(bad.err(), Some(ErrorCode::InvalidFetchSessionEpoch));
@@ -427,7 +462,7 @@ mod tests {
 
     #[test]
     fn a_closed_session_is_gone() {
-        let sessions = FetchSessions::new(10, 1);
+        let sessions = FetchSessions::new(10, CACHED_PARTITIONS_MAX, 1);
         let id = created(&sessions, vec![partition_fetch(0, 0)], 0);
         let full = sessions.begin(request(id, -1), vec![partition_fetch(0, 9)], &[], 0);
         assert_eq!(serve_first(full), (NO_SESSION, vec![partition_fetch(0, 9)]));
@@ -436,7 +471,7 @@ mod tests {
 
     #[test]
     fn partitions_are_bounded_over_all_sessions() {
-        let sessions = FetchSessions::new(1000, 1);
+        let sessions = FetchSessions::new(1000, CACHED_PARTITIONS_MAX, 1);
         let many: Vec<_> =
             (0..SESSION_PARTITIONS_MAX as i32).map(|n| partition_fetch(n, 0)).collect();
         for _ in 0..CACHED_PARTITIONS_MAX / SESSION_PARTITIONS_MAX {
@@ -448,8 +483,23 @@ mod tests {
     }
 
     #[test]
+    fn no_session_keeps_a_name_that_is_too_long_for_a_topic() {
+        let sessions = FetchSessions::new(10, CACHED_PARTITIONS_MAX, 1);
+        let named = |length| {
+            let key = FetchKey { topic_name: "n".repeat(length).into(), ..key(0) };
+            vec![PartitionFetch { key, ..partition_fetch(0, 0) }]
+        };
+        let full = sessions.begin(request(0, 0), named(TOPIC_NAME_CHARS_MAX + 1), &[], 0);
+        assert_eq!(serve_first(full), (NO_SESSION, named(TOPIC_NAME_CHARS_MAX + 1)));
+        let id = created(&sessions, named(TOPIC_NAME_CHARS_MAX), 0);
+        let added = sessions.begin(request(id, 1), named(32_000), &[], 0);
+        assert_eq!(added.err(), Some(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(sessions.counts(), (0, 0));
+    }
+
+    #[test]
     fn a_session_without_partitions_ends() {
-        let sessions = FetchSessions::new(10, 1);
+        let sessions = FetchSessions::new(10, CACHED_PARTITIONS_MAX, 1);
         let id = created(&sessions, vec![partition_fetch(0, 5)], 0);
         let ended = sessions.begin(request(id, 1), Vec::new(), &[key(0)], 0);
         assert_eq!(serve_first(ended), (NO_SESSION, Vec::new()));
@@ -458,7 +508,7 @@ mod tests {
 
     #[test]
     fn a_larger_session_evicts_an_old_smaller_one() {
-        let sessions = FetchSessions::new(1, 1);
+        let sessions = FetchSessions::new(1, CACHED_PARTITIONS_MAX, 1);
         let small = created(&sessions, vec![partition_fetch(0, 0)], 0);
         let later_ms = IDLE_BEFORE_EVICTION_MS + 1;
         // The small session is old, but still in use.
@@ -472,7 +522,7 @@ mod tests {
 
     #[test]
     fn the_cache_is_bounded_and_evicts_only_idle_sessions() {
-        let sessions = FetchSessions::new(2, 1);
+        let sessions = FetchSessions::new(2, CACHED_PARTITIONS_MAX, 1);
         let first = created(&sessions, vec![partition_fetch(0, 0)], 0);
         created(&sessions, vec![partition_fetch(0, 0)], 1);
         let declined = sessions.begin(request(0, 0), vec![partition_fetch(0, 0)], &[], 1000);

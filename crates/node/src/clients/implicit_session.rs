@@ -3,10 +3,7 @@
 //! It takes no slot of the session cache, so it cannot evict a session that a client has asked for.
 
 use super::consumer_session::{ReportedOffsets, SessionPartitions};
-use super::fetch_session::{
-    CACHED_PARTITIONS_MAX, PartitionFetch, SESSION_PARTITIONS_MAX, SessionFetch,
-};
-use headwater_metadata::limits::TOPIC_NAME_CHARS_MAX;
+use super::fetch_session::{PartitionFetch, SESSION_PARTITIONS_MAX, SessionFetch};
 use headwater_types::buggify;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -32,19 +29,22 @@ impl ImplicitSession {
         &mut self,
         requested: &[PartitionFetch],
         total: &Arc<AtomicUsize>,
+        total_max: usize,
     ) -> Option<(SessionFetch, Vec<Option<ReportedOffsets>>)> {
         let (known, count) = (self.0.take(), requested.len());
         let is_few =
             count < PARTITIONS_MIN && !buggify::fires("fetch: a session for few partitions");
-        let is_long = |one: &PartitionFetch| one.key.topic_name.len() > TOPIC_NAME_CHARS_MAX;
-        if is_few || count > SESSION_PARTITIONS_MAX || requested.iter().any(is_long) {
+        if is_few
+            || count > SESSION_PARTITIONS_MAX
+            || requested.iter().any(PartitionFetch::has_long_name)
+        {
             return None;
         }
         let new = || Session { partitions: Arc::default(), count: 0, total: Arc::clone(total) };
         let mut session = known.unwrap_or_else(new);
         if session.count != count {
             total.fetch_sub(std::mem::replace(&mut session.count, count), Ordering::Relaxed);
-            if total.fetch_add(count, Ordering::Relaxed) + count > CACHED_PARTITIONS_MAX {
+            if total.fetch_add(count, Ordering::Relaxed) + count > total_max {
                 return None;
             }
         }

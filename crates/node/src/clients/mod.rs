@@ -12,9 +12,12 @@ pub(crate) mod request_counts;
 pub(crate) mod schemas;
 pub(crate) mod sync_waits;
 
+use crate::auto_create::RecentCreations;
 use crate::node::View;
-use fetch_session::FetchSessions;
+use crate::worker::REQUEST_MEMORY_BYTES_MAX;
+use fetch_session::{CACHED_PARTITIONS_MAX, FetchSessions, PARTITION_BYTES_MAX};
 use headwater_metadata::config::BrokerConfig;
+use headwater_metadata::internal::Budget;
 use headwater_types::Now;
 use parking_lot::Mutex;
 use producer_ids::ProducerIds;
@@ -31,6 +34,10 @@ pub(crate) struct ClientSubsystem {
     pub fetch_sessions: FetchSessions,
     /// The number of partitions in all implicit fetch sessions.
     pub implicit_partitions: Arc<AtomicUsize>,
+    pub implicit_partitions_max: usize,
+    /// The memory limit for decoding one request.
+    pub decoding_bytes_max: usize,
+    pub auto_creations: Mutex<RecentCreations>,
     pub quotas: Mutex<Meters>,
     pub producer_ids: Arc<ProducerIds>,
     pub refused_batches: RefusedBatches,
@@ -41,9 +48,16 @@ pub(crate) struct ClientSubsystem {
 
 impl ClientSubsystem {
     pub fn new(settings: &BrokerConfig, seed: u64) -> Self {
+        let memory = settings.memory;
+        let [explicit_max, implicit_partitions_max] =
+            [Budget::FetchSessions, Budget::ImplicitSessions]
+                .map(|budget| memory.cap_count(budget, PARTITION_BYTES_MAX, CACHED_PARTITIONS_MAX));
         Self {
-            fetch_sessions: FetchSessions::new(settings.fetch_session_slots, seed),
+            fetch_sessions: FetchSessions::new(settings.fetch_session_slots, explicit_max, seed),
             implicit_partitions: Arc::default(),
+            implicit_partitions_max,
+            decoding_bytes_max: memory.cap(Budget::Decoding, REQUEST_MEMORY_BYTES_MAX),
+            auto_creations: Mutex::default(),
             quotas: Mutex::default(),
             producer_ids: Arc::default(),
             refused_batches: RefusedBatches::default(),

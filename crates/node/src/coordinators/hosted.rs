@@ -180,6 +180,13 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         now: Now,
         out: &mut Outbox,
     ) -> Option<K::Response> {
+        if let Some(limit) = K::budget_bytes(&node.view().settings) {
+            let principal = sender.map_or("", |sender| &sender.principal);
+            let request_of = (&request, transaction.is_some());
+            if !K::coordinator(node).admit(self, principal, request_of, limit, now) {
+                return Some(K::refuse(&request, ErrorCode::PolicyViolation));
+            }
+        }
         let mut inner = self.inner.lock();
         // Set the state to `Failed` while the request is handled, so that a panic causes the state machine to be
         // reloaded.
@@ -315,6 +322,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
             }
         };
         let shard = Box::new(loader.finish(step.now, &step.cluster, high_watermark));
+        K::coordinator(step.node).budget.add(shard_bytes(&shard));
         self.poll_active(inner, shard, step);
     }
 
@@ -367,6 +375,21 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         }
     }
 
+    /// The estimated memory of the state machine, if it is loaded.
+    pub(super) fn memory_bytes(&self) -> usize {
+        match &self.inner.lock().state {
+            State::Active(shard) => shard_bytes(shard),
+            _ => 0,
+        }
+    }
+
+    /// The estimated memory of one group or transactional id.
+    pub(super) fn bytes_of(&self, key: &str) -> usize {
+        let mut bytes = 0;
+        self.with_machine(|machine| bytes = machine.bytes_of(key));
+        bytes
+    }
+
     /// Unloads the coordinator's state machine, because this broker no longer leads the partition. Waiting requests get
     /// an error that redirects their clients to the new coordinator.
     pub fn unload(&self, out: &mut Outbox) {
@@ -390,6 +413,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
             K::deliver(step.node, self, event, step.out);
         }
         if !records.is_empty() {
+            K::coordinator(step.node).budget.add(records.iter().map(K::written_bytes).sum());
             replies.extend(match self.append(&records, transaction, step) {
                 Ok(end) => shard.appended(end),
                 Err(error) => {
@@ -513,6 +537,10 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         self.events
             .record(NodeEvent::GroupsNotLoaded { replica: self.partition.replica(), problem });
     }
+}
+
+fn shard_bytes<K: CoordinatorKind>(shard: &Shard<K>) -> usize {
+    shard.machine().all_bytes() + shard.pending_records().map(K::pending_bytes).sum::<usize>()
 }
 
 /// Returns the responses whose records are committed up to `end`. Returns none while the log is not open. The log is

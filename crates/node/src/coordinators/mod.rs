@@ -4,11 +4,13 @@
 //! [`HostedMachine`] for each partition that this broker leads according to the metadata. Work without a request (a
 //! timer, the end of loading, a commit) enters through [`Coordinator::poll`].
 
+mod budget;
 mod hosted;
 mod loading;
 mod oversized;
 mod placement;
 
+pub use budget::BudgetUsage;
 pub(crate) use hosted::{HostedMachine, TransactionContext};
 pub use oversized::OversizedWrite;
 pub use placement::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, transaction_partition_of};
@@ -20,6 +22,7 @@ use crate::node::{Node, View};
 use crate::outbox::{Outbox, Wake};
 use crate::shell::Timer;
 use arc_swap::ArcSwap;
+use budget::{Measured, MemoryBudget};
 use headwater_coordinator::{Machine, Replies};
 use headwater_metadata::image::{Delta, TopicImage};
 use headwater_protocol::records::Codec;
@@ -31,6 +34,7 @@ use std::sync::Arc;
 /// A coordinator's state machine, with the settings and callbacks that a node needs to host it.
 pub(crate) trait CoordinatorKind:
     Machine<Record: Send, Response: Send, Event: Send, News: Clone + PartialEq + Send>
+    + Measured
     + Default
     + Send
     + 'static
@@ -75,11 +79,17 @@ pub(crate) struct Coordinator<K: CoordinatorKind> {
     hosted: ArcSwap<BTreeMap<i32, Arc<HostedMachine<K>>>>,
     events: Arc<NodeEvents>,
     mailbox: Mailbox<K>,
+    budget: MemoryBudget,
 }
 
 impl<K: CoordinatorKind> Coordinator<K> {
     pub fn new(events: Arc<NodeEvents>) -> Self {
-        Self { hosted: ArcSwap::default(), events, mailbox: Arc::default() }
+        Self {
+            hosted: ArcSwap::default(),
+            events,
+            mailbox: Arc::default(),
+            budget: MemoryBudget::default(),
+        }
     }
 
     /// Takes the queued deferred responses: see [`CoordinatorKind::RESPONSE_TIMER`].

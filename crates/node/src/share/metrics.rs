@@ -87,10 +87,10 @@ impl ShareStats {
         self.load_ms_max = self.load_ms_max.max(took_ms);
     }
 
-    pub fn record_limit(&mut self, key: &ShareKey, topic: &Arc<str>, now: Now) {
+    pub fn record_limit(&mut self, key: &ShareKey, topic: &Arc<str>, limit: usize, now: Now) {
         if self.next_limit_notice_ms <= now.monotonic_ms {
             self.next_limit_notice_ms = now.monotonic_ms + LIMIT_NOTICE_EVERY_MS;
-            let detail = format!("the limit is {}", super::SHARE_PARTITIONS_MAX);
+            let detail = format!("the limit is {limit}");
             self.record(ShareNotice::new(
                 key,
                 topic,

@@ -29,8 +29,10 @@ use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use crate::partition::{Partition, PartitionError};
 use crate::shell::Timer;
+use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::config::ShareGroupConfig;
 use headwater_metadata::image::PartitionImage;
+use headwater_metadata::internal::Budget;
 use headwater_protocol::extension::share::ShareProgress;
 use headwater_share::internal::{ConnectionKey, SessionRequest, SessionStep, ShareKey};
 use headwater_types::{
@@ -44,6 +46,8 @@ use std::sync::Arc;
 
 /// The maximum number of share partitions that one broker serves at a time.
 const SHARE_PARTITIONS_MAX: usize = 100_000;
+/// The estimated memory of a share partition with few records in flight.
+const SHARE_PARTITION_BYTES: usize = 2 << 10;
 
 /// The node, the time and the outbox, which each operation on a share partition needs.
 pub(crate) struct Env<'a> {
@@ -162,9 +166,9 @@ impl Shares {
     pub fn step_session(
         &self,
         request: &SessionRequest<'_>,
-        sessions_max: usize,
+        settings: &BrokerConfig,
     ) -> Result<(SessionStep, Session), ErrorCode> {
-        self.sessions.lock().step(request, sessions_max)
+        self.sessions.lock().step(request, settings)
     }
 
     /// Releases a member's locks in all partitions.
@@ -189,7 +193,7 @@ impl Shares {
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER if this broker does not lead the partition. UNKNOWN_SERVER_ERROR if it already has
-    /// [`SHARE_PARTITIONS_MAX`] entries.
+    /// [`SHARE_PARTITIONS_MAX`] entries, or as many as its memory holds.
     pub fn open(&self, env: &Env<'_>, key: ShareKey) -> Result<Arc<Entry>, ErrorCode> {
         if let Some(entry) = self.get(&key) {
             return Ok(entry);
@@ -203,8 +207,11 @@ impl Shares {
         let view = env.node.view();
         let (log, image) = led_partition(env.node.me(), &view, key.partition)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        if entries.len() >= SHARE_PARTITIONS_MAX {
-            self.stats.lock().record_limit(&key, log.name(), env.now);
+        let memory = view.settings.memory;
+        let limit =
+            memory.cap_count(Budget::SharePartitions, SHARE_PARTITION_BYTES, SHARE_PARTITIONS_MAX);
+        if entries.len() >= limit {
+            self.stats.lock().record_limit(&key, log.name(), limit, env.now);
             return Err(ErrorCode::UnknownServerError);
         }
         let sibling = entries.range(first_key(&key.group, key.partition.topic)..).next();

@@ -1,6 +1,8 @@
 //! Tracks the share sessions of group members. Each has a flag that lets a waiting fetch detect that its session has
 //! ended.
 
+use headwater_metadata::config::BrokerConfig;
+use headwater_metadata::internal::Budget;
 use headwater_share::internal::{ConnectionKey, SessionRequest, SessionStep, Sessions};
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
@@ -35,9 +37,10 @@ impl OpenSessions {
     pub fn step(
         &mut self,
         request: &SessionRequest<'_>,
-        sessions_max: usize,
+        settings: &BrokerConfig,
     ) -> Result<(SessionStep, Session), ErrorCode> {
-        let step = self.sessions.step(request, sessions_max)?;
+        self.sessions.bytes_max = settings.memory.bytes(Budget::ShareSessions);
+        let step = self.sessions.step(request, settings.group_share_max_share_sessions)?;
         let owner = (Arc::clone(&step.group), Arc::clone(&step.member));
         if step.is_final {
             return Ok((step, self.end(&owner)));

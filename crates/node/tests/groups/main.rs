@@ -10,6 +10,7 @@ mod changes;
 mod finding;
 mod loading;
 mod members;
+mod memory;
 mod offsets;
 mod rights;
 mod share;

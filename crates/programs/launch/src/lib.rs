@@ -40,5 +40,6 @@ pub use folders::{check_folders, check_new_folders};
 /// Items for Headwater's own programs. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::options::broker_options;
+    pub use crate::options::{broker_options, limit_memory};
+    pub use headwater_metadata::internal::Servers;
 }

@@ -1,6 +1,16 @@
 //! The options with which a program starts its broker.
 
 use headwater_broker::{BrokerOptions, ServerConfig};
+use headwater_metadata::config::Layers;
+use headwater_metadata::internal::{Memory, Servers};
+
+/// Sets the memory limit of the process, from the broker's settings or from the cgroup.
+pub fn limit_memory(server: &ServerConfig, servers: Servers) {
+    Memory::limit_process(Layers::at_start(server).int("memory.limit.bytes"), servers);
+    if let Some(bytes) = Memory::of_process().limit() {
+        tracing::info!(bytes, "the budgets follow a memory limit");
+    }
+}
 
 /// The options for these settings, with the balancer, and the stores for tiered storage that the program was built with.
 pub fn broker_options(mut server: ServerConfig) -> BrokerOptions {

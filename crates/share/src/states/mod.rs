@@ -12,7 +12,9 @@ use crate::state::{GROUP_ID_BYTES_MAX, ShareKey, ShareState, StateOp, StateResul
 use bytes::Bytes;
 use headwater_coordinator::{LogRecord, Machine, Replies, Turn};
 use headwater_protocol::wire::{DecodeError, EncodeError};
-use headwater_types::{ErrorCode, LeaderEpoch, Now, Offset, Ticket, TopicId, TopicPartition};
+use headwater_types::{
+    ErrorCode, LeaderEpoch, Now, Offset, PartitionIndex, Ticket, TopicId, TopicPartition,
+};
 use maintenance::Checkpoint;
 use merge::{are_valid, merge};
 use record::{Snapshot, initial_state};
@@ -25,6 +27,9 @@ const BATCHES_MAX: usize = 2 * RUNS_MAX;
 
 /// The backoff before retrying a failed append of tombstones, in ms.
 const CLEANUP_RETRY_MS: u64 = 1_000;
+
+/// The estimated memory of a state, without its group id and its batches.
+const SNAPSHOT_BYTES: usize = 320;
 
 /// The coordinator's view of the cluster.
 #[doc(alias = "StateWorld")]
@@ -68,6 +73,24 @@ impl ShareStates {
     /// The state of every share partition, without its state batches.
     pub fn summaries(&self) -> Vec<(ShareKey, ShareState)> {
         self.snapshots.iter().map(|(key, one)| (key.clone(), summary(&one.state))).collect()
+    }
+
+    /// The estimated memory of all states.
+    pub fn memory_bytes(&self) -> usize {
+        self.snapshots.iter().map(bytes_of).sum()
+    }
+
+    /// The estimated memory of one group's states.
+    pub fn group_bytes(&self, group: &str) -> usize {
+        let partition = TopicPartition { topic: TopicId::ZERO, partition: PartitionIndex(0) };
+        let states = self.snapshots.range(ShareKey { group: group.into(), partition }..);
+        states.take_while(|(key, _)| *key.group == *group).map(bytes_of).sum()
+    }
+
+    /// The group of a request that adds a state, and its estimated memory.
+    pub fn growth<'r>(&self, (key, op): &'r (ShareKey, StateOp)) -> Option<(&'r str, usize)> {
+        let is_new = matches!(op, StateOp::Initialize { .. }) && !self.snapshots.contains_key(key);
+        is_new.then(|| (&*key.group, SNAPSHOT_BYTES + key.group.len()))
     }
 
     fn decide(&mut self, turn: &mut Turn<'_, Self>, key: ShareKey, op: StateOp) -> StateResult {
@@ -125,6 +148,10 @@ impl ShareStates {
 
 /// Handles InitializeShareGroupState, and returns the state to write, if any. `order` compares the request's fencing
 /// token with the stored one.
+fn bytes_of((key, snapshot): (&ShareKey, &Snapshot)) -> usize {
+    SNAPSHOT_BYTES + key.group.len() + size_of_val(snapshot.state.batches.as_slice())
+}
+
 fn initialize(
     stored: Option<&ShareState>,
     state_epoch: i32,

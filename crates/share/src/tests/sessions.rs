@@ -87,3 +87,21 @@ fn a_session_ends_with_the_connection_that_used_it_last() {
     assert_eq!(sessions.disconnect((1, 1)), [named("moved"), named("replaced")]);
     assert_eq!(sessions.counts(), (0, 0));
 }
+
+#[test]
+fn sessions_share_a_memory_budget() {
+    let all: Vec<_> = (0..200).map(|index| topic_partition(1, index)).collect();
+    let mut sessions = Sessions::default();
+    sessions.bytes_max = Some(8 << 10);
+    let full = Err(ErrorCode::ShareSessionLimitReached);
+    sessions.step(&fetch("a", 0, &all[..100]), 9).unwrap();
+    assert_eq!(sessions.step(&fetch("a", 1, &all), 9), full);
+    assert_eq!(sessions.step(&fetch("b", 0, &[]), 9), full);
+    sessions.step(&fetch("a", 1, &all[..100]), 9).unwrap();
+    sessions.step(&fetch("a", 0, &all[100..]), 9).unwrap();
+    sessions.step(&fetch("a", -1, &[]), 9).unwrap();
+    let open = fetch("b", 0, &all[..100]);
+    sessions.step(&open, 9).unwrap();
+    sessions.disconnect(open.connection);
+    sessions.step(&fetch("c", 0, &all[..100]), 9).unwrap();
+}

@@ -27,8 +27,10 @@ impl Repeated {
         call: &mut Call<'_>,
         requested: Vec<PartitionFetch>,
     ) -> Result<Self, Vec<PartitionFetch>> {
-        let budget = &call.node.clients.implicit_partitions;
-        match call.implicit_session.as_mut().and_then(|own| own.begin(&requested, budget)) {
+        let clients = &call.node.clients;
+        let (total, total_max) = (&clients.implicit_partitions, clients.implicit_partitions_max);
+        match call.implicit_session.as_mut().and_then(|own| own.begin(&requested, total, total_max))
+        {
             Some((session, reported)) => Ok(Self { session, requested, reported }),
             None => Err(requested),
         }

@@ -1,0 +1,21 @@
+//! Metrics of the memory limit and its budgets. A limit that is not set has no metric.
+
+use super::Page;
+use crate::shared::Shared;
+
+pub(super) fn render(page: &mut Page, shared: &Shared) {
+    let settings = &shared.node.view().settings;
+    if let Some(bytes) = settings.memory.limit() {
+        page.add("headwater_memory_limit_bytes", &[], bytes);
+    }
+    if let Some(count) = settings.max_replicas {
+        page.add("headwater_replicas_max", &[], count);
+    }
+    for usage in shared.node.coordinator_memory(shared.clock.now()) {
+        let labels = [("budget", usage.name)];
+        page.add("headwater_memory_budget_bytes", &labels, usage.budget_bytes);
+        page.add("headwater_memory_used_bytes", &labels, usage.used_bytes);
+        page.add("headwater_memory_rejections_total", &labels, usage.rejections);
+    }
+    page.add("headwater_fetch_sessions_declined_total", &[], shared.node.declined_fetch_sessions());
+}

@@ -1,0 +1,270 @@
+//! Limits the memory of one kind of coordinator on a broker.
+//!
+//! Each request that may add state first adds its estimate to a counter. Nothing subtracts from that counter. When it
+//! comes close to the budget, the state machines are measured, and the result replaces it.
+//!
+//! The last quarter of the budget is a reserve, of which one principal may take a quarter. So a tenant that has filled
+//! the rest does not lock out the others. Loading is never refused, so a broker starts with more than its budget too.
+
+use super::{Coordinator, CoordinatorKind, HostedMachine};
+use crate::node::Node;
+use headwater_group::internal::GroupCoordinator;
+use headwater_metadata::config::BrokerConfig;
+use headwater_metadata::internal::Budget;
+use headwater_share::internal::ShareStates;
+use headwater_transaction::Transactions;
+use headwater_types::Now;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+
+const RESERVE_DIVISOR: usize = 4;
+/// One principal may take this fraction of the budget from the reserve.
+const PRINCIPAL_DIVISOR: usize = 16;
+/// A measurement is repeated after this time, in ms, because state also expires.
+const MEASUREMENT_AGE_MAX_MS: u64 = 1_000;
+/// The most memory that one byte of a group's record takes. A partition has four bytes in an assignment.
+const GROUP_RECORD_FACTOR: usize = 32;
+/// The keys of the two record types for offsets begin with these bytes.
+const OFFSET_KEYS: [[u8; 2]; 2] = [[0, 0], [0, 1]];
+
+/// The group id or transactional id of a request that may add state, and the estimated bytes.
+type Growth<'r> = Option<(&'r str, usize)>;
+
+/// A state machine that can estimate its memory.
+pub(crate) trait Measured: headwater_coordinator::Machine {
+    fn coordinator(node: &Node) -> &Coordinator<Self>
+    where
+        Self: CoordinatorKind;
+
+    fn budget_bytes(settings: &BrokerConfig) -> Option<usize>;
+
+    fn all_bytes(&self) -> usize;
+
+    fn bytes_of(&self, key: &str) -> usize;
+
+    fn growth_by<'r>(&self, request: &'r Self::Request, in_transaction: bool) -> Growth<'r>;
+
+    /// The memory of a record whose transaction is open.
+    fn pending_bytes(_: &Self::Record) -> usize {
+        0
+    }
+
+    /// The memory that a written record may take beyond the growth of its request.
+    fn written_bytes(_: &headwater_coordinator::LogRecord) -> usize {
+        0
+    }
+}
+
+#[derive(Default)]
+pub(super) struct MemoryBudget {
+    /// The last measurement, plus all that may have been added since.
+    estimate: AtomicUsize,
+    rejections: AtomicU64,
+    /// This lock is taken before those of the state machines.
+    reserve: Mutex<Reserve>,
+}
+
+#[derive(Default)]
+struct Reserve {
+    measured_bytes: usize,
+    measured_ms: Option<u64>,
+    by_principal: BTreeMap<Box<str>, Taken>,
+}
+
+/// One principal's use of the reserve.
+#[derive(Default)]
+struct Taken {
+    bytes: usize,
+    /// The size of each key before the principal made it grow, by partition and key.
+    sizes_before: BTreeMap<(i32, Box<str>), usize>,
+}
+
+impl MemoryBudget {
+    pub(super) fn add(&self, bytes: usize) {
+        if bytes > 0 {
+            self.estimate.fetch_add(bytes, Relaxed);
+        }
+    }
+}
+
+/// The state of one memory budget, for metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BudgetUsage {
+    /// The budget's name.
+    pub name: &'static str,
+    /// Its size.
+    pub budget_bytes: usize,
+    /// The estimated memory in use.
+    pub used_bytes: usize,
+    /// The number of rejected requests since the broker started.
+    pub rejections: u64,
+}
+
+impl Node {
+    /// Measures the coordinators that have a memory budget.
+    #[doc(hidden)]
+    pub fn coordinator_memory(&self, now: Now) -> Vec<BudgetUsage> {
+        let settings = &self.view().settings;
+        let all = [
+            self.groups.coordinator.usage("groups", settings, now),
+            self.transactions.coordinator.usage("transactions", settings, now),
+            self.shares.coordinator.usage("share_states", settings, now),
+        ];
+        all.into_iter().flatten().collect()
+    }
+}
+
+impl<K: CoordinatorKind> Coordinator<K> {
+    /// Whether a request fits the budget. The caller must not hold the lock of a state machine.
+    pub(super) fn admit(
+        &self,
+        hosted: &HostedMachine<K>,
+        principal: &str,
+        (request, in_transaction): (&K::Request, bool),
+        limit: usize,
+        now: Now,
+    ) -> bool {
+        let mut growth = None;
+        hosted.with_machine(|machine| growth = machine.growth_by(request, in_transaction));
+        let Some((key, bytes)) = growth else { return true };
+        let (budget, share) = (&self.budget, limit / PRINCIPAL_DIVISOR);
+        let needs_reserve = || budget.estimate.load(Relaxed) + bytes > unreserved(limit);
+        if needs_reserve() {
+            let mut reserve = budget.reserve.lock();
+            let fits = |reserve: &Reserve| {
+                let taken = reserve.by_principal.get(principal).map_or(0, |taken| taken.bytes);
+                taken + bytes <= share && budget.estimate.load(Relaxed) + bytes <= limit
+            };
+            let unmeasured = budget.estimate.load(Relaxed).saturating_sub(reserve.measured_bytes);
+            let is_old = |at_ms| now.monotonic_ms.saturating_sub(at_ms) >= MEASUREMENT_AGE_MAX_MS;
+            // An estimate alone never causes a rejection.
+            if reserve.measured_ms.is_none_or(is_old)
+                || unmeasured > if fits(&reserve) { share } else { 0 }
+            {
+                self.measure(&mut reserve, limit, now);
+            }
+            if needs_reserve() {
+                if !fits(&reserve) {
+                    budget.rejections.fetch_add(1, Relaxed);
+                    return false;
+                }
+                let taken = reserve.by_principal.entry(principal.into()).or_default();
+                taken.bytes += bytes;
+                let size = || hosted.bytes_of(key);
+                taken.sizes_before.entry((hosted.index(), key.into())).or_insert_with(size);
+            }
+        }
+        budget.add(bytes);
+        true
+    }
+
+    fn measure(&self, reserve: &mut Reserve, limit: usize, now: Now) {
+        let replaced = self.budget.estimate.load(Relaxed);
+        let bytes = self.all().iter().map(|hosted| hosted.memory_bytes()).sum();
+        // Other threads may have added to the estimate meanwhile.
+        self.budget.estimate.fetch_add(bytes, Relaxed);
+        self.budget.estimate.fetch_sub(replaced, Relaxed);
+        (reserve.measured_bytes, reserve.measured_ms) = (bytes, Some(now.monotonic_ms));
+        reserve.by_principal.retain(|_, Taken { bytes: taken, sizes_before }| {
+            *taken = 0;
+            sizes_before.retain(|(partition, key), before| {
+                let size = self.hosted(*partition).map_or(0, |hosted| hosted.bytes_of(key));
+                *taken += size.saturating_sub(*before);
+                size > 0
+            });
+            bytes > unreserved(limit) && !sizes_before.is_empty()
+        });
+    }
+
+    fn usage(&self, name: &'static str, settings: &BrokerConfig, now: Now) -> Option<BudgetUsage> {
+        let budget_bytes = K::budget_bytes(settings)?;
+        let mut reserve = self.budget.reserve.lock();
+        self.measure(&mut reserve, budget_bytes, now);
+        let rejections = self.budget.rejections.load(Relaxed);
+        Some(BudgetUsage { name, budget_bytes, used_bytes: reserve.measured_bytes, rejections })
+    }
+}
+
+fn unreserved(limit: usize) -> usize {
+    limit - limit / RESERVE_DIVISOR
+}
+
+impl Measured for GroupCoordinator {
+    fn coordinator(node: &Node) -> &Coordinator<Self> {
+        &node.groups.coordinator
+    }
+
+    fn budget_bytes(settings: &BrokerConfig) -> Option<usize> {
+        settings.group_memory_bytes
+    }
+
+    fn all_bytes(&self) -> usize {
+        self.memory_bytes()
+    }
+
+    fn bytes_of(&self, key: &str) -> usize {
+        self.group_bytes(key)
+    }
+
+    fn growth_by<'r>(&self, request: &'r Self::Request, in_transaction: bool) -> Growth<'r> {
+        self.growth(request, in_transaction)
+    }
+
+    fn pending_bytes(record: &Self::Record) -> usize {
+        record.pending_bytes()
+    }
+
+    /// A short request can cause a large assignment.
+    fn written_bytes(record: &headwater_coordinator::LogRecord) -> usize {
+        let is_offset = OFFSET_KEYS.iter().any(|start| record.key.starts_with(start));
+        let value = record.value.as_ref().filter(|_| !is_offset);
+        value.map_or(0, |value| value.len() * GROUP_RECORD_FACTOR)
+    }
+}
+
+impl Measured for Transactions {
+    fn coordinator(node: &Node) -> &Coordinator<Self> {
+        &node.transactions.coordinator
+    }
+
+    fn budget_bytes(settings: &BrokerConfig) -> Option<usize> {
+        settings.transaction_memory_bytes
+    }
+
+    fn all_bytes(&self) -> usize {
+        self.memory_bytes()
+    }
+
+    fn bytes_of(&self, key: &str) -> usize {
+        self.id_bytes(key)
+    }
+
+    fn growth_by<'r>(&self, request: &'r Self::Request, _: bool) -> Growth<'r> {
+        self.growth(request)
+    }
+}
+
+impl Measured for ShareStates {
+    fn coordinator(node: &Node) -> &Coordinator<Self> {
+        &node.shares.coordinator
+    }
+
+    fn budget_bytes(settings: &BrokerConfig) -> Option<usize> {
+        settings.memory.bytes(Budget::ShareStates)
+    }
+
+    fn all_bytes(&self) -> usize {
+        self.memory_bytes()
+    }
+
+    fn bytes_of(&self, key: &str) -> usize {
+        self.group_bytes(key)
+    }
+
+    fn growth_by<'r>(&self, request: &'r Self::Request, _: bool) -> Growth<'r> {
+        self.growth(request)
+    }
+}

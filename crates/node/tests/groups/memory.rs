@@ -1,0 +1,132 @@
+//! Tests the memory budgets of the coordinators, and of automatic topic creation.
+
+use super::*;
+use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
+use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
+use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
+
+const BUDGET_BYTES: usize = 400_000;
+
+fn limited() -> Broker {
+    let mut settings = AT_ONCE.to_vec();
+    settings.push(("group.coordinator.memory.bytes", "400000"));
+    settings.push(("transaction.coordinator.memory.bytes", "400000"));
+    coordinator_with(Options { settings, ..Options::default() })
+}
+
+/// Commits for the principal on a new connection.
+fn commit_as(broker: &mut Broker, principal: &str, group: &str) -> ErrorCode {
+    let connection = broker.connect();
+    broker.worker.connection(connection).expect("connected").context.principal = principal.into();
+    let response = broker.request_on(connection, 8, &committing(group, "t", 1));
+    broker.disconnect(connection);
+    code(response.topics[0].partitions[0].error_code)
+}
+
+/// Creates groups until the broker refuses one, and returns their number.
+fn fill(broker: &mut Broker, principal: &str) -> usize {
+    let is_refused =
+        |number: &usize| match commit_as(broker, principal, &format!("{principal}{number}")) {
+            ErrorCode::None => false,
+            ErrorCode::PolicyViolation => true,
+            other => panic!("{other:?}"),
+        };
+    (0..1_000).find(is_refused).expect("a rejection")
+}
+
+/// The used bytes and the rejections of a budget.
+fn usage(broker: &Broker, name: &str) -> (usize, u64) {
+    let all = broker.node.coordinator_memory(broker.now);
+    let usage = all.iter().find(|usage| usage.name == name).expect("a budget");
+    (usage.used_bytes, usage.rejections)
+}
+
+#[test]
+fn one_principal_leaves_a_reserve_for_the_others() {
+    let mut broker = limited();
+    fill(&mut broker, "User:careless");
+    let (used, rejections) = usage(&broker, "groups");
+    assert!((BUDGET_BYTES * 3 / 4..BUDGET_BYTES * 7 / 8).contains(&used), "{used}");
+    assert_eq!(rejections, 1);
+    broker.advance_time(60_000);
+    assert_eq!(commit_as(&mut broker, "User:careless", "later"), ErrorCode::PolicyViolation);
+    assert!(fill(&mut broker, "User:other") > 0);
+}
+
+#[test]
+fn a_full_budget_stops_only_growth() {
+    let mut broker = limited();
+    let joined = member_of(&mut broker, "g");
+    let counts = ["a", "b", "c", "d", "e", "f"].map(|user| fill(&mut broker, user));
+    assert_eq!(counts[5], 0, "{counts:?}");
+    assert!(usage(&broker, "groups").0 <= BUDGET_BYTES);
+    assert_eq!(code(broker.request(5, &joining("new", "")).error_code), ErrorCode::PolicyViolation);
+
+    assert_eq!(commit_as(&mut broker, "a", "a0"), ErrorCode::None);
+    let again = broker.request(5, &joining("g", &joined.member_id));
+    assert_eq!((code(again.error_code), again.generation_id), (ErrorCode::None, 2));
+    assert_eq!(
+        code(broker.request(3, &syncing("g", &again, Vec::new())).error_code),
+        ErrorCode::None
+    );
+
+    let groups_names = (0..counts[0]).map(|number| format!("a{number}").into()).collect();
+    broker.request(2, &DeleteGroupsRequest { groups_names, ..Default::default() });
+    broker.advance_time(1_000);
+    assert!(fill(&mut broker, "z") > counts[0] / 2);
+}
+
+#[test]
+fn loaded_groups_count() {
+    let mut broker = limited();
+    let count = fill(&mut broker, "a");
+    broker.kill_and_restart();
+    assert!(fill(&mut broker, "b") < count / 4);
+    assert_eq!(committed(&mut broker, "a0", "t"), Ok(1));
+}
+
+#[test]
+fn transactional_ids_count_by_their_length() {
+    let mut broker = limited();
+    broker
+        .request(3, &FindCoordinatorRequest { key: "a".into(), key_type: 1, ..Default::default() });
+    let mut init = |number: usize| {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(format!("{number}{}", "n".repeat(30_000)).into()),
+            transaction_timeout_ms: 60_000,
+            ..Default::default()
+        };
+        code(broker.request(5, &request).error_code)
+    };
+    let codes: Vec<_> = (0..10).map(&mut init).collect();
+    assert_eq!(codes[8..], [ErrorCode::None, ErrorCode::PolicyViolation]);
+    assert_eq!(init(0), ErrorCode::None, "a known producer restarts");
+    assert_eq!(usage(&broker, "transactions").1, 1);
+}
+
+#[test]
+fn without_a_limit_there_is_no_budget() {
+    let broker = coordinator();
+    assert_eq!(broker.node.coordinator_memory(broker.now), []);
+}
+
+#[test]
+fn a_memory_limit_paces_automatic_topic_creation() {
+    let settings = vec![("memory.limit.bytes", "1073741824"), ("num.partitions", "11")];
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+    let request = |broker: &mut Broker, first: usize, count: usize| {
+        let topic = |number: usize| MetadataRequestTopic {
+            name: Some(format!("t{number}").into()),
+            ..Default::default()
+        };
+        let topics = Some((first..first + count).map(topic).collect());
+        broker.request(9, &MetadataRequest { topics, ..Default::default() });
+        broker.image.topic_count()
+    };
+    // The controller rejects these two commands, because each has too many partitions.
+    assert_eq!(request(&mut broker, 0, 1_000), 0);
+    assert_eq!(request(&mut broker, 1_000, 1_000), 0);
+    assert_eq!(request(&mut broker, 2_000, 1), 0);
+    broker.advance_time(1_000);
+    assert_eq!(request(&mut broker, 2_000, 1), 1);
+}
