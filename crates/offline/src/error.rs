@@ -56,6 +56,18 @@ pub enum Error {
     /// A repair would give up records that this other broker had.
     #[error("{}: the repair would give up records, but the cluster runs and broker {} was in sync", .0.display(), .1)]
     OtherReplica(PathBuf, BrokerId),
+    /// A new start offset needs exactly one partition in a broker's log folder.
+    #[error("a start offset needs the directory of one partition in a broker's log directory")]
+    NeedsOnePartition,
+    /// The wanted start offset of this log is beyond its end, or the log is the metadata.
+    #[error("{}: the log cannot start at offset {}", .0.display(), .1)]
+    StartOffset(PathBuf, i64),
+    /// The target of a copy or a move exists, or lies in the source.
+    #[error("{}: the target must be a new path outside the source", .0.display())]
+    TargetTaken(PathBuf),
+    /// The target of a move is on another file system.
+    #[error("{} is on another file system", .0.display())]
+    OtherFileSystem(PathBuf),
     /// A source of an adoption holds no partition.
     #[error("{}: no partition is in it", .0.display())]
     EmptySource(PathBuf),
@@ -137,6 +149,10 @@ impl Error {
                 "start this broker: it copies a replica again when it finds the damage; if no other replica has the \
                  records, --force gives them up"
             }
+            Self::StartOffset(..) => {
+                "give at most the log's end offset; the metadata log keeps its start"
+            }
+            Self::OtherFileSystem(_) => "use `headwater log copy`, and then `headwater log delete`",
             Self::DamagedSource(_) => {
                 "to accept that, run `headwater log recover` on the directory"
             }

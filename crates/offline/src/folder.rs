@@ -150,6 +150,19 @@ impl Offline {
         Ok(recovered)
     }
 
+    /// Recovers a log, and raises its start. The broker deletes the earlier segments later.
+    pub fn raise_start(&mut self, identity: LogIdentity, start: Offset) -> Result<(), Error> {
+        let name = identity.dir_name();
+        if start.0 > self.recover(identity)?.end.0 {
+            return Err(Error::StartOffset(self.folder.path().join(name), start.0));
+        }
+        if let Some((_, checkpoint)) = self.closed.last_mut() {
+            checkpoint.log_start = checkpoint.log_start.max(start);
+            checkpoint.high_watermark = checkpoint.high_watermark.max(EndOffset(start.0));
+        }
+        Ok(())
+    }
+
     /// Gives the folder back. Where nothing in it is in doubt, the proof of a clean stop is left.
     pub fn close(self) -> Result<(), Error> {
         let opened = |topic: &str, partition| {

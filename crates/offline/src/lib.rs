@@ -27,6 +27,7 @@
 pub mod adopt;
 mod drill;
 mod error;
+mod files;
 mod folder;
 pub mod format;
 mod locks;
@@ -43,6 +44,11 @@ pub use progress::Progress;
 #[doc(hidden)]
 pub mod internal {
     //! Items for Headwater's own crates. Any release may change them.
+
+    pub mod files {
+        //! Copies, moves and deletes log directories and their parts.
+        pub use crate::files::{copy, delete, rename};
+    }
 
     pub mod drill {
         //! Makes the directories of a drill's nodes.

@@ -10,7 +10,7 @@ use headwater_log::check::{
     check_log_dir, log_dir_identity, plan_repair,
 };
 use headwater_log::internal::without_alias;
-use headwater_types::PartitionIndex;
+use headwater_types::{Offset, PartitionIndex};
 use serde::Serialize;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -23,6 +23,8 @@ use std::sync::Arc;
 pub struct Options {
     /// Give up records also if another replica in a running cluster may have them.
     pub force: bool,
+    /// Also give up all records before this offset. It needs the folder of one partition.
+    pub start_offset: Option<i64>,
 }
 
 /// The partitions that a repair covers.
@@ -42,6 +44,12 @@ pub fn plan(paths: &[PathBuf], options: &Options) -> Result<Plan, Error> {
     let mut by_folder = ByFolder::new();
     for path in paths {
         collect(&*disk, path, &mut by_folder)?;
+    }
+    if options.start_offset.is_some() {
+        let is_partition = |path| matches!(system::target(path), Ok(Target::Partition(_)));
+        if !matches!(paths, [path] if is_partition(path)) || by_folder.contains_key(&None) {
+            return Err(Error::NeedsOnePartition);
+        }
     }
     Ok(Plan { disk, by_folder, options: options.clone() })
 }
@@ -81,6 +89,11 @@ impl Plan {
                     let data = data.clone().unwrap_or_else(|| system::parent(folder));
                     alone(disk, &data, folder, *executed, &guard, rows, progress).err()
                 })),
+            }
+            if let (Some(start), Some(data), [folder], [row], []) =
+                (options.start_offset, data, &folders[..], &mut rows[..], &errors[..])
+            {
+                errors.extend(raise_start(disk, data, folder, Offset(start), *executed, row).err());
             }
         }
         report
@@ -211,6 +224,45 @@ fn mend(
     }
     row.repaired = true;
     rows.push(row);
+    Ok(())
+}
+
+/// Gives up the records before `start` in a log that is otherwise repaired, or plans to.
+fn raise_start(
+    disk: &Arc<dyn Disk>,
+    data: &Path,
+    folder: &Path,
+    start: Offset,
+    execution: bool,
+    row: &mut Partition,
+) -> Result<(), Error> {
+    let log = plan_one(&**disk, folder, &CheckpointedState::default(), &mut ())?;
+    let log = log.report();
+    let identity = folder::identity_of(log).ok_or_else(|| Error::NoTopicId(folder.to_owned()))?;
+    let around =
+        check_log_dir(&**disk, data)?.checkpointed_state(&identity.topic, identity.partition);
+    // After a crash, the journal may hold more records than the segments.
+    if folder.ends_with(METADATA_FOLDER) || (around.clean_stop && start.0 > log.end.0) {
+        return Err(Error::StartOffset(folder.to_owned(), start.0));
+    }
+    let first = around.log_start.max(log.first);
+    if start <= first {
+        return Ok(());
+    }
+    if execution {
+        let mut offline = Offline::open(disk, data, &mut ())?;
+        let raised = offline.raise_start(identity, start);
+        offline.close()?;
+        raised?;
+        row.repaired = true;
+    }
+    row.steps.push(format!(
+        "start at offset {}: offsets {}..{} are lost",
+        start.0,
+        first.0,
+        start.0 - 1
+    ));
+    row.lost.push((first.0, Some(start.0)));
     Ok(())
 }
 

@@ -4,6 +4,8 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+mod without_shell;
+
 use crate::child::TimeLimited;
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};

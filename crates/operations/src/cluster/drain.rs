@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::ConfigResource;
 use headwater_types::BrokerId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Plans the moves. The broker is cordoned when they start.
 ///
@@ -32,6 +32,19 @@ pub async fn plan_all(admin: &AdminClient, brokers: &[BrokerId]) -> Result<Plan,
     }
     let targets = Planner::new(admin, &layout).await?.drain(brokers)?;
     Ok(Plan::new(admin, layout, targets, Purpose::Drain(brokers.to_vec())).await)
+}
+
+/// The number of replicas on each of `brokers` that has any. An unknown broker has none.
+///
+/// # Errors
+/// The cluster does not answer.
+pub async fn remaining(
+    admin: &AdminClient,
+    brokers: &[BrokerId],
+) -> Result<BTreeMap<BrokerId, usize>, Error> {
+    let layout = Layout::read(admin).await?;
+    let counts = brokers.iter().map(|&id| (id, layout.held_by(id).count()));
+    Ok(counts.filter(|(_, count)| *count > 0).collect())
 }
 
 /// Those of some brokers that get no new replicas. A broker that does not tell in time is left out.

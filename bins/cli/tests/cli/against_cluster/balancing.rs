@@ -71,6 +71,16 @@ fn no_plan_copies_into_the_reserve() {
     }
 }
 
+#[test]
+fn the_check_of_a_drain_fails_while_a_broker_has_a_replica() {
+    let mut cluster = Cluster::start(1);
+    cluster.0.add_broker();
+    cluster.json("topic create t --assignment 2,2");
+    cluster.refuses("cluster drain 2 9 --check", "broker 2 still has 2 replicas");
+    cluster.json("cluster drain 2 --execute");
+    assert_eq!(cluster.json("cluster drain 2 9 --check"), json!({"drained": [2, 9]}));
+}
+
 /// Runs `command` during a throttled drain of five partitions, and returns the drain's output.
 fn drain_during(command: &str) -> Output {
     let mut cluster = Cluster::start(1);

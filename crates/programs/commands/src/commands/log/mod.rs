@@ -12,6 +12,7 @@ mod entry;
 mod files;
 mod format;
 mod indexes;
+mod paths;
 mod recover;
 mod repair;
 mod sink;
@@ -41,6 +42,12 @@ pub enum Command {
     Compact(compact::Compact),
     /// Import partitions that Apache Kafka wrote, or that were moved aside, into a broker's log directory
     Adopt(adopt::Adopt),
+    /// Copy a stopped broker's log directory or a part of it, like `cp -a`
+    Copy(paths::Transfer),
+    /// Move a stopped broker's log directory or a part of it, like `mv`
+    Move(paths::Transfer),
+    /// Delete a stopped broker's log directory or a part of it, like `rm -r`
+    Delete(paths::Delete),
 }
 
 /// Carries out one of them.
@@ -56,5 +63,8 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
         Command::Format(command) => command.run(global.output),
         Command::Compact(command) => command.run(global),
         Command::Adopt(command) => command.run(global),
+        Command::Copy(command) => command.copy(global.output),
+        Command::Move(command) => command.rename(global.output),
+        Command::Delete(command) => command.run(global.output),
     }
 }

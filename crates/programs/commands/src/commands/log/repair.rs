@@ -23,6 +23,10 @@ pub struct Repair {
     #[arg(long)]
     force: bool,
 
+    /// Also give up all records before this offset; PATH must be one partition's directory
+    #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
+    start_offset: Option<i64>,
+
     /// Do it
     #[arg(long)]
     execute: bool,
@@ -32,6 +36,7 @@ impl Repair {
     pub fn run(self, format: Format) -> Result<(), Failures> {
         let mut options = Options::default();
         options.force = self.force;
+        options.start_offset = self.start_offset;
         let plan = repair::plan(&self.paths, &options)?;
         let report = match self.execute {
             true => plan.execute(&mut Watcher::new("checking")),
