@@ -105,7 +105,7 @@ async fn services_share_the_nodes_certificate_and_follow_its_renewal() {
     let key_store = |by: &Authority, name| by.issue(name, &["localhost"]).unwrap().key_store();
     write(&folder, "ca.pem", old.certificate());
     write(&folder, "node.pem", &key_store(&old, "node"));
-    // The certificate lacks 127.0.0.1. Node 0 does not wait for its turn after a renewal.
+    // The certificate lacks 127.0.0.1.
     let lines = format!(
         "node.id=0
          listeners=SSL://127.0.0.1:0
@@ -137,10 +137,24 @@ async fn services_share_the_nodes_certificate_and_follow_its_renewal() {
         assert_eq!(call(&format!("{url}/metrics"), Some(&client(&old, None)), "", "").await.0, 0);
     }
 
+    let consumers = format!("{}/consumers/g", url(&mut all, "rest"));
+    let create = async |tls: &Security| call(&consumers, Some(tls), "", r#"{"name": "c"}"#).await;
+    assert_eq!(create(&client(&old, Some("admin"))).await.0, 200);
+
+    // This client gets its stores as those of the services do.
+    let share = |by: &Authority| {
+        let stores =
+            [("shared-ca", by.certificate().to_owned()), ("shared-key", key_store(by, "admin"))];
+        Security::share_stores(stores.map(|(path, text)| (path.into(), text.into())).into());
+    };
+    share(&old);
+    let follower = "security.protocol=SSL\nssl.truststore.location=shared-ca\nssl.keystore.location=shared-key";
+    let follower: Security = follower.parse().unwrap();
+
     // One step replaces the authority, so a client with the old stores could reach nothing.
     write(&folder, "ca.pem", new.certificate());
     write(&folder, "node.pem", &key_store(&new, "node"));
-    all.after("restarts to use the node's new TLS stores part=\"rest\"");
+    all.after("clients use the node's new TLS stores");
     let (admin, began) = (client(&new, Some("admin")), Instant::now());
     let other = topic.replace("/topics/a", "/topics/c");
     let mut ticks = tokio::time::interval(std::time::Duration::from_millis(200));
@@ -152,6 +166,39 @@ async fn services_share_the_nodes_certificate_and_follow_its_renewal() {
         assert!(began.elapsed() < PATIENCE, "{status} {text}");
         ticks.tick().await;
     }
+    assert_eq!(create(&follower).await.0, 0);
+    share(&new);
+    assert_eq!(create(&follower).await.0, 409, "a restart has ended the consumer");
+}
+
+#[tokio::test]
+async fn services_apart_from_the_broker_inherit_from_its_file() {
+    let folder = TempDir::new().unwrap();
+    let login = format!("{PLAIN} username=node password=hunter2 user_node=hunter2 user_alice=a;");
+    let lines = |address: &str| {
+        format!(
+            "listeners=SASL_PLAINTEXT://{address}
+             security.inter.broker.protocol=SASL_PLAINTEXT
+             sasl.enabled.mechanisms=PLAIN
+             listener.name.sasl_plaintext.plain.sasl.jaas.config={login}"
+        )
+    };
+    let services = format!("--without {}", PARTS[1..].join(","));
+    let mut broker = Running::start(&mut node(&folder, &lines("127.0.0.1:0"), &services));
+    let address = broker.after("listens on  SASL_PLAINTEXT://");
+    let apart = "--broker-hosts 127.0.0.1 --without broker";
+    for (lines, options, reason) in [
+        (lines(&address), "--broker-hosts 127.0.0.1", "add --without broker"),
+        (lines("127.0.0.1:0"), apart, "needs the port"),
+    ] {
+        let (code, said) = finish(&mut node(&folder, &lines, options));
+        assert!(code == 2 && said.contains(reason), "{said}");
+    }
+    let mut all = Running::start(&mut node(&folder, &lines(&address), apart));
+    let subjects = format!("{}/subjects", url(&mut all, "registry"));
+    assert_eq!(call(&subjects, None, "", "").await.0, 401);
+    use_links(&mut all, None, ALICE).await;
+    assert_eq!([all.stop().0, broker.stop().0], [0, 0]);
 }
 
 #[tokio::test]

@@ -2,11 +2,12 @@
 
 use crate::links::Target;
 use crate::node::{Node, Settings, authority};
-use crate::options::listener;
+use crate::options::{BOOTSTRAP_SERVER, listener};
 use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
 use crate::{demo, describe, serving};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
+use headwater_launch::internal::{Servers, limit_memory};
 use headwater_launch::{BrokerArguments, Loaded, check_folders, check_new_folders, with_remedy};
 use headwater_service::logging;
 use std::net::SocketAddr;
@@ -17,6 +18,7 @@ pub(crate) const KIND: Kind =
     Kind { name: "broker", about: "Run the broker alone", options, prepare };
 
 const LISTEN: &str = "broker-listen";
+pub(crate) const HOSTS: &str = "broker-hosts";
 
 /// Without these, the worker of Connect and each new query would wait 3 s for further members of their groups.
 const NO_GROUP_DELAYS: [&str; 2] =
@@ -38,7 +40,46 @@ fn options(command: Command, mode: Mode) -> Command {
         .long(if mode == Mode::Alone { "listen" } else { LISTEN })
         .value_name("HOST:PORT")
         .help("The address for Kafka clients, without TLS and login; port 0 takes a free one");
-    BrokerArguments::augment_args(command.arg(listen))
+    let hosts = Arg::new(HOSTS)
+        .long(HOSTS)
+        .value_name("HOST")
+        .value_delimiter(',')
+        .requires("config")
+        .conflicts_with_all([BOOTSTRAP_SERVER, demo::NAME])
+        .help("With --without broker: the services inherit from the node's file, and use its listeners on these hosts");
+    let command = command.arg(listen).args((mode == Mode::Together).then_some(hosts));
+    BrokerArguments::augment_args(command)
+}
+
+/// With `--broker-hosts`, gives the services a node that runs elsewhere.
+pub(crate) fn describe_remote(matches: &ArgMatches, context: &mut Context) -> Result<(), String> {
+    let Some(hosts) = matches.get_many::<String>(HOSTS) else { return Ok(()) };
+    let arguments =
+        BrokerArguments::from_arg_matches(matches).map_err(|error| error.to_string())?;
+    let (Loaded { server, .. }, for_services) = headwater_launch::load_with_services(&arguments)?;
+    let node = Node { id: None, ..describe::node(&server, for_services, arguments.strict) };
+    check_shared(&node)?;
+    for own in &node.listeners {
+        let mut all = server.advertised_listeners.iter().chain(&server.listeners);
+        let port = all.find(|it| it.name == own.name && it.port != 0).map(|it| it.port);
+        let port =
+            port.ok_or_else(|| format!("--{HOSTS} needs the port of the listener {}", own.name))?;
+        let addresses = Vec::from_iter(hosts.clone().map(|host| authority(host, port)));
+        own.address.get_or_init(|| addresses.join(","));
+    }
+    context.node = Some(Arc::new(node));
+    Ok(())
+}
+
+fn check_shared(node: &Node) -> Result<(), String> {
+    for name in serving::unknown_shared(node)? {
+        let text = format!("unknown configuration key {name}; services.* takes only HTTP settings");
+        if node.is_strict {
+            return Err(text);
+        }
+        tracing::warn!("{text}");
+    }
+    Ok(())
 }
 
 fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>, String> {
@@ -58,14 +99,10 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
         Mode::Alone => (headwater_launch::load(&arguments)?, Settings::new()),
         Mode::Together => headwater_launch::load_with_services(&arguments)?,
     };
+    let has_services = context.is_shared || context.demo.is_some();
+    limit_memory(&loaded.server, if has_services { Servers::Both } else { Servers::Broker });
     let node = Arc::new(describe::node(&loaded.server, for_services, arguments.strict));
-    for name in serving::unknown_shared(&node)? {
-        let text = format!("unknown configuration key {name}; services.* takes only HTTP settings");
-        if arguments.strict {
-            return Err(text);
-        }
-        tracing::warn!("{text}");
-    }
+    check_shared(&node)?;
     let is_demo = context.demo.is_some();
     if is_demo {
         if !node.is_alone {

@@ -139,7 +139,8 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
     }
     let warning = choice_warning(&debeziums, &gathered.properties.given);
     let log_level = (context.mode == Mode::Alone).then(|| Arc::clone(&context.log_level));
-    let node = context.node.as_ref().filter(|_| gathered.properties.uses_node());
+    let node =
+        context.node.as_ref().filter(|it| it.id.is_some() && gathered.properties.uses_node());
     let mut part = ConnectService {
         log_directory: node.and_then(|it| it.log_dirs.first().cloned()),
         connectors: Vec::new(),

@@ -28,7 +28,7 @@ pub(crate) fn node(server: &ServerConfig, for_services: Settings, is_strict: boo
     let is_unset = |name| server.setting(name).is_none_or(|value| value.is_empty());
     let own = listeners.first().ok_or_else(|| "the node is no broker".to_owned());
     Node {
-        id: server.node_id.0,
+        id: Some(server.node_id.0),
         identity: own.and_then(|own| identity(server, own)),
         listeners,
         controller_listeners: controllers.map(|it| listener(server, &it.name)).collect(),

@@ -98,7 +98,7 @@ impl Part for Growth {
         Box::pin(async move {
             // The supervisor is gone only if the program ends.
             let _ = started.send(Facts::new());
-            let grower = Grower::new(BrokerId(self.node.id), self.topics.clone());
+            let grower = Grower::new(self.node.id.map(BrokerId), self.topics.clone());
             tokio::select! {
                 () = grow(grower, || self.admin()) => {}
                 () = stop.wished() => {}

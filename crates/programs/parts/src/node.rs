@@ -46,7 +46,8 @@ pub(crate) const TUNING: &[&str] = &["ssl.enabled.protocols", "ssl.cipher.suites
 pub(crate) const RENEWAL: &[&str] = &["ssl.allow.dn.changes", "ssl.allow.san.changes"];
 
 pub(crate) struct Node {
-    pub id: i32,
+    /// `None` if the brokers run elsewhere.
+    pub id: Option<i32>,
     /// The inter-broker listener comes first. A node that is only a controller has none.
     pub listeners: Vec<Listener>,
     pub controller_listeners: Vec<Listener>,

@@ -11,6 +11,7 @@ use crate::supervisor::Supervisor;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use headwater_service::{Signals, logging, open_files, systemd};
+use headwater_settings::internal::{Memory, Servers};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, Write};
@@ -19,6 +20,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const NAME: &str = "headwater-platform";
+
+/// The variable of the broker's setting `memory.limit.bytes`.
+const MEMORY_LIMIT: &str = "HEADWATER_MEMORY_LIMIT_BYTES";
 
 /// The start-up output and systemd wait so long for a service that neither starts nor is rejected.
 const START_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -152,6 +156,11 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
         targets: BTreeMap::new(),
         clients_of_node: Vec::new(),
     };
+    #[cfg(feature = "broker")]
+    crate::broker::describe_remote(all, &mut context).map_err(bad)?;
+    if !names.contains(&"broker") {
+        Memory::limit_process(memory_limit().map_err(bad)?, Servers::Services);
+    }
     let mut parts = Parts::new();
     for kind in kinds {
         let part = (kind.prepare)(matches, &mut context);
@@ -176,6 +185,13 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
     // A lookup of a name that hangs must not hold up the exit.
     runtime.shutdown_background();
     outcome
+}
+
+/// The memory limit that the user has given to a process without a broker.
+fn memory_limit() -> Result<Option<i64>, String> {
+    let Ok(text) = std::env::var(MEMORY_LIMIT) else { return Ok(None) };
+    let limit = text.trim().parse().ok().filter(|limit| *limit >= -1);
+    limit.map(Some).ok_or_else(|| format!("{MEMORY_LIMIT} must be a number of bytes, or -1"))
 }
 
 /// Rejects two parts on one port.
@@ -208,6 +224,10 @@ fn choose(all: &ArgMatches) -> Result<(Mode, &ArgMatches, Vec<&'static Kind>), S
     if kinds.is_empty() {
         return Err("no part is left to run".to_owned());
     }
+    #[cfg(feature = "broker")]
+    if all.contains_id(crate::broker::HOSTS) && kinds.iter().any(|kind| kind.name == "broker") {
+        return Err("--broker-hosts names other nodes: add --without broker".to_owned());
+    }
     if all.contains_id(BOOTSTRAP_SERVER) && all.get_flag(demo::NAME) {
         return Err("--demo writes to no other cluster: remove --bootstrap-server".to_owned());
     }
@@ -221,6 +241,9 @@ async fn serve(parts: Parts, context: &Context) -> Result<(), Failure> {
     // The program listens before the first start, so it loses no signal.
     let mut signals = Signals::for_server()
         .map_err(|error| (Exit::CannotStart, format!("signals cannot be received: {error}")))?;
+    if let Some(listener) = context.node.as_ref().and_then(|node| node.tls_listener()) {
+        crate::renewal::follow(listener.settings.clone()).await;
+    }
     let mut supervisor = Supervisor::new(context.statuses.clone());
     let refusal = tokio::select! {
         Err((name, text)) = start(&mut supervisor, parts, context) => Some(of_part(name, &text)),

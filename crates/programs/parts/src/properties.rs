@@ -4,7 +4,6 @@ use crate::links::Target;
 use crate::node::{Address, Identity, PROTOCOL, Settings, below, only};
 use crate::options::Names;
 use crate::part::Facts;
-use crate::renewal::Stores;
 use headwater_http::internal::with_providers;
 use headwater_settings::internal::Providers;
 
@@ -31,8 +30,6 @@ pub(crate) struct Properties {
     pub links: Vec<(String, Target)>,
     /// The node's identity, if the service connects with it.
     pub identity: Option<Identity>,
-    /// The node's stores, if the service uses them.
-    pub stores: Option<Stores>,
     pub warnings: Vec<String>,
 }
 
@@ -59,7 +56,6 @@ impl Properties {
             addresses,
             links,
             identity: None,
-            stores: None,
             warnings,
         }
     }

@@ -1,4 +1,4 @@
-//! Runs a service as a part. Its ports stay open while it is down, and it restarts when the node's stores are renewed.
+//! Runs a service as a part. Its ports stay open while it is down.
 
 use crate::growth;
 use crate::node::Settings;
@@ -161,45 +161,27 @@ impl<S: Service> ServicePart<S> {
         })
     }
 
-    /// Ends without a fault when the part stops, or when it must read new stores.
+    /// Ends without a fault when the part stops.
     async fn start_and_serve(
         &self,
-        started: Option<oneshot::Sender<Facts>>,
+        started: oneshot::Sender<Facts>,
         stop: &mut Stop,
     ) -> Result<(), Fault> {
-        let stores = match &self.properties.stores {
-            Some(stores) => Some((stores, stores.read().await)),
-            None => None,
-        };
         let (server, facts, admin) = tokio::select! {
             started = self.start() => started?,
             () = stop.wished() => return Ok(()),
         };
-        let renewed = async {
-            let Some((stores, files)) = &stores else { return pending::<()>().await };
-            stores.renewed(files).await;
-            let part = self.properties.names.part;
-            tracing::info!(part, "restarts to use the node's new TLS stores");
-        };
-        let until = async {
-            tokio::select! {
-                () = stop.wished() => {}
-                () = renewed => {}
-            }
-        };
         let report_and_grow = async {
             self.ports.handed_over().await;
-            if let Some(started) = started {
-                // The supervisor is gone only if the program ends.
-                let _ = started.send([facts, self.warnings()].concat());
-            }
+            // The supervisor is gone only if the program ends.
+            let _ = started.send([facts, self.warnings()].concat());
             if let Some(admin) = admin {
                 growth::of_service(self.properties.names.part, &self.properties.given, admin).await;
             }
             pending().await
         };
         tokio::select! {
-            outcome = S::serve(server, until) => outcome,
+            outcome = S::serve(server, stop.wished()) => outcome,
             never = report_and_grow => never,
         }
     }
@@ -222,11 +204,7 @@ impl<S: Service> Part for ServicePart<S> {
     fn run(self: Arc<Self>, Run { started, mut stop }: Run) -> Running {
         Box::pin(async move {
             self.standby.call_once(|| self.stand_by(stop.clone()));
-            let mut started = Some(started);
-            while !stop.is_wished() {
-                self.start_and_serve(started.take(), &mut stop).await?;
-            }
-            Ok(())
+            self.start_and_serve(started, &mut stop).await
         })
     }
 }

@@ -8,7 +8,6 @@ use crate::node::{
 };
 use crate::options::Names;
 use crate::properties::{LISTENERS, LOOPBACK, METHOD, Properties};
-use crate::renewal::Stores;
 use headwater_http::HttpSettings;
 use headwater_http::internal::NODE_LOGIN;
 use std::net::IpAddr;
@@ -94,7 +93,6 @@ impl Properties {
     /// Tells whether a listener has got the node's trust store.
     fn inherit_stores(&mut self, node: &Node) -> bool {
         let Some(listener) = node.tls_listener() else { return false };
-        self.stores = Some(Stores::new(listener.settings.clone(), node.id));
         if !self.urls().iter().any(|url| url.is_https) {
             return false;
         }

@@ -109,6 +109,12 @@ const REFUSED: &[(&str, &str, &str)] = &[
 /// The setting for host name verification. An empty value turns verification off instead of selecting the default.
 const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 
+/// The names of all TLS settings.
+#[cfg(feature = "tls")]
+pub(super) fn tls_names() -> impl Iterator<Item = &'static str> {
+    IMPLY_SECURITY.iter().chain(TUNING).copied().filter(|name| name.starts_with("ssl."))
+}
+
 /// The user's settings, with librdkafka's aliases mapped to Java's names. If a setting is repeated, the last value
 /// wins.
 pub(super) struct Settings(BTreeMap<&'static str, String>);

@@ -1,13 +1,15 @@
 //! Wraps another transport's connections in TLS, and distinguishes permanent failures from transient ones.
 
-use super::{Lookup, Security, files, unusable};
+use super::{Lookup, Security, files, settings, unusable};
 use crate::core::{Address, ConfigError, ConnectionConfig, ConnectionError};
 use crate::net::connection::Connection;
 use crate::net::transport::{Streams, Transport, timeout_error};
 use headwater_security::tls::{Sources, client_config};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -19,6 +21,12 @@ const PEM_FILES: [(&str, &str); 3] = [
     ("ssl.certificate.location", "ssl.keystore.certificate.chain"),
     ("ssl.key.location", "ssl.keystore.key"),
 ];
+
+/// The content of key stores and trust stores, by their paths.
+type Stores = BTreeMap<String, Vec<u8>>;
+
+/// The stores of [`Security::share_stores`].
+static SHARED: LazyLock<Mutex<Arc<Stores>>> = LazyLock::new(Mutex::default);
 
 /// A function that returns the TLS config for each new connection.
 #[derive(Clone)]
@@ -36,6 +44,13 @@ impl Security {
         Self { tls: Some(Tls(Arc::new(current))), ..self }
     }
 
+    /// Makes all later clients of this process use `stores` in place of the files at those paths. After another call,
+    /// their new connections use the new content. Only the other crates of Headwater use it.
+    #[doc(hidden)]
+    pub fn share_stores(stores: BTreeMap<String, Vec<u8>>) {
+        *SHARED.lock() = Arc::new(stores);
+    }
+
     /// The configured TLS, or else a default that trusts the system's certificates.
     pub(in crate::net) fn https(&self) -> io::Result<Tls> {
         self.tls.clone().map_or_else(|| Tls::new(&|_| None).map_err(io::Error::other), Ok)
@@ -49,6 +64,31 @@ impl Security {
 
 impl Tls {
     pub(super) fn new(lookup: Lookup<'_>) -> Result<Self, ConfigError> {
+        let stores = Arc::clone(&SHARED.lock());
+        let config = Self::load(lookup, &stores)?;
+        let mut paths =
+            ["ssl.keystore.location", "ssl.truststore.location"].into_iter().filter_map(lookup);
+        if !paths.any(|path| stores.contains_key(&path)) {
+            return Ok(Self(Arc::new(move || Arc::clone(&config))));
+        }
+        let given: BTreeMap<_, _> =
+            settings::tls_names().filter_map(|name| Some((name, lookup(name)?))).collect();
+        let loaded = Mutex::new((stores, config));
+        Ok(Self(Arc::new(move || {
+            let (stores, config) = &mut *loaded.lock();
+            let newest = Arc::clone(&SHARED.lock());
+            if !Arc::ptr_eq(stores, &newest) {
+                match Self::load(&|name| given.get(name).cloned(), &newest) {
+                    Ok(renewed) => *config = renewed,
+                    Err(error) => tracing::warn!(%error, "a client keeps its old TLS stores"),
+                }
+                *stores = newest;
+            }
+            Arc::clone(config)
+        })))
+    }
+
+    fn load(lookup: Lookup<'_>, stores: &Stores) -> Result<Arc<ClientConfig>, ConfigError> {
         let folder = lookup("ssl.ca.location").filter(|path| Path::new(path).is_dir());
         let mut inlined = Vec::new();
         for (name, of_java) in PEM_FILES {
@@ -78,14 +118,13 @@ impl Tls {
             }
             None => rustls_native_certs::load_native_certs().certs,
         };
-        let sources =
-            Sources { lookup: &lookup, read: &|path| files::read(path), system_roots: &roots };
-        let config = client_config(sources).map_err(|error| {
+        let read = |path: &str| stores.get(path).cloned().map_or_else(|| files::read(path), Ok);
+        let sources = Sources { lookup: &lookup, read: &read, system_roots: &roots };
+        client_config(sources).map_err(|error| {
             unusable(inlined.iter().fold(error.to_string(), |reason, (of_java, given, _)| {
                 reason.replace(of_java, given)
             }))
-        })?;
-        Ok(Self(Arc::new(move || Arc::clone(&config))))
+        })
     }
 
     /// Connects to a broker and performs the TLS handshake.
