@@ -54,7 +54,6 @@ spec:
       securityContext:
         runAsNonRoot: true
         fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       # Remove this rule to try the cluster on one machine.
       affinity:

@@ -76,6 +76,7 @@ def api_server() -> Iterator[None]:
         namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": labels}}
         run("kubectl", "create", "-f", "-", stdin=json.dumps(namespace) + json.dumps(SERVICE_MONITORS))
         retry(run, "kubectl", "get", "servicemonitors")
+        run("kubectl", "create", "serviceaccount", "default")
         yield
     finally:
         for process in processes:

@@ -49,6 +49,9 @@ NODE_PORTS: Values = {
     "extraVolumes": [{"name": "more", "secret": {"secretName": "more"}}],
     "extraVolumeMounts": [{"name": "more", "mountPath": "/more"}],
 }
+ALONE: Values = {"replicas": 1, "clusterDomain": "cluster.example", "racks": ["east"], "mtls": {"caSecret": "clients-ca"}}
+APART: Values = ALONE | {"replicas": 3, "racks": ["east", "west", "north"], "separateServices": {"enabled": True}}
+DIGEST = "sha256:" + "0" * 64
 BAD_VALUES: list[tuple[str, Values]] = [
     ("replicas", {"replicas": 2}),
     ("replica", {"replica": 3}),
@@ -63,6 +66,12 @@ BAD_VALUES: list[tuple[str, Values]] = [
     ("two nodes have", {"external": {"type": "LoadBalancer", "nodes": [{"host": "a"}] * 3}}),
     ("needs a port", {"external": {"type": "NodePort", "nodes": [{"host": "a"}] * 3}}),
     ("needs Kubernetes 1.35", {"spread": "zones"}),
+    ("racks needs one entry", {"racks": ["a"]}),
+    ("the chart controls it", ALONE | {"config": {"broker.rack": "a"}}),
+    ("digest", {"image": {"digest": "latest"}}),
+    ("needs maintenance.enabled", {"maintenance": {"stopped": [0]}}),
+    ("there is no node 3", {"maintenance": {"enabled": True, "stopped": [3]}}),
+    ("at most 43", APART | {"nameOverride": "a" * 44}),
 ]
 
 
@@ -78,7 +87,9 @@ def check(engine: Engine) -> None:
     with api_server():
         check_templates()
         releases = check_releases()
+        layouts = check_layouts()
     check_nodes(engine, *releases)
+    check_growth(engine, *layouts)
 
 
 def check_templates() -> None:
@@ -89,11 +100,16 @@ def check_templates() -> None:
     for reason, values in BAD_VALUES:
         rejected(reason, helm, "template", values, "--kube-version=1.34.0")
     good: list[Values] = [{}, NODE_PORTS | {"nameOverride": "true"}, NODE_PORTS | {"nameOverride": "a" * 50}, GROWN | OWN_SECRETS]
+    good += [APART | {"nameOverride": "a" * 43, "maintenance": {"enabled": True, "stopped": [0]}}]
     for values in good:
         manifest = helm("template", values, "--kube-version=1.35.0")
         dry_run(manifest)
         if NODE_PORTS.keys() <= values.keys():
             assert "EXTERNAL://192.0.2.1:30094" in manifest and "nodePort: 30094" in manifest
+    assert f'"headwater-platform@{DIGEST}"' in helm("template", {"image": {"digest": DIGEST, "tag": "1"}})
+    assert "BROKER_RACK" not in helm("template", APART | {"spread": "zones"}, "--kube-version=1.28.0")
+    # With --reuse-values, a release from an earlier chart lacks these.
+    helm("template", dict.fromkeys(["maintenance", "separateServices", "mtls", "clusterDomain", "racks"]))
     dry_run((PACKAGING / "kubernetes.yaml").read_text())
     rejected("violate PodSecurity", dry_run, helm("template", {"podSecurityContext": {"runAsNonRoot": False}}))
 
@@ -113,15 +129,21 @@ def check_releases() -> tuple[Release, Release, Release]:
     assert same.template == first.template, "the pods restart needlessly"
     volumes = first.template["spec"]["volumes"]
     assert all(same.files(volume) == first.files(volume) for volume in volumes if "secret" in volume), "a secret has changed"
-    helm("upgrade", {"config": {"num.partitions": 2}})
+    assert 'drain, "3,4", --check' in helm("upgrade", {"replicas": 3}, "--dry-run=server")
+    # No pod runs here, so the hook cannot pass.
+    rejected("pre-upgrade hooks failed", helm, "upgrade", {"replicas": 3}, "--timeout=1s")
+    assert len(Release().pods) == 5
+    rejected("cannot be removed", helm, "upgrade", {"replicas": 1})
+    helm("upgrade", {"config": {"num.partitions": 2}}, "--no-hooks")
     assert Release().template != first.template, "the pods miss a new setting"
 
+    check_maintenance()
     check_rollouts()
 
     helm("upgrade", GROWN)
     grown = Release()
     assert grown.selected({"azure.workload.identity/use": "true"}) == grown.pods
-    assert [kind for kind, _ in grown.objects].count("ConfigMap") == 1, "unused settings stay"
+    assert [kind for kind, _ in grown.objects].count("ConfigMap") == len(["settings", "maintenance"]), "unused settings stay"
     monitor = grown.objects["ServiceMonitor", "headwater"]["spec"]
     wanted = monitor["selector"]["matchLabels"].items()
     (watched,) = [one for (kind, _), one in grown.objects.items() if kind == "Service" and wanted <= one["metadata"]["labels"].items()]
@@ -130,7 +152,38 @@ def check_releases() -> tuple[Release, Release, Release]:
 
     create_own_secrets(first)
     helm("upgrade", GROWN | OWN_SECRETS)
-    return first, grown, Release()
+    own = Release()
+    # `check_rollouts` has patched the strategy, so server-side apply would report a conflict.
+    helm("upgrade", {"maintenance": {"enabled": True}}, "--reuse-values", "--server-side=false")
+    assert Release().set["updateStrategy"] == {"type": "OnDelete"}
+    return first, grown, own
+
+
+def check_maintenance() -> None:
+    step("chart: maintenance")
+    before = Release()
+    before.create_pods()
+    before.set_ready(1, 2)
+    helm("upgrade", {"maintenance": {"enabled": True, "stopped": [0]}}, "--reuse-values")
+    during = Release()
+    assert during.set["updateStrategy"] == {"type": "OnDelete"}
+    helm("upgrade", {"maintenance": {"enabled": True, "stopped": []}}, "--reuse-values")
+    assert Release().template == during.template and "data" not in Release().objects["ConfigMap", "headwater-maintenance"]
+    # Its end restarts no pod from before it.
+    end: Values = {"maintenance": {"enabled": False}}
+    helm("upgrade", end, "--reuse-values")
+    assert Release().template == before.template and Release().set["updateStrategy"]["type"] == "RollingUpdate"
+
+    helm("upgrade", {"maintenance": {"enabled": True}, "image": {"tag": "next"}}, "--reuse-values")
+    rejected("headwater-0 is not ready", helm, "upgrade", end, "--reuse-values")
+    helm("upgrade", {"image": {"tag": ""}}, "--reuse-values")
+    run("kubectl", "delete", "pods", *before.pods)
+    during.create_pods()
+    during.set_ready(1, 2)
+    rejected("headwater-0 is not ready", helm, "upgrade", end, "--reuse-values")
+    during.set_ready(0, 1, 2)
+    helm("upgrade", end, "--reuse-values")
+    run("kubectl", "delete", "pods", *before.pods)
 
 
 def check_rollouts() -> None:
@@ -144,7 +197,7 @@ def check_rollouts() -> None:
 
     running.set_ready(0, 1, 2)
     files = Release().files(running.config())
-    helm("upgrade", {"config": {"misspelt": 1}})
+    helm("upgrade", {"config": {"misspelt": 1}}, "--no-hooks")
     # The rollout has stopped at its first pod. Both another upgrade and a rollback repair that.
     running.set_ready(0, 1)
     helm("upgrade", {"config": {"misspelt": 2}})
@@ -171,6 +224,23 @@ def create_own_secrets(release: Release) -> None:
     create = ["kubectl", "create", "secret", "generic"]
     run(*create, "own-tls", "--type=kubernetes.io/tls", "--from-file=ca.crt,tls.crt,tls.key")
     run(*create, "own-admin", "--from-literal=password=too-late\n")
+
+
+def check_layouts() -> tuple[Release, Release, Release]:
+    step("chart: one node, and then three with separate services")
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
+    run(*f"{request} -subj /CN=clients -keyout clients.key -out clients.crt".split())
+    signed = "-CA clients.crt -CAkey clients.key -addext basicConstraints=CA:FALSE"
+    run(*f"{request} -subj /CN=bob {signed} -keyout bob.key -out bob.crt".split())
+    run("kubectl", "create", "secret", "generic", "clients-ca", "--from-file=ca.crt=clients.crt")
+    run("helm", "uninstall", "headwater")
+    # The manual's example, without its secrets.
+    example = (ROOT / "docs/operating/kubernetes.md").read_text().partition("\nconfig:\n")[2].partition("```")[0]
+    Path("example.yaml").write_text(f"config:\n{example}")
+    helm("install", ALONE, "--values=example.yaml")
+    alone = Release()
+    helm("upgrade", APART | {"maintenance": {"enabled": True, "stopped": [2]}})
+    return alone, Release(), Release("headwater-services")
 
 
 def check_command_line(engine: Engine, pod: Spec) -> None:
@@ -235,4 +305,64 @@ def check_nodes(engine: Engine, first: Release, grown: Release, own: Release) ->
         retry(admin.https, grown.host(pod), 8081, "/subjects/headwater-2/versions/1")
     for pod in grown.pods:
         assert admin.password not in Path(f"{pod}.log").read_text(), f"{pod} logs the password"
+    engine.kill_all()
+
+
+def check_growth(engine: Engine, alone: Release, nodes: Release, services: Release) -> None:
+    step("chart: one node with mTLS and a cluster domain")
+    shutil.rmtree("claims")
+    engine.forget_names()
+    alone.publish(engine)
+    for pod in nodes.pods:
+        engine.add_name(pod, f"{nodes.host(pod)}.cluster.example")
+    spec = alone.spec("headwater-0")
+    engine.start(spec)
+    check_command_line(engine, spec)
+    admin = User(engine.cli, Path("ca.crt").resolve(), "admin", alone.secret("headwater-admin")["password"])
+    host = f"{alone.host('headwater-0')}.cluster.example"
+    admin.kafka(f"{host}:9092", "produce orders", "one\n")
+    (broker,) = json.loads(admin.kafka(f"{host}:9092", "cluster describe -o json"))["brokers"]
+    assert (broker["host"], broker["rack"]) == (host, "east"), broker
+    for topic in ["_schemas", "connect-offsets", "_headwater-sql-default__catalog"]:
+        rejected("deletion.protection", admin.kafka, f"{host}:9092", f"topic delete {topic} --force")
+
+    def with_certificate(name: str, *command: str) -> str:
+        stores = ["-Xssl.ca.location=ca.crt", f"-Xssl.certificate.location={name}.crt", f"-Xssl.key.location={name}.key"]
+        return run(engine.cli, "-Xsecurity.protocol=SSL", *stores, "-b", f"{host}:9096", *command)
+
+    rejected("AUTHORIZATION_FAILED", with_certificate, "bob", "topic", "create", "his")
+    rejected("certificate", with_certificate, "tls", "topic", "list")
+    admin.kafka(f"{host}:9092", "acl add User:CN=bob all topic orders")
+    retry(with_certificate, "bob", "topic", "describe", "orders")
+
+    step("chart: growth to three nodes, one of them stopped for maintenance")
+    nodes.publish(engine)
+    engine.start(nodes.spec("headwater-1"))
+    (waiter,) = nodes.template["spec"]["initContainers"]
+    stopped = nodes.spec("headwater-2", waiter)
+    engine.start(stopped)
+    retry(nodes.probe, engine, "headwater-1", "readiness")
+    (stopped.read_only["/etc/headwater/maintenance"] / "headwater-2").unlink()
+    engine.wait("headwater-2")
+    engine.start(nodes.spec("headwater-2"))
+    retry(nodes.probe, engine, "headwater-2", "readiness")
+    engine.stop("headwater-0")
+    spec = nodes.spec("headwater-0")
+    engine.start(spec)
+
+    step("chart: separate services")
+    engine.forget_names(SERVICE)
+    services.publish(engine)
+    for pod in services.pods:
+        engine.start(services.spec(pod))
+    for pod in services.pods:
+        retry(admin.https, services.host(pod), services.ports["registry"], "/readyz")
+        retry(admin.https, services.host(pod), 8081, f"/subjects/{pod}/versions", {"schema": '"long"'})
+        retry(admin.console, services.host(pod))
+        for port, path in SERVICES.items():
+            retry(admin.https, services.host(pod), port, path)
+            rejected("status 401", User(engine.cli, admin.ca, "admin", "wrong").https, services.host(pod), port, path)
+    check_command_line(engine, spec)
+    engine.execute(spec, *nodes.container["lifecycle"]["preStop"]["exec"]["command"])
+    assert admin.kafka(f"{host}:9092", "consume orders --until-end") == "one\n"
     engine.kill_all()

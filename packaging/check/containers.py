@@ -58,6 +58,10 @@ class Engine:
             with (self.etc / "hosts").open("a") as hosts:
                 hosts.write(line)
 
+    def forget_names(self, ending: str = ".svc") -> None:
+        lines = (self.etc / "hosts").read_text().splitlines()
+        (self.etc / "hosts").write_text("".join(f"{line}\n" for line in lines if not line.endswith(ending)))
+
     def address(self, container: str) -> str:
         if container not in self.addresses:
             number = len(self.addresses) + 2
@@ -105,8 +109,11 @@ class Engine:
 
     def stop(self, name: str) -> None:
         self.check_alive()
-        process, pid = self.running.pop(name)
-        os.kill(pid, signal.SIGTERM)
+        os.kill(self.running[name][1], signal.SIGTERM)
+        self.wait(name)
+
+    def wait(self, name: str) -> None:
+        process, _ = self.running.pop(name)
         assert process.wait(PATIENCE_S) == 0, f"{name} has not stopped cleanly"
 
     def kill_all(self) -> None:

@@ -8,15 +8,31 @@ image:
   repository: headwater-platform
   # The default is the chart's appVersion.
   tag: ""
+  # Such as sha256:0123... It wins over the tag.
+  digest: ""
   pullPolicy: IfNotPresent
   # Names of secrets.
   pullSecrets: []
 
-# The first three nodes are also controllers. Drain a node before you lower this number.
+# 1, or at least 3. The first three nodes are also controllers. Drain a node before you lower this number.
 replicas: 3
+
+maintenance:
+  # Kubernetes then updates a pod only when you delete it.
+  enabled: false
+  # The ids of nodes that must not start. Once you delete such a pod, its container `maintenance` waits on the volume.
+  # With --reuse-values, Helm ignores null here. Empty the list with --set-json 'maintenance.stopped=[]'.
+  stopped: []
 
 # Services to leave out: registry, connect, sql, rest, console.
 without: []
+
+# Runs the services in their own pods, so that they cannot take memory or processor time from the brokers.
+separateServices:
+  enabled: false
+  replicas: 2
+  resources:
+    requests: {cpu: 250m, memory: 512Mi}
 
 # More lines for each node's file, such as `log.retention.hours: 72` or `console.read.only: true`.
 # A misspelt broker setting stops the rollout at the first pod. Values can refer to extraEnv as ${env:NAME}, or to
@@ -52,6 +68,15 @@ tls:
   # More host names or IPv4 addresses for a generated certificate.
   extraHosts: []
 
+# A listener on port 9096 for Kafka clients that log in with a certificate.
+mtls:
+  # A secret with the clients' authority as `ca.crt`. Empty turns the listener off.
+  # A certificate's subject is its principal, so this authority must never sign the subject of a super user by mistake.
+  caSecret: ""
+
+# With a domain such as cluster.local, clients get full host names. Those without the pods' DNS search path need them.
+clusterDomain: ""
+
 # Kubernetes cannot change these after the installation.
 storage:
   size: 100Gi
@@ -64,8 +89,11 @@ resources:
 
 # preferred: each pod gets its own machine if possible.
 # machines:  each pod must have its own machine.
-# zones:     the pods must also spread over zones, and the zone is the broker's rack. Needs Kubernetes 1.35.
+# zones:     the pods must also spread over zones, and the zone is the broker's rack. Needs Kubernetes 1.35, or `racks`.
 spread: preferred
+
+# The rack of each node, in the order of the pods. It does not place the pods, so name the zones of their volumes.
+racks: []
 
 # Set it if the pods' first address is IPv6. The probes, metrics and services then listen on both IPv6 and IPv4.
 ipv6: false
@@ -92,14 +120,14 @@ metrics:
     # A secret with the `username` and `password` of a Kafka user. With it, Prometheus also scrapes the services.
     loginSecret: ""
 
-# On OpenShift, set fsGroup to null.
+# On OpenShift, set fsGroup to null. With many files, `fsGroupChangePolicy: OnRootMismatch` shortens a pod's start,
+# but a new runAsUser then cannot write the existing files.
 podSecurityContext:
   runAsNonRoot: true
   fsGroup: 10001
-  fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
-# These go into the pod as they are. For example, Azure's workload identity needs a label.
+# These go into the pods as they are. For example, Azure's workload identity needs a label.
 podLabels: {}
 podAnnotations: {}
 nodeSelector: {}

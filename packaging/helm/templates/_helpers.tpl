@@ -1,3 +1,5 @@
+{{/* With --reuse-values, Helm leaves out the defaults of newer values. So each of those may be missing. */}}
+
 {{/* The limit leaves room for the suffixes of Services, and for the label with a pod's revision. */}}
 {{- define "headwater.name" -}}
 {{- $name := .Values.nameOverride | default .Release.Name -}}
@@ -13,16 +15,42 @@ app.kubernetes.io/name: headwater
 app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 {{- end -}}
 
+{{/* The nodes' selector must not match the pods of separate services. */}}
+{{- define "headwater.servicesSelector" -}}
+app.kubernetes.io/name: headwater-services
+app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
+{{- end -}}
+
+{{- define "headwater.isSeparate" -}}
+{{- if and (.Values.separateServices).enabled (include "headwater.servicePorts" . | fromJson) }}true{{ end -}}
+{{- end -}}
+
+{{- define "headwater.image" -}}
+{{- with .Values.image -}}
+{{ .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}
+{{- end -}}
+{{- end -}}
+
+{{/* Turns a name that ends in .svc into a full name. It may be empty. */}}
+{{- define "headwater.suffix" -}}
+{{- with .Values.clusterDomain }}.{{ . }}{{ end -}}
+{{- end -}}
+
 {{/* The name of the headless Service. It works with any cluster domain. */}}
 {{- define "headwater.domain" -}}
 {{ include "headwater.name" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end -}}
 
-{{/* The first three nodes at a port. Takes the root and the port. */}}
+{{/* The same for separate services. */}}
+{{- define "headwater.servicesDomain" -}}
+{{ include "headwater.name" . }}-services.{{ .Release.Namespace }}.svc
+{{- end -}}
+
+{{/* The controllers' hosts, each with a suffix such as a port. Takes the root and the suffix. */}}
 {{- define "headwater.servers" -}}
 {{- $root := first . -}}
-{{- range $id := until 3 -}}
-{{ if $id }},{{ end }}{{ include "headwater.name" $root }}-{{ $id }}.{{ include "headwater.domain" $root }}:{{ last $ }}
+{{- range $id := until (min 3 $root.Values.replicas | int) -}}
+{{ if $id }},{{ end }}{{ include "headwater.name" $root }}-{{ $id }}.{{ include "headwater.domain" $root }}{{ last $ }}
 {{- end -}}
 {{- end -}}
 
@@ -41,6 +69,11 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 {{- $short := printf "%s.%s" $service $.Release.Namespace -}}
 {{- $hosts = concat $hosts (list $service $short (printf "%s.svc" $short) (printf "%s.svc.cluster.local" $short)) -}}
 {{- end -}}
+{{- with include "headwater.suffix" . -}}
+{{- $domain := print (include "headwater.domain" $) . -}}
+{{- $hosts = concat $hosts (list $domain (printf "*.%s" $domain) (printf "%s.%s.svc%s" $name $.Release.Namespace .)) -}}
+{{- end -}}
+{{- if include "headwater.isSeparate" . }}{{ $hosts = append $hosts (printf "*.%s" (include "headwater.servicesDomain" .)) }}{{ end -}}
 {{- range .Values.external.nodes }}{{ $hosts = append $hosts .host }}{{ end -}}
 {{- concat $hosts .Values.tls.extraHosts | uniq | join "," -}}
 {{- end -}}
@@ -63,12 +96,12 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 
 {{/* The ConfigMap's name changes with the settings, so only updated pods read them. More replicas keep the name. */}}
 {{- define "headwater.configMap" -}}
-{{ include "headwater.name" . }}-config-{{ list (include "headwater.properties" (list . 0)) .Values.external.nodes | toJson | sha256sum | trunc 8 }}
+{{ include "headwater.name" . }}-config-{{ concat (list (include "headwater.properties" (list . 0)) .Values.external.nodes) (.Values.racks | default list) | toJson | sha256sum | trunc 8 }}
 {{- end -}}
 
-{{/* An upgrade that keeps this checksum restarts no pod. */}}
+{{/* An upgrade that keeps this checksum restarts no node. */}}
 {{- define "headwater.podChecksum" -}}
-{{- list .Chart.Version .Chart.AppVersion (include "headwater.configMap" .) (omit .Values "replicas") | toJson | sha256sum -}}
+{{- list .Chart.Version .Chart.AppVersion (include "headwater.configMap" .) (include "headwater.isSeparate" .) (omit .Values "replicas" "maintenance" "separateServices") | toJson | sha256sum -}}
 {{- end -}}
 
 {{/* A node's file. Takes the root and the node's id. */}}
@@ -79,8 +112,15 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 {{- $host := printf "%s-%d.%s" (include "headwater.name" $root) $id (include "headwater.domain" $root) -}}
 {{- $isController := lt $id 3 -}}
 {{- $listeners := list "CLIENTS://:9092" "BROKERS://:9094" -}}
+{{- $protocols := "CLIENTS:SASL_SSL,EXTERNAL:SASL_SSL,BROKERS:SSL,CONTROLLER:SSL" -}}
 {{- if $isController }}{{ $listeners = append $listeners "CONTROLLER://:9093" }}{{ end -}}
+{{- if ($values.mtls).caSecret -}}
+{{- $listeners = append $listeners "MTLS://:9096" -}}
+{{- $protocols = print $protocols ",MTLS:SSL" -}}
+{{- end -}}
 {{- $advertised := join "," $listeners | replace "//" (printf "//%s" $host) -}}
+{{- /* Only clients get full names. So old and new pods accept each other's certificates when the domain changes. */ -}}
+{{- range list ":9092" ":9096" }}{{ $advertised = replace . (print (include "headwater.suffix" $root) .) $advertised }}{{ end -}}
 {{- if $values.external.type -}}
 {{- if ne (len $values.external.nodes) (int $values.replicas) -}}
 {{- fail (printf "external.nodes needs one entry for each of the %d replicas" (int $values.replicas)) -}}
@@ -97,12 +137,12 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
   "process.roles" (ternary "broker,controller" "broker" $isController)
   "listeners" (join "," $listeners)
   "advertised.listeners" $advertised
-  "listener.security.protocol.map" "CLIENTS:SASL_SSL,EXTERNAL:SASL_SSL,BROKERS:SSL,CONTROLLER:SSL"
+  "listener.security.protocol.map" $protocols
   "listener.name.brokers.ssl.client.auth" "required"
   "listener.name.controller.ssl.client.auth" "required"
   "inter.broker.listener.name" "BROKERS"
   "controller.listener.names" "CONTROLLER"
-  "controller.quorum.bootstrap.servers" (include "headwater.servers" (list $root 9093))
+  "controller.quorum.bootstrap.servers" (include "headwater.servers" (list $root ":9093"))
   "controller.quorum.auto.join.enable" $isController
   "log.dirs" "/data/logs"
   "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -115,6 +155,17 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
   "config.providers.env.class" "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
 -}}
 {{- $own = merge $own (include "headwater.stores" $root | fromYaml) -}}
+{{- if ($values.mtls).caSecret -}}
+{{- $_ := set $own "listener.name.mtls.ssl.client.auth" "required" -}}
+{{- $_ := set $own "listener.name.mtls.ssl.truststore.location" "/etc/headwater/clients/ca.crt" -}}
+{{- $_ := set $own "listener.name.mtls.ssl.truststore.type" "PEM" -}}
+{{- end -}}
+{{- with $values.racks -}}
+{{- if ne (len .) (int $values.replicas) -}}
+{{- fail (printf "racks needs one entry for each of the %d replicas" (int $values.replicas)) -}}
+{{- end -}}
+{{- $_ := set $own "broker.rack" (index . $id) -}}
+{{- end -}}
 {{- if include "headwater.sessionSecret" $root -}}
 {{- $_ := set $own "console.session.keys.file" "/etc/headwater/session/keys" -}}
 {{- end -}}
@@ -122,6 +173,12 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 {{- if or (hasKey $own $key) (has $key (list "broker.id" "controller.quorum.voters" "metadata.log.dir")) -}}
 {{- fail (printf "config: remove %s, because the chart controls it" $key) -}}
 {{- end -}}
+{{- end -}}
+{{- /* Schema validation needs the address of a separate registry. A registry in `config` wins. */ -}}
+{{- $hasRegistry := hasKey (include "headwater.servicePorts" $root | fromJson) "registry" -}}
+{{- if and (include "headwater.isSeparate" $root) $hasRegistry (include "headwater.isCombined" $root) (not (hasKey ($values.config | default dict) "confluent.schema.registry.url")) -}}
+{{- $_ := set $own "confluent.schema.registry.url" (printf "https://%s.%s.svc:8081" (include "headwater.name" $root) $root.Release.Namespace) -}}
+{{- range $key, $value := include "headwater.stores" $root | fromYaml }}{{ $_ := set $own (print "confluent." $key) $value }}{{ end -}}
 {{- end -}}
 {{- /* JSON's escapes are valid in a properties file, and JSON writes large integers without an exponent. */ -}}
 {{- range $settings := list $own $values.config -}}

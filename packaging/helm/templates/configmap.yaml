@@ -16,7 +16,7 @@ data:
     current = "node"
 
     [profiles.node]
-    bootstrap-server = "{{ include "headwater.servers" (list . 9094) }}"
+    bootstrap-server = "{{ include "headwater.servers" (list . ":9094") }}"
     {{- range $service, $port := pick (include "headwater.servicePorts" . | fromJson) "registry" "connect" "sql" }}
     {{ $service }} = "https://{{ $name }}.{{ $.Release.Namespace }}.svc:{{ $port }}"
     {{- end }}
@@ -35,3 +35,19 @@ data:
     "{{ $prefix }}ssl.certificate.location" = "/etc/headwater/tls/tls.crt"
     {{- end }}
     {{- end }}
+---
+# The name is fixed, so that a stopped node notices when its key is gone.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-maintenance
+  labels: {{- include "headwater.selector" . | nindent 4 }}
+{{- $stopped := dict }}
+{{- range (.Values.maintenance).stopped }}
+{{- if not $.Values.maintenance.enabled }}{{ fail "maintenance.stopped needs maintenance.enabled" }}{{ end }}
+{{- if ge (int .) (int $.Values.replicas) }}{{ fail (printf "maintenance.stopped: there is no node %d" (int .)) }}{{ end }}
+{{- $_ := set $stopped (printf "%s-%d" $name (int .)) "stopped" }}
+{{- end }}
+{{- with $stopped }}
+data: {{ toJson . }}
+{{- end }}

@@ -1,5 +1,6 @@
 {{- $name := include "headwater.name" . -}}
 {{- $services := include "headwater.servicePorts" . | fromJson -}}
+{{- $isSeparate := include "headwater.isSeparate" . -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,7 +17,26 @@ spec:
     - {name: clients, port: 9092}
     - {name: controller, port: 9093}
     - {name: brokers, port: 9094}
+    {{- if (.Values.mtls).caSecret }}
+    - {name: mtls, port: 9096}
+    {{- end }}
     - {name: metrics, port: 9404}
+{{- if $isSeparate }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-services
+  # The ServiceMonitor selects these labels.
+  labels:
+    {{- include "headwater.selector" . | nindent 4 }}
+    app.kubernetes.io/component: nodes
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "headwater.servicesSelector" . | nindent 4 }}
+  ports:
+{{- end }}
     {{- range $service, $port := $services }}
     - {name: {{ $service }}, port: {{ $port }}}
     {{- end }}
@@ -27,13 +47,15 @@ metadata:
   name: {{ $name | quote }}
   labels: {{- include "headwater.selector" . | nindent 4 }}
 spec:
-  selector: {{- include "headwater.selector" . | nindent 4 }}
+  selector: {{- include (ternary "headwater.selector" "headwater.servicesSelector" (empty $isSeparate)) . | nindent 4 }}
   # A consumer of the REST proxy lives on one node. So does a login at a console without a session key, for 8 hours.
   sessionAffinity: ClientIP
   sessionAffinityConfig:
     clientIP: {timeoutSeconds: 28800}
   ports:
+    {{- if not $isSeparate }}
     - {name: clients, port: 9092}
+    {{- end }}
     {{- range $service, $port := $services }}
     - {name: {{ $service }}, port: {{ $port }}, appProtocol: https}
     {{- end }}

@@ -1,5 +1,19 @@
 {{- $name := include "headwater.name" . -}}
 {{- $selector := include "headwater.selector" . | fromYaml -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $isInMaintenance := (.Values.maintenance).enabled -}}
+{{- $services := include "headwater.servicePorts" . | fromJson -}}
+{{- $without := .Values.without | default list -}}
+{{- if include "headwater.isSeparate" . -}}
+{{- $without = concat $without (keys $services | sortAlpha) -}}
+{{- $services = dict -}}
+{{- end -}}
+{{- $hasZoneAsRack := and (eq .Values.spread "zones") (not .Values.racks) -}}
+{{- /* Maintenance updates no pod, so upgrade.yaml needs the checksum from before it. */ -}}
+{{- $checksum := include "headwater.podChecksum" . -}}
+{{- if $isInMaintenance -}}
+{{- $checksum = dig "metadata" "annotations" "checksum/pods" $checksum $set -}}
+{{- end -}}
 {{- $annotations := dict -}}
 {{- if .Values.metrics.annotations -}}
 {{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9404") -}}
@@ -10,7 +24,7 @@ metadata:
   name: {{ $name | quote }}
   labels: {{ toJson $selector }}
   annotations:
-    checksum/pods: {{ include "headwater.podChecksum" . | quote }}
+    checksum/pods: {{ quote $checksum }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
@@ -18,6 +32,12 @@ spec:
   podManagementPolicy: Parallel
   # This gives a node's services time to return before the next node stops.
   minReadySeconds: 10
+  {{- if $isInMaintenance }}
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- else if not (or (include "headwater.isPatched" $set) (dig "spec" "updateStrategy" "rollingUpdate" "partition" 0 $set)) }}
+  # This is the default. Maintenance must remove it, and server-side apply removes only fields that the chart has set.
+  updateStrategy: {rollingUpdate: {partition: 0}}
+  {{- end }}
   selector:
     matchLabels: {{ toJson $selector }}
   template:
@@ -25,22 +45,7 @@ spec:
       labels: {{ merge dict $selector (.Values.podLabels | default dict) | toJson }}
       annotations: {{ merge $annotations (.Values.podAnnotations | default dict) | toJson }}
     spec:
-      # The node would take variables such as KAFKA_PORT for settings.
-      enableServiceLinks: false
-      automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 120
-      securityContext: {{ toJson .Values.podSecurityContext }}
-      {{- range $key, $value := pick .Values "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
-      {{- if $value }}
-      {{ $key }}: {{ toJson $value }}
-      {{- end }}
-      {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
-      {{- end }}
+      {{- include "headwater.pod" . | nindent 6 }}
       {{- $machine := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $selector) }}
       affinity:
         podAntiAffinity:
@@ -52,8 +57,8 @@ spec:
             - {{ toJson $machine }}
           {{- end }}
       {{- if eq .Values.spread "zones" }}
-      {{- if semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version }}
-      {{- fail "spread=zones needs Kubernetes 1.35, which tells a pod its zone: use spread=machines" }}
+      {{- if and $hasZoneAsRack (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version) }}
+      {{- fail "spread=zones needs Kubernetes 1.35, which tells a pod its zone: set racks, or use spread=machines" }}
       {{- end }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
@@ -62,34 +67,35 @@ spec:
           labelSelector:
             matchLabels: {{ toJson $selector }}
       {{- end }}
+      {{- if $isInMaintenance }}
+      initContainers:
+        - name: maintenance
+          command: [/headwater, node, idle, --while-exists=/etc/headwater/maintenance/$(POD)]
+          env: {{- include "headwater.env" . | nindent 12 }}
+          resources: {{ toJson .Values.resources }}
+          {{- include "headwater.container" . | nindent 10 }}
+            - {name: maintenance, mountPath: /etc/headwater/maintenance, readOnly: true}
+      {{- end }}
       containers:
         - name: headwater
-          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [/headwater-platform]
           args:
             - --config=/etc/headwater/config/$(POD).properties
             - --strict
             # This reads the first user from KAFKA_CLIENT_*, so that the password is in no argument.
             - --env=kafka
-            {{- range .Values.without }}
+            {{- range $without }}
             - --without={{ . }}
             {{- end }}
           env:
-            - name: POD
-              valueFrom:
-                fieldRef: {fieldPath: metadata.name}
             - {name: KAFKA_CLIENT_USERS, value: {{ quote .Values.admin.user }}}
             - {name: KAFKA_CLIENT_PASSWORDS_FILE, value: /etc/headwater/admin/password}
-            - {name: HEADWATER_PROFILES, value: /etc/headwater/config/profiles.toml}
-            {{- if eq .Values.spread "zones" }}
+            {{- if $hasZoneAsRack }}
             - name: HEADWATER_BROKER_RACK
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
             {{- end }}
-            {{- range .Values.extraEnv }}
-            - {{ toJson . }}
-            {{- end }}
+            {{- include "headwater.env" . | nindent 12 }}
           ports:
             - {name: clients, containerPort: 9092}
             - {name: controller, containerPort: 9093}
@@ -97,10 +103,14 @@ spec:
             {{- if .Values.external.type }}
             - {name: external, containerPort: 9095}
             {{- end }}
+            {{- if (.Values.mtls).caSecret }}
+            - {name: mtls, containerPort: 9096}
+            {{- end }}
             - {name: metrics, containerPort: 9404}
-            {{- range $service, $port := include "headwater.servicePorts" . | fromJson }}
+            {{- range $service, $port := $services }}
             - {name: {{ $service }}, containerPort: {{ $port }}}
             {{- end }}
+          {{- include "headwater.preStop" . | nindent 10 }}
           # Both probes ask only the broker, so a failed service neither restarts it nor blocks an update.
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
@@ -113,52 +123,12 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 12
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          terminationMessagePolicy: FallbackToLogsOnError
-          volumeMounts:
-            - {name: data, mountPath: /data}
-            - {name: tmp, mountPath: /tmp}
-            - {name: config, mountPath: /etc/headwater/config, readOnly: true}
-            - {name: tls, mountPath: /etc/headwater/tls, readOnly: true}
-            - {name: admin, mountPath: /etc/headwater/admin, readOnly: true}
-            {{- if include "headwater.sessionSecret" . }}
-            - {name: session, mountPath: /etc/headwater/session, readOnly: true}
-            {{- end }}
-            {{- range .Values.extraVolumeMounts }}
-            - {{ toJson . }}
-            {{- end }}
+          {{- include "headwater.container" . | nindent 10 }}
       volumes:
-        - {name: tmp, emptyDir: {}}
-        - name: config
-          configMap: {name: {{ include "headwater.configMap" . }}}
-        # With `items`, the pod's events name a key that the secret lacks.
-        - name: tls
-          secret:
-            secretName: {{ include "headwater.tlsSecret" . | quote }}
-            defaultMode: 288 # 0440
-            items:
-              {{- range ternary (list "ca.crt" "tls.key" "tls.crt") (list "ca.crt" "tls-combined.pem") (empty (include "headwater.isCombined" .)) }}
-              - {key: {{ . }}, path: {{ . }}}
-              {{- end }}
-        - name: admin
-          secret:
-            secretName: {{ include "headwater.adminSecret" . | quote }}
-            defaultMode: 288
-            items:
-              - {key: password, path: password}
-        {{- with include "headwater.sessionSecret" . }}
-        - name: session
-          secret:
-            secretName: {{ quote . }}
-            defaultMode: 288
-            items:
-              - {key: keys, path: keys}
-        {{- end }}
-        {{- range .Values.extraVolumes }}
-        - {{ toJson . }}
+        {{- include "headwater.volumes" . | nindent 8 }}
+        {{- if $isInMaintenance }}
+        - name: maintenance
+          configMap: {name: {{ $name }}-maintenance}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

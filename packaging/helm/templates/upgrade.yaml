@@ -8,7 +8,9 @@ safe only if it reaches every pod that is down before it stops a ready one.
 {{- $name := include "headwater.name" . -}}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- $isChanged := ne (dig "metadata" "annotations" "checksum/pods" "" $set) (include "headwater.podChecksum" .) -}}
-{{- $isManual := eq (dig "spec" "updateStrategy" "type" "" $set) "OnDelete" -}}
+{{- /* The end of maintenance brings rolling updates back, and replaces each pod that was created during it. */ -}}
+{{- $wasInMaintenance := include "headwater.hasMaintenance" (dig "spec" "template" dict $set) -}}
+{{- $isManual := or (.Values.maintenance).enabled (include "headwater.isPatched" $set) -}}
 {{- $down := "" -}}
 {{- $mounted := list -}}
 {{- range $id := until (max .Values.replicas (dig "spec" "replicas" 0 $set) | int) -}}
@@ -21,8 +23,8 @@ safe only if it reaches every pod that is down before it stops a ready one.
 {{- end -}}
 {{- if not $isReady -}}
 {{- $down = $podName -}}
-{{- else if and $down $isChanged (not $isManual) -}}
-{{- fail (printf "%s is not ready, and the rollout would also stop %s. Wait until it is ready. If it needs this upgrade, set the StatefulSet's updateStrategy to OnDelete, upgrade, and delete that pod" $down $podName) -}}
+{{- else if and $down (or $isChanged (and $wasInMaintenance (include "headwater.hasMaintenance" $pod))) (not $isManual) -}}
+{{- fail (printf "%s is not ready, and the rollout would also stop %s. Wait until it is ready. If it needs this upgrade, upgrade with maintenance.enabled=true, and delete that pod" $down $podName) -}}
 {{- end -}}
 {{- range dig "spec" "volumes" list $pod -}}
 {{- if and (eq .name "config") .configMap }}{{ $mounted = append $mounted .configMap.name }}{{ end -}}
