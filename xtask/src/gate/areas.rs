@@ -266,6 +266,12 @@ fn packaging() -> Result<Checks> {
         command.arg(commands::target_folder()?.join("debug"));
         steps.push(step(name, Lane::Clients, PREPARED, command));
     }
+    steps.push(step(
+        "deployment",
+        Lane::Clients,
+        &[],
+        script("packaging/check/deployment.py", &[])?,
+    ));
     Ok(steps.into_iter().map(|step| (Area::Packaging, step)).collect())
 }
 

@@ -56,7 +56,12 @@ enum Verdict {
     Failed,
     /// A step that it needs did not pass.
     LeftOut,
+    /// The machine lacks something that the step needs. The gate still passes.
+    CannotRun,
 }
+
+/// The exit code of a step that cannot run here, as in Automake.
+const CANNOT_RUN: i32 = 77;
 
 /// A line of the table.
 #[derive(Clone, Copy, Debug)]
@@ -100,7 +105,7 @@ pub fn run(before: Vec<Row>, steps: Vec<Step>, logs: &Path) -> Result<bool> {
     });
     let rows = board.rows.into_inner();
     print_table(&rows);
-    Ok(rows.iter().all(Row::has_passed))
+    Ok(rows.iter().all(|row| row.has_passed() || row.verdict == Verdict::CannotRun))
 }
 
 /// A forerunner that does not exist, or that stands further down in the same lane, would be waited for
@@ -200,7 +205,11 @@ pub fn run_one(step: Step, logs: &Path) -> Result<Row> {
     let (status, cpu) = usage::wait(child, limit)?;
     let wall = began.elapsed();
     let late = if limit.is_some_and(|limit| wall >= limit) { ", past its limit" } else { "" };
-    let verdict = if status.success() { Verdict::Passed } else { Verdict::Failed };
+    let verdict = match status.code() {
+        Some(0) => Verdict::Passed,
+        Some(CANNOT_RUN) => Verdict::CannotRun,
+        _ => Verdict::Failed,
+    };
     let output = std::fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
     let output = String::from_utf8_lossy(&output);
     let end = if output.is_empty() || output.ends_with('\n') { "" } else { "\n" };
@@ -220,6 +229,7 @@ impl Verdict {
             Self::Passed => "passed",
             Self::Failed => "FAILED",
             Self::LeftOut => "left out",
+            Self::CannotRun => "CANNOT RUN HERE",
         }
     }
 }
@@ -259,6 +269,14 @@ mod tests {
             step("use", Lane::Tests, &["make"], &format!("test -f {}", made.display())),
         ];
         assert!(run(Vec::new(), steps, folder.path()).unwrap());
+    }
+
+    #[test]
+    fn a_step_that_cannot_run_here_neither_passes_nor_fails() {
+        let folder = tempfile::tempdir().unwrap();
+        let unable = || step("unable", Lane::Cores, &[], "exit 77");
+        assert_eq!(run_one(unable(), folder.path()).unwrap().verdict, Verdict::CannotRun);
+        assert!(run(Vec::new(), vec![unable()], folder.path()).unwrap());
     }
 
     #[test]
