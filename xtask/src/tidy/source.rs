@@ -34,8 +34,8 @@ const CORES: [&str; 21] = [
     "crates/streams/src/task/",
 ];
 
-/// The shell within one of those folders: it runs users' programs on tokio.
-const SHELL_OF_SIMULATION: &str = "crates/simulation/src/cluster/";
+/// The shells within those folders. One runs users' programs on tokio, and the other drives a log for them.
+const SHELLS: [&str; 2] = ["crates/simulation/src/cluster/", "crates/log/src/embedded.rs"];
 
 /// The words that a core must not say, and what to do instead.
 const BANNED_IN_CORES: [(&str, &str); 11] = [
@@ -133,7 +133,7 @@ fn length(file: &SourceFile<'_>) -> Option<Finding> {
 
 fn banned_in_cores(file: &SourceFile<'_>) -> Vec<Finding> {
     let is_core = CORES.iter().any(|core| file.path.starts_with(core));
-    if !is_core || file.path.starts_with(SHELL_OF_SIMULATION) {
+    if !is_core || SHELLS.iter().any(|shell| file.path.starts_with(shell)) {
         return Vec::new();
     }
     let own_threads = file.path.starts_with(THREADS_ALLOWED);
