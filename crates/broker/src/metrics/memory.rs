@@ -17,5 +17,6 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
         page.add("headwater_memory_used_bytes", &labels, usage.used_bytes);
         page.add("headwater_memory_rejections_total", &labels, usage.rejections);
     }
+    page.add("headwater_producer_ids_rejected_total", &[], shared.node.rejected_producer_ids());
     page.add("headwater_fetch_sessions_declined_total", &[], shared.node.declined_fetch_sessions());
 }

@@ -248,6 +248,11 @@ impl Journal {
         }
     }
 
+    /// Lowers the limit of the bytes that await a sync, by taking the rest of it for good.
+    pub fn lower_retained_limit(&self, bytes: usize) {
+        self.retained_bytes.fetch_add(RETAINED_BYTES_MAX.saturating_sub(bytes), Ordering::Relaxed);
+    }
+
     /// The counter of bytes that await a sync.
     pub fn retained_bytes(&self) -> &Arc<AtomicUsize> {
         &self.retained_bytes

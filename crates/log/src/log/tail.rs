@@ -42,6 +42,13 @@ pub(crate) struct TailBudget {
     held_bytes: AtomicUsize,
 }
 
+impl TailBudget {
+    /// Lowers the limit by taking the rest of it for good.
+    pub fn lower_limit(&self, bytes: usize) {
+        self.held_bytes.fetch_add(LOG_DIR_BYTES_MAX.saturating_sub(bytes), Ordering::Relaxed);
+    }
+}
+
 /// The limit for all tail caches of a log directory, enough for a thousand busy logs. Beyond it, the newest batches are
 /// read from the page cache like older ones.
 const LOG_DIR_BYTES_MAX: usize = 64 << 20;

@@ -278,6 +278,13 @@ impl LogDir {
         self.replayed
     }
 
+    /// Lowers the memory for the newest batches and for those that await a sync, which share `bytes`. Call it once.
+    #[doc(hidden)]
+    pub fn limit_memory(&self, bytes: usize) {
+        self.tail_budget.lower_limit(bytes / 2);
+        self.journal.lower_retained_limit(bytes / 2);
+    }
+
     /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path

@@ -17,7 +17,7 @@ pub(super) const RACK_AWARE_SELECTOR: &str =
 /// The memory of a replica in use, with its metadata.
 const REPLICA_BYTES: usize = 10 << 10;
 /// The memory of a producer id in one replica.
-const PRODUCER_ID_BYTES: usize = 300;
+const PRODUCER_ID_BYTES: usize = 400;
 /// A memory limit leaves at least this much for a request, so that a batch of the default size fits.
 const REQUEST_BYTES_MIN: usize = 2 << 20;
 

@@ -14,6 +14,12 @@ impl Partition {
         self.hints.producer_id_count.load(Ordering::Relaxed)
     }
 
+    /// The number of producer ids in the log now.
+    pub(crate) fn recount_producer_ids(&self) -> usize {
+        self.count_producer_ids(&self.state.lock());
+        self.producer_id_count()
+    }
+
     pub(super) fn count_producer_ids(&self, state: &State) {
         let count = match &state.phase {
             Phase::Serving(serving) => serving.log.producer_id_count(),

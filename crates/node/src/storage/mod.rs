@@ -25,11 +25,12 @@ use crate::outbox::Outbox;
 use crate::partition::UnreadCache;
 use cleaning::CleanerManager;
 use headwater_metadata::config::BrokerConfig;
+use headwater_metadata::internal::Budget;
 use headwater_types::Now;
 use moves::Moves;
 use parking_lot::Mutex;
 use placement::LogDirs;
-use producer_limit::ProducerLimit;
+use producer_limit::{ProducerCeiling, ProducerLimit};
 use remote_tier::TierSlot;
 use replica_maintenance::ReplicaMaintenance;
 use scrubbing::Scrubber;
@@ -43,6 +44,7 @@ pub(crate) struct StorageSubsystem {
     pub log_dirs: LogDirs,
     pub full_log_dirs: Mutex<FullLogDirs>,
     pub producer_limit: Arc<Mutex<ProducerLimit>>,
+    pub producer_ceiling: ProducerCeiling,
     pub moves: Arc<Moves>,
     pub maintenance: ReplicaMaintenance,
     pub tier: Arc<TierSlot>,
@@ -62,9 +64,14 @@ impl StorageSubsystem {
         events: &Arc<NodeEvents>,
     ) -> Self {
         log_dirs.measure(settings);
+        if let Some(bytes) = settings.memory.bytes(Budget::RecentBatches) {
+            let all = log_dirs.all();
+            all.iter().for_each(|log_dir| log_dir.storage().limit_memory(bytes / all.len()));
+        }
         Self {
             full_log_dirs: Mutex::default(),
             producer_limit: Arc::default(),
+            producer_ceiling: ProducerCeiling::default(),
             unsynced: UnsyncedTopics::new(log_dirs.all()),
             log_dirs,
             moves: Arc::new(Moves::new(seed, Arc::clone(events))),
@@ -87,6 +94,6 @@ impl StorageSubsystem {
     pub fn start_background_tasks(&self, view: &Arc<View>, now: Now, out: &mut Outbox) {
         self.scrubber.tick(view, now, out);
         self.cleaners.tick(view, now, out);
-        producer_limit::tick(&self.producer_limit, view, now, out);
+        producer_limit::tick(&self.producer_limit, &self.producer_ceiling, view, now, out);
     }
 }

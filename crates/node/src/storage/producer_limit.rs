@@ -2,17 +2,28 @@
 //!
 //! Above the limit, idle producers expire early. Rejecting new ones instead would let one client lock out all others
 //! for a day. The replicas with the most ids lose theirs first, so that other topics are not affected.
+//!
+//! A producer that may still retry is never evicted. So under a memory limit there is also a ceiling, above which the
+//! replicas with many ids reject new producers.
 
 use crate::node::{Node, View};
 use crate::outbox::{Outbox, Pool};
+use crate::partition::Partition;
+use headwater_protocol::records::BatchHeader;
 use headwater_types::Now;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The time between two checks, in ms.
 const CHECK_EVERY_MS: u64 = 10_000;
 /// An eviction goes below the limit by this fraction, so that the next check need not scan the producers again.
 const HEADROOM_DIVISOR: u64 = 10;
+/// The ceiling is this multiple of `max.producer.ids`.
+const CEILING_FACTOR: u64 = 3;
+/// A replica may always have this many producer ids.
+const REPLICA_IDS_MIN: u64 = 8;
 
 /// A check that found more producer ids than `max.producer.ids`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +44,39 @@ pub(crate) struct ProducerLimit {
     excess: Option<ProducerIdExcess>,
 }
 
+/// The counters for the ceiling.
+#[derive(Default)]
+pub(crate) struct ProducerCeiling {
+    /// The producer ids at the last check, plus those that have begun since.
+    count: AtomicU64,
+    rejections: AtomicU64,
+}
+
+impl ProducerCeiling {
+    /// Whether a batch may be appended. The caller has checked that the broker has a memory limit.
+    pub fn admit(&self, view: &View, partition: &Partition, batch: &BatchHeader) -> bool {
+        let max = view.settings.max_producer_ids;
+        let is_full = self.count.load(Relaxed) >= max.saturating_mul(CEILING_FACTOR);
+        let may_be_new = batch.producer_id.0 >= 0 && (is_full || batch.base_sequence == 0);
+        if !may_be_new || !partition.lacks_producer(batch.producer_id) {
+            return true;
+        }
+        let share =
+            max.checked_div(view.partitions.size() as u64).unwrap_or(0).max(REPLICA_IDS_MIN);
+        let is_rejected = is_full && partition.recount_producer_ids() as u64 >= share;
+        let counter = if is_rejected { &self.rejections } else { &self.count };
+        counter.fetch_add(1, Relaxed);
+        !is_rejected
+    }
+}
+
 impl Node {
+    /// The number of batches of new producers that were rejected since the broker started.
+    #[doc(hidden)]
+    pub fn rejected_producer_ids(&self) -> u64 {
+        self.storage.producer_ceiling.rejections.load(Relaxed)
+    }
+
     /// The number of producer ids at the last tick, summed over this broker's replicas.
     #[doc(hidden)]
     pub fn producer_id_count(&self) -> u64 {
@@ -56,6 +99,7 @@ impl Node {
 /// Starts an eviction if a check is due and finds too many producer ids.
 pub(super) fn tick(
     limit: &Arc<Mutex<ProducerLimit>>,
+    ceiling: &ProducerCeiling,
     view: &Arc<View>,
     now: Now,
     out: &mut Outbox,
@@ -66,7 +110,9 @@ pub(super) fn tick(
         return;
     }
     *checked_ms = now.monotonic_ms;
-    if count_up_to(view, usize::MAX) <= view.settings.max_producer_ids {
+    let count = count_up_to(view, usize::MAX);
+    ceiling.count.store(count, Relaxed);
+    if count <= view.settings.max_producer_ids {
         return;
     }
     let (limit, view) = (Arc::clone(limit), Arc::clone(view));

@@ -5,7 +5,7 @@ use super::{batch, create, outcomes, produce_request};
 use crate::support::{Broker, Options, produce_as};
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
-use headwater_types::ProducerId;
+use headwater_types::{ErrorCode, ProducerId};
 
 /// Lets time pass. Returns the number of producer ids, and of evictions so far.
 fn after(broker: &mut Broker, ms: u64) -> (u64, u64) {
@@ -55,4 +55,30 @@ fn the_oldest_idle_producers_of_the_largest_replica_are_evicted() {
     assert_eq!(write(&mut broker, 12, open, 0, 1), OK);
     assert_eq!(end(&mut broker, 5, open, false).0, OK);
     assert_eq!(stable(&mut broker, 0), (23, 23, vec![0]));
+}
+
+#[test]
+fn under_a_memory_limit_a_crowded_replica_rejects_new_producers() {
+    let settings = vec![("max.producer.ids", "20"), ("memory.limit.bytes", "268435456")];
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+    create(&mut broker, "t", 2, &[]);
+    let send = |broker: &mut Broker, partition, producer| {
+        let request = produce_request(-1, vec![(partition, batch(broker, &["a"], producer))]);
+        outcomes(&broker.request(9, &request))[0].1
+    };
+    for id in 100..160 {
+        assert_eq!(send(&mut broker, 0, Some((id, 0, 0))), OK);
+    }
+    for sequence in [0, 1] {
+        assert_eq!(send(&mut broker, 0, Some((160, 0, sequence))), ErrorCode::PolicyViolation);
+    }
+    assert_eq!(broker.node.rejected_producer_ids(), 2);
+    for (partition, producer) in
+        [(0, Some((100, 0, 0))), (0, Some((100, 0, 1))), (0, None), (1, Some((160, 0, 0)))]
+    {
+        assert_eq!(send(&mut broker, partition, producer), OK, "{producer:?}");
+    }
+    assert_eq!(after(&mut broker, 310_000).0, 18);
+    after(&mut broker, 10_000);
+    assert_eq!(send(&mut broker, 0, Some((161, 0, 0))), OK);
 }

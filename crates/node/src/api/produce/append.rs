@@ -195,6 +195,12 @@ fn append_batch(
         true => produce.checks.schemas.admit(call, &partition, bounds)?,
         false => one_batch(data.records, call.api_version)?,
     };
+    if call.view.settings.memory.limit().is_some()
+        && !call.node.storage.producer_ceiling.admit(&call.view, &partition, batch.header())
+    {
+        let message = "the broker has too many producer ids for its memory; reuse producers, or raise max.producer.ids";
+        return Err(ProduceRefusal::new(ErrorCode::PolicyViolation, message));
+    }
     let min_in_sync = (produce.acks == Some(Acks::All)).then(|| partition.min_in_sync());
     let appended = if batch.header().attributes.is_transactional() {
         let batch = produce.checks.transaction.admit(partition.id(), batch, call.api_version)?;
