@@ -23,6 +23,8 @@ mod settings;
 mod sql;
 mod support;
 mod tables;
+#[cfg(target_os = "linux")]
+mod tenant;
 mod test_cluster;
 mod validation;
 mod verify;

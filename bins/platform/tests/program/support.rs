@@ -97,6 +97,11 @@ impl Running {
         self.after("sql       listens on  http://")
     }
 
+    #[cfg(target_os = "linux")]
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// The most memory that the program has had so far.
     #[cfg(target_os = "linux")]
     pub fn peak_mib(&self) -> usize {

@@ -1,0 +1,191 @@
+//! A connection that sends single requests, without the limits and retries of a real client.
+
+use crate::support::PATIENCE;
+use headwater_client::protocol::header::{decode_response, encode_request};
+use headwater_client::protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use headwater_client::protocol::messages::find_coordinator::FindCoordinatorRequest;
+use headwater_client::protocol::messages::init_producer_id::InitProducerIdRequest;
+use headwater_client::protocol::messages::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use headwater_client::protocol::messages::produce::{
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
+use headwater_client::protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
+use headwater_client::protocol::messages::sasl_handshake::SaslHandshakeRequest;
+use headwater_client::protocol::records::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
+use headwater_client::protocol::types::{ErrorCode, ProducerEpoch, ProducerId, TopicId};
+use headwater_client::protocol::wire::{Reader, Records, Writer};
+use headwater_client::{Request, Str};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::{Instant, SystemTime};
+
+pub type Outcome<T = ()> = Result<T, ErrorCode>;
+
+/// The errors while a topic or a coordinator is being opened.
+const NOT_READY: [ErrorCode; 6] = [
+    ErrorCode::CoordinatorLoadInProgress,
+    ErrorCode::CoordinatorNotAvailable,
+    ErrorCode::NotCoordinator,
+    ErrorCode::LeaderNotAvailable,
+    ErrorCode::NotLeaderOrFollower,
+    ErrorCode::UnknownTopicOrPartition,
+];
+
+pub fn check(code: i16) -> Outcome {
+    Some(ErrorCode::from_code(code).unwrap()).filter(|_| code != 0).map_or(Ok(()), Err)
+}
+
+pub fn when_ready<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+    let start = Instant::now();
+    loop {
+        match attempt() {
+            Err(error) if NOT_READY.contains(&error) && start.elapsed() < PATIENCE => {}
+            outcome => return outcome,
+        }
+    }
+}
+
+pub struct Client {
+    address: String,
+    stream: TcpStream,
+}
+
+impl Client {
+    pub fn connect(address: &str) -> Client {
+        let stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_nodelay(true).unwrap();
+        Client { address: address.to_owned(), stream }
+    }
+
+    /// The password is the user's name.
+    pub fn log_in(address: &str, user: &str) -> Client {
+        let mut client = Client::connect(address);
+        let handshake = SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() };
+        assert_eq!(client.call(1, &handshake).unwrap().error_code, 0);
+        let auth_bytes = format!("\0{user}\0{user}").into();
+        let login = SaslAuthenticateRequest { auth_bytes, ..Default::default() };
+        assert_eq!(client.call(2, &login).unwrap().error_code, 0);
+        client
+    }
+
+    /// The broker closes the connection after a request that is too large. The client then connects again.
+    pub fn call<R: Request>(&mut self, version: i16, request: &R) -> Outcome<R::Response> {
+        let mut writer = Writer::new();
+        encode_request(&mut writer, request, version, 1, None).unwrap();
+        let frame = writer.into_bytes().unwrap();
+        let mut exchange = || {
+            self.stream.write_all(&u32::try_from(frame.len()).unwrap().to_be_bytes())?;
+            self.stream.write_all(&frame)?;
+            let mut length = [0; 4];
+            self.stream.read_exact(&mut length)?;
+            let mut response = vec![0; u32::from_be_bytes(length) as usize];
+            self.stream.read_exact(&mut response).map(|()| response)
+        };
+        match exchange() {
+            Ok(response) => {
+                Ok(decode_response::<R>(&mut Reader::new(response.into()), version).unwrap().1)
+            }
+            Err(error) => {
+                assert_ne!(
+                    error.kind(),
+                    std::io::ErrorKind::WouldBlock,
+                    "{:?} got no response",
+                    R::KEY
+                );
+                *self = Client::connect(&self.address);
+                Err(ErrorCode::NetworkException)
+            }
+        }
+    }
+
+    pub fn create_topic(&mut self, name: &str, partitions: usize) -> Outcome {
+        self.create_topic_with_id(name, partitions).map(drop)
+    }
+
+    pub fn create_topic_with_id(&mut self, name: &str, partitions: usize) -> Outcome<TopicId> {
+        let topic = CreatableTopic {
+            name: name.into(),
+            num_partitions: partitions.try_into().unwrap(),
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+        let created = self.call(7, &request)?.topics.remove(0);
+        check(created.error_code).map(|()| created.topic_id)
+    }
+
+    /// Writes a record to each of the first partitions.
+    pub fn produce(
+        &mut self,
+        topic: &str,
+        partitions: usize,
+        producer: Option<i64>,
+        value: &[u8],
+    ) -> Outcome {
+        let stamp =
+            |id| ProducerStamp { id: ProducerId(id), epoch: ProducerEpoch(0), base_sequence: 0 };
+        let mut batch =
+            BatchBuilder::new(BatchOptions { producer: producer.map(stamp), ..Default::default() });
+        let timestamp = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
+        batch.push(NewRecord { timestamp, value: Some(value), ..Default::default() }).unwrap();
+        let records = Some(Records::in_memory(batch.finish().unwrap().into_bytes()));
+        let data =
+            |index| PartitionProduceData { index, records: records.clone(), ..Default::default() };
+        let partition_data = (0..).take(partitions).map(data).collect();
+        let topic_data =
+            vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
+        let request =
+            ProduceRequest { acks: -1, timeout_ms: 60_000, topic_data, ..Default::default() };
+        check(self.call(9, &request)?.responses[0].partition_responses[0].error_code)
+    }
+
+    /// Commits offsets for the first partitions.
+    pub fn commit(
+        &mut self,
+        group: Str,
+        topic: &str,
+        partitions: usize,
+        metadata: &Str,
+    ) -> Outcome {
+        let offset = |partition_index| OffsetCommitRequestPartition {
+            partition_index,
+            committed_metadata: Some(metadata.clone()),
+            ..Default::default()
+        };
+        let partitions = (0..).take(partitions).map(offset).collect();
+        let topics =
+            vec![OffsetCommitRequestTopic { name: topic.into(), partitions, ..Default::default() }];
+        let request = OffsetCommitRequest { group_id: group, topics, ..Default::default() };
+        check(self.call(8, &request)?.topics[0].partitions[0].error_code)
+    }
+
+    pub fn init_producer(&mut self, transactional_id: Option<Str>) -> Outcome<i64> {
+        let request = InitProducerIdRequest {
+            transactional_id,
+            transaction_timeout_ms: 60_000,
+            ..Default::default()
+        };
+        let response = self.call(4, &request)?;
+        check(response.error_code).map(|()| response.producer_id)
+    }
+
+    /// Makes the broker create the topics of the group and transaction coordinators.
+    pub fn find_coordinators(&mut self) {
+        for key_type in [0, 1] {
+            let request =
+                FindCoordinatorRequest { key: "a".into(), key_type, ..Default::default() };
+            when_ready(|| check(self.call(3, &request)?.error_code)).unwrap();
+        }
+    }
+
+    /// Gets a new transactional id, writes a record, and commits for a new group.
+    pub fn write_as_new_application(&mut self, topic: &str, number: usize) -> Outcome {
+        let name = Str::from(format!("{topic}-{number}"));
+        when_ready(|| self.init_producer(Some(name.clone())))?;
+        when_ready(|| self.produce(topic, 1, None, b"record"))?;
+        when_ready(|| self.commit(name.clone(), topic, 1, &Str::new()))
+    }
+}
