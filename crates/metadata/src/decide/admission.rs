@@ -65,6 +65,22 @@ impl Admission {
         self.add_to_totals(image, name, new.partitions)
     }
 
+    /// Checks a topic that replaces `old`, which `image` no longer has. It may keep the violations of `old`.
+    pub(super) fn admit_replacement(
+        &mut self,
+        image: &Image,
+        old: &TopicImage,
+        new: TopicState<'_>,
+        context: &DecideContext<'_>,
+    ) -> ItemResult<()> {
+        check_level(image, new.configs)?;
+        self.check(image, &old.name, Some(TopicState::of(old)), new, context)?;
+        match new.partitions > old.partition_count() {
+            true => self.add_to_totals(image, &old.name, new.partitions),
+            false => Ok(()),
+        }
+    }
+
     /// Checks additional partitions, and counts them if they pass.
     pub(super) fn admit_partitions(
         &mut self,
@@ -168,7 +184,8 @@ fn effective_value(
 }
 
 fn has_guard(configs: &Configs) -> bool {
-    GUARDS.iter().any(|name| configs.contains_key(*name))
+    let value = |name| configs.get(name).map_or("", |text| text.trim());
+    !value(TOPIC_RULES).is_empty() || value(DELETION_PROTECTION).eq_ignore_ascii_case("true")
 }
 
 /// Fails if `configs` have rules or protection while a node is too old to enforce them.

@@ -216,6 +216,28 @@ fn a_mirror_follows_the_rules() {
 }
 
 #[test]
+fn a_mirror_recovers_a_copy_that_is_older_than_a_rule() {
+    let mut cluster = Cluster::start(&[]);
+    let (settings, source_id) = (MirrorSettings(Default::default()), Uuid([7; 16]));
+    cluster.mirror(MirrorChange::Create { source_cluster_id: "s".into(), settings }).unwrap();
+    let copy = |partitions| {
+        let (topic, epoch) = (topic("t", partitions, &[]), LeaderEpoch(1));
+        MirrorChange::AddTopics(vec![SourceTopic { topic, source_id, epoch }])
+    };
+    cluster.mirror(copy(4)).unwrap();
+    cluster.rules(ConfigOp::Set, "*:partitions=..3,*:total.partitions=..3").unwrap();
+    let failed = headwater_types::TopicPartition { topic: source_id, partition: PartitionIndex(0) };
+    cluster.mirror(MirrorChange::Fail(vec![(failed, "truncated".into())])).unwrap();
+    let state = crate::extension::MirrorState::Recovering;
+    cluster
+        .mirror(MirrorChange::SetState { state, topics: Vec::new(), fences_source: false })
+        .unwrap();
+    assert_refused(cluster.mirror(copy(5)), "partitions=5");
+    cluster.mirror(copy(4)).unwrap();
+    assert!(cluster.state.image.was_deleted(source_id));
+}
+
+#[test]
 fn protection_is_lifted_in_a_step_of_its_own() {
     let mut cluster = Cluster::start(&[]);
     cluster.create(topic("t", 1, &[("deletion.protection", "TRUE")])).unwrap();
@@ -223,6 +245,20 @@ fn protection_is_lifted_in_a_step_of_its_own() {
     assert_refused(cluster.delete("t"), "Set its config deletion.protection=false first");
     cluster.set("t", "deletion.protection", "false").unwrap();
     cluster.delete("t").unwrap();
+}
+
+#[test]
+fn a_protected_topic_keeps_its_records_in_the_store() {
+    let mut cluster = Cluster::start(&[
+        ("remote.log.storage.system.enable", "true"),
+        ("remote.log.storage.url", "file:///store"),
+    ]);
+    let configs = [("remote.storage.enable", "true"), ("remote.log.delete.on.disable", "true")];
+    cluster.create(topic("t", 1, &configs)).unwrap();
+    cluster.set("t", "deletion.protection", "true").unwrap();
+    assert_refused(cluster.set("t", "remote.storage.enable", "false"), "is protected");
+    cluster.set("t", "deletion.protection", "false").unwrap();
+    cluster.set("t", "remote.storage.enable", "false").unwrap();
 }
 
 #[test]
@@ -268,6 +304,7 @@ fn rules_and_protection_wait_until_all_nodes_enforce_them() {
             let one =
                 RegisterBroker { features: vec![(version::FEATURE.into(), range)], ..broker(1) };
             cluster.state.run(Command::RegisterBroker(one)).unwrap();
+            cluster.create(topic("open", 1, &[("deletion.protection", "false")])).unwrap();
             let outcome = match sets_rules {
                 true => cluster.rules(ConfigOp::Set, "a:replicas=1"),
                 false => cluster.create(protected()),

@@ -13,6 +13,7 @@ use crate::command::{
     AlterConfigs, CommandError, CommandReply, ConfigChange, ConfigOp, IncrementalAlterConfigs,
     ItemResult, ResourceChanges,
 };
+use crate::config::is_tiered;
 use crate::config::topic_rules::{TOPIC_RULES, rules_without};
 use crate::image::{
     ConfigResource, ConfigResourceKind, Configs, Image, MIN_IN_SYNC_UNSET, PartitionImage,
@@ -120,6 +121,10 @@ fn alter_all(
                     let old = TopicState::of(topic);
                     let new = TopicState { configs: &planned.configs, ..old };
                     admission.check(out.image(), &topic.name, Some(old), new, context)?;
+                    // That change deletes the records in the store.
+                    if is_tiered(old.configs) && !is_tiered(new.configs) {
+                        admission.check_deletion(topic)?;
+                    }
                 }
                 Ok((existing, planned))
             })

@@ -90,7 +90,7 @@ fn add_one(
             if let Some(old) = old {
                 keep_settings(old, &mut source.topic);
             }
-            let id = create_topic(out, &source, placer, context)?;
+            let id = create_topic(out, &source, old.map(AsRef::as_ref), placer, context)?;
             put_topic(out, new_entry(id, mirror.state))
         }
         (Some(own), Some(topic)) if own.source_id == source.source_id => {
@@ -122,7 +122,7 @@ fn add_one(
             Err(CommandError::new(ErrorCode::TopicAlreadyExists, text))
         }
         (None, None) => {
-            let id = create_topic(out, source, placer, context)?;
+            let id = create_topic(out, source, None, placer, context)?;
             put_topic(out, new_entry(id, mirror.state))
         }
     }
@@ -147,18 +147,18 @@ fn keep_settings(old: &TopicImage, new: &mut NewTopic) {
 pub(in crate::decide) fn create_topic(
     out: &mut Emitter,
     source: &SourceTopic,
+    replaced: Option<&TopicImage>,
     placer: &mut Placer,
     context: &mut DecideContext<'_>,
 ) -> ItemResult<TopicId> {
     let image = out.image().clone();
     let mut planned = plan(&image, &source.topic, context, placer)?;
     check_cluster_size(&image, planned.partitions.len())?;
-    Admission::new(&image, context).admit_topic(
-        &image,
-        &source.topic.name,
-        planned.state(),
-        context,
-    )?;
+    let (mut admission, new) = (Admission::new(&image, context), planned.state());
+    match replaced {
+        Some(old) => admission.admit_replacement(&image, old, new, context)?,
+        None => admission.admit_topic(&image, &source.topic.name, new, context)?,
+    }
     let rules = ElectionRules::of_configs(&image, &planned.configs, context);
     make_absent_eligible(&mut planned.partitions, rules);
     for partition in &mut planned.partitions {

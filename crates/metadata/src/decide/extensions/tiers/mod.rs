@@ -171,7 +171,7 @@ fn restore(
         return Err(CommandError::new(ErrorCode::InvalidPartitions, text));
     }
     let mut placer = Placer::new(out.image(), (context.ids)());
-    let topic_id = mirrors::create_topic(out, source, &mut placer, context)?;
+    let topic_id = mirrors::create_topic(out, source, None, &mut placer, context)?;
     producer_ids::avoid_other_cluster(out, context)?;
     put(out, TierTopic { topic_id, tier_id, uploaded, resume_epoch: None })
 }
