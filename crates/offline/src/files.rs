@@ -15,6 +15,8 @@ use std::path::{Path, PathBuf};
 const OF_LOG_DIR: [&str; 2] = ["meta.properties", "__cluster_metadata-0"];
 /// The suffix of a copy that is not complete yet.
 const PARTIAL: &str = ".headwater-partial";
+/// The suffix of the file that a running copy locks.
+const COPY_LOCK: &str = ".headwater-lock";
 
 /// Copies `from` with its file times. `to` appears only once the copy is complete and durable.
 ///
@@ -27,15 +29,19 @@ pub fn copy(from: &Path, to: &Path, progress: &mut dyn Progress) -> Result<(), E
     let read = log_dir_of(&from).filter(|dir| log_dir_of(&to) != Some(dir));
     let _read = read.map(lock_shared).transpose()?;
 
-    let mut partial = to.clone().into_os_string();
-    partial.push(PARTIAL);
-    let partial = PathBuf::from(partial);
-    if partial.exists() {
-        remove(&partial)?;
+    let (partial, lock_file) = (with_suffix(&to, PARTIAL), with_suffix(&to, COPY_LOCK));
+    if from.starts_with(&partial) {
+        return Err(Error::TargetTaken(to));
     }
-    progress.begin(size_bytes(&from)?);
-    copy_tree(&from, &partial, progress)?;
-    rename_durably(&partial, &to)
+    // An earlier run may still be copying, although its terminal is gone.
+    let _only = system::disk()?.lock(&lock_file).map_err(Error::Lock)?;
+    let mut write = || {
+        remove(&partial)?;
+        progress.begin(size_bytes(&from)?);
+        copy_tree(&from, &partial, progress)?;
+        rename_durably(&partial, &to)
+    };
+    write().and(remove(&lock_file))
 }
 
 /// Renames `from` durably.
@@ -43,7 +49,7 @@ pub fn copy(from: &Path, to: &Path, progress: &mut dyn Progress) -> Result<(), E
 /// # Errors
 /// Those of [`copy`], or the paths are on different file systems.
 pub fn rename(from: &Path, to: &Path) -> Result<(), Error> {
-    let from = existing(from)?;
+    let from = existing(no_link(from)?)?;
     let to = vacant(to, &from)?;
     let _locks = lock_around(&[&from, &to])?;
     rename_durably(&from, &to)
@@ -54,21 +60,40 @@ pub fn rename(from: &Path, to: &Path) -> Result<(), Error> {
 /// # Errors
 /// `path` is no part of a log directory, a broker uses it, or a disk fails.
 pub fn delete(path: &Path, executes: bool) -> Result<u64, Error> {
-    let path = existing(path)?;
+    let path = existing(no_link(path)?)?;
     let _locks = lock_around(&[&path])?;
     let bytes = size_bytes(&path)?;
     if executes {
-        remove(&path)?;
+        // An interrupted deletion must not look like a whole directory.
+        let partial = with_suffix(&path, PARTIAL);
+        remove(&partial)?;
+        rename_durably(&path, &partial)?;
+        remove(&partial)?;
         sync(&system::parent(&path))?;
     }
     Ok(bytes)
+}
+
+/// Refuses a symbolic link, because the user may mean the link and not its target.
+fn no_link(path: &Path) -> Result<&Path, Error> {
+    match path.components().as_path().is_symlink() {
+        true => Err(failed("change", path)(io::Error::other("it is a symbolic link"))),
+        false => Ok(path),
+    }
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
 }
 
 /// The real path of a log directory, of an entry in one, or of a partition's directory elsewhere.
 fn existing(path: &Path) -> Result<PathBuf, Error> {
     let real = fs::canonicalize(path).map_err(|it| Error::Unreadable(path.to_owned(), it))?;
     let is_partition = || matches!(system::target(&real), Ok(system::Target::Partition(_)));
-    match log_dir_of(&real).is_some() || is_partition() {
+    let is_partial = real.as_os_str().as_encoded_bytes().ends_with(PARTIAL.as_bytes());
+    match log_dir_of(&real).is_some() || is_partial || is_partition() {
         true => Ok(real),
         false => Err(Error::NoLogs(path.to_owned())),
     }
@@ -136,7 +161,11 @@ fn rename_durably(from: &Path, to: &Path) -> Result<(), Error> {
     sync(&system::parent(from))
 }
 
+/// Deletes `path` if it exists.
 fn remove(path: &Path) -> Result<(), Error> {
+    if path.symlink_metadata().is_err() {
+        return Ok(());
+    }
     let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     removed.map_err(failed("delete", path))
 }

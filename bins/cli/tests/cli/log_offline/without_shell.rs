@@ -53,7 +53,16 @@ async fn a_backup_is_made_and_restored_without_a_shell() {
 
     // An interrupted copy has left this.
     fs::create_dir_all(format!("{backup}.headwater-partial/orders-0")).unwrap();
+    refuses(&["copy", &format!("{backup}.headwater-partial"), &backup], "outside the source");
+    let running = fs::File::create(format!("{backup}.headwater-lock")).unwrap();
+    running.lock().unwrap();
+    refuses(&["copy", &logs, &backup], ".headwater-lock");
+    drop(running);
     assert_eq!(run(&["copy", &logs, &backup]).0, 0);
+    let link = format!("{}/latest", path(&place));
+    std::os::unix::fs::symlink(&backup, &link).unwrap();
+    refuses(&["delete", &format!("{link}/"), "--execute"], "symbolic link");
+    refuses(&["move", &link, &old], "symbolic link");
     let time = |dir: &str| {
         segments(&Path::new(dir).join("orders-0"))[0].metadata().unwrap().modified().unwrap()
     };
