@@ -41,7 +41,7 @@ const CHECKPOINT_BYTES: usize = 64 << 20;
 /// An append-only sequence of records in a directory. Each record has an offset, counted from 0.
 ///
 /// A record is durable once [`sync`](Self::sync) has returned. After a crash, [`open`](Self::open) removes a torn tail
-/// of unsynced records. It never removes a synced record: if one is damaged, reading it gives an error.
+/// of unsynced records. A synced record that is damaged stays, and reading it gives an error.
 ///
 /// All calls block. Dropping the log [closes](Self::close) it, but cannot report an error.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl EmbeddedLog {
     ///
     /// # Errors
     /// [`EmbeddedError::Locked`] if the log is open already, in any process. [`EmbeddedError::Damaged`] if a checkpoint
-    /// or the journal was damaged, so that the log may lack its newest records or have trimmed ones. Only the first
+    /// or the journal was damaged or lost, so that the log may lack its newest records or have trimmed ones. Only the first
     /// call reports that, and the next one opens the log as it is.
     pub fn open(directory: impl AsRef<Path>) -> Result<Self, EmbeddedError> {
         Self::open_with(directory, EmbeddedOptions::default())
@@ -91,7 +91,7 @@ impl EmbeddedLog {
         let id = Uuid::from_random((random() << 64 | random()).to_be_bytes());
         let mut of_dir = LogDirOptions::new(BrokerId(0), Some(CLUSTER_ID.to_owned()), id);
         of_dir.journal_bytes = JOURNAL_BYTES.min(u64::from(options.segment_bytes).max(64 << 10));
-        let dir = LogDir::open(disk, &path, of_dir).map_err(Convert::convert)?;
+        let dir = LogDir::open_as(disk, &path, of_dir, true).map_err(Convert::convert)?;
         let topic = String::from("records");
         let identity = LogIdentity { topic, topic_id: Uuid([1; 16]), partition: PartitionIndex(0) };
         let config = Arc::new(options.config(0));
@@ -192,9 +192,15 @@ impl EmbeddedLog {
     /// [`EmbeddedError::OutOfRange`] if the offset is after the [end](Self::end), or a failure of the disk.
     pub fn trim(&mut self, offset: u64) -> Result<(), EmbeddedError> {
         let offset = self.check_offset(offset, 0)?;
-        if offset > self.log.log_end().next() {
-            self.write()?;
+        if offset > self.log.log_end().next() && self.write().is_err() {
+            // The disk may be full. These records are trimmed next, so they may use the reserve.
+            self.trim_written(self.log.log_end().next())?;
+            self.write_batches(false)?;
         }
+        self.trim_written(offset)
+    }
+
+    fn trim_written(&mut self, offset: Offset) -> Result<(), EmbeddedError> {
         self.sync_written()?;
         let start = self.log.log_start();
         self.log.delete_records(offset, self.log.durable_end()).map_err(Convert::convert)?;
@@ -228,6 +234,10 @@ impl EmbeddedLog {
 
     /// Writes the buffered records to the log's files.
     fn write(&mut self) -> Result<(), EmbeddedError> {
+        self.write_batches(true)
+    }
+
+    fn write_batches(&mut self, keeps_reserve: bool) -> Result<(), EmbeddedError> {
         while self.refused.is_some() || !self.buffer.is_empty() {
             let batch = match self.refused.take() {
                 Some(batch) => batch,
@@ -240,7 +250,9 @@ impl EmbeddedLog {
             };
             let (bytes, config) = (batch.size_bytes(), Arc::clone(self.log.config()));
             self.refused = Some(batch.clone());
-            self.dir.reserve().admit(SpaceUse::Records, bytes).map_err(Convert::convert)?;
+            if keeps_reserve {
+                self.dir.reserve().admit(SpaceUse::Records, bytes).map_err(Convert::convert)?;
+            }
             // A record that is larger than a segment gets one of its own.
             if bytes > config.segment_bytes as usize {
                 self.log.set_config(Arc::new(self.options.config(bytes)));
@@ -305,7 +317,8 @@ impl EmbeddedLog {
     }
 
     fn entry(&self, recovery_point: EndOffset) -> (LogIdentity, PartitionCheckpoint) {
-        let (log_start, high_watermark) = (self.log.log_start(), self.log.durable_end());
+        // The high watermark is a second copy, in case the recovery point's file is lost.
+        let (log_start, high_watermark) = (self.log.log_start(), recovery_point);
         let offsets =
             PartitionCheckpoint { recovery_point, log_start, high_watermark, ..Default::default() };
         (self.log.identity().clone(), offsets)

@@ -4,6 +4,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+mod embedded;
 mod without_shell;
 
 use crate::child::TimeLimited;

@@ -40,7 +40,8 @@ impl EmbeddedOptions {
         Self { segment_bytes: bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX), ..self }
     }
 
-    /// Deletes the oldest segment whenever the others have at least this many bytes.
+    /// Deletes the oldest segment whenever the others have at least this many bytes. So the log may be larger by
+    /// [one segment](Self::segment_bytes).
     pub fn retention_bytes(self, bytes: u64) -> Self {
         Self { retention_bytes: Some(bytes), ..self }
     }

@@ -175,7 +175,7 @@ impl Log {
         }
         // A log that ends before its durable end is damaged, unless all durable records were deleted. In that case an
         // earlier startup may have begun to remove their segments.
-        if self.log_end < known_end && log_start.0 <= known_end.0 {
+        if self.log_end < known_end && log_start.0 < known_end.0 {
             self.stop_at_damage(inventory, bases, &epochs, known_end, None);
             return Ok(());
         }

@@ -32,6 +32,8 @@ pub(crate) struct Checkpoints {
     topics_written: String,
     /// Entries that were removed in memory but are still in the files.
     removed: BTreeSet<Key>,
+    /// The offset files that were missing or empty at load time.
+    empty_files: Vec<&'static str>,
 }
 
 impl Checkpoints {
@@ -42,10 +44,11 @@ impl Checkpoints {
             let bytes = read_whole(disk, &log_dir.join(name), FILE_BYTES_MAX)?.unwrap_or_default();
             Ok(String::from_utf8_lossy(&bytes).into_owned())
         };
-        let mut damaged = Vec::new();
+        let (mut damaged, mut empty_files) = (Vec::new(), Vec::new());
         let mut read = |name| -> Result<Offsets, DiskError> {
             let text = text_of(name)?;
             let offsets = parse_offsets(&text);
+            empty_files.extend(text.is_empty().then_some(name));
             // An empty file is not damaged: Apache Kafka creates checkpoint files empty, and fills them later.
             if offsets.is_err() && !text.is_empty() && [RECOVERY_POINTS, LOG_STARTS].contains(&name)
             {
@@ -66,9 +69,24 @@ impl Checkpoints {
         for (key, offset) in read(CLEANED)? {
             loaded.by_partition.entry(key).or_default().cleaned_to = Offset(offset);
         }
+        loaded.empty_files = empty_files;
         loaded.topics_written = text_of(TOPICS)?;
         loaded.topics = parse_topics(&loaded.topics_written).unwrap_or_default();
         Ok((loaded, damaged))
+    }
+
+    /// The recovery point and log start files that are missing or empty, although a later file was written.
+    pub fn lost_files(&self) -> impl Iterator<Item = &'static str> {
+        let was_written = !self.topics.is_empty() || !self.empty_files.contains(&HIGH_WATERMARKS);
+        let names = [RECOVERY_POINTS, LOG_STARTS].into_iter();
+        names.filter(move |name| was_written && self.empty_files.contains(name))
+    }
+
+    /// Uses the high watermarks as recovery points. That is right only if they cover just synced records.
+    pub fn restore_recovery_points(&mut self) {
+        for known in self.by_partition.values_mut() {
+            known.recovery_point = known.high_watermark;
+        }
     }
 
     /// Drops the entries of partitions without a directory, and returns whether any was dropped. A lost partition keeps

@@ -32,7 +32,7 @@ use crate::disk::{
 use crate::error::OpenError;
 use crate::journal::{Commit, FILE_BYTES_DEFAULT, Journal, Replay, ReplaySummary, key_of};
 use crate::log::{Checkpointed, Log, LogIdentity, OpenKind, SyncPlan, TailBudget};
-use checkpoints::Checkpoints;
+use checkpoints::{Checkpoints, RECOVERY_POINTS};
 use claim::{check_cluster, claim, find_partitions, take_clean_shutdown};
 use headwater_types::{BrokerId, DirectoryId, EndOffset, Offset, PartitionIndex, TopicId};
 use name_locks::NameLocks;
@@ -180,6 +180,7 @@ pub struct LogDir {
     journal: Arc<Journal>,
     replayed: ReplaySummary,
     damaged_files: Vec<&'static str>,
+    is_embedded: bool,
 }
 
 #[derive(Debug)]
@@ -205,6 +206,17 @@ impl LogDir {
         path: &Path,
         options: LogDirOptions,
     ) -> Result<Self, LogDirError> {
+        Self::open_as(disk, path, options, false)
+    }
+
+    /// Like [`open`](Self::open). An embedded log has no replica to recover from, and Apache Kafka never wrote its files.
+    /// So a missing checkpoint counts as damaged, and the high watermark replaces the recovery point.
+    pub(crate) fn open_as(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        options: LogDirOptions,
+        is_embedded: bool,
+    ) -> Result<Self, LogDirError> {
         create_dir_durably(&*disk, path)?;
         let lock = disk.lock(&path.join(LOCK))?;
         // Sync again under the lock, because the previous owner may have changed directory entries until it lost the
@@ -217,6 +229,12 @@ impl LogDir {
         let meta = claim(&*disk, path, options)?;
         let replay = Replay::read(&*disk, path, OpenMode::ReadWrite)?;
         let (mut checkpoints, mut damaged_files) = Checkpoints::load(&*disk, path)?;
+        if is_embedded {
+            damaged_files.extend(checkpoints.lost_files());
+            if damaged_files.contains(&RECOVERY_POINTS) {
+                checkpoints.restore_recovery_points();
+            }
+        }
         damaged_files.extend(replay.damaged_files());
         if !damaged_files.is_empty() {
             // Durably record that any log may lack records. Do it now, because the next steps rewrite the damaged files
@@ -264,6 +282,7 @@ impl LogDir {
             journal,
             replayed,
             damaged_files,
+            is_embedded,
         })
     }
 
@@ -397,12 +416,14 @@ impl LogDir {
             }
         };
         let is_journaled = config.journaled;
-        let mut log =
-            Log::open_checkpointed(Arc::clone(&self.disk), &dir, identity, config, now_ms, kind)
-                .inspect_err(|error| match error {
-                    OpenError::Disk(error) => self.journal.fail(error),
-                    OpenError::OtherTopic { .. } | OpenError::Damaged { .. } => {}
-                })?;
+        // Without any checkpoint, `Log::open` saves the batches that it cuts.
+        let lacks_checkpoint = self.is_embedded && self.unsynced_at_open.is_none();
+        let open = if lacks_checkpoint { Log::open } else { Log::open_checkpointed };
+        let mut log = open(Arc::clone(&self.disk), &dir, identity, config, now_ms, kind)
+            .inspect_err(|error| match error {
+                OpenError::Disk(error) => self.journal.fail(error),
+                OpenError::OtherTopic { .. } | OpenError::Damaged { .. } => {}
+            })?;
         log.share_tail_budget(&self.tail_budget);
         log.use_journal(&self.journal);
         let (OpenKind::AfterCleanStop(known) | OpenKind::AfterCrash(known)) = kind;

@@ -43,7 +43,7 @@ fn flip(directory: &Path, text: &str, distance: isize) {
     for path in files(directory, ".log") {
         let mut bytes = fs::read(&path).unwrap();
         if let Some(at) = bytes.windows(text.len()).position(|it| it == text.as_bytes()) {
-            bytes[at.strict_add_signed(distance)] ^= 1;
+            bytes[at.checked_add_signed(distance).unwrap()] ^= 1;
             return fs::write(path, bytes).unwrap();
         }
     }
@@ -109,6 +109,36 @@ fn a_damaged_checkpoint_is_reported_once() {
     fs::write(directory.path().join("recovery-point-offset-checkpoint"), "garbage").unwrap();
     assert!(matches!(EmbeddedLog::open(&directory), Err(EmbeddedError::Damaged(_))));
     assert_eq!(offsets(&mut EmbeddedLog::open(&directory).unwrap()).len(), 200);
+}
+
+#[test]
+fn a_lost_checkpoint_is_reported_and_a_damaged_record_then_deletes_no_other() {
+    let (point, start) = ("recovery-point-offset-checkpoint", "log-start-offset-checkpoint");
+    for lost in [&[point][..], &[start], &[point, "replication-offset-checkpoint"]] {
+        let directory = tempfile::tempdir().unwrap();
+        filled(directory.path(), small()).close().unwrap();
+        let records = directory.path().join("records-0");
+        flip(&records, "value199", 0);
+        flip(&records, "value190", 0);
+        lost.iter().for_each(|name| fs::remove_file(directory.path().join(name)).unwrap());
+        assert!(matches!(EmbeddedLog::open(&directory), Err(EmbeddedError::Damaged(_))));
+        let intact = offsets(&mut EmbeddedLog::open(&directory).unwrap()).into_iter().flatten();
+        let expected = if lost.len() == 1 { (198, 0) } else { (190, 1) };
+        assert_eq!((intact.count(), files(&records, ".damaged-").len()), expected, "{lost:?}");
+    }
+}
+
+#[test]
+fn a_full_log_can_be_trimmed_to_its_end() {
+    let directory = Path::new("/log");
+    let disk = MemoryDisk::new();
+    disk.plan_failures(|plan| plan.capacity_bytes = Some(3 << 20));
+    let options = EmbeddedOptions::default().disk(Arc::new(disk));
+    let mut log = EmbeddedLog::open_with(directory, options).unwrap();
+    while log.append([7; 50_000]).and_then(|_| log.sync()).is_ok() {}
+    log.trim(log.end()).unwrap();
+    assert_eq!(log.start(), log.end());
+    log.close().unwrap();
 }
 
 #[test]
