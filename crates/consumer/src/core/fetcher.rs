@@ -69,6 +69,9 @@ pub(super) struct Fetcher {
     /// When the current partition's turn began.
     #[cfg_attr(not(feature = "net"), allow(dead_code))]
     turn_ms: u64,
+    /// When a turn last ended early.
+    #[cfg_attr(not(feature = "net"), allow(dead_code))]
+    early_turn_ms: u64,
 }
 
 impl Fetcher {
@@ -83,6 +86,7 @@ impl Fetcher {
             is_worker: false,
             has_paused: false,
             turn_ms: 0,
+            early_turn_ms: 0,
         }
     }
 

@@ -18,14 +18,15 @@ impl Consumer {
         self.positions.len()
     }
 
-    /// The next records. Unlike [`Consumer::take_next`], it serves the partitions that stay during a revocation.
-    pub(crate) fn take_records(&mut self, now_ms: u64) -> Next {
+    /// The next records. Unlike [`Consumer::take_next`], it serves the partitions that stay during a revocation. A
+    /// partition's turn ends when it has `turn_records_max` unfinished records.
+    pub(crate) fn take_records(&mut self, now_ms: u64, turn_records_max: usize) -> Next {
         self.mark_processed();
         self.polled_ms = now_ms;
         if self.ownership.blocks_records() {
             return Next::Nothing;
         }
-        match self.fetcher.next_in_turn(now_ms, &mut self.positions) {
+        match self.fetcher.next_in_turn(now_ms, turn_records_max, &mut self.positions) {
             Some((broker, fetched)) => Next::Records(broker, fetched),
             None if self.reads_nothing() => Next::Error(ConsumerError::NothingToRead),
             None => Next::Nothing,

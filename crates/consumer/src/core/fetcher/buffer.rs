@@ -6,7 +6,7 @@ use crate::core::limits::FETCH_BYTES_MIN;
 use crate::core::partition::TopicPartition;
 use crate::core::positions::{FetchState, Position, Positions};
 use headwater_types::BrokerId;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The worker loop fetches no more of a partition that has this fraction of the prefetch limit.
 const PARTITION_FRACTION: usize = 8;
@@ -28,28 +28,47 @@ pub(in crate::core) struct BufferState {
 }
 
 impl Fetcher {
-    /// Like `next_fetched`, but the partitions take turns.
+    /// Like `next_fetched`, but the partitions take turns. The one with the fewest unfinished records is first, so that
+    /// slow handlers of one partition do not get all free slots.
     #[cfg(feature = "net")]
     pub(in crate::core) fn next_in_turn(
         &mut self,
         now_ms: u64,
+        turn_records_max: usize,
         positions: &mut Positions,
     ) -> Option<(BrokerId, Box<Fetched>)> {
-        // A turn lasts a millisecond, because the change takes time. Each partition that has had a turn keeps a
-        // decompressed batch, so the turns stop while those exceed the limit.
-        if std::mem::replace(&mut self.turn_ms, now_ms) != now_ms
+        // A turn lasts a millisecond, because the change takes time. In each millisecond one turn may end early.
+        let is_over = std::mem::replace(&mut self.turn_ms, now_ms) != now_ms;
+        let ends_early = !is_over && self.early_turn_ms != now_ms && {
+            let current = self.buffered.front().and_then(|(_, it)| positions.get(it.source()));
+            current.is_some_and(|it| it.in_progress.held.len() >= turn_records_max)
+        };
+        if ends_early {
+            self.early_turn_ms = now_ms;
+        }
+        // Each partition that has had a turn keeps a decompressed batch, so the turns stop while those exceed the limit.
+        if (is_over || ends_early)
             && let Some(last) = self.buffered.front().map(|(_, it)| it.source().clone())
             && self.buffered.iter().map(|(_, it)| it.decompressed_bytes()).sum::<usize>()
                 <= self.settings.prefetch_bytes
         {
-            let all = std::mem::take(&mut self.buffered).into_iter();
-            let (mut served, others): (VecDeque<_>, _) = all.partition(|it| *it.1.source() == last);
-            self.buffered = others;
-            self.buffered.append(&mut served);
+            self.move_to_back(|source| *source == last);
+            let open = self.buffered.iter().filter_map(|(_, it)| {
+                let state = positions.get(it.source()).filter(|state| !state.buffer.is_full)?;
+                Some((state.in_progress.held.len(), it.source()))
+            });
+            if let Some(next) = open.min_by_key(|it| it.0).map(|it| it.1.clone()) {
+                self.move_to_back(|source| *source != next);
+            }
         }
         let next = self.next_fetched(positions)?;
         positions.get_mut(next.1.source())?.buffer.read_ms = now_ms;
         Some(next)
+    }
+
+    #[cfg(feature = "net")]
+    fn move_to_back(&mut self, moves: impl Fn(&TopicPartition) -> bool) {
+        self.buffered.make_contiguous().sort_by_key(|(_, it)| moves(it.source()));
     }
 
     /// The partitions of which the worker loop has enough records.

@@ -293,7 +293,9 @@ impl Worker {
     fn take_records(&mut self, now_ms: u64) -> bool {
         let shared = &self.consumer.handle.shared;
         let mut state = shared.state.lock();
-        let (broker, fetched) = match state.core.take_records(now_ms) {
+        // Slow handlers of one partition must not get all slots at once.
+        let half = self.options.concurrency.div_ceil(2);
+        let (broker, fetched) = match state.core.take_records(now_ms, half) {
             Next::Records(broker, fetched) => (broker, fetched),
             Next::Error(error) => {
                 drop(state);
@@ -311,7 +313,7 @@ impl Worker {
             return true;
         };
         drop(state);
-        let count = room.records.min(self.free_slots());
+        let count = room.records.min(self.free_slots()).min(half);
         match self.consumer.read(broker, fetched, |it| it.take_within(count, room.bytes)) {
             Ok(batch) => batch.into_iter().flatten().for_each(|record| self.push(&record)),
             Err(error) => self.handle_error(error),

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod failover;
+mod fairness;
 #[path = "../../../../tests/client-tests/src/gate.rs"]
 mod gate;
 mod ledger;
