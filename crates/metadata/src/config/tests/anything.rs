@@ -1,8 +1,9 @@
 //! Property tests: any input is either rejected or takes effect as written.
 
 use super::{Broker, overrides};
+use crate::config::topic_rules::DELETION_PROTECTION;
 use crate::config::{
-    ConfigTable, Overrides, ServerConfig, TableRules, TopicConfig, describe_topic,
+    BrokerConfig, ConfigTable, Overrides, ServerConfig, TableRules, TopicConfig, describe_topic,
 };
 use proptest::prelude::*;
 
@@ -98,6 +99,9 @@ proptest! {
         let is_for_connect = spec.name.starts_with("headwater.iceberg.");
         if is_for_connect || Some(parsed.as_str()) == spec.default_text() {
             prop_assert_eq!(changed, default);
+        } else if spec.name == DELETION_PROTECTION {
+            let rules = BrokerConfig::resolve(broker.layers()).topic_rules;
+            prop_assert!(rules.is_protected("t", &own));
         } else {
             prop_assert_ne!(changed, default, "{} is not looked at", spec.name);
         }
