@@ -114,10 +114,13 @@ impl Limits {
     };
 
     pub fn parse(given: &Settings) -> Result<Limits, SettingsError> {
+        Self::within(given, Memory::of_process())
+    }
+
+    fn within(given: &Settings, memory: Memory) -> Result<Limits, SettingsError> {
         let usual = Limits::DEFAULT;
-        let memory = Memory::of_process();
-        let body_bytes = given.value(BODY_BYTES);
-        let body_bytes = body_bytes.unwrap_or(memory.cap(Budget::HttpBodies, usual.body_bytes));
+        let given_bytes: Option<usize> = given.value(BODY_BYTES);
+        let body_bytes = given_bytes.unwrap_or(memory.cap(Budget::HttpBodies, usual.body_bytes));
         let usual_bodies = memory.cap(Budget::HttpBodies, usual.bodies_bytes).max(body_bytes);
         let bodies_bytes: usize = given.value(BODIES_BYTES).unwrap_or(usual_bodies);
         if bodies_bytes < body_bytes {
@@ -128,7 +131,8 @@ impl Limits {
         let usual_memory = usual.memory_bytes.max(body_bytes.saturating_mul(MEMORY_PER_BODY_BYTE));
         // The three tiers have nine quarters of this size together.
         let budget = memory.bytes(Budget::HttpRequests).map_or(usize::MAX, |bytes| bytes / 9 * 4);
-        let usual_memory = usual_memory.min(budget);
+        let for_given = given_bytes.map_or(0, |bytes| bytes.saturating_mul(MEMORY_PER_BODY_BYTE));
+        let usual_memory = usual_memory.min(budget.max(for_given));
         let limit = |setting| given.value::<usize>(setting).filter(|limit| *limit > 0);
         let connections = [CONNECTIONS, CONNECTOR_CONNECTIONS].into_iter().filter_map(limit).min();
         Ok(Limits {
@@ -142,5 +146,24 @@ impl Limits {
             stop_time: given.millis(STOP_TIME).unwrap_or(usual.stop_time),
             connections: connections.unwrap_or(usual.connections),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_settings::internal::{Servers, take_table};
+
+    #[test]
+    fn an_explicit_body_size_wins_over_the_memory_limit() {
+        let limits = |name: &str, memory| {
+            let mut given = [(name.to_owned(), "50000000".to_owned())].into();
+            Limits::within(&take_table(SETTINGS, &mut given).unwrap(), memory).unwrap()
+        };
+        let small = Memory::new(256 << 20, Servers::Both);
+        assert!(limits("other", small).memory_bytes < 16 << 20);
+        let [with, without] =
+            [small, Memory::default()].map(|it| limits("max.request.body.size", it));
+        assert_eq!((with.body_bytes, with.memory_bytes), (50_000_000, without.memory_bytes));
     }
 }

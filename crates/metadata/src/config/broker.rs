@@ -20,6 +20,8 @@ const REPLICA_BYTES: usize = 10 << 10;
 const PRODUCER_ID_BYTES: usize = 400;
 /// A memory limit leaves at least this much for a request, so that a batch of the default size fits.
 const REQUEST_BYTES_MIN: usize = 2 << 20;
+/// It also leaves this much more than `message.max.bytes`.
+const REQUEST_ROOM_BYTES: usize = 512 << 10;
 
 typed_config! {
     /// The broker configs that subsystems read at runtime. Times are in ms, sizes in bytes.
@@ -46,7 +48,9 @@ typed_config! {
         max_request_partitions: usize = "max.request.partition.size.limit";
         /// The maximum size of a request frame.
         socket_request_max_bytes: usize = "socket.request.max.bytes", |from, name| {
-            let derived = || memory(from).cap(Budget::HugeFrames, from.get(name)).max(REQUEST_BYTES_MIN);
+            let floor = from.get::<usize>("message.max.bytes").saturating_add(REQUEST_ROOM_BYTES);
+            let floor = floor.max(REQUEST_BYTES_MIN).min(from.get(name));
+            let derived = || memory(from).cap(Budget::HugeFrames, from.get(name)).max(floor);
             if_set(from, name).unwrap_or_else(derived)
         };
         /// `None` uses the OS default.

@@ -56,6 +56,17 @@ fn defaults_are_kafkas() {
 }
 
 #[test]
+fn a_memory_limit_leaves_room_for_the_largest_message() {
+    let frame_bytes = |limit, message| {
+        let broker = Broker::new(&[("memory.limit.bytes", limit), ("message.max.bytes", message)]);
+        BrokerConfig::resolve(broker.layers()).socket_request_max_bytes
+    };
+    assert!(frame_bytes("268435456", "1000000") < 25_000_000);
+    assert!(frame_bytes("268435456", "50000000") > 50_000_000);
+    assert_eq!(frame_bytes("-1", "500000000"), 104_857_600);
+}
+
+#[test]
 fn a_negative_replica_fetch_wait_counts_as_zero() {
     let broker = Broker::new(&[("replica.fetch.wait.max.ms", "-1")]);
     assert_eq!(BrokerConfig::resolve(broker.layers()).replica_fetch_wait_max_ms, 0);
