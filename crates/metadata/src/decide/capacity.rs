@@ -8,7 +8,9 @@ use super::{Emitter, INTERNAL_TOPICS};
 use crate::command::open::OpenCommand;
 use crate::command::{Command, CommandError};
 use crate::config::BrokerConfig;
-use crate::image::{BrokerImage, ConfigResourceKind, FeatureRange, Image};
+use crate::extension::Extension;
+use crate::image::{BrokerImage, ConfigResourceKind, FeatureRange, Image, PartitionImage};
+use crate::limits::PARTITIONS_PER_TOPIC_MAX;
 use crate::record::Kind;
 use headwater_settings::internal::Budget;
 use headwater_types::{BrokerId, ErrorCode};
@@ -39,19 +41,21 @@ fn limit_of(broker: &BrokerImage, feature: &str) -> Option<usize> {
 pub(super) enum Check {
     Nothing,
     NewPartitions,
-    NewPartitionsAndConfigs,
+    Configs,
     Moves,
 }
 
 impl Check {
     pub(super) fn of(command: &OpenCommand) -> Self {
         match command {
+            // CreateTopics checks the replicas of each topic itself.
             OpenCommand::Plain(
                 Command::CreateTopics(_)
                 | Command::AlterConfigs(_)
                 | Command::IncrementalAlterConfigs(_),
-            ) => Self::NewPartitionsAndConfigs,
-            OpenCommand::Plain(Command::ReassignPartitions(_)) => Self::Moves,
+            ) => Self::Configs,
+            OpenCommand::Plain(Command::ReassignPartitions(_))
+            | OpenCommand::Extension(Extension::ReassignPlanned { .. }) => Self::Moves,
             // An adopted topic is on the broker's disk already.
             OpenCommand::Plain(Command::AdoptTopic(_)) => Self::Nothing,
             _ => Self::NewPartitions,
@@ -61,56 +65,104 @@ impl Check {
     pub(super) fn run(self, out: &Emitter) -> Result<(), CommandError> {
         let (before, after) = (&out.base, out.discarded.as_ref().unwrap_or(out.image()));
         let has_new_partitions = after.partition_count() > before.partition_count();
-        match self {
-            Self::Nothing => return Ok(()),
-            Self::NewPartitions | Self::NewPartitionsAndConfigs if !has_new_partitions => {}
-            _ => check_replicas(before, after)?,
-        }
         let mut kinds = out.records.iter().filter_map(|record| record.kind.as_ref());
-        if matches!(self, Self::NewPartitionsAndConfigs) && kinds.any(is_counted_config) {
-            check_configs(before, after)?;
+        match self {
+            Self::Moves => check_replicas(before, after),
+            Self::NewPartitions if has_new_partitions => check_replicas(before, after),
+            Self::Configs if kinds.any(is_counted_config) => check_configs(before, after),
+            _ => Ok(()),
         }
-        Ok(())
     }
 }
 
+/// The number of replicas and the limit of each broker that one command could fill.
+#[derive(Clone, Debug)]
+pub(super) struct Room(BTreeMap<BrokerId, (usize, usize)>);
+
+impl Room {
+    pub(super) fn of(image: &Image) -> Self {
+        let limits = limits_below(image, image.partition_count() + PARTITIONS_PER_TOPIC_MAX);
+        let counts = if limits.is_empty() { BTreeMap::new() } else { count_replicas(image, image) };
+        let count = |broker| counts.get(&broker).map_or(0, |count| count.all);
+        Self(limits.into_iter().map(|(broker, limit)| (broker, (count(broker), limit))).collect())
+    }
+
+    /// The number of further replicas that a broker can hold.
+    pub(super) fn left(&self, broker: BrokerId) -> usize {
+        self.0.get(&broker).map_or(usize::MAX, |(count, limit)| limit.saturating_sub(*count))
+    }
+
+    /// The room that a new topic leaves.
+    pub(super) fn after(
+        &self,
+        topic: &str,
+        partitions: &[PartitionImage],
+    ) -> Result<Self, CommandError> {
+        let mut after = self.clone();
+        for broker in partitions.iter().flat_map(|partition| partition.replicas.iter()) {
+            after.0.entry(*broker).and_modify(|(count, _)| *count += 1);
+        }
+        let mut brokers = after.0.iter().zip(self.0.values());
+        match brokers.find(|((_, (new, limit)), (old, _))| new > limit && new > old) {
+            Some(((broker, (count, limit)), _)) if !INTERNAL_TOPICS.contains(&topic) => {
+                Err(too_many(*broker, *count, *limit))
+            }
+            _ => Ok(after),
+        }
+    }
+}
+
+fn limits_below(image: &Image, count: usize) -> Vec<(BrokerId, usize)> {
+    let limits = image.brokers().filter_map(|one| Some((one.id, limit_of(one, REPLICAS_FEATURE)?)));
+    limits.filter(|(_, limit)| *limit < count).collect()
+}
+
 fn check_replicas(before: &Image, after: &Image) -> Result<(), CommandError> {
-    let limits = after.brokers().filter_map(|one| Some((one.id, limit_of(one, REPLICAS_FEATURE)?)));
-    let limits: Vec<_> = limits.filter(|(_, limit)| after.partition_count() > *limit).collect();
+    let limits = limits_below(after, after.partition_count());
     if limits.is_empty() {
         return Ok(());
     }
-    let (old, new) = (count_replicas(before), count_replicas(after));
+    let (old, new) = (count_replicas(before, before), count_replicas(after, before));
     for (broker, limit) in limits {
         let [old, new] =
             [&old, &new].map(|counts| counts.get(&broker).copied().unwrap_or_default());
-        // The coordinators' topics are always admitted, because all clients need them.
-        if new.all > limit && new.of_users > old.of_users {
-            let text = format!(
-                "Broker {broker} would have {} replicas, and can hold {limit}. Delete topics, add brokers, or \
-                 raise the broker's memory limit or max.replicas.",
-                new.all
-            );
-            return Err(CommandError::new(ErrorCode::PolicyViolation, text));
+        if new.all > limit && new.checked > old.checked {
+            return Err(too_many(broker, new.all, limit));
         }
     }
     Ok(())
 }
 
+fn too_many(broker: BrokerId, count: usize, limit: usize) -> CommandError {
+    let text = format!(
+        "Broker {broker} would have {count} replicas, and can hold {limit}. Delete topics, add brokers, or raise the \
+         broker's memory limit or max.replicas."
+    );
+    CommandError::new(ErrorCode::PolicyViolation, text)
+}
+
 #[derive(Clone, Copy, Default)]
 struct Replicas {
     all: usize,
-    of_users: usize,
+    /// Not those of the coordinators' topics, which all clients need, or of partitions that need healing.
+    checked: usize,
 }
 
-fn count_replicas(image: &Image) -> BTreeMap<BrokerId, Replicas> {
+fn count_replicas(image: &Image, before: &Image) -> BTreeMap<BrokerId, Replicas> {
     let mut counts = BTreeMap::<BrokerId, Replicas>::new();
+    let down = before.brokers().map(|one| one.id).filter(|id| !before.is_active(*id));
+    let down: Vec<_> = down.collect();
     for topic in image.topics() {
         let is_of_users = !INTERNAL_TOPICS.contains(&&*topic.name);
-        for broker in topic.partitions().flat_map(|(_, partition)| partition.replicas.iter()) {
-            let count = counts.entry(*broker).or_default();
-            count.all += 1;
-            count.of_users += usize::from(is_of_users);
+        let old_topic = before.topic(topic.id).filter(|_| !down.is_empty());
+        for (index, partition) in topic.partitions() {
+            let old = old_topic.and_then(|topic| topic.partition(index));
+            let heals = old.is_some_and(|old| old.replicas.iter().any(|id| down.contains(id)));
+            for broker in partition.replicas.iter() {
+                let count = counts.entry(*broker).or_default();
+                count.all += 1;
+                count.checked += usize::from(is_of_users && !heals);
+            }
         }
     }
     counts
@@ -152,8 +204,8 @@ fn configs_bytes(image: &Image) -> usize {
 mod tests {
     use super::*;
     use crate::command::{
-        CreatePartitions, CreateTopics, DeleteTopics, MorePartitions, NewTopic, RegisterBroker,
-        TopicRef,
+        CommandReply, CreatePartitions, CreateTopics, DeleteTopics, MorePartitions, NewTopic,
+        ReassignPartitions, Reassignment, RegisterBroker, TopicRef,
     };
     use crate::decide::OFFSETS_TOPIC;
     use crate::decide::tests::{TestCluster, broker, create};
@@ -166,7 +218,17 @@ mod tests {
     }
 
     fn run(cluster: &mut TestCluster, command: Command) -> Result<(), ErrorCode> {
-        cluster.run(command).map(drop).map_err(|error| error.code)
+        outcomes(cluster, command).into_iter().try_for_each(|one| one.map_err(|error| error.code))
+    }
+
+    /// The result of each new topic, or of the whole command.
+    fn outcomes(cluster: &mut TestCluster, command: Command) -> Vec<Result<(), CommandError>> {
+        match cluster.run(command) {
+            Ok(CommandReply::TopicsCreated(all)) => {
+                all.into_iter().map(|it| it.map(drop)).collect()
+            }
+            other => vec![other.map(drop)],
+        }
     }
 
     fn creating(name: &str, partitions: i32, validate_only: bool) -> Command {
@@ -181,7 +243,7 @@ mod tests {
         let cluster = &mut TestCluster::default();
         register(cluster, 1, "headwater.replicas.max=10");
         assert_eq!(run(cluster, creating("a", 11, true)), FULL);
-        let error = cluster.run(creating("a", 11, false)).unwrap_err();
+        let error = outcomes(cluster, creating("a", 11, false)).remove(0).unwrap_err();
         assert!(error.to_string().contains("Broker 1 would have 11 replicas, and can hold 10."));
         assert_eq!(run(cluster, creating("a", 10, false)), Ok(()));
         let topics = vec![MorePartitions { name: "a".into(), count: 11, assignments: None }];
@@ -215,5 +277,48 @@ mod tests {
         assert_eq!(run(cluster, with_value("a", 1_000)), Ok(()));
         assert_eq!(run(cluster, with_value("b", SHORT_VALUE_BYTES + 1)), FULL);
         assert_eq!(run(cluster, with_value("b", SHORT_VALUE_BYTES)), Ok(()));
+    }
+
+    fn replicas_on(cluster: &TestCluster, id: i32) -> usize {
+        count_replicas(&cluster.image, &cluster.image).get(&BrokerId(id)).map_or(0, |it| it.all)
+    }
+
+    #[test]
+    fn only_the_topics_that_do_not_fit_fail() {
+        let cluster = &mut TestCluster::default();
+        register(cluster, 1, "headwater.replicas.max=10");
+        assert_eq!(run(cluster, creating("a", 5, false)), Ok(()));
+        let topics = [("a", 5), ("b", 6), ("c", 5), ("d", 1)]
+            .map(|(name, partitions)| NewTopic { partitions, ..create(name) });
+        let command = CreateTopics { topics: topics.into(), validate_only: false };
+        let results = outcomes(cluster, Command::CreateTopics(command));
+        let codes: Vec<_> = results.into_iter().map(|it| it.map_err(|error| error.code)).collect();
+        assert_eq!(codes, [Err(ErrorCode::TopicAlreadyExists), FULL, Ok(()), FULL]);
+    }
+
+    #[test]
+    fn a_full_broker_is_avoided_and_takes_only_moves_that_heal() {
+        let cluster = &mut TestCluster::default();
+        register(cluster, 1, "headwater.replicas.max=3");
+        cluster.run(Command::RegisterBroker(broker(2))).unwrap();
+        for name in ["a", "b"] {
+            let topics = vec![NewTopic { partitions: 20, replication_factor: 1, ..create(name) }];
+            let command = Command::CreateTopics(CreateTopics { topics, validate_only: false });
+            assert_eq!(run(cluster, command), Ok(()));
+        }
+        assert_eq!([1, 2].map(|id| replicas_on(cluster, id)), [3, 37]);
+
+        let moving = || {
+            let partition = headwater_types::PartitionIndex(0);
+            let replicas = Some(vec![BrokerId(1)]);
+            let partitions = vec![Reassignment { topic: "b".into(), partition, replicas }];
+            ReassignPartitions { partitions, allow_replication_factor_change: true }
+        };
+        let planned = Extension::ReassignPlanned { command: moving(), unpins: false };
+        assert!(matches!(Check::of(&planned.into()), Check::Moves));
+        assert_eq!(run(cluster, Command::ReassignPartitions(moving())), FULL);
+        cluster.run(Command::FenceBroker(BrokerId(2))).unwrap();
+        assert_eq!(run(cluster, Command::ReassignPartitions(moving())), Ok(()));
+        assert_eq!(replicas_on(cluster, 1), 4);
     }
 }

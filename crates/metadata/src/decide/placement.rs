@@ -3,8 +3,10 @@
 //! The replicas of a partition go to as many racks as possible. Within that rule, leaders and followers are spread
 //! evenly. So are the followers of each leader, because they take over its load if it stops. Active brokers are
 //! preferred to fenced ones, and only an active one leads. A broker whose log directories are all cordoned gets no
-//! replica (KIP-1066). A broker that is full, emptied or in maintenance gets one only if the replication factor needs it.
+//! replica (KIP-1066). A broker that is full, at its limit of replicas, emptied or in maintenance gets one only if the
+//! replication factor needs it.
 
+use super::capacity::Room;
 use crate::command::CommandError;
 use crate::image::{BrokerImage, ConfigResource, Image};
 use headwater_types::{BrokerId, ErrorCode};
@@ -26,6 +28,8 @@ struct Candidate {
     rack: Option<Arc<str>>,
     is_active: bool,
     is_avoided: bool,
+    /// The number of further replicas that its memory can hold.
+    room: usize,
     /// The number of replicas on this broker, both existing and newly placed.
     replicas: usize,
     /// The number of partitions for which the placer made this broker the preferred leader.
@@ -35,6 +39,17 @@ struct Candidate {
     /// For each preferred leader, how many of its partitions have this broker second in their replica list. The second
     /// replica takes over if the leader stops.
     successors_by_leader: BTreeMap<BrokerId, usize>,
+}
+
+impl Candidate {
+    fn is_last_resort(&self) -> bool {
+        self.is_avoided || self.room == 0
+    }
+
+    fn add_replica(&mut self) {
+        self.replicas += 1;
+        self.room = self.room.saturating_sub(1);
+    }
 }
 
 /// Chooses brokers for replicas. It remembers its earlier choices, so that it spreads partitions evenly.
@@ -62,6 +77,7 @@ impl Placer {
             rack: rack.map(Arc::from),
             is_active: true,
             is_avoided: false,
+            room: usize::MAX,
             replicas: 0,
             leaders: 0,
             followers_by_leader: BTreeMap::new(),
@@ -72,11 +88,17 @@ impl Placer {
 
     /// Prepares to place replicas on the image's uncordoned brokers. `seed` determines the order of the brokers.
     pub(super) fn new(image: &Image, seed: [u8; 16]) -> Self {
+        Self::within(image, &Room::of(image), seed)
+    }
+
+    /// Like [`Placer::new`], for a caller that has counted the replicas.
+    pub(super) fn within(image: &Image, room: &Room, seed: [u8; 16]) -> Self {
         let open = image.brokers().filter(|broker| !is_cordoned(image, broker));
         let Self { mut brokers } = Self::among(open.map(|one| (one.id, one.rack.as_deref())));
         for broker in &mut brokers {
             broker.is_active = image.is_active(broker.id);
             broker.is_avoided = image.is_full(broker.id) || image.is_excluded(broker.id);
+            broker.room = room.left(broker.id);
         }
         let start = usize::from(u16::from_be_bytes([seed[0], seed[1]])).checked_rem(brokers.len());
         brokers.rotate_left(start.unwrap_or(0));
@@ -89,6 +111,10 @@ impl Placer {
             brokers.swap(index, other);
         }
         Self { brokers }
+    }
+
+    pub(super) fn set_room(&mut self, room: &Room) {
+        self.brokers.iter_mut().for_each(|broker| broker.room = room.left(broker.id));
     }
 
     /// Creates a placer that uses only the image's active brokers.
@@ -126,13 +152,14 @@ impl Placer {
     /// [`Placer::check`] would fail.
     pub(super) fn place(&mut self, replication_factor: usize) -> Vec<BrokerId> {
         let active = self.brokers.iter_mut().filter(|broker| broker.is_active);
-        let Some(leader) = active.min_by_key(|one| (one.is_avoided, one.leaders, one.replicas))
+        let Some(leader) =
+            active.min_by_key(|one| (one.is_last_resort(), one.leaders, one.replicas))
         else {
             return Vec::new();
         };
         let mut replicas = vec![leader.id];
         leader.leaders += 1;
-        leader.replicas += 1;
+        leader.add_replica();
         self.extend(&mut replicas, replication_factor, &[]);
         self.choose_successor(&mut replicas);
         replicas
@@ -181,7 +208,7 @@ impl Placer {
             let rank = |one: &Candidate| {
                 let shared = leader.and_then(|id| one.followers_by_leader.get(&id)).unwrap_or(&0);
                 (
-                    one.is_avoided,
+                    one.is_last_resort(),
                     in_rack.get(&one.rack),
                     !one.is_active,
                     one.replicas + shared,
@@ -194,7 +221,7 @@ impl Placer {
             if let Some(leader) = leader {
                 *broker.followers_by_leader.entry(leader).or_default() += 1;
             }
-            broker.replicas += 1;
+            broker.add_replica();
             *in_rack.entry(broker.rack.clone()).or_default() += 1;
             replicas.push(broker.id);
         }

@@ -1,6 +1,7 @@
 //! Creating topics.
 
 use super::admission::{self, Admission, TopicState};
+use super::capacity::Room;
 use super::configs::ElectionRules;
 use super::extensions::{balancer, tiers};
 use super::placement::Placer;
@@ -31,7 +32,8 @@ pub(super) fn create(
     // Check names only against the topics that existed before this request. As in Kafka, one request can thus create
     // two colliding names, such as `a.b` and `a_b`.
     let before = out.image().clone();
-    let mut placer = Placer::new(&before, (context.ids)());
+    let mut room = Room::of(&before);
+    let mut placer = Placer::within(&before, &room, (context.ids)());
     let mut admission = Admission::new(&before, context);
     let mut results: Vec<ItemResult<CreatedTopic>> = Vec::with_capacity(command.topics.len());
     for topic in &command.topics {
@@ -41,8 +43,13 @@ pub(super) fn create(
             plan(&before, topic, context, &mut placer)
         };
         let result = result.and_then(|plan| {
-            admission.admit_topic(&before, &topic.name, plan.state(), context).map(|()| plan)
+            let left = room.after(&topic.name, &plan.partitions)?;
+            admission.admit_topic(&before, &topic.name, plan.state(), context)?;
+            room = left;
+            Ok(plan)
         });
+        // A rejected topic takes no room.
+        placer.set_room(&room);
         results.push(match result {
             Err(error) => Err(error),
             Ok(plan) => Ok(emit_topic(out, topic, plan, context)?),
