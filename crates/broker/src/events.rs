@@ -25,6 +25,16 @@ fn log_cut_off(node: &Node) {
     }
 }
 
+/// The response has no field for a message.
+fn log_transaction_rejection(node: &Node) {
+    if node.take_first_transaction_rejection() {
+        tracing::warn!(
+            "the memory budget for transactional ids is full, so new ones get POLICY_VIOLATION; reuse ids, lower \
+             transactional.id.expiration.ms, or raise transaction.coordinator.memory.bytes"
+        );
+    }
+}
+
 fn log_producer_id_excess(node: &Node) {
     if let Some(excess) = node.take_producer_id_excess() {
         tracing::warn!(
@@ -81,6 +91,7 @@ pub(crate) fn log_new_events(node: &Node) {
     crate::balancer::log_new_events(node);
     log_cut_off(node);
     log_producer_id_excess(node);
+    log_transaction_rejection(node);
     for abort in node.take_mirror_aborts() {
         tracing::warn!(
             topic = &*abort.replica.topic,

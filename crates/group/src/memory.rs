@@ -1,7 +1,6 @@
 //! Estimates the memory of groups, and how much a request would add to it.
 //!
-//! The sizes include the unused room in B-tree nodes. A request that only replaces state adds nothing, so a full
-//! budget does not stop the commits, heartbeats and rebalances of existing members.
+//! The sizes include the unused room in B-tree nodes. A request that only replaces state adds nothing.
 
 use crate::api::{Api, Request};
 use crate::groups::{Group, GroupCoordinator, GroupRef, Members};
@@ -114,8 +113,13 @@ impl GroupCoordinator {
                 (&it.group_id, member(&it.group_id, &it.member_id, true, join_bytes(it)))
             }
             Api::SyncGroup(it) => {
-                let sizes = it.assignments.iter().map(|one| 2 * one.assignment.len());
-                (&it.group_id, sizes.map(|bytes| bytes.saturating_sub(FREE_BYTES)).sum())
+                let sizes =
+                    it.assignments.iter().filter(|one| 2 * one.assignment.len() > FREE_BYTES);
+                let added = sizes.map(|one| {
+                    let known = self.assignment_bytes(&it.group_id, &one.member_id);
+                    (2 * one.assignment.len()).saturating_sub(known.max(FREE_BYTES))
+                });
+                (&it.group_id, added.sum())
             }
             Api::ConsumerGroupHeartbeat(it) if it.member_epoch >= 0 => {
                 let names = it.subscribed_topic_names.iter().flatten();
@@ -157,6 +161,11 @@ impl GroupCoordinator {
             GroupRef::Streams(group) => group.subscription_bytes(member),
             GroupRef::Share(group) => Some(group.members.get(member)?.subscription_bytes()),
         }
+    }
+
+    fn assignment_bytes(&self, group: &str, member: &str) -> usize {
+        let Some(GroupRef::Classic(group)) = self.find(group) else { return 0 };
+        group.members().get(member).map_or(0, |member| 2 * member.assignment.len())
     }
 
     fn commit_growth(&self, request: &OffsetCommitRequest, in_transaction: bool) -> usize {

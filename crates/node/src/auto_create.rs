@@ -9,6 +9,7 @@ use crate::coordinators::internal_topic;
 use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of topics that one request creates. The client's retry creates the rest.
 const CREATED_AT_ONCE_MAX: usize = 1000;
@@ -17,21 +18,32 @@ const CREATED_AT_ONCE_MAX: usize = 1000;
 /// commands, so they would otherwise pile up in the controller's queue.
 const CREATED_IN_SECOND_MAX: usize = 2 * CREATED_AT_ONCE_MAX;
 
-/// The number of topics that this broker has requested in one second of the monotonic clock.
+/// Beyond that number, a principal may still reach this one. So one client cannot starve the others.
+const OF_PRINCIPAL_IN_SECOND_MIN: usize = 100;
+
+/// The topics that this broker has requested in one second of the monotonic clock.
 #[derive(Default)]
 pub(crate) struct RecentCreations {
     second: u64,
-    count: usize,
+    names: BTreeSet<Box<str>>,
+    counts_by_principal: BTreeMap<Box<str>, usize>,
 }
 
 impl RecentCreations {
-    fn admit(&mut self, now: Now) -> bool {
+    /// Keeps the names that may be requested now. Each name is requested once in a second.
+    fn admit(&mut self, principal: &str, missing: &mut Vec<Str>, now: Now) {
         let second = now.monotonic_ms / 1_000;
         if second > self.second {
-            *self = Self { second, count: 0 };
+            *self = Self { second, ..Self::default() };
         }
-        self.count += 1;
-        self.count <= CREATED_IN_SECOND_MAX
+        let count = self.counts_by_principal.entry(principal.into()).or_default();
+        missing.retain(|name| {
+            let has_room =
+                self.names.len() < CREATED_IN_SECOND_MAX || *count < OF_PRINCIPAL_IN_SECOND_MIN;
+            let is_admitted = has_room && self.names.insert(Box::from(&**name));
+            *count += usize::from(is_admitted);
+            is_admitted
+        });
     }
 }
 
@@ -43,7 +55,7 @@ pub(crate) fn create(call: &mut Call<'_>, mut missing: Vec<Str>) {
     missing.truncate(CREATED_AT_ONCE_MAX);
     if call.view.settings.memory.limit().is_some() && !missing.is_empty() {
         let mut recent = call.node.clients.auto_creations.lock();
-        missing.retain(|_| recent.admit(call.now));
+        recent.admit(&call.context.principal, &mut missing, call.now);
     }
     if missing.is_empty() {
         return;

@@ -228,7 +228,13 @@ impl FetchSessions {
         let count_before = session.count();
         session.update(named, forgotten);
         if session.count() != count_before {
-            self.with_state(|state| state.resize(id, session.count()));
+            let is_kept = self.with_state(|state| {
+                state.resize(id, session.count());
+                state.sessions.contains_key(&id)
+            });
+            if !is_kept && session.count() > 0 && request.epoch != INITIAL_EPOCH {
+                return Err(ErrorCode::FetchSessionIdNotFound);
+            }
         }
         if session.count() == 0 {
             return Ok(SessionPlan::Full { requested: Vec::new() });
@@ -312,9 +318,8 @@ impl State {
         if session.by_id != request.by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
-        if session.partitions_count + named_count > SESSION_PARTITIONS_MAX
-            || self.partitions_count + named_count > self.partitions_max
-        {
+        // The session may have the named partitions already, so `resize` checks the sum.
+        if named_count > SESSION_PARTITIONS_MAX.min(self.partitions_max) {
             self.remove(request.id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
@@ -323,14 +328,14 @@ impl State {
         Ok(Arc::clone(&session.partitions))
     }
 
-    /// Records a session's number of partitions. It ends if it has none, or if other sessions have taken the room.
+    /// Records a session's number of partitions. It ends if it has none, or too many.
     fn resize(&mut self, id: i32, count: usize) {
         let Some(session) = self.sessions.get_mut(&id) else { return };
         self.partitions_count -= std::mem::replace(&mut session.partitions_count, count);
         self.partitions_count += count;
         if count == 0 {
             self.ended.extend(self.sessions.remove(&id));
-        } else if self.partitions_count > self.partitions_max {
+        } else if count > SESSION_PARTITIONS_MAX || self.partitions_count > self.partitions_max {
             self.remove(id);
         }
     }
@@ -531,5 +536,16 @@ mod tests {
         assert_eq!(sessions.counts().0, 2);
         let gone = sessions.begin(request(first, 1), Vec::new(), &[], 0);
         assert_eq!(gone.err(), Some(ErrorCode::FetchSessionIdNotFound));
+    }
+
+    #[test]
+    fn a_full_cache_ends_only_a_session_that_grows() {
+        let sessions = FetchSessions::new(10, 2, 1);
+        let id = created(&sessions, vec![partition_fetch(0, 0), partition_fetch(1, 0)], 0);
+        let moved = sessions.begin(request(id, 1), vec![partition_fetch(1, 7)], &[], 0);
+        assert_eq!(serve_first(moved).0, id);
+        let grown = sessions.begin(request(id, 2), vec![partition_fetch(2, 0)], &[], 0);
+        assert_eq!(grown.err(), Some(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(sessions.counts(), (0, 0));
     }
 }

@@ -5,6 +5,9 @@
 //!
 //! The last quarter of the budget is a reserve, of which one principal may take a quarter. So a tenant that has filled
 //! the rest does not lock out the others. Loading is never refused, so a broker starts with more than its budget too.
+//!
+//! Existing groups and transactional ids must survive restarts and rebalances, in which they grow for a while. So they
+//! get a larger part of the reserve, and an overdraft beyond the budget.
 
 use super::{Coordinator, CoordinatorKind, HostedMachine};
 use crate::node::Node;
@@ -17,11 +20,17 @@ use headwater_types::Now;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 const RESERVE_DIVISOR: usize = 4;
 /// One principal may take this fraction of the budget from the reserve.
 const PRINCIPAL_DIVISOR: usize = 16;
+/// A principal's existing groups or ids may take this many such parts. That leaves one part for another principal.
+const EXISTING_PARTS: usize = 3;
+/// Existing groups or ids may exceed the budget by this fraction of it.
+const OVERDRAFT_DIVISOR: usize = 4;
+/// After a rejection, similar requests cause no measurement for this time, in ms.
+const MEASUREMENT_PAUSE_MS: u64 = 100;
 /// A measurement is repeated after this time, in ms, because state also expires.
 const MEASUREMENT_AGE_MAX_MS: u64 = 1_000;
 /// The most memory that one byte of a group's record takes. A partition has four bytes in an assignment.
@@ -61,7 +70,10 @@ pub(crate) trait Measured: headwater_coordinator::Machine {
 pub(super) struct MemoryBudget {
     /// The last measurement, plus all that may have been added since.
     estimate: AtomicUsize,
+    /// The lowest measurement since the last loading. If it exceeds the budget, the overdraft begins there.
+    loaded: AtomicUsize,
     rejections: AtomicU64,
+    is_logged: AtomicBool,
     /// This lock is taken before those of the state machines.
     reserve: Mutex<Reserve>,
 }
@@ -71,6 +83,8 @@ struct Reserve {
     measured_bytes: usize,
     measured_ms: Option<u64>,
     by_principal: BTreeMap<Box<str>, Taken>,
+    /// When a request was rejected right after a measurement, by its principal and by whether its key exists.
+    rejected_ms: BTreeMap<(Box<str>, bool), u64>,
 }
 
 /// One principal's use of the reserve.
@@ -82,6 +96,10 @@ struct Taken {
 }
 
 impl MemoryBudget {
+    pub(super) fn add_loaded(&self, bytes: usize) {
+        self.loaded.store(self.estimate.fetch_add(bytes, Relaxed) + bytes, Relaxed);
+    }
+
     pub(super) fn add(&self, bytes: usize) {
         if bytes > 0 {
             self.estimate.fetch_add(bytes, Relaxed);
@@ -104,6 +122,13 @@ pub struct BudgetUsage {
 }
 
 impl Node {
+    /// Returns true once, after the budget for transactional ids has rejected its first request.
+    #[doc(hidden)]
+    pub fn take_first_transaction_rejection(&self) -> bool {
+        let budget = &self.transactions.coordinator.budget;
+        budget.rejections.load(Relaxed) > 0 && !budget.is_logged.swap(true, Relaxed)
+    }
+
     /// Measures the coordinators that have a memory budget.
     #[doc(hidden)]
     pub fn coordinator_memory(&self, now: Now) -> Vec<BudgetUsage> {
@@ -119,10 +144,12 @@ impl Node {
 
 impl<K: CoordinatorKind> Coordinator<K> {
     /// Whether a request fits the budget. The caller must not hold the lock of a state machine.
+    ///
+    /// The requests for share states have no principal, so each group counts as one.
     pub(super) fn admit(
         &self,
         hosted: &HostedMachine<K>,
-        principal: &str,
+        principal: Option<&str>,
         (request, in_transaction): (&K::Request, bool),
         limit: usize,
         now: Now,
@@ -134,20 +161,41 @@ impl<K: CoordinatorKind> Coordinator<K> {
         let needs_reserve = || budget.estimate.load(Relaxed) + bytes > unreserved(limit);
         if needs_reserve() {
             let mut reserve = budget.reserve.lock();
+            // A share group's states are spread over all partitions.
+            let exists = hosted.bytes_of(key) > 0
+                || principal.is_none() && self.all().iter().any(|one| one.bytes_of(key) > 0);
+            let principal = principal.unwrap_or(key);
             let fits = |reserve: &Reserve| {
+                let (own_max, all_max) = if exists {
+                    let start = limit.max(budget.loaded.load(Relaxed));
+                    (share * EXISTING_PARTS, start.saturating_add(limit / OVERDRAFT_DIVISOR))
+                } else {
+                    (share, limit)
+                };
                 let taken = reserve.by_principal.get(principal).map_or(0, |taken| taken.bytes);
-                taken + bytes <= share && budget.estimate.load(Relaxed) + bytes <= limit
+                taken + bytes <= own_max && budget.estimate.load(Relaxed) + bytes <= all_max
             };
             let unmeasured = budget.estimate.load(Relaxed).saturating_sub(reserve.measured_bytes);
-            let is_old = |at_ms| now.monotonic_ms.saturating_sub(at_ms) >= MEASUREMENT_AGE_MAX_MS;
-            // An estimate alone never causes a rejection.
-            if reserve.measured_ms.is_none_or(is_old)
-                || unmeasured > if fits(&reserve) { share } else { 0 }
-            {
+            let age_ms = |at_ms: u64| now.monotonic_ms.saturating_sub(at_ms);
+            let sender = (Box::from(principal), exists);
+            let rejected_ms = reserve.rejected_ms.get(&sender);
+            let is_paused = rejected_ms.is_some_and(|at_ms| age_ms(*at_ms) < MEASUREMENT_PAUSE_MS);
+            // An estimate alone never causes a sender's first rejection.
+            let must_measure = reserve
+                .measured_ms
+                .is_none_or(|at_ms| age_ms(at_ms) >= MEASUREMENT_AGE_MAX_MS)
+                || if fits(&reserve) { unmeasured > share } else { unmeasured > 0 && !is_paused };
+            if must_measure {
                 self.measure(&mut reserve, limit, now);
             }
             if needs_reserve() {
                 if !fits(&reserve) {
+                    if must_measure {
+                        reserve
+                            .rejected_ms
+                            .retain(|_, at_ms| age_ms(*at_ms) < MEASUREMENT_PAUSE_MS);
+                        reserve.rejected_ms.insert(sender, now.monotonic_ms);
+                    }
                     budget.rejections.fetch_add(1, Relaxed);
                     return false;
                 }
@@ -167,6 +215,7 @@ impl<K: CoordinatorKind> Coordinator<K> {
         // Other threads may have added to the estimate meanwhile.
         self.budget.estimate.fetch_add(bytes, Relaxed);
         self.budget.estimate.fetch_sub(replaced, Relaxed);
+        self.budget.loaded.fetch_min(bytes, Relaxed);
         (reserve.measured_bytes, reserve.measured_ms) = (bytes, Some(now.monotonic_ms));
         reserve.by_principal.retain(|_, Taken { bytes: taken, sizes_before }| {
             *taken = 0;

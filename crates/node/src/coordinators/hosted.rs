@@ -181,7 +181,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         out: &mut Outbox,
     ) -> Option<K::Response> {
         if let Some(limit) = K::budget_bytes(&node.view().settings) {
-            let principal = sender.map_or("", |sender| &sender.principal);
+            let principal = sender.map(|sender| &*sender.principal);
             let request_of = (&request, transaction.is_some());
             if !K::coordinator(node).admit(self, principal, request_of, limit, now) {
                 return Some(K::refuse(&request, ErrorCode::PolicyViolation));
@@ -322,7 +322,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
             }
         };
         let shard = Box::new(loader.finish(step.now, &step.cluster, high_watermark));
-        K::coordinator(step.node).budget.add(shard_bytes(&shard));
+        K::coordinator(step.node).budget.add_loaded(shard_bytes(&shard));
         self.poll_active(inner, shard, step);
     }
 

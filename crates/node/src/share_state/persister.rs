@@ -200,7 +200,8 @@ impl Inner {
             match error {
                 ErrorCode::FencedLeaderEpoch
                 | ErrorCode::FencedStateEpoch
-                | ErrorCode::InvalidRequest => {}
+                | ErrorCode::InvalidRequest
+                | ErrorCode::PolicyViolation => {}
                 // Fail if this broker does not know the partition either. Otherwise retry, because the coordinator's
                 // metadata lags.
                 ErrorCode::UnknownTopicOrPartition

@@ -360,3 +360,41 @@ fn the_brokers_own_authorization_failure_is_not_passed_to_the_client() {
     broker.peer_responds(&ask, Ok(response));
     assert_eq!(reset_outcome(&mut broker), Some(ErrorCode::CoordinatorNotAvailable));
 }
+
+#[test]
+fn a_wide_group_leaves_memory_for_another_and_gets_a_clear_error() {
+    let settings = vec![
+        ("memory.limit.bytes", "67108864"),
+        ("share.coordinator.state.topic.num.partitions", "2"),
+    ];
+    let mut broker = Broker::start_with(crate::support::Options { settings, ..Default::default() });
+    create(&mut broker, "t", 200, &[]);
+    let feature = "share.version".into();
+    let level = FeatureUpdateKey { feature, max_version_level: 1, ..Default::default() };
+    broker
+        .request(2, &UpdateFeaturesRequest { feature_updates: vec![level], ..Default::default() });
+    assert_eq!(find(&mut broker, 6, 0, "g"), OK);
+    let mut reset = |group: &str, count: i32| {
+        let partition = |partition_index| alter::AlterShareGroupOffsetsRequestPartition {
+            partition_index,
+            ..Default::default()
+        };
+        let topics = vec![alter::AlterShareGroupOffsetsRequestTopic {
+            topic_name: "t".into(),
+            partitions: (0..count).map(partition).collect(),
+            ..Default::default()
+        }];
+        let request = alter::AlterShareGroupOffsetsRequest {
+            group_id: group.into(),
+            topics,
+            ..Default::default()
+        };
+        broker.send(0, &request);
+        (0..10).find_map(|_| {
+            broker.advance_time(100);
+            reset_outcome(&mut broker)
+        })
+    };
+    assert_eq!(reset(&"w".repeat(1_000), 200), Some(ErrorCode::PolicyViolation));
+    assert_eq!(reset("narrow", 4), Some(OK));
+}

@@ -76,6 +76,82 @@ fn a_full_budget_stops_only_growth() {
     assert!(fill(&mut broker, "z") > counts[0] / 2);
 }
 
+/// Commits the offset of partition 0 with metadata of this length.
+fn commit_long(broker: &mut Broker, group: &str, bytes: usize) -> ErrorCode {
+    let mut request = committing(group, "t", 1);
+    request.topics[0].partitions[0].committed_metadata = Some("m".repeat(bytes).into());
+    code(broker.request(8, &request).topics[0].partitions[0].error_code)
+}
+
+#[test]
+fn existing_groups_have_a_bounded_overdraft() {
+    let mut broker = limited();
+    let counts = ["a", "b", "c", "d", "e", "f"].map(|user| fill(&mut broker, user));
+    assert_eq!(commit_long(&mut broker, "new", 4_096), ErrorCode::PolicyViolation);
+
+    // A restarted consumer has a new member id.
+    let given = broker.request(5, &joining("a0", ""));
+    assert_eq!(code(given.error_code), ErrorCode::MemberIdRequired);
+    let joined = broker.request(5, &joining("a0", &given.member_id));
+    let assignment = SyncGroupRequestAssignment {
+        member_id: joined.member_id.clone(),
+        assignment: vec![0; 10_000].into(),
+        ..Default::default()
+    };
+    let synced = broker.request(3, &syncing("a0", &joined, vec![assignment]));
+    assert_eq!(code(synced.error_code), ErrorCode::None);
+
+    let grown = (1..counts[0])
+        .take_while(|it| commit_long(&mut broker, &format!("a{it}"), 4_096) == ErrorCode::None);
+    assert!((5..20).contains(&grown.count()));
+    assert!((BUDGET_BYTES..BUDGET_BYTES * 5 / 4).contains(&usage(&broker, "groups").0));
+}
+
+#[test]
+fn a_rejected_principal_causes_one_measurement_in_100_ms() {
+    let mut broker = limited();
+    fill(&mut broker, "a");
+    assert_eq!(commit_as(&mut broker, "b", "b0"), ErrorCode::None);
+    let groups_names = (0..20).map(|number| format!("a{number}").into()).collect();
+    broker.request(2, &DeleteGroupsRequest { groups_names, ..Default::default() });
+    assert_eq!(commit_as(&mut broker, "a", "new"), ErrorCode::PolicyViolation);
+    broker.advance_time(100);
+    assert_eq!(commit_as(&mut broker, "a", "new"), ErrorCode::None);
+}
+
+#[test]
+fn a_known_producer_begins_a_wide_transaction_when_the_budget_is_full() {
+    use headwater_protocol::messages::add_partitions_to_txn::{
+        AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
+    };
+    let mut settings = AT_ONCE.to_vec();
+    settings
+        .extend([("transaction.coordinator.memory.bytes", "100000"), ("num.partitions", "800")]);
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+    let topic = MetadataRequestTopic { name: Some("wide".into()), ..Default::default() };
+    broker.request(9, &MetadataRequest { topics: Some(vec![topic]), ..Default::default() });
+    broker
+        .request(3, &FindCoordinatorRequest { key: "a".into(), key_type: 1, ..Default::default() });
+    let mut init = |number: usize| {
+        let transactional_id = Some(number.to_string().into());
+        let usual = InitProducerIdRequest { transaction_timeout_ms: 60_000, ..Default::default() };
+        broker.request(5, &InitProducerIdRequest { transactional_id, ..usual })
+    };
+    let first = init(0);
+    assert!((1..100).any(|number| code(init(number).error_code) == ErrorCode::PolicyViolation));
+    let partitions = (0..800).collect();
+    let topic = AddPartitionsToTxnTopic { name: "wide".into(), partitions, ..Default::default() };
+    let request = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: "0".into(),
+        v3_and_below_producer_id: first.producer_id,
+        v3_and_below_producer_epoch: first.producer_epoch,
+        v3_and_below_topics: vec![topic],
+        ..Default::default()
+    };
+    let added = broker.request(3, &request).results_by_topic_v3_and_below;
+    assert_eq!(code(added[0].results_by_partition[0].partition_error_code), ErrorCode::None);
+}
+
 #[test]
 fn loaded_groups_count() {
     let mut broker = limited();
@@ -102,6 +178,7 @@ fn transactional_ids_count_by_their_length() {
     assert_eq!(codes[8..], [ErrorCode::None, ErrorCode::PolicyViolation]);
     assert_eq!(init(0), ErrorCode::None, "a known producer restarts");
     assert_eq!(usage(&broker, "transactions").1, 1);
+    assert_eq!([(); 2].map(|()| broker.node.take_first_transaction_rejection()), [true, false]);
 }
 
 #[test]
@@ -129,4 +206,18 @@ fn a_memory_limit_paces_automatic_topic_creation() {
     assert_eq!(request(&mut broker, 2_000, 1), 0);
     broker.advance_time(1_000);
     assert_eq!(request(&mut broker, 2_000, 1), 1);
+
+    // Repeated names do not count, and another principal does not wait.
+    (0..3).for_each(|_| assert_eq!(request(&mut broker, 0, 1_000), 1));
+    assert_eq!(request(&mut broker, 2_001, 1), 2);
+    assert_eq!(request(&mut broker, 1_000, 1_000), 2);
+    let other = broker.connect();
+    broker.worker.connection(other).expect("connected").context.principal = "User:other".into();
+    let topic = MetadataRequestTopic { name: Some("own".into()), ..Default::default() };
+    broker.request_on(
+        other,
+        9,
+        &MetadataRequest { topics: Some(vec![topic]), ..Default::default() },
+    );
+    assert_eq!(broker.image.topic_count(), 3);
 }

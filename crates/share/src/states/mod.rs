@@ -146,12 +146,12 @@ impl ShareStates {
     }
 }
 
-/// Handles InitializeShareGroupState, and returns the state to write, if any. `order` compares the request's fencing
-/// token with the stored one.
 fn bytes_of((key, snapshot): (&ShareKey, &Snapshot)) -> usize {
     SNAPSHOT_BYTES + key.group.len() + size_of_val(snapshot.state.batches.as_slice())
 }
 
+/// Handles InitializeShareGroupState, and returns the state to write, if any. `order` compares the request's fencing
+/// token with the stored one.
 fn initialize(
     stored: Option<&ShareState>,
     state_epoch: i32,
