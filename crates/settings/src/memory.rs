@@ -27,7 +27,7 @@ pub enum Budget {
     Configs,
     /// Partly received requests of an ordinary size.
     Frames,
-    /// Partly received requests of several MiB.
+    /// Partly received requests of several MiB. No batch may decompress to more either.
     HugeFrames,
     /// The decoded form of one request.
     Decoding,

@@ -16,6 +16,8 @@ use std::error::Error;
 const LOG_APPEND_TIME: i16 = 0x08;
 /// The most record errors reported for a rejected batch, which may have millions of records.
 const PROBLEMS_MAX: usize = 1000;
+/// The memory that the cleaner needs for each record of a batch.
+const RECORD_MEMORY_BYTES: usize = 64;
 /// The position of the CRC field. The CRC covers the bytes from `CRC_COVERS_FROM` on.
 const CRC_AT: usize = 17;
 const CRC_COVERS_FROM: usize = 21;
@@ -93,11 +95,14 @@ impl Log {
         batches: Vec<ValidBatch>,
         now_ms: i64,
         options: AppendOptions,
+        decompressed_bytes_max: usize,
     ) -> Result<Vec<ValidatedBatch>, AppendError> {
         if options.origin == Origin::Client && batches.len() != 1 {
             return Err(invalid("Compressed outer record has more than one batch"));
         }
-        let rules = LogValidator { config: &self.config, now_ms, partition: &self.identity };
+        let decompressed_bytes_max = decompressed_bytes_max.min(DECOMPRESSED_BYTES_MAX);
+        let (config, partition) = (&*self.config, &*self.identity);
+        let rules = LogValidator { config, now_ms, partition, decompressed_bytes_max };
         batches.into_iter().map(|batch| rules.check(batch, options.origin)).collect()
     }
 }
@@ -107,6 +112,7 @@ struct LogValidator<'a> {
     config: &'a LogConfig,
     now_ms: i64,
     partition: &'a LogIdentity,
+    decompressed_bytes_max: usize,
 }
 
 impl LogValidator<'_> {
@@ -115,6 +121,9 @@ impl LogValidator<'_> {
         let mut head = ValidatedBatch::new(batch.clone())?.head;
         if origin == Origin::Client {
             self.check_client_header(&head)?;
+        }
+        if self.decompressed_bytes_max < DECOMPRESSED_BYTES_MAX && batch.codec() != Codec::None {
+            self.check_count(&head)?;
         }
         if batch.has_linked_blocks() {
             let problem = String::from("the blocks of its LZ4 frame depend on each other");
@@ -137,13 +146,14 @@ impl LogValidator<'_> {
         if let Some(compression) = compression {
             // Always scan the records before recompressing, or the new header could claim records that do not exist.
             let kept_bytes = self.kept_bytes_max(compression.codec);
-            let records =
-                batch.records(kept_bytes).map_err(|error| match error {
-                    BatchError::Compression {
-                        source: CompressionError::TooLarge { .. }, ..
-                    } if kept_bytes < DECOMPRESSED_BYTES_MAX => self.too_large_uncompressed(&batch),
-                    other => corrupt(other),
-                })?;
+            let records = batch.records(kept_bytes).map_err(|error| match error {
+                BatchError::Compression { source: CompressionError::TooLarge { .. }, .. }
+                    if kept_bytes < self.decompressed_bytes_max =>
+                {
+                    self.too_large_uncompressed(&batch)
+                }
+                other => corrupt(other),
+            })?;
             let mut check = RecordCheck::new(self, &head);
             let summary = records.scan(|record| check.visit(record));
             max_timestamp = check.finish(summary)?;
@@ -154,7 +164,8 @@ impl LogValidator<'_> {
             max_timestamp = match check.check_by_bounds(&batch) {
                 Some(latest) => latest,
                 None => {
-                    let summary = batch.scan(DECOMPRESSED_BYTES_MAX, |record| check.visit(record));
+                    let summary =
+                        batch.scan(self.decompressed_bytes_max, |record| check.visit(record));
                     check.finish(summary)?
                 }
             };
@@ -175,15 +186,15 @@ impl LogValidator<'_> {
     fn kept_bytes_max(&self, codec: Codec) -> usize {
         let records_bytes = (self.config.max_message_bytes as usize).saturating_sub(HEAD_BYTES);
         match codec {
-            Codec::None => records_bytes.min(DECOMPRESSED_BYTES_MAX),
-            _ => DECOMPRESSED_BYTES_MAX,
+            Codec::None => records_bytes.min(self.decompressed_bytes_max),
+            _ => self.decompressed_bytes_max,
         }
     }
 
     /// Builds the error for a batch that is too large once decompressed. Scans the records, without buffering them, to
     /// report that size.
     fn too_large_uncompressed(&self, batch: &ValidBatch) -> AppendError {
-        match batch.scan(DECOMPRESSED_BYTES_MAX, |_| ()) {
+        match batch.scan(self.decompressed_bytes_max, |_| ()) {
             Ok(summary) => AppendError::BatchTooLarge {
                 bytes: HEAD_BYTES + summary.records_bytes,
                 limit_bytes: self.config.max_message_bytes as usize,
@@ -245,6 +256,17 @@ impl LogValidator<'_> {
                 "Invalid sequence number {} in record batch with producerId {} in topic partition \
                  {name}",
                 head.base_sequence, head.producer
+            )));
+        }
+        Ok(())
+    }
+
+    /// Tiny records take more memory in the cleaner than in their decompressed batch.
+    fn check_count(&self, head: &ParsedHeader) -> Result<(), AppendError> {
+        let (count, limit) = (head.count, self.decompressed_bytes_max / RECORD_MEMORY_BYTES);
+        if usize::try_from(count).is_ok_and(|count| count > limit) {
+            return Err(invalid(format!(
+                "The batch has {count} records, and the broker's memory limit allows {limit}"
             )));
         }
         Ok(())

@@ -58,8 +58,10 @@ pub(crate) use following::{
     Busy, FetchedData, FollowError, NextFetch, PendingTruncation, truncate_all,
 };
 use headwater_log::{AppendError, Appended, ChangeError, DiskError, OpenError, ReadError};
+use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::PartitionImage;
+use headwater_metadata::internal::Budget;
 use headwater_replication::Leader;
 use headwater_types::{
     BrokerId, EndOffset, LeaderEpoch, Offset, ProducerId, Ticket, TopicPartition,
@@ -238,6 +240,8 @@ pub struct Partition {
     hints: Hints,
     /// The broker's `producer.id.expiration.ms`, which may change at run time.
     pub(crate) producer_id_expiration_ms: AtomicI64,
+    /// The memory limit's bound on the decompressed size of a new batch.
+    decompressed_bytes_max: usize,
     idleness: Idleness,
     /// Held while a move finishes or a log is discarded. Lock it before `state`. Topic deletion waits for it, because
     /// those operations rename directories that a recreated topic would also use.
@@ -275,11 +279,7 @@ struct State {
 
 impl Partition {
     /// Creates a partition. Its log files, if any, are opened on first use.
-    pub(crate) fn new(
-        init: PartitionInit,
-        metadata: Metadata,
-        producer_id_expiration_ms: i64,
-    ) -> Self {
+    pub(crate) fn new(init: PartitionInit, metadata: Metadata, settings: &BrokerConfig) -> Self {
         let PartitionInit { id, name, me, log_dir, has_files, broker } = init;
         let Metadata { image, next_leader, config } = metadata;
         let phase = match log_dir.has_failed() {
@@ -295,7 +295,11 @@ impl Partition {
             log_dir: ArcSwap::new(log_dir),
             broker,
             hints,
-            producer_id_expiration_ms: AtomicI64::new(producer_id_expiration_ms),
+            producer_id_expiration_ms: AtomicI64::new(settings.producer_id_expiration_ms),
+            decompressed_bytes_max: settings
+                .memory
+                .cap(Budget::HugeFrames, usize::MAX)
+                .max(settings.socket_request_max_bytes),
             idleness: Idleness::busy(),
             move_end: Mutex::default(),
             deferred: Mutex::default(),

@@ -22,6 +22,7 @@ mod follower;
 mod hand_over;
 mod leader;
 mod lifecycle;
+mod memory;
 mod mirroring;
 mod moves;
 mod nearest;

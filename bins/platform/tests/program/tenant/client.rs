@@ -5,6 +5,9 @@ use headwater_client::protocol::header::{decode_response, encode_request};
 use headwater_client::protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
 use headwater_client::protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_client::protocol::messages::init_producer_id::InitProducerIdRequest;
+use headwater_client::protocol::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
 use headwater_client::protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -13,7 +16,9 @@ use headwater_client::protocol::messages::produce::{
 };
 use headwater_client::protocol::messages::sasl_authenticate::SaslAuthenticateRequest;
 use headwater_client::protocol::messages::sasl_handshake::SaslHandshakeRequest;
-use headwater_client::protocol::records::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
+use headwater_client::protocol::records::{
+    BatchBuilder, BatchOptions, Codec, Compression, NewRecord, ProducerStamp,
+};
 use headwater_client::protocol::types::{ErrorCode, ProducerEpoch, ProducerId, TopicId};
 use headwater_client::protocol::wire::{Reader, Records, Writer};
 use headwater_client::{Request, Str};
@@ -131,7 +136,28 @@ impl Client {
             BatchBuilder::new(BatchOptions { producer: producer.map(stamp), ..Default::default() });
         let timestamp = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
         batch.push(NewRecord { timestamp, value: Some(value), ..Default::default() }).unwrap();
-        let records = Some(Records::in_memory(batch.finish().unwrap().into_bytes()));
+        self.send_batch(topic, partitions, Records::in_memory(batch.finish().unwrap().into_bytes()))
+    }
+
+    /// Writes so many zeros in a small batch, and makes the broker decompress it to find an offset by time.
+    pub fn produce_and_look_up(&mut self, topic: &str, bytes: usize) -> Outcome {
+        let compression = Compression { codec: Codec::Zstd, level: None };
+        let mut batch = BatchBuilder::new(BatchOptions { compression, ..Default::default() });
+        let now: i64 = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
+        for (timestamp, value) in [(now, &vec![0; bytes][..]), (now + 1, b"last")] {
+            batch.push(NewRecord { timestamp, value: Some(value), ..Default::default() }).unwrap();
+        }
+        let records = Records::in_memory(batch.finish().unwrap().into_bytes());
+        when_ready(|| self.send_batch(topic, 1, records.clone()))?;
+        let partitions = vec![ListOffsetsPartition { timestamp: now + 1, ..Default::default() }];
+        let topics =
+            vec![ListOffsetsTopic { name: topic.into(), partitions, ..Default::default() }];
+        let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+        check(self.call(2, &request)?.topics[0].partitions[0].error_code)
+    }
+
+    fn send_batch(&mut self, topic: &str, partitions: usize, records: Records) -> Outcome {
+        let records = Some(records);
         let data =
             |index| PartitionProduceData { index, records: records.clone(), ..Default::default() };
         let partition_data = (0..).take(partitions).map(data).collect();

@@ -32,6 +32,8 @@ const BATCH_BYTES: usize = 700 << 10;
 /// The memory that the test assumes for an item without its name, and for a replica.
 const ITEM_BYTES: usize = 400;
 const REPLICA_BYTES: usize = 2_000;
+/// A broker without a memory limit accepts a batch that decompresses to this size.
+const DECOMPRESSED_BYTES_MAX: usize = 250 << 20;
 const GROUP_RESOURCE: i8 = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +46,7 @@ pub enum Kind {
     ProducerIds,
     TransactionalIds,
     RestConsumers,
+    CompressedBatches,
     Offsets,
     ClassicMembers,
     ConsumerMembers,
@@ -51,7 +54,7 @@ pub enum Kind {
     StreamsMembers,
 }
 
-pub const KINDS: [Kind; 13] = [
+pub const KINDS: [Kind; 14] = [
     Kind::Topics,
     Kind::GroupConfigs,
     Kind::Metadata,
@@ -60,6 +63,7 @@ pub const KINDS: [Kind; 13] = [
     Kind::ProducerIds,
     Kind::TransactionalIds,
     Kind::RestConsumers,
+    Kind::CompressedBatches,
     Kind::Offsets,
     Kind::ClassicMembers,
     Kind::ConsumerMembers,
@@ -152,6 +156,12 @@ impl Tenant {
                 let request = format!("POST /consumers/{}", self.name(name_bytes.min(249)));
                 let (status, _) = ask(&self.rest, &request, "", "{}");
                 (named(1), if status == 200 { Ok(()) } else { Err(ErrorCode::PolicyViolation) })
+            }
+            Kind::CompressedBatches => {
+                let bytes = (count * name_bytes).min(DECOMPRESSED_BYTES_MAX);
+                let outcome = self.client.produce_and_look_up(NARROW_TOPIC, bytes);
+                // The broker keeps nothing of it, so one request is enough.
+                (super::ASKED_BYTES_MAX, outcome)
             }
             Kind::Offsets => {
                 let (metadata, group) =
