@@ -55,6 +55,7 @@ DIGEST = "sha256:" + "0" * 64
 BAD_VALUES: list[tuple[str, Values]] = [
     ("replicas", {"replicas": 2}),
     ("replica", {"replica": 3}),
+    ("tls.combined", APART | OWN_SECRETS),
     ("without", {"without": ["broker"]}),
     ("user", {"admin": {"user": "a;User:b"}}),
     ("propertyName", {"config": {"a\nb": "c"}}),
@@ -231,7 +232,8 @@ def check_layouts() -> tuple[Release, Release, Release]:
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
     run(*f"{request} -subj /CN=clients -keyout clients.key -out clients.crt".split())
     signed = "-CA clients.crt -CAkey clients.key -addext basicConstraints=CA:FALSE"
-    run(*f"{request} -subj /CN=bob {signed} -keyout bob.key -out bob.crt".split())
+    for name in ["bob", "node"]:
+        run(*f"{request} -subj /CN={name} {signed} -keyout {name}.key -out {name}.crt".split())
     run("kubectl", "create", "secret", "generic", "clients-ca", "--from-file=ca.crt=clients.crt")
     run("helm", "uninstall", "headwater")
     # The manual's example, without its secrets.
@@ -330,7 +332,8 @@ def check_growth(engine: Engine, alone: Release, nodes: Release, services: Relea
         stores = ["-Xssl.ca.location=ca.crt", f"-Xssl.certificate.location={name}.crt", f"-Xssl.key.location={name}.key"]
         return run(engine.cli, "-Xsecurity.protocol=SSL", *stores, "-b", f"{host}:9096", *command)
 
-    rejected("AUTHORIZATION_FAILED", with_certificate, "bob", "topic", "create", "his")
+    for name in ["bob", "node"]:
+        rejected("AUTHORIZATION_FAILED", with_certificate, name, "topic", "create", "his")
     rejected("certificate", with_certificate, "tls", "topic", "list")
     admin.kafka(f"{host}:9092", "acl add User:CN=bob all topic orders")
     retry(with_certificate, "bob", "topic", "describe", "orders")

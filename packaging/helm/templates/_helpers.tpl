@@ -159,6 +159,9 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 {{- $_ := set $own "listener.name.mtls.ssl.client.auth" "required" -}}
 {{- $_ := set $own "listener.name.mtls.ssl.truststore.location" "/etc/headwater/clients/ca.crt" -}}
 {{- $_ := set $own "listener.name.mtls.ssl.truststore.type" "PEM" -}}
+{{- /* The clients' authority must not be able to name the nodes, which are super users. */ -}}
+{{- $rules := get ($values.config | default dict) "ssl.principal.mapping.rules" | default "DEFAULT" -}}
+{{- $_ := set $own "listener.name.mtls.ssl.principal.mapping.rules" (printf "RULE:^%s$/ANONYMOUS/,%s" (regexQuoteMeta $subject | replace "/" "\\/") $rules) -}}
 {{- end -}}
 {{- with $values.racks -}}
 {{- if ne (len .) (int $values.replicas) -}}
@@ -176,7 +179,10 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 {{- end -}}
 {{- /* Schema validation needs the address of a separate registry. A registry in `config` wins. */ -}}
 {{- $hasRegistry := hasKey (include "headwater.servicePorts" $root | fromJson) "registry" -}}
-{{- if and (include "headwater.isSeparate" $root) $hasRegistry (include "headwater.isCombined" $root) (not (hasKey ($values.config | default dict) "confluent.schema.registry.url")) -}}
+{{- if and (include "headwater.isSeparate" $root) $hasRegistry (not (hasKey ($values.config | default dict) "confluent.schema.registry.url")) -}}
+{{- if not (include "headwater.isCombined" $root) -}}
+{{- fail "separateServices: the brokers need tls.combined to log in at the registry for schema validation. Set it, or set confluent.schema.registry.url in config" -}}
+{{- end -}}
 {{- $_ := set $own "confluent.schema.registry.url" (printf "https://%s.%s.svc:8081" (include "headwater.name" $root) $root.Release.Namespace) -}}
 {{- range $key, $value := include "headwater.stores" $root | fromYaml }}{{ $_ := set $own (print "confluent." $key) $value }}{{ end -}}
 {{- end -}}
