@@ -59,7 +59,7 @@ async fn fill(bootstrap: &str, topic: &str, keys: u64) {
     let new = NewTopic { partitions: Some(PARTITIONS as i32), ..Default::default() };
     let call = CreateTopics { topics: [(topic.to_owned(), new)].into(), ..Default::default() };
     let admin = AdminClient::new(ConsumerConfig::new(bootstrap).unwrap().client);
-    admin.create_topics(call).await.into_values().for_each(|created| drop(created.unwrap()));
+    admin.create_topics(call).await.into_values().for_each(|created| _ = created.unwrap());
     let producer = Producer::new(ProducerConfig::new(bootstrap)).unwrap();
     for number in 0..RECORDS {
         let (key, partition) = ((number % keys).to_string(), (number % PARTITIONS) as i32);

@@ -510,7 +510,7 @@ impl Fetcher {
         match Fetched::new(at.clone(), params.generation, params.offset, records, aborted) {
             Ok(None) => {}
             Ok(Some((mut fetched, end))) => {
-                fetched.finished = assigned.finished.to_skip(params.topic_id, params.offset);
+                fetched.finished = assigned.finished.list_for_fetch(params.topic_id, params.offset);
                 let position = Position { offset: end.offset.max(params.offset), epoch: end.epoch };
                 assigned.fetch_state = FetchState::At(position);
                 self.buffered.push_back((broker, Box::new(fetched)));

@@ -37,7 +37,7 @@ fn topic(name: &str, partitions: i32, configs: &[(&str, &str)]) -> NewTopic {
 impl Cluster {
     /// Three brokers with these static settings.
     fn start(settings: &[(&str, &str)]) -> Self {
-        let server = settings.iter().fold(ServerConfig::embedded(), |it, (k, v)| it.set(*k, *v));
+        let server = settings.iter().fold(ServerConfig::embedded(), |it, (k, v)| it.set(k, v));
         let configs = Arc::new(TableRules::of(server.build().unwrap()));
         let mut state = TestCluster::default();
         for id in 1..=3 {

@@ -190,7 +190,7 @@ impl Node {
                 next_leader: topic.next_leader(index),
                 config: Arc::clone(&config),
             };
-            let partition = Partition::new(init, metadata, &context.settings);
+            let partition = Partition::new(init, metadata, context.settings);
             for other in
                 self.storage.log_dirs.with_leftovers(&identity, log_dir).filter(|dir| !is_lost(dir))
             {

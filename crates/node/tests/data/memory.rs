@@ -1,5 +1,7 @@
 //! Tests what a memory limit does to batches.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
 use super::{create, outcomes, produce_request};
 use crate::support::{Broker, Options};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, Codec, Compression, NewRecord};

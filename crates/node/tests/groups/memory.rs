@@ -1,5 +1,7 @@
 //! Tests the memory budgets of the coordinators, and of automatic topic creation.
 
+#![allow(clippy::panic, reason = "helpers of tests")]
+
 use super::*;
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;

@@ -68,7 +68,7 @@ impl Client {
     /// The password is the user's name.
     pub fn log_in(address: &str, user: &str) -> Client {
         let mut client = Client::connect(address);
-        let handshake = SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() };
+        let handshake = SaslHandshakeRequest { mechanism: "PLAIN".into() };
         assert_eq!(client.call(1, &handshake).unwrap().error_code, 0);
         let auth_bytes = format!("\0{user}\0{user}").into();
         let login = SaslAuthenticateRequest { auth_bytes, ..Default::default() };

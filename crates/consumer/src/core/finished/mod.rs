@@ -43,7 +43,11 @@ impl Finished {
     }
 
     /// The list of the records to skip in a fetch from `offset`. A list of another topic id is dropped.
-    pub(super) fn to_skip(&mut self, topic_id: TopicId, offset: i64) -> Option<Arc<FinishedList>> {
+    pub(super) fn list_for_fetch(
+        &mut self,
+        topic_id: TopicId,
+        offset: i64,
+    ) -> Option<Arc<FinishedList>> {
         if self.inherited.as_ref().is_some_and(|list| list.topic_id != topic_id) {
             *self = Self::starting_at(offset);
         }

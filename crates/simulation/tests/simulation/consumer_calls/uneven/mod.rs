@@ -1,6 +1,8 @@
 //! Draws uneven work for a group: skewed keys, hanging handlers, bad records, network cuts, kills and offset resets.
 //! The brokers are healthy, so the rules about time and repeats hold strictly.
 
+#![allow(clippy::indexing_slicing, reason = "helpers of tests")]
+
 mod member;
 mod oracle;
 
