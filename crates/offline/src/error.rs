@@ -58,15 +58,19 @@ pub enum Error {
     OtherReplica(PathBuf, BrokerId),
     /// A new start offset needs exactly one partition in a broker's log folder.
     #[error("a start offset needs the directory of one partition in a broker's log directory")]
+    #[doc(hidden)]
     NeedsOnePartition,
     /// The wanted start offset of this log is beyond its end, or the log is the metadata.
     #[error("{}: the log cannot start at offset {}", .0.display(), .1)]
+    #[doc(hidden)]
     StartOffset(PathBuf, i64),
     /// The target of a copy or a move exists, or lies in the source.
     #[error("{}: the target must be a new path outside the source", .0.display())]
+    #[doc(hidden)]
     TargetTaken(PathBuf),
     /// The target of a move is on another file system.
     #[error("{} is on another file system", .0.display())]
+    #[doc(hidden)]
     OtherFileSystem(PathBuf),
     /// A source of an adoption holds no partition.
     #[error("{}: no partition is in it", .0.display())]

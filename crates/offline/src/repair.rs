@@ -24,6 +24,7 @@ pub struct Options {
     /// Give up records also if another replica in a running cluster may have them.
     pub force: bool,
     /// Also give up all records before this offset. It needs the folder of one partition.
+    #[doc(hidden)]
     pub start_offset: Option<i64>,
 }
 
