@@ -9,6 +9,7 @@ mod output;
 
 pub(crate) use output::Output;
 
+use crate::connection_memory::Charge;
 use crate::frame_budget::{FrameClock, SMALL_FRAME_MAX};
 use crate::latency::RequestTimestamps;
 use crate::logins::{LOGIN_FRAME_BYTES_MAX, LOGIN_TIME_MAX_MS};
@@ -39,6 +40,8 @@ const UNSENT_BYTES_MAX: u64 = 1 << 20;
 /// The largest request, in bytes, that is copied out of the read buffer when it must wait behind earlier requests. A
 /// larger one fills much of its buffer, so a copy would free little.
 const COPIED_BYTES_MAX: usize = 16 << 10;
+/// The memory of a request that waits behind earlier ones, besides its bytes.
+const FRAME_OVERHEAD_BYTES: usize = 64;
 /// How long sending a response may stall because the peer does not read, in ms. A lower `connections.max.idle.ms` takes
 /// precedence. Java's consumer reads only while it polls, and its polls can be 5 minutes apart
 /// (`max.poll.interval.ms`). A shorter timeout would disconnect well-behaved clients.
@@ -55,10 +58,12 @@ pub(crate) async fn serve(
     let _forgotten = CloseGuard { shell: &shell, id };
     let Some(wakeup) = shell.wakeup(id) else { return };
     let disconnect_epoch = shell.shared.faults.disconnect_epoch();
+    let charge = shell.charge(id, peer, tls.is_some());
     let (stream, tls) = match tls {
         None => (stream, None),
         // Box the handshake future, so that its state does not enlarge the task of every connection.
-        Some(tls) => match Box::pin(shell.accept_tls(id, stream, tls, peer)).await {
+        Some(tls) => match Box::pin(shell.accept_tls(id, stream, tls, peer, charge.as_ref())).await
+        {
             Some((stream, session)) => (stream, Some(session)),
             None => return,
         },
@@ -78,6 +83,7 @@ pub(crate) async fn serve(
         active_us: shell.shared.clock.elapsed_us(),
         login_due_ms: None,
         frame_clock: FrameClock::default(),
+        charge,
     };
     let output = Output::new(&connection, tls);
     connection.register(output);
@@ -137,6 +143,8 @@ struct Connection<'a> {
     login_due_ms: Option<u64>,
     /// The timeout for the rest of a partly received frame.
     frame_clock: FrameClock,
+    /// The connection's use of the memory budget, if it has one.
+    charge: Option<Charge<'a>>,
 }
 
 /// A connection's parts of the worker's state.
@@ -276,7 +284,27 @@ impl Connection<'_> {
         };
         parts.output.awaits_request = wanted == Interest::READABLE;
         self.update_frame_clock(wanted);
+        self.update_charge(parts)?;
         Ok(Next::Wait(wanted))
+    }
+
+    /// Counts the memory that the connection holds while it waits. Fails if it must close to free that memory.
+    #[inline]
+    fn update_charge(
+        &mut self,
+        Parts { requests, output, .. }: &Parts<'_>,
+    ) -> Result<(), CloseReason> {
+        let Some(charge) = &mut self.charge else { return Ok(()) };
+        let is_reserved = matches!(self.reservation, Reservation::Granted { _permit: Some(_) });
+        let received = self.frames.iter().map(|frame| frame.len() + FRAME_OVERHEAD_BYTES);
+        let held_bytes = if is_reserved { 0 } else { self.receiver.memory_bytes() }
+            + received.sum::<usize>()
+            + requests.waiting_bytes()
+            + output.queue.memory_bytes();
+        let active_ms = output.stalled_since_ms.unwrap_or(self.active_us / 1_000);
+        let (principal, clock) = (&requests.context.principal, &self.shell.shared.clock);
+        charge.update(principal, held_bytes, active_ms, || clock.elapsed_ms());
+        if charge.is_evicted() { Err(CloseReason::Evicted(Arc::clone(principal))) } else { Ok(()) }
     }
 
     fn wants_to_read(&self, parts: &Parts<'_>) -> bool {

@@ -62,6 +62,11 @@ impl Receiver {
         self.partial.get(PREFIX_BYTES..).unwrap_or_default()
     }
 
+    /// The memory of the partly received frame.
+    pub fn memory_bytes(&self) -> usize {
+        self.partial.capacity()
+    }
+
     /// Whether only part of a frame has been received so far.
     pub fn is_within_frame(&self) -> bool {
         !self.partial.is_empty()

@@ -2,6 +2,8 @@
 
 use crate::applier::Applier;
 use crate::clock::Clock;
+use crate::command_budget::CommandBudget;
+use crate::connection_memory::ConnectionMemory;
 use crate::connection_quotas::ConnectionQuotas;
 use crate::faults::InjectedFaults;
 use crate::frame_budget::FrameBudget;
@@ -73,6 +75,9 @@ pub(crate) struct Shared {
     pub mirrors: Mirrors,
     pub tier: Arc<Tier>,
     pub budget: FrameBudget,
+    /// These two exist only under a memory limit.
+    pub connection_memory: Option<ConnectionMemory>,
+    pub command_budget: Option<CommandBudget>,
     pub connection_quotas: ConnectionQuotas,
     pub timers: Timers,
     /// Sends requests to other brokers.
@@ -219,13 +224,23 @@ impl Shell for Delivery<'_> {
             }
             _ => Vec::new(),
         };
-        let reply = move |outcome| match asker {
+        let is_of_client = matches!(asker, Some(Requester::Request(_)));
+        let budget = self.shared.command_budget.as_ref().filter(|_| is_of_client);
+        let respond = move |outcome| match asker {
             Some(asker) => Arc::clone(&shared).applier.then(move || {
                 let mut out = Outbox::new();
                 shared.node.handle_command_reply(asker, outcome, &mut out);
                 shared.deliver(&mut out);
             }),
             None => shared.report_failed_auto_creation(&asked_about, outcome),
+        };
+        let permit = match budget.map(|budget| budget.reserve(&command)).transpose() {
+            Ok(permit) => permit,
+            Err(error) => return respond(Err(error)),
+        };
+        let reply = move |outcome| {
+            drop(permit);
+            respond(outcome);
         };
         if reload::applies_to(self.shared, &command) {
             reload::submit(self.shared, command, reply);

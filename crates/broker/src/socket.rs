@@ -38,6 +38,8 @@ pub(crate) struct SendQueue {
     /// Roughly how many encrypted bytes the TLS session has not yet written to the socket. It is 0 only if there are
     /// none.
     encrypted_bytes: usize,
+    /// The bytes in memory that were queued since `parts` was last empty. A partly sent part still holds all of its own.
+    queued_memory_bytes: usize,
 }
 
 /// How far [`SendQueue::flush`] got.
@@ -51,8 +53,21 @@ pub(crate) enum Flushed {
 
 impl SendQueue {
     pub fn extend(&mut self, parts: Vec<ReplyPart>) {
-        // For the usual single part, this is cheaper than `VecDeque::extend`.
-        parts.into_iter().for_each(|part| self.parts.push_back(part));
+        if self.parts.is_empty() {
+            self.queued_memory_bytes = 0;
+        }
+        for part in parts {
+            if let ReplyPart::Memory(bytes) = &part {
+                self.queued_memory_bytes += bytes.len();
+            }
+            self.parts.push_back(part);
+        }
+    }
+
+    /// The memory that the unsent responses hold.
+    pub fn memory_bytes(&self) -> usize {
+        let queued_bytes = if self.parts.is_empty() { 0 } else { self.queued_memory_bytes };
+        queued_bytes + self.parts.len() * size_of::<ReplyPart>() + self.encrypted_bytes
     }
 
     pub fn is_empty(&self) -> bool {

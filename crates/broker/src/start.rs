@@ -3,6 +3,8 @@
 use crate::acceptor::{BoundListener, ListenError, bind};
 use crate::applier::Applier;
 use crate::clock::Clock;
+use crate::command_budget::CommandBudget;
+use crate::connection_memory::ConnectionMemory;
 use crate::connection_quotas::ConnectionQuotas;
 use crate::frame_budget::FrameBudget;
 use crate::hanging_disks::HangingDisks;
@@ -26,6 +28,7 @@ use crate::worker::WorkerState;
 use headwater_log::{Disk, DiskOptions, LogDir, LogDirError, LogDirOptions, RealDisk};
 use headwater_metadata::config::{BrokerConfig, Layers, Listener, MetricsListener, ServerConfig};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
+use headwater_metadata::internal::Budget;
 use headwater_node::quorum::QuorumSource;
 use headwater_node::start::{self, OpenLogDirsError, OpenedLogDirs};
 use headwater_node::{BrokerLogDir, CLEANERS_MAX, Node, NodeStart};
@@ -207,6 +210,8 @@ pub(crate) fn prepare(
     });
     let settings = Arc::clone(&node.view().settings);
     let budget = FrameBudget::new(settings.memory);
+    let connection_memory = settings.connection_memory_bytes.map(ConnectionMemory::new);
+    let command_budget = settings.memory.bytes(Budget::Commands).map(CommandBudget::new);
     let shared = Arc::new_cyclic(|shared| Shared {
         tier: Tier::new(
             Weak::<Shared>::clone(shared),
@@ -235,6 +240,8 @@ pub(crate) fn prepare(
         schema_lookups: Lookups::default(),
         mirrors: Mirrors::default(),
         budget,
+        connection_memory,
+        command_budget,
         connection_quotas: ConnectionQuotas::default(),
         timers: Timers::default(),
         peers: Peers::default(),

@@ -5,7 +5,9 @@ mod state;
 
 pub(crate) use state::{Wakes, WorkerState, resume_inline};
 
+use crate::acceptor::is_only_for_brokers;
 use crate::connection::serve;
+use crate::connection_memory::Charge;
 use crate::connection_quotas::ConnectionSlot;
 use crate::mailbox::{Mailbox, Message};
 use crate::security::{Session, handshake};
@@ -185,6 +187,16 @@ impl WorkerShell {
         });
     }
 
+    /// Counts a new connection in the memory budget. A separate listener for brokers is exempt.
+    pub fn charge(&self, id: ConnectionId, peer: IpAddr, has_tls: bool) -> Option<Charge<'_>> {
+        let memory = self.shared.connection_memory.as_ref()?;
+        let listener = Arc::clone(&self.lock().requests.connection(id)?.context.listener);
+        if is_only_for_brokers(&self.shared, &listener) {
+            return None;
+        }
+        Some(memory.open(peer, has_tls, self.wakeup(id)?, self.shared.clock.elapsed_ms()))
+    }
+
     /// Completes the TLS handshake of a new connection, and sets the connection's principal from the client's
     /// certificate.
     pub async fn accept_tls(
@@ -193,10 +205,11 @@ impl WorkerShell {
         stream: TcpStream,
         tls: Arc<ListenerTls>,
         peer: IpAddr,
+        charge: Option<&Charge<'_>>,
     ) -> Option<(TcpStream, Box<Session>)> {
         let wakeup = self.wakeup(id)?;
         let stop = async {
-            while !self.is_stopping() {
+            while !self.is_stopping() && !charge.is_some_and(Charge::is_evicted) {
                 wakeup.notified().await;
             }
         };

@@ -195,13 +195,17 @@ impl<'a> Call<'a> {
         mut response: R::Response,
         set_delay: SetDelay<R>,
     ) -> Option<Reply> {
-        if let Some(throttle) = &self.throttle {
-            set_delay(
-                &mut response,
-                i32::try_from(throttle.delay_ms(self.now)).unwrap_or(i32::MAX),
-            );
+        if let Some(delay_ms) = self.throttle_time_ms() {
+            set_delay(&mut response, delay_ms);
         }
         self.encode::<R>(&response)
+    }
+
+    /// The client's throttle time, if the cluster has quotas.
+    #[inline]
+    pub(crate) fn throttle_time_ms(&self) -> Option<i32> {
+        let throttle = self.throttle.as_ref()?;
+        Some(i32::try_from(throttle.delay_ms(self.now)).unwrap_or(i32::MAX))
     }
 
     /// Encodes a response to this request. Returns `None` if the response cannot be encoded in the request's version.

@@ -37,6 +37,8 @@ enum Slot {
         ticket: Ticket,
         /// While this request is parked, later requests on the connection may start only if they are of this API.
         pipelined_api: Option<ApiKey>,
+        /// The estimated memory that the request holds.
+        bytes: usize,
     },
     /// The response is ready, but must wait for the earlier ones.
     Ready(Reply),
@@ -112,8 +114,23 @@ impl Connection {
         self.slots.push_back(Slot::Silent);
     }
 
-    pub(crate) fn push_waiting(&mut self, ticket: Ticket, pipelined_api: Option<ApiKey>) {
-        self.slots.push_back(Slot::Waiting { ticket, pipelined_api });
+    pub(crate) fn push_waiting(
+        &mut self,
+        ticket: Ticket,
+        pipelined_api: Option<ApiKey>,
+        bytes: usize,
+    ) {
+        self.slots.push_back(Slot::Waiting { ticket, pipelined_api, bytes });
+    }
+
+    /// The estimated memory of the parked requests.
+    #[doc(hidden)]
+    pub fn waiting_bytes(&self) -> usize {
+        let bytes = |slot: &Slot| match slot {
+            Slot::Waiting { bytes, .. } => *bytes,
+            Slot::Ready(_) | Slot::Silent => 0,
+        };
+        self.slots.iter().map(bytes).sum()
     }
 
     /// Sets or clears the API whose later requests may start while the request in slot `number` is still waiting.
@@ -225,7 +242,7 @@ mod tests {
     #[test]
     fn responses_are_sent_in_request_order() {
         let mut connection = Connection::new(RequestContext::for_tests());
-        connection.push_waiting(ticket(1), None);
+        connection.push_waiting(ticket(1), None, 0);
         let parked = SlotNumber(0);
         connection.push_ready(reply("second"));
         connection.push_silent();
@@ -259,7 +276,7 @@ mod tests {
     fn a_request_begins_when_all_before_it_were_answered() {
         let mut connection = Connection::new(RequestContext::for_tests());
         assert!(connection.may_begin(&frame(ApiKey::Fetch)));
-        connection.push_waiting(ticket(1), None);
+        connection.push_waiting(ticket(1), None, 0);
         assert!(connection.has_room(), "it may be read");
         assert!(!connection.may_begin(&frame(ApiKey::ListOffsets)));
         assert!(!connection.may_begin(&frame(ApiKey::Fetch)));
@@ -270,13 +287,13 @@ mod tests {
     #[test]
     fn a_waiting_request_may_let_requests_of_one_api_begin() {
         let mut connection = Connection::new(RequestContext::for_tests());
-        connection.push_waiting(ticket(1), Some(ApiKey::Produce));
+        connection.push_waiting(ticket(1), Some(ApiKey::Produce), 0);
         assert!(connection.may_begin(&frame(ApiKey::Produce)));
         assert!(!connection.may_begin(&frame(ApiKey::Fetch)));
         assert!(!connection.may_begin(&[]), "an unknown one");
 
         // The second request waits for its log to be opened.
-        connection.push_waiting(ticket(2), None);
+        connection.push_waiting(ticket(2), None, 0);
         assert!(!connection.may_begin(&frame(ApiKey::Produce)));
         connection.set_pipelined_api(SlotNumber(1), Some(ApiKey::Produce));
         assert!(connection.may_begin(&frame(ApiKey::Produce)));
@@ -289,7 +306,7 @@ mod tests {
         let mut connection = Connection::new(RequestContext::for_tests());
         for index in 0..IN_FLIGHT_MAX as u32 {
             assert!(connection.may_begin(&frame(ApiKey::Produce)), "at {index}");
-            connection.push_waiting(ticket(index), Some(ApiKey::Produce));
+            connection.push_waiting(ticket(index), Some(ApiKey::Produce), 0);
         }
         assert!(!connection.has_room());
         assert!(!connection.may_begin(&frame(ApiKey::Produce)));

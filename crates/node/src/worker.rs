@@ -176,7 +176,9 @@ impl Worker {
                     request,
                     deadline_ms,
                 );
-                connection.push_waiting(ticket, pipelined_api);
+                // A request that allows pipelining has taken effect, and no longer needs its frame.
+                let kept_bytes = if pipelined_api.is_some() { 0 } else { frame_bytes };
+                connection.push_waiting(ticket, pipelined_api, kept_bytes + reader.memory_used());
                 return Ok(());
             }
             Ok(Step::Ready(reply)) => connection.push_ready(reply),

@@ -1,6 +1,9 @@
 //! Request and response headers, and helpers that encode or decode a header together with its body.
 
-use crate::wire::{DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
+use crate::messages::describe_configs::{
+    DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
+};
+use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 use crate::{ApiKey, Message, Request};
 
 /// The header of a request.
@@ -131,6 +134,24 @@ pub fn encode_response<R: Request>(
     let header = ResponseHeader { correlation_id, unknown_tagged_fields: TaggedFields::default() };
     header.encode(w, R::KEY.response_header_version(version))?;
     response.encode(w, version)
+}
+
+/// Like [`encode_response`] for DescribeConfigs, but holds only one result at a time. `describe` also gets the number of
+/// bytes written so far.
+#[doc(hidden)]
+pub fn encode_described_configs(
+    w: &mut Writer,
+    (version, correlation_id): (i16, i32),
+    throttle_time_ms: i32,
+    resources: &[DescribeConfigsResource],
+    mut describe: impl FnMut(&DescribeConfigsResource, usize) -> DescribeConfigsResult,
+) -> Result<(), EncodeError> {
+    let header = ResponseHeader { correlation_id, unknown_tagged_fields: TaggedFields::default() };
+    header.encode(w, ApiKey::DescribeConfigs.response_header_version(version))?;
+    w.set_flexible(DescribeConfigsResponse::FLEXIBLE_FROM.is_some_and(|from| version >= from));
+    w.i32(throttle_time_ms);
+    w.array(resources, |w, resource| describe(resource, w.length()).write(w, version))?;
+    w.tagged_fields(&TaggedFields::default())
 }
 
 /// Reads header and body of the response to a request of type `R`: correlation id and response.

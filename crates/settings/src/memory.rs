@@ -31,6 +31,16 @@ pub enum Budget {
     HugeFrames,
     /// The decoded form of one request.
     Decoding,
+    /// The response that is being built.
+    Response,
+    /// The clients' commands that wait for the controller.
+    Commands,
+    /// The metadata records since the last two snapshots.
+    MetadataLog,
+    /// The usage of client quotas.
+    Quotas,
+    /// Connections, with their waiting requests and unsent responses.
+    Connections,
     /// The newest batches, and those that wait for the journal.
     RecentBatches,
     /// The keys that the log cleaner holds.
@@ -63,17 +73,32 @@ pub enum Budget {
     RestConsumers,
     /// The REST proxy's cache of encoders.
     RestEncoders,
+    /// The connections of the HTTP servers.
+    HttpConnections,
+    /// The registry's subjects and schemas.
+    Schemas,
+    /// The configs, tasks and caches of connectors.
+    Connectors,
+    /// The SQL catalog and its persistent queries.
+    PersistentQueries,
+    /// The records that the console reads for its users.
+    ConsoleReads,
 }
 
-/// The percentages of the broker's part. The rest is for responses, connections and the allocator's free lists.
-const OF_BROKER: [(Budget, usize); 15] = [
+/// The percentages of the broker's part.
+const OF_BROKER: [(Budget, usize); 20] = [
     (Budget::Replicas, 28),
     (Budget::Configs, 2),
-    (Budget::Frames, 5),
+    (Budget::Frames, 4),
     (Budget::HugeFrames, 11),
-    (Budget::Decoding, 6),
-    (Budget::RecentBatches, 6),
-    (Budget::Compaction, 6),
+    (Budget::Decoding, 4),
+    (Budget::Response, 5),
+    (Budget::Commands, 1),
+    (Budget::MetadataLog, 2),
+    (Budget::Quotas, 1),
+    (Budget::Connections, 8),
+    (Budget::RecentBatches, 4),
+    (Budget::Compaction, 4),
     (Budget::Groups, 10),
     (Budget::Transactions, 3),
     (Budget::ProducerIds, 4),
@@ -85,13 +110,18 @@ const OF_BROKER: [(Budget, usize); 15] = [
 ];
 
 /// The percentages of the services' part.
-const OF_SERVICES: [(Budget, usize); 6] = [
-    (Budget::HttpBodies, 12),
-    (Budget::HttpRequests, 30),
-    (Budget::SmallHttpRequests, 6),
-    (Budget::PushQueries, 18),
-    (Budget::RestConsumers, 18),
-    (Budget::RestEncoders, 6),
+const OF_SERVICES: [(Budget, usize); 11] = [
+    (Budget::HttpBodies, 8),
+    (Budget::HttpRequests, 20),
+    (Budget::SmallHttpRequests, 4),
+    (Budget::HttpConnections, 4),
+    (Budget::PushQueries, 12),
+    (Budget::PersistentQueries, 16),
+    (Budget::RestConsumers, 10),
+    (Budget::RestEncoders, 3),
+    (Budget::Schemas, 6),
+    (Budget::Connectors, 12),
+    (Budget::ConsoleReads, 4),
 ];
 
 /// The servers that run in a process.
@@ -182,7 +212,7 @@ mod tests {
                 let memory = Memory::new(limit, servers);
                 let all = OF_BROKER.iter().chain(&OF_SERVICES);
                 let sum: usize = all.map(|(budget, _)| memory.bytes(*budget).unwrap()).sum();
-                assert!(BASE_BYTES + sum / 9 * 10 <= limit as usize, "{memory:?}");
+                assert!(BASE_BYTES + sum <= limit as usize, "{memory:?}");
             }
         }
     }

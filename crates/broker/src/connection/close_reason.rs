@@ -5,6 +5,7 @@ use crate::shared::RefusalReason;
 use headwater_node::FrameError;
 use headwater_protocol::frame;
 use std::io;
+use std::sync::Arc;
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +26,10 @@ pub(super) enum CloseReason {
     ReceiveTimeout,
     #[error("the client did not log in in time")]
     LoginTimeout,
+    #[error(
+        "connections exceed their memory budget (connections.memory.bytes), and {0} holds the most"
+    )]
+    Evicted(Arc<str>),
     #[error("{0}")]
     Receive(#[from] ReceiveError),
     #[error("{0}")]
@@ -61,6 +66,7 @@ impl CloseReason {
             CloseReason::ReceiveTimeout | CloseReason::SendTimeout | CloseReason::LoginTimeout => {
                 "slow clients"
             }
+            CloseReason::Evicted(_) => "too much memory",
             CloseReason::PeerClosed
             | CloseReason::Idle
             | CloseReason::InjectedDisconnect

@@ -22,6 +22,12 @@ const PRODUCER_ID_BYTES: usize = 400;
 const REQUEST_BYTES_MIN: usize = 2 << 20;
 /// It also leaves this much more than `message.max.bytes`.
 const REQUEST_ROOM_BYTES: usize = 512 << 10;
+/// The budget for connections holds this many unsent Fetch responses.
+const FETCH_RESPONSES: usize = 8;
+/// A memory limit leaves at least this much for a Fetch response.
+const FETCH_BYTES_MIN: usize = 1 << 20;
+/// The metadata log keeps the records of this many snapshot intervals in memory.
+const RETAINED_SNAPSHOT_INTERVALS: usize = 2;
 
 typed_config! {
     /// The broker configs that subsystems read at runtime. Times are in ms, sizes in bytes.
@@ -42,7 +48,10 @@ typed_config! {
         topic_rules: TopicRules = "topic.rules", topic_rules;
         message_max_bytes: i32 = "message.max.bytes";
         /// The maximum size of a Fetch response.
-        fetch_max_bytes: i32 = "fetch.max.bytes";
+        fetch_max_bytes: i32 = "fetch.max.bytes", |from, name| {
+            let fitting = memory(from).cap_count(Budget::Connections, FETCH_RESPONSES, from.get(name));
+            if_set(from, name).unwrap_or(fitting.max(FETCH_BYTES_MIN) as i32)
+        };
         fetch_session_slots: usize = "max.incremental.fetch.session.cache.slots";
         /// The maximum number of partitions in a DescribeTopicPartitions response.
         max_request_partitions: usize = "max.request.partition.size.limit";
@@ -143,6 +152,9 @@ typed_config! {
         #[doc(hidden)]
         transaction_memory_bytes: Option<usize> = "transaction.coordinator.memory.bytes",
             |from, name| budget(from, name, Budget::Transactions, 1);
+        #[doc(hidden)]
+        connection_memory_bytes: Option<usize> = "connections.memory.bytes",
+            |from, name| budget(from, name, Budget::Connections, 1);
         num_recovery_threads_per_data_dir: usize = "num.recovery.threads.per.data.dir";
         producer_id_expiration_ms: i64 = "producer.id.expiration.ms";
         producer_id_expiration_check_interval_ms: u64 = "producer.id.expiration.check.interval.ms";
@@ -203,7 +215,8 @@ typed_config! {
         socket_connection_setup_timeout_set_ms: Option<u64> = "socket.connection.setup.timeout.ms", if_set;
         /// The socket receive buffer size for replica fetches. `None` uses the OS default.
         replica_socket_receive_buffer_bytes: Option<usize> = "replica.socket.receive.buffer.bytes", socket_buffer;
-        metadata_snapshot_bytes: u64 = "metadata.log.max.record.bytes.between.snapshots";
+        metadata_snapshot_bytes: u64 = "metadata.log.max.record.bytes.between.snapshots",
+            |from, name| capped(from, name, Budget::MetadataLog, RETAINED_SNAPSHOT_INTERVALS) as u64;
         /// 0 disables time-based snapshots.
         metadata_snapshot_interval_ms: u64 = "metadata.log.max.snapshot.interval.ms";
         metadata_log_segment_bytes: i32 = "metadata.log.segment.bytes";

@@ -26,6 +26,9 @@ use std::collections::BTreeSet;
 /// First version whose response describes the created topic.
 const DESCRIBES_FROM: i16 = 5;
 
+/// The memory of the configs of one topic in a response. Under a memory limit, only the first topics list theirs.
+const DESCRIBED_TOPIC_BYTES: usize = 10 << 10;
+
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
 const KNOWS_QUOTA_FROM: i16 = 6;
 
@@ -162,9 +165,12 @@ impl PendingCreation {
         });
         match outcomes {
             Ok(outcomes) => {
-                for (submitted, outcome) in submitted.iter().zip(outcomes) {
+                let described_max =
+                    call.node.clients.response_items_max(DESCRIBED_TOPIC_BYTES, usize::MAX);
+                for (index, (submitted, outcome)) in submitted.iter().zip(outcomes).enumerate() {
                     if let Some(result) = results.get_mut(submitted.result_index) {
-                        apply_outcome(call, result, &submitted.configs, outcome);
+                        let configs = (index < described_max).then_some(&submitted.configs);
+                        apply_outcome(call, result, configs, outcome);
                     }
                 }
             }
@@ -184,7 +190,7 @@ impl PendingCreation {
 fn apply_outcome(
     call: &Call<'_>,
     result: &mut CreatableTopicResult,
-    configs: &Configs,
+    configs: Option<&Configs>,
     outcome: ItemResult<CreatedTopic>,
 ) {
     let created = match outcome {
@@ -204,6 +210,10 @@ fn apply_outcome(
         result.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
         return;
     }
+    let Some(configs) = configs else {
+        result.topic_config_error_code = ErrorCode::PolicyViolation.code();
+        return;
+    };
     result.num_partitions = created.partitions;
     result.replication_factor = created.replication_factor;
     let layers = layers(call.node.server(), &call.view.image, call.node.me());

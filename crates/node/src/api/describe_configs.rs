@@ -3,7 +3,8 @@
 use super::configs::{BROKER_LOGGER, check_allowed};
 use super::support::Refusal;
 use crate::authorizer::Operation;
-use crate::call::{Call, HandlerResult};
+use crate::call::{Call, Step};
+use crate::reply::Reply;
 use crate::settings::{described_topic, layers};
 use headwater_metadata::config::{
     ConfigSpec, ConfigTable, DescribedConfig, Layers, describe_broker, describe_client_metrics,
@@ -11,14 +12,19 @@ use headwater_metadata::config::{
 };
 use headwater_metadata::decide::check_topic_name;
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind, Configs};
+use headwater_protocol::header::encode_described_configs;
 use headwater_protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
-    DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
+    DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use headwater_protocol::wire::Str;
+use headwater_protocol::wire::{DecodeError, Reader, Str, Writer};
+use headwater_protocol::{ApiKey, Message};
 use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+pub(super) const VERSIONS: (i16, i16) =
+    (*DescribeConfigsRequest::VERSIONS.start(), *DescribeConfigsRequest::VERSIONS.end());
 
 /// The maximum number of configs in one response, enough for 10,000 topics. The limit is needed because each topic
 /// takes a few bytes in the request, but kilobytes in the response.
@@ -27,10 +33,9 @@ const RESPONSE_CONFIGS_MAX: usize = 400_000;
 /// toward `RESPONSE_CONFIGS_MAX`.
 const RESPONSE_RESOURCES_MAX: usize = 100_000;
 
-pub(super) fn handle(
-    call: &mut Call<'_>,
-    request: DescribeConfigsRequest,
-) -> HandlerResult<DescribeConfigsResponse> {
+/// Encodes each result at once, because its struct takes several times the memory of its bytes.
+pub(super) fn handle(call: &mut Call<'_>, reader: &mut Reader) -> Result<Step, DecodeError> {
+    let mut request = DescribeConfigsRequest::decode(reader, call.api_version)?;
     let known = |resource: &DescribeConfigsResource| {
         resource.resource_type == BROKER_LOGGER
             || ConfigResourceKind::from_code(resource.resource_type).is_some()
@@ -41,15 +46,20 @@ pub(super) fn handle(
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
+    request.resources.truncate(RESPONSE_RESOURCES_MAX);
     let mut capacity = RESPONSE_CONFIGS_MAX;
-    let results = request.resources.into_iter().take(RESPONSE_RESOURCES_MAX).map(|resource| {
-        let described = if all_known {
-            describe(call, &resource, options, &mut capacity)
-        } else {
+    let bytes_max = call.node.clients.response_items_max(1, usize::MAX);
+    let result = |resource: &DescribeConfigsResource, written_bytes: usize| {
+        let described = if !all_known {
             let text = "This most likely occurs because of a request being malformed by the \
                         client library or the message was sent to an incompatible broker. See the \
                         broker logs for more details.";
             Err((ErrorCode::InvalidRequest, Some(Str::from_static(text))))
+        } else if written_bytes > bytes_max {
+            let text = "The response exceeds the broker's memory budget; ask for less at a time.";
+            Err((ErrorCode::PolicyViolation, Some(Str::from_static(text))))
+        } else {
+            describe(call, resource, options, &mut capacity)
         };
         let (error, message, configs) = match described {
             Ok(configs) => (ErrorCode::None, None, configs),
@@ -60,15 +70,18 @@ pub(super) fn handle(
             // Kafka sends an empty string rather than null if there is no message.
             error_message: Some(message.unwrap_or_default()),
             resource_type: resource.resource_type,
-            resource_name: resource.resource_name,
+            resource_name: resource.resource_name.clone(),
             configs,
             ..DescribeConfigsResult::default()
         }
-    });
-    HandlerResult::Now(DescribeConfigsResponse {
-        results: results.collect(),
-        ..DescribeConfigsResponse::default()
-    })
+    };
+    let (mut writer, header) = (Writer::new(), (call.api_version, call.correlation_id));
+    let delay_ms = call.throttle_time_ms().unwrap_or(0);
+    let encoded =
+        encode_described_configs(&mut writer, header, delay_ms, &request.resources, result);
+    call.node.counts().count_errors(ApiKey::DescribeConfigs, writer.error_codes());
+    let frame = encoded.and_then(|()| writer.finish_frame());
+    Ok(frame.map_or(Step::Close, |frame| Step::Ready(Reply::in_memory(frame))))
 }
 
 /// The optional details that the request wants for each config.

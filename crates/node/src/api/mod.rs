@@ -152,7 +152,12 @@ pub(crate) static TABLE: &[Api] = &[
     api!(describe_acls::DescribeAclsRequest => acls::describe),
     api!(create_acls::CreateAclsRequest => acls::create),
     api!(delete_acls::DeleteAclsRequest => acls::delete),
-    api!(describe_configs::DescribeConfigsRequest => describe_configs::handle),
+    Api {
+        key: ApiKey::DescribeConfigs,
+        advertised: describe_configs::VERSIONS,
+        served_from: describe_configs::VERSIONS.0,
+        handler: describe_configs::handle,
+    },
     api!(alter_configs::AlterConfigsRequest => alter_configs::handle),
     api!(alter_replica_log_dirs::AlterReplicaLogDirsRequest => alter_replica_log_dirs::handle),
     api!(describe_log_dirs::DescribeLogDirsRequest => describe_log_dirs::handle),

@@ -27,6 +27,8 @@ const GROUP_ERROR_FROM: i16 = 2;
 /// The maximum number of partitions, and of groups, in one request. Each takes many times more bytes in the response
 /// than in the request.
 const RESPONSE_ITEMS_MAX: usize = 1_000_000;
+/// The memory of one of them while the response is built.
+const ITEM_BYTES: usize = 128;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
@@ -43,7 +45,7 @@ pub(super) fn handle(
         Some(group) if call.api_version < GROUP_ERROR_FROM => group.topics.clone(),
         Some(_) | None => None,
     };
-    let mut capacity = RESPONSE_ITEMS_MAX;
+    let mut capacity = call.node.clients.response_items_max(ITEM_BYTES, RESPONSE_ITEMS_MAX);
     let mut results = Vec::new();
     // The topics that were already rejected, for each group that goes to the coordinator.
     let mut refused: BTreeMap<Str, Vec<OffsetFetchResponseTopics>> = BTreeMap::new();

@@ -34,7 +34,8 @@ use std::sync::Arc;
 /// The maximum number of groups, topics and partitions in one request.
 const ITEMS_MAX: usize = 100_000;
 
-const TOO_MANY: Str = Str::from_static("A request may cover 100,000 topics and partitions.");
+/// The memory of one of them while the request is handled. A memory limit lowers their number.
+const ITEM_BYTES: usize = 512;
 
 /// The partitions of one group, by topic name.
 type PartitionsByTopic = BTreeMap<Str, BTreeSet<i32>>;
@@ -49,7 +50,7 @@ pub(super) fn describe(
     if is_addressed_to_leader(&request.unknown_tagged_fields) {
         return respond_as_leader(call, request);
     }
-    let (mut groups, mut whole, mut capacity) = (Vec::new(), Vec::new(), ITEMS_MAX);
+    let (mut groups, mut whole, mut capacity) = (Vec::new(), Vec::new(), items_max(call));
     for (group_id, named) in deduplicate(request).into_iter().take(ITEMS_MAX) {
         match (refusal(call, Operation::Describe, &group_id), named) {
             (Some((error, message)), _) => groups.push(refused_group(group_id, error, message)),
@@ -123,7 +124,7 @@ fn without_offsets(
 ) -> Group {
     let items: usize = named.values().map(|indexes| indexes.len() + 1).sum();
     let Some(left) = capacity.checked_sub(items) else {
-        return refused_group(group_id, ErrorCode::PolicyViolation, Some(TOO_MANY));
+        return refused_group(group_id, ErrorCode::PolicyViolation, Some(limit_text(call)));
     };
     *capacity = left;
     let topics = named.into_iter().map(|(topic_name, indexes)| {
@@ -216,7 +217,8 @@ pub(super) fn alter(
 ) -> HandlerResult<AlterShareGroupOffsetsResponse> {
     let group = request.group_id.clone();
     let items = request.topics.iter().map(|topic| topic.partitions.len() + 1).sum();
-    if let Some((error, message)) = refusal(call, Operation::Read, &group).or(too_many(items)) {
+    if let Some((error, message)) = refusal(call, Operation::Read, &group).or(too_many(call, items))
+    {
         return HandlerResult::Now(request.refused(error, message));
     }
     let mut denied = Vec::new();
@@ -251,7 +253,9 @@ pub(super) fn delete(
     mut request: DeleteShareGroupOffsetsRequest,
 ) -> HandlerResult<DeleteShareGroupOffsetsResponse> {
     let (group, items) = (request.group_id.clone(), request.topics.len());
-    if let Some((error, message)) = refusal(call, Operation::Delete, &group).or(too_many(items)) {
+    if let Some((error, message)) =
+        refusal(call, Operation::Delete, &group).or(too_many(call, items))
+    {
         return HandlerResult::Now(request.refused(error, message));
     }
     let mut denied = Vec::new();
@@ -275,6 +279,14 @@ pub(super) fn delete(
     })
 }
 
-fn too_many(items: usize) -> Option<(ErrorCode, Option<Str>)> {
-    (items > ITEMS_MAX).then_some((ErrorCode::PolicyViolation, Some(TOO_MANY)))
+fn items_max(call: &Call<'_>) -> usize {
+    call.node.clients.response_items_max(ITEM_BYTES, ITEMS_MAX)
+}
+
+fn limit_text(call: &Call<'_>) -> Str {
+    format!("A request may cover {} topics and partitions.", items_max(call)).into()
+}
+
+fn too_many(call: &Call<'_>, items: usize) -> Option<(ErrorCode, Option<Str>)> {
+    (items > items_max(call)).then(|| (ErrorCode::PolicyViolation, Some(limit_text(call))))
 }

@@ -17,7 +17,7 @@ use crate::node::View;
 use crate::worker::REQUEST_MEMORY_BYTES_MAX;
 use fetch_session::{CACHED_PARTITIONS_MAX, FetchSessions, PARTITION_BYTES_MAX};
 use headwater_metadata::config::BrokerConfig;
-use headwater_metadata::internal::Budget;
+use headwater_metadata::internal::{Budget, Memory};
 use headwater_types::Now;
 use parking_lot::Mutex;
 use producer_ids::ProducerIds;
@@ -37,6 +37,7 @@ pub(crate) struct ClientSubsystem {
     pub implicit_partitions_max: usize,
     /// The memory limit for decoding one request.
     pub decoding_bytes_max: usize,
+    memory: Memory,
     pub auto_creations: Mutex<RecentCreations>,
     pub quotas: Mutex<Meters>,
     pub producer_ids: Arc<ProducerIds>,
@@ -57,6 +58,7 @@ impl ClientSubsystem {
             implicit_partitions: Arc::default(),
             implicit_partitions_max,
             decoding_bytes_max: memory.cap(Budget::Decoding, REQUEST_MEMORY_BYTES_MAX),
+            memory,
             auto_creations: Mutex::default(),
             quotas: Mutex::default(),
             producer_ids: Arc::default(),
@@ -65,6 +67,11 @@ impl ClientSubsystem {
             waiting_producers: WaitingProducers::default(),
             request_counts: RequestCounts::default(),
         }
+    }
+
+    /// Lowers the limit of items in one response, until items of `item_bytes` fit the budget for it.
+    pub fn response_items_max(&self, item_bytes: usize, usual_count: usize) -> usize {
+        self.memory.cap_count(Budget::Response, item_bytes, usual_count)
     }
 
     /// Expires old batch rejections and schema validation state.

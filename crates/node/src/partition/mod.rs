@@ -241,7 +241,7 @@ pub struct Partition {
     /// The broker's `producer.id.expiration.ms`, which may change at run time.
     pub(crate) producer_id_expiration_ms: AtomicI64,
     /// The memory limit's bound on the decompressed size of a new batch.
-    decompressed_bytes_max: usize,
+    pub(crate) decompressed_bytes_max: usize,
     idleness: Idleness,
     /// Held while a move finishes or a log is discarded. Lock it before `state`. Topic deletion waits for it, because
     /// those operations rename directories that a recreated topic would also use.

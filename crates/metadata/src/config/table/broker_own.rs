@@ -52,6 +52,10 @@ configs! {
     Int "max.replicas" = null, AtLeast(-1), Medium, ReadOnly, Works, own:
         "The most replicas that the controller gives this broker. The default follows the memory limit. \
          -1 means no limit.";
+    Long "connections.memory.bytes" = null, AtLeast(-1), Low, ReadOnly, Works, own:
+        "The memory for connections, with their waiting requests and unsent responses. Beyond it, the broker \
+         closes connections of the user who holds the most. The default follows the memory limit. -1 means no \
+         limit.";
     Long "group.coordinator.memory.bytes" = null, AtLeast(-1), Low, ClusterWide, Works, own:
         "The memory for the groups that a broker coordinates, with their members and offsets. The default \
          follows the memory limit. -1 means no limit.";

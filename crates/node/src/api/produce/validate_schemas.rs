@@ -31,8 +31,6 @@ const IDS_IN_REQUEST_MAX: usize = 100_000;
 /// many different ids.
 const PENDING_LOOKUPS_MAX: usize = 8;
 
-const LIMIT_BYTES: usize = DECOMPRESSED_BYTES_MAX as usize;
-
 /// Reads the schema ids of the batches, and looks up those that the broker does not know.
 pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<Blocked> {
     if !produce.checks.validates_schemas {
@@ -210,11 +208,12 @@ impl ScannedBatch {
         let mut batch = one_batch(data.records.clone(), call.api_version)?;
         let subjects = Subjects::of(partition.name(), &partition.config());
         let (mut keys, mut values) = (Ids::default(), Ids::default());
+        let limit = partition.decompressed_bytes_max.min(DECOMPRESSED_BYTES_MAX as usize);
         // Use separate scans for values only, keys only and both, to avoid a branch for each record.
         let scanned = match &subjects {
-            [None, _] => batch.scan_schema_ids(LIMIT_BYTES, |[_, value]| values.add(value)),
-            [_, None] => batch.scan_schema_ids(LIMIT_BYTES, |[key, _]| keys.add(key)),
-            _ => batch.scan_schema_ids(LIMIT_BYTES, |[key, value]| {
+            [None, _] => batch.scan_schema_ids(limit, |[_, value]| values.add(value)),
+            [_, None] => batch.scan_schema_ids(limit, |[key, _]| keys.add(key)),
+            _ => batch.scan_schema_ids(limit, |[key, value]| {
                 keys.add(key);
                 values.add(value);
             }),
@@ -268,7 +267,7 @@ impl ScannedBatch {
     fn rejection(&self, bounds: &mut ProduceBounds) -> ProduceRefusal {
         let (mut problems, mut index) = (Vec::new(), 0);
         // Ignore the result, because the first scan has read the same bytes without an error.
-        let _ = self.batch.for_each_schema_id(LIMIT_BYTES, |ids| {
+        let _ = self.batch.for_each_schema_id(DECOMPRESSED_BYTES_MAX as usize, |ids| {
             if problems.len() < RECORD_ERRORS_MAX {
                 let mut parts = ids.into_iter().zip(&self.subjects);
                 let problem =

@@ -13,6 +13,7 @@ use crate::node::Node;
 use bucket::{Bucket, Limit};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::extension::{QuotaEntity, QuotaKey};
+use headwater_metadata::internal::Budget;
 use headwater_types::Now;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -23,6 +24,8 @@ use std::time::Duration;
 /// The maximum number of meters (quota usage trackers) on a broker. Beyond it, new clients under the same default quota
 /// share one meter.
 const METERS_MAX: usize = 50_000;
+/// The memory of a meter with its user and client id. A memory limit lowers the number of meters.
+const METER_BYTES: usize = 600;
 /// The minimum time between two sweeps of unused meters.
 const SWEEP_EVERY_MS: u64 = 10_000;
 /// The maximum number of clients whose usage the metrics report for each quota type.
@@ -64,7 +67,8 @@ impl Meters {
             ip: client.ip.clone(),
         };
         let mut name = (key, own);
-        if self.all.len() >= METERS_MAX && !self.all.contains_key(&name) {
+        let meters_max = settings.memory.cap_count(Budget::Quotas, METER_BYTES, METERS_MAX);
+        if self.all.len() >= meters_max && !self.all.contains_key(&name) {
             name = (key, set);
         }
         let meter = self.all.entry(name).or_default();

@@ -1,0 +1,216 @@
+//! Limits the memory of connections, with their waiting requests and unsent responses.
+//!
+//! A client that does not read cannot get an error. So beyond the budget, the broker closes connections of the user who
+//! holds the most. It begins with those that have held much memory for a long time.
+
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use tokio::sync::Notify;
+
+/// The memory of an idle connection with its socket, and with a TLS session.
+const IDLE_BYTES: usize = 8 << 10;
+const IDLE_TLS_BYTES: usize = 16 << 10;
+/// Further memory is counted in whole units, so that small requests take no lock.
+const UNIT_BYTES: usize = 4 << 10;
+/// Closing frees this fraction of the budget, because it has to look at all connections.
+const FREED_DIVISOR: usize = 16;
+/// Anonymous clients count as one user for each address.
+const ANONYMOUS: &str = "User:ANONYMOUS";
+
+/// The connections of a broker that has a budget for them.
+pub(crate) struct ConnectionMemory {
+    pub budget_bytes: usize,
+    accounts: Mutex<Accounts>,
+}
+
+#[derive(Default)]
+struct Accounts {
+    by_id: BTreeMap<u64, Account>,
+    next_id: u64,
+    used_bytes: usize,
+    evictions: u64,
+}
+
+struct Account {
+    user: User,
+    bytes: usize,
+    status: Arc<Status>,
+}
+
+type User = (Arc<str>, Option<IpAddr>);
+
+/// The part of an account that its connection uses without the lock.
+struct Status {
+    active_ms: AtomicU64,
+    is_evicted: AtomicBool,
+    wakeup: Arc<Notify>,
+}
+
+impl ConnectionMemory {
+    pub fn new(budget_bytes: usize) -> Self {
+        Self { budget_bytes, accounts: Mutex::default() }
+    }
+
+    /// The memory in use, and the number of connections that were closed for it.
+    pub fn usage(&self) -> (usize, u64) {
+        let accounts = self.accounts.lock();
+        (accounts.used_bytes, accounts.evictions)
+    }
+
+    /// Counts a new connection. `wakeup` is notified if it must close.
+    pub fn open(
+        &self,
+        peer: IpAddr,
+        has_tls: bool,
+        wakeup: Arc<Notify>,
+        now_ms: u64,
+    ) -> Charge<'_> {
+        let status =
+            Arc::new(Status { active_ms: now_ms.into(), is_evicted: false.into(), wakeup });
+        let principal = Arc::<str>::from(ANONYMOUS);
+        let user = (Arc::clone(&principal), Some(peer));
+        let idle_bytes = if has_tls { IDLE_TLS_BYTES } else { IDLE_BYTES };
+        let accounts = &mut *self.accounts.lock();
+        let id = accounts.next_id;
+        accounts.next_id += 1;
+        accounts.by_id.insert(id, Account { user, bytes: idle_bytes, status: Arc::clone(&status) });
+        accounts.used_bytes += idle_bytes;
+        accounts.enforce(self.budget_bytes, now_ms);
+        Charge { memory: self, id, status, peer, principal, idle_bytes, held_bytes: 0 }
+    }
+}
+
+impl Accounts {
+    fn enforce(&mut self, budget_bytes: usize, now_ms: u64) {
+        if self.used_bytes <= budget_bytes {
+            return;
+        }
+        let mut by_user = BTreeMap::<&User, (usize, BinaryHeap<(u64, u64)>)>::new();
+        for (id, Account { user, bytes, status }) in &self.by_id {
+            let idle_ms = now_ms.saturating_sub(status.active_ms.load(Relaxed));
+            let (sum, connections) = by_user.entry(user).or_default();
+            *sum += bytes;
+            connections.push(((*bytes as u64).saturating_mul(idle_ms + 1), *id));
+        }
+        let (sums, mut connections): (Vec<_>, Vec<_>) = by_user.into_values().unzip();
+        let mut users: BinaryHeap<(usize, usize)> = sums.into_iter().zip(0..).collect();
+        while self.used_bytes > budget_bytes - budget_bytes / FREED_DIVISOR
+            && let Some((sum, user)) = users.pop()
+        {
+            let next = connections.get_mut(user).and_then(BinaryHeap::pop);
+            if let Some(account) = next.and_then(|(_, id)| self.remove(id)) {
+                account.status.is_evicted.store(true, Relaxed);
+                account.status.wakeup.notify_one();
+                self.evictions += 1;
+                users.push((sum - account.bytes, user));
+            }
+        }
+    }
+
+    fn remove(&mut self, id: u64) -> Option<Account> {
+        self.by_id.remove(&id).inspect(|account| self.used_bytes -= account.bytes)
+    }
+}
+
+/// One connection's use of the budget. Dropping it returns the memory.
+pub(crate) struct Charge<'a> {
+    memory: &'a ConnectionMemory,
+    id: u64,
+    status: Arc<Status>,
+    peer: IpAddr,
+    principal: Arc<str>,
+    idle_bytes: usize,
+    held_bytes: usize,
+}
+
+impl Charge<'_> {
+    /// Whether the connection must close.
+    pub fn is_evicted(&self) -> bool {
+        self.status.is_evicted.load(Relaxed)
+    }
+
+    /// Records the memory of the connection's requests and responses, and when it last made progress.
+    pub fn update(
+        &mut self,
+        principal: &Arc<str>,
+        held_bytes: usize,
+        active_ms: u64,
+        now_ms: impl FnOnce() -> u64,
+    ) {
+        self.status.active_ms.store(active_ms, Relaxed);
+        // One response may be larger than the whole budget. Its client would never get it if it counted in full.
+        let held_bytes = held_bytes.min(self.memory.budget_bytes / 2) / UNIT_BYTES * UNIT_BYTES;
+        if held_bytes == self.held_bytes && Arc::ptr_eq(principal, &self.principal) {
+            return;
+        }
+        (self.held_bytes, self.principal) = (held_bytes, Arc::clone(principal));
+        let accounts = &mut *self.memory.accounts.lock();
+        if let Some(account) = accounts.by_id.get_mut(&self.id) {
+            let bytes = self.idle_bytes + held_bytes;
+            accounts.used_bytes = accounts.used_bytes - account.bytes + bytes;
+            account.bytes = bytes;
+            account.user =
+                (Arc::clone(principal), (**principal == *ANONYMOUS).then_some(self.peer));
+            accounts.enforce(self.memory.budget_bytes, now_ms());
+        }
+    }
+}
+
+impl Drop for Charge<'_> {
+    fn drop(&mut self) {
+        self.memory.accounts.lock().remove(self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn holding<'a>(
+        memory: &'a ConnectionMemory,
+        (user, host): (&str, u8),
+        bytes: usize,
+        now_ms: u64,
+    ) -> Charge<'a> {
+        let mut charge = memory.open([10, 0, 0, host].into(), false, Arc::default(), now_ms);
+        charge.update(&user.into(), bytes, now_ms, || now_ms);
+        charge
+    }
+
+    #[test]
+    fn the_user_who_holds_the_most_loses_the_oldest_connections() {
+        for (other, careless) in [("User:other", "User:team"), (ANONYMOUS, ANONYMOUS)] {
+            let memory = ConnectionMemory::new(10 * MIB);
+            let oldest = holding(&memory, (other, 1), 3 * MIB, 0);
+            let all: Vec<_> = (1..=20).map(|ms| holding(&memory, (careless, 2), MIB, ms)).collect();
+            assert!(!oldest.is_evicted());
+            assert_eq!(all.iter().position(|one| !one.is_evicted()), Some(14));
+            assert_eq!(memory.usage(), (9 * MIB + 7 * IDLE_BYTES, 14));
+            drop((oldest, all));
+            assert_eq!(memory.usage().0, 0);
+        }
+    }
+
+    #[test]
+    fn one_response_may_exceed_the_budget() {
+        let memory = ConnectionMemory::new(10 * MIB);
+        let first = holding(&memory, ("User:a", 1), 50 * MIB, 0);
+        assert!(!first.is_evicted());
+        let second = holding(&memory, ("User:a", 1), 50 * MIB, 1);
+        assert_eq!([first.is_evicted(), second.is_evicted()], [true, false]);
+    }
+
+    #[test]
+    fn idle_connections_count_too() {
+        let memory = ConnectionMemory::new(32 * IDLE_BYTES);
+        let all: Vec<_> = (0..33).map(|ms| holding(&memory, ("User:a", 1), 0, ms)).collect();
+        assert!(all[0].is_evicted());
+        assert_eq!(memory.usage(), (30 * IDLE_BYTES, 3));
+    }
+}
