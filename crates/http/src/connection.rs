@@ -5,6 +5,7 @@ use crate::limits::LINGER_PAUSE;
 use crate::repoll::repolling;
 use crate::server::{Shared, Stopping};
 use crate::socket::{Socket, is_stall};
+use crate::waiting::Usage;
 use crate::{http2, request};
 use headwater_security::Principal;
 use hyper::server::conn::http1;
@@ -34,11 +35,12 @@ pub(crate) struct Caller {
     /// The server has not read all of the last request.
     pub has_unread: AtomicBool,
     pub place: Arc<OwnedSemaphorePermit>,
+    pub usage: Usage,
 }
 
 pub(crate) async fn serve(mut stream: TcpStream, mut caller: Caller) {
     let limits = caller.shared.settings.limits;
-    let _place = Arc::clone(&caller.place);
+    let (_place, usage) = (Arc::clone(&caller.place), caller.usage.clone());
     // Without the option the connection is only slower.
     let _ = stream.set_nodelay(true);
     if caller.shared.service.speaks_http2 && !caller.listener.uses_tls() {
@@ -47,12 +49,14 @@ pub(crate) async fn serve(mut stream: TcpStream, mut caller: Caller) {
             _ = caller.stopping.wait_for(|stops| *stops) => return,
         };
         match is_http2 {
-            Ok(true) => return http2::talk(Socket::new(&mut stream, limits.idle), caller).await,
+            Ok(true) => {
+                return http2::talk(Socket::new(&mut stream, limits.idle, &usage), caller).await;
+            }
             Ok(false) => {}
             Err(_) => return,
         }
     }
-    match secure_and_talk(Socket::new(&mut stream, limits.idle), caller).await {
+    match secure_and_talk(Socket::new(&mut stream, limits.idle, &usage), caller).await {
         Ok(Rest::None) => {}
         Ok(Rest::Unread) => drop(timeout(limits.body_time, discard(stream)).await),
         Err(error) => tracing::debug!(%error, "an HTTP connection has failed"),

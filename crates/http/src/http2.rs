@@ -59,7 +59,7 @@ pub(crate) async fn discard(body: &mut Incoming) {
 }
 
 async fn answer(connection: Arc<Caller>, mut request: Request<Incoming>) -> Response {
-    let Caller { shared, listener, stopping, principal, address, .. } = &*connection;
+    let Caller { shared, listener, stopping, principal, address, usage, .. } = &*connection;
     let Ok(place) = Arc::clone(&shared.places).try_acquire_owned() else {
         discard(request.body_mut()).await;
         let message = "The server has too many requests (server.connection.limit). Try again";
@@ -76,6 +76,7 @@ async fn answer(connection: Arc<Caller>, mut request: Request<Incoming>) -> Resp
         principal: principal.clone(),
         has_unread: false.into(),
         place: Arc::new(place),
+        usage: usage.clone(),
     };
     let mut response = request::answer(Arc::new(caller), request).await;
     response.headers_mut().remove(header::CONNECTION);

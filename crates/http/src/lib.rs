@@ -24,7 +24,8 @@
 //! The crate knows no service's routes. No request reaches a handler before the checks of Host, Origin,
 //! authentication and size. A listener that other machines can reach starts only with authentication, or if it is
 //! declared open. A service that gives the server a table of its routes has them checked against the cluster's ACLs:
-//! see the module `access`. The module `memory` bounds the memory of parsed bodies.
+//! see the module `access`. The module `memory` bounds the memory of parsed bodies, `waiting` that of
+//! connections, and `memory_budget` that of a service's state.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
@@ -43,6 +44,7 @@ mod kafka_login;
 mod limits;
 mod login;
 mod memory;
+mod memory_budget;
 mod metrics;
 mod peers;
 mod pieces;
@@ -62,6 +64,7 @@ pub mod testing;
 mod throttle;
 mod tls;
 mod users;
+mod waiting;
 
 pub use endpoint::Endpoint;
 pub use forward::{ForwardError, Forwarder, is_forwarded};
@@ -83,6 +86,7 @@ pub mod internal {
     pub use crate::fault::Fault;
     pub use crate::login::NODE_LOGIN;
     pub use crate::memory::{Estimate, Memory, Reservation, Tier};
+    pub use crate::memory_budget::{Charge, MemoryBudget, OverBudget};
     pub use crate::peers::{PeerGroup, sender_of, set_sender};
     pub use crate::ports::Ports;
     pub use crate::quote::shortened;

@@ -59,6 +59,15 @@ pub(crate) struct Gathering {
     pub bytes: usize,
 }
 
+/// The estimated memory of an idle connection. TLS takes as much again.
+pub(crate) const CONNECTION_BYTES: usize = 16 << 10;
+/// The input that a connection can hold outside the budget for bodies: a head and a small body.
+pub(crate) const INPUT_BYTES_MAX: usize = Limits::DEFAULT.head_bytes + SMALL_BODY_BYTES;
+/// The output that an unread streamed response holds.
+pub(crate) const STREAM_BYTES: usize = 128 << 10;
+/// So many unread responses fill the budget for connections, however large they are.
+pub(crate) const LARGE_RESPONSES_MAX: usize = 4;
+
 /// The requests that one connection of HTTP/2 may have under way.
 pub(crate) const STREAMS_MAX: u32 = 100;
 
@@ -73,6 +82,7 @@ headwater_settings::table! {
     BODY_BYTES = number("max.request.body.size", 1, VALUE_MAX);
     BODIES_BYTES = number("max.buffered.body.size", 1, VALUE_MAX);
     MEMORY_BYTES = number("max.request.memory.size", MEMORY_BYTES_MIN, MEMORY_BYTES_MAX);
+    STATE_BYTES = number("max.state.memory.size", 1, MEMORY_BYTES_MAX);
     IDLE = number("idle.timeout.ms", 1, VALUE_MAX);
     BODY_TIME = number("request.body.timeout.ms", 1, VALUE_MAX);
     HANDLER_TIME = number("request.handler.timeout.ms", 1, VALUE_MAX);
@@ -91,6 +101,8 @@ pub(crate) struct Limits {
     pub bodies_bytes: usize,
     /// The estimated memory of all parsed requests of the lowest tier. The other tiers get a part of this size.
     pub memory_bytes: usize,
+    /// The estimated memory of the schemas, connectors or SQL objects, if the operator has set it.
+    pub state_bytes: Option<usize>,
     /// The time for a handshake, for the next whole head, and for a client to read on in an answer.
     pub idle: Duration,
     pub body_time: Duration,
@@ -98,6 +110,8 @@ pub(crate) struct Limits {
     pub handler_time: Duration,
     pub stop_time: Duration,
     pub connections: usize,
+    /// The operator has set `connections`, so a memory limit closes no idle one.
+    pub keeps_idle: bool,
 }
 
 impl Limits {
@@ -106,11 +120,13 @@ impl Limits {
         body_bytes: 32 << 20,
         bodies_bytes: 128 << 20,
         memory_bytes: 256 << 20,
+        state_bytes: None,
         idle: Duration::from_secs(30),
         body_time: Duration::from_secs(60),
         handler_time: Duration::from_secs(90),
         stop_time: Duration::from_secs(5),
         connections: 4096,
+        keeps_idle: false,
     };
 
     pub fn parse(given: &Settings) -> Result<Limits, SettingsError> {
@@ -135,16 +151,21 @@ impl Limits {
         let usual_memory = usual_memory.min(budget.max(for_given));
         let limit = |setting| given.value::<usize>(setting).filter(|limit| *limit > 0);
         let connections = [CONNECTIONS, CONNECTOR_CONNECTIONS].into_iter().filter_map(limit).min();
+        // Idle connections can take only half of the places.
+        let usual_connections =
+            memory.cap_count(Budget::HttpConnections, CONNECTION_BYTES / 2, usual.connections);
         Ok(Limits {
             head_bytes: given.value(HEAD_BYTES).unwrap_or(usual.head_bytes),
             body_bytes,
             bodies_bytes,
             memory_bytes: given.value(MEMORY_BYTES).unwrap_or(usual_memory),
+            state_bytes: given.value(STATE_BYTES),
             idle: given.millis(IDLE).unwrap_or(usual.idle),
             body_time: given.millis(BODY_TIME).unwrap_or(usual.body_time),
             handler_time: given.millis(HANDLER_TIME).unwrap_or(usual.handler_time),
             stop_time: given.millis(STOP_TIME).unwrap_or(usual.stop_time),
-            connections: connections.unwrap_or(usual.connections),
+            connections: connections.unwrap_or(usual_connections),
+            keeps_idle: connections.is_some(),
         })
     }
 }

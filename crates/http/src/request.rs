@@ -7,6 +7,7 @@ use crate::memory::Lease;
 use crate::metrics::Gauges;
 use crate::pieces::Pieces;
 use crate::server::{Shared, cut_off};
+use crate::waiting::Pool;
 use crate::{http2, limits};
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Request};
@@ -16,6 +17,7 @@ use axum::response::{IntoResponse, Response};
 use headwater_client::internal::METRICS_CONTENT_TYPE;
 use headwater_security::Principal;
 use headwater_settings::internal::{full_name, uses_node_file};
+use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 use std::borrow::Cow;
 use std::future::poll_fn;
@@ -49,7 +51,7 @@ impl Refusal {
 }
 
 pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> Response {
-    let began = Instant::now();
+    let (began, phase) = (Instant::now(), caller.usage.begin_request());
     let Shared { settings, service, metrics, .. } = &*caller.shared;
     let origin = settings.browsers.allowed_origin(request.headers());
     let (parts, body) = request.into_parts();
@@ -82,7 +84,17 @@ pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> R
     }
     settings.browsers.mark(origin, response.headers_mut());
     metrics.count(response.status(), began.elapsed());
-    response
+    if !caller.usage.is_counted() {
+        return response;
+    }
+    caller.usage.note_response(response.body().size_hint().exact());
+    // The body owns the phase. Unlike `map_frame`, this wrapper keeps the length.
+    response.map(|body| {
+        Body::new(body.map_err(move |error| {
+            let _phase = &phase;
+            error
+        }))
+    })
 }
 
 /// Writes each HTTP setting in a message as the user must write it for this service.
@@ -145,6 +157,7 @@ async fn decide(
         }
         parts.extensions.insert(permissions);
     }
+    let upload = caller.usage.begin_upload();
     let (body, rest) = match unread.take() {
         Some(body) if is_in_pieces => Pieces::begin(caller, parts.uri.path(), body).await?,
         Some(body) => {
@@ -155,6 +168,7 @@ async fn decide(
         }
         None => Default::default(),
     };
+    drop(upload);
     caller.has_unread.store(rest.is_some(), Relaxed);
     let (tier, bytes) = (shared.service.estimate)(parts.uri.path(), &body);
     let lease = Lease::begin(&shared.memory, tier, bytes).await?;
@@ -255,6 +269,12 @@ fn all_metrics(shared: &Shared) -> Response {
     };
     let mut page = shared.metrics.page(shared.service.name, &gauges);
     shared.memory.add_metrics(shared.service.name, &mut page);
+    if let Some(pool) = Pool::of_process() {
+        pool.add_metrics(shared.service.name, &mut page);
+    }
+    for (budget, used) in &shared.service.budgets {
+        budget.add_metrics(shared.service.name, || used(budget), &mut page);
+    }
     page.describe(include_str!("metrics.md"));
     let mut page = page.to_string();
     (shared.service.metrics)(&mut page);

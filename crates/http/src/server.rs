@@ -4,12 +4,13 @@ use crate::body::Budget;
 use crate::connection::{self, Caller};
 use crate::endpoint::Endpoint;
 use crate::forward::Forwarder;
-use crate::limits::{ACCEPT_PAUSE, RELOAD_INTERVAL};
+use crate::limits::{ACCEPT_PAUSE, CONNECTION_BYTES, RELOAD_INTERVAL};
 use crate::memory::Account;
 use crate::metrics::Metrics;
 use crate::ports::{Ports, Sockets};
 use crate::service::Service;
 use crate::settings::HttpSettings;
+use crate::waiting::Pool;
 use headwater_security::Principal;
 use std::io;
 use std::sync::Arc;
@@ -193,6 +194,10 @@ async fn accept(
     stopping: Stopping,
 ) {
     let anonymous = Principal::anonymous();
+    let idle_bytes = match shared.settings.limits.keeps_idle {
+        true => 0,
+        false => CONNECTION_BYTES * (1 + usize::from(listener.uses_tls())),
+    };
     let mut is_failing = false;
     loop {
         let (stream, peer) = match socket.accept().await {
@@ -208,6 +213,7 @@ async fn accept(
         is_failing = false;
         // At the limit, further clients wait in the backlog.
         let Ok(place) = Arc::clone(&shared.places).acquire_owned().await else { return };
+        let (usage, evicted) = Pool::of_process().map(|pool| pool.add(idle_bytes)).unzip();
         let caller = Caller {
             shared: Arc::clone(&shared),
             listener: Arc::clone(&listener),
@@ -216,6 +222,7 @@ async fn accept(
             address: peer.ip().to_canonical(),
             has_unread: false.into(),
             place: Arc::new(place),
+            usage: usage.unwrap_or_default(),
         };
         let ended = cut_off(stopping.clone());
         tokio::spawn(async {
@@ -223,6 +230,7 @@ async fn accept(
                 biased;
                 () = connection::serve(stream, caller) => {}
                 () = ended => {}
+                Some(_) = async { Some(evicted?.await) } => {}
             }
         });
     }

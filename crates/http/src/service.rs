@@ -2,14 +2,17 @@
 
 use crate::access::{Authorizer, Guard, Route};
 use crate::memory::{Estimate, Tier};
+use crate::memory_budget::MemoryBudget;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use std::borrow::Cow;
 use std::fmt;
+use std::sync::Arc;
 
 type Ready = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
 type Metrics = Box<dyn Fn(&mut String) + Send + Sync>;
+type UsedBytes = Box<dyn Fn(&MemoryBudget) -> usize + Send + Sync>;
 type Errors = Box<dyn Fn(StatusCode, &str) -> Response + Send + Sync>;
 type OtherErrors = (&'static str, fn(StatusCode, &str) -> Response);
 
@@ -28,6 +31,7 @@ pub struct Service {
     pub(crate) speaks_http2: bool,
     pub(crate) takes_pieces: fn(&str) -> bool,
     pub(crate) estimate: Estimate,
+    pub(crate) budgets: Vec<(Arc<MemoryBudget>, UsedBytes)>,
     pub(crate) guard: Option<Guard>,
 }
 
@@ -46,6 +50,7 @@ impl Service {
             speaks_http2: false,
             takes_pieces: |_| false,
             estimate: |_, _| (Tier::Low, 0),
+            budgets: Vec::new(),
             guard: None,
         }
     }
@@ -76,6 +81,18 @@ impl Service {
     #[must_use]
     pub fn with_estimate(self, estimate: Estimate) -> Service {
         Service { estimate, ..self }
+    }
+
+    /// Adds a budget to the metrics. `used` gives its used bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_budget(
+        mut self,
+        budget: Arc<MemoryBudget>,
+        used: impl Fn(&MemoryBudget) -> usize + Send + Sync + 'static,
+    ) -> Service {
+        self.budgets.push((budget, Box::new(used)));
+        self
     }
 
     /// Also serves HTTP/2: with TLS by ALPN, and without TLS to clients that begin with it.

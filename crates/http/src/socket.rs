@@ -1,5 +1,6 @@
 //! A socket that gives up on a client that does not read its answer.
 
+use crate::waiting::Usage;
 use std::error::Error;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -12,13 +13,14 @@ use tokio::time::Sleep;
 pub(crate) struct Socket<'a> {
     stream: &'a mut TcpStream,
     patience: Duration,
+    usage: &'a Usage,
     /// Runs while a write waits.
     stall: Option<Pin<Box<Sleep>>>,
 }
 
 impl<'a> Socket<'a> {
-    pub fn new(stream: &'a mut TcpStream, patience: Duration) -> Socket<'a> {
-        Socket { stream, patience, stall: None }
+    pub fn new(stream: &'a mut TcpStream, patience: Duration, usage: &'a Usage) -> Socket<'a> {
+        Socket { stream, patience, usage, stall: None }
     }
 }
 
@@ -34,7 +36,10 @@ impl AsyncRead for Socket<'_> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.stream).poll_read(context, buffer)
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut *self.stream).poll_read(context, buffer))?;
+        self.usage.note_input(buffer.filled().len() - before);
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -55,7 +60,11 @@ impl AsyncWrite for Socket<'_> {
         let written = Pin::new(&mut *self.stream).poll_write_vectored(context, slices);
         if written.is_ready() {
             self.stall = None;
+            self.usage.note_output();
             return written;
+        }
+        if self.stall.is_none() {
+            self.usage.note_stall();
         }
         let patience = self.patience;
         let stall = self.stall.get_or_insert_with(|| Box::pin(tokio::time::sleep(patience)));
