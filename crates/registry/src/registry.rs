@@ -111,6 +111,7 @@ impl Registry {
                 .cluster_id
                 .unwrap_or_default(),
             group_id: config.group_id.clone(),
+            budget: crate::api::store_budget(&config.http),
         };
         let peers = PeerGroup::new(admin.clone(), &config.group_id);
         // A registry that cannot read the ACLs would be ready, and deny each request.

@@ -61,7 +61,7 @@ pub(crate) struct Shared {
     pub loss: watch::Sender<Option<String>>,
     /// Whether the brokers have denied the last write. It is no obstacle, because only a write shows that it has ended.
     pub is_write_denied: AtomicBool,
-    policy: Arc<Policy>,
+    pub policy: Arc<Policy>,
     parsing: Arc<Semaphore>,
 }
 

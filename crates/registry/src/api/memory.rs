@@ -2,13 +2,18 @@
 
 use super::Call;
 use crate::error::{Code, Refusal};
-use crate::store::Schema;
+use crate::store::{Record, Schema, contract_cost};
 use axum::http::StatusCode;
-use headwater_http::internal::{Shape, Tier};
+use headwater_http::HttpSettings;
+use headwater_http::internal::{MemoryBudget, Shape, Tier};
+use headwater_settings::internal::{Budget, Memory};
 use serde::Serialize;
+use std::sync::Arc;
 
 /// A schema of this estimated memory needs no reservation, because only a few requests parse at one time.
 const FREE_COST_BYTES: usize = 16 << 20;
+/// Under a memory limit, each such request gets this fraction of the budget. The store gets three quarters.
+const FREE_COST_FRACTION: usize = 16;
 
 /// The estimated memory of new metadata and rules. They stay in memory, unlike a schema's parsed form.
 const CONTRACT_BYTES_MAX: usize = 8 << 20;
@@ -16,8 +21,9 @@ const CONTRACT_BYTES_MAX: usize = 8 << 20;
 /// A request copies metadata and rules about so often, to merge, compare and store them.
 const CONTRACT_COPIES: usize = 6;
 
-fn contract_cost(contract: &impl Serialize) -> usize {
-    serde_json::to_vec(contract).map_or(usize::MAX, |json| Shape::of(&json).tree())
+pub(crate) fn store_budget(settings: &HttpSettings) -> Arc<MemoryBudget> {
+    let derived = Memory::of_process().bytes(Budget::Schemas).map(|bytes| bytes / 4 * 3);
+    MemoryBudget::of_state("registry", "schemas", settings, derived)
 }
 
 pub(crate) fn estimate(_path: &str, body: &[u8]) -> (Tier, usize) {
@@ -25,6 +31,16 @@ pub(crate) fn estimate(_path: &str, body: &[u8]) -> (Tier, usize) {
 }
 
 impl Call<'_> {
+    /// Rejects records that would grow the store beyond its budget.
+    pub(super) fn admit_records(self, records: &[Record]) -> Result<(), Refusal> {
+        let (used, budget) = (self.store.bytes, &self.policy.budget);
+        budget.admit(used, used + self.store.growth(records)).map_err(|over| {
+            Code::NotPermitted.because(format_args!(
+                "The schemas would {over}. Delete subjects permanently, or raise that setting or the memory limit."
+            ))
+        })
+    }
+
     /// Reserves the memory to parse a schema with its imports. A short body can name large ones.
     pub(super) fn reserve_for(self, context: &str, schema: &Schema) -> Result<(), Refusal> {
         self.reserve(self.store.cost(context, schema))
@@ -52,7 +68,9 @@ impl Call<'_> {
     /// Raises the request's reservation to `bytes`.
     pub(super) fn reserve(self, bytes: usize) -> Result<(), Refusal> {
         let Some(memory) = &self.request.memory else { return Ok(()) };
-        if bytes <= FREE_COST_BYTES {
+        if bytes
+            <= Memory::of_process().cap_count(Budget::Schemas, FREE_COST_FRACTION, FREE_COST_BYTES)
+        {
             return Ok(());
         }
         memory.grow_to(bytes).map_err(|(status, message)| match status {

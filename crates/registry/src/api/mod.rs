@@ -16,14 +16,16 @@ mod subjects;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use memory::estimate;
+pub(crate) use memory::{estimate, store_budget};
 pub(crate) use request::{Request, canonical_path};
 pub use routes::ROUTES;
 
 use crate::error::{Code, Refusal};
 use crate::store::{Config, Deleted, Guid, Mode, Record, RuleSet, Schema, Store, Subject, Version};
+use headwater_http::internal::MemoryBudget;
 use serde::Serialize;
 use std::borrow::Cow;
+use std::sync::Arc;
 
 /// The parts of the registry's settings that bear on its answers.
 #[derive(Clone, Debug)]
@@ -33,6 +35,7 @@ pub(crate) struct Policy {
     /// The Kafka cluster's id.
     pub cluster_id: String,
     pub group_id: String,
+    pub budget: Arc<MemoryBudget>,
 }
 
 #[derive(Debug)]
@@ -52,7 +55,10 @@ struct Call<'a> {
 }
 
 pub(crate) fn decide(store: &Store, policy: &Policy, request: &Request) -> Outcome {
-    routes::dispatch(Call { store, policy, request })
+    let call = Call { store, policy, request };
+    let decision = routes::dispatch(call)?;
+    call.admit_records(&decision.records)?;
+    Ok(decision)
 }
 
 fn answer(body: impl Serialize) -> Outcome {

@@ -5,13 +5,14 @@ mod contracts;
 mod deleting;
 mod foreign;
 mod guids;
+mod memory;
 mod registering;
 mod settings;
 
 use super::{Policy, Request, decide};
 use crate::store::{Config, Store};
 use bytes::Bytes;
-use headwater_http::internal::{Operation, Resource, topic_of_subject};
+use headwater_http::internal::{MemoryBudget, Operation, Resource, topic_of_subject};
 use headwater_schemas::Compatibility;
 use serde_json::{Value, json};
 
@@ -60,6 +61,7 @@ impl Rig {
             mode_is_mutable: true,
             cluster_id: "c".into(),
             group_id: "g".into(),
+            budget: MemoryBudget::new("schemas", None),
         };
         Self { store: Store::default(), policy, log: Vec::new(), grants: None }
     }

@@ -2,6 +2,7 @@
 
 use super::{
     Config, Context, Holders, Key, Map, Record, Registered, Schema, Store, Subject, Uses, Version,
+    weight,
 };
 use bytes::Bytes;
 use headwater_client::internal::schema_ids::{HISTORY_KEY, History};
@@ -66,7 +67,12 @@ impl Store {
                 return self.put(subject, version, id, schema, deleted, timestamp);
             }
             Record::Config(scope, config) => self.configure(scope, Some(*config)),
-            Record::Mode(scope, mode) => self.modes.insert_mut(scope, mode),
+            Record::Mode(scope, mode) => {
+                if !self.modes.contains_key(&scope) {
+                    self.bytes += weight::of_name(scope.as_str());
+                }
+                self.modes.insert_mut(scope, mode);
+            }
             Record::DeleteSubject(subject, up_to) => {
                 let versions = self.subjects.get_mut(&subject).into_iter().flatten();
                 versions.for_each(|version| version.deleted |= version.number <= up_to);
@@ -84,7 +90,9 @@ impl Store {
             Record::Tombstone(Key::Schema(subject, number)) => self.remove(&subject, number),
             Record::Tombstone(Key::Config(scope)) => self.configure(scope, None),
             Record::Tombstone(Key::Mode(scope)) => {
-                self.modes.remove_mut(&scope);
+                if self.modes.remove_mut(&scope) {
+                    self.bytes -= weight::of_name(scope.as_str());
+                }
             }
             Record::Tombstone(Key::Context(name)) => {
                 self.update_context(&name, |context| context.listed = false);
@@ -103,6 +111,8 @@ impl Store {
     }
 
     fn configure(&mut self, scope: Subject, config: Option<Config>) {
+        self.bytes -= self.configs.get(&scope).map_or(0, |old| weight::of_config(&scope, old));
+        self.bytes += config.as_ref().map_or(0, |new| weight::of_config(&scope, new));
         if let Some(target) = self.configs.get(&scope).and_then(|old| old.alias_target(&scope)) {
             self.aliases.remove_mut(&(target, scope.clone()));
         }
@@ -117,6 +127,9 @@ impl Store {
     }
 
     fn update_context<R>(&mut self, name: &str, change: impl FnOnce(&mut Context) -> R) -> R {
+        if !self.contexts.contains_key(name) {
+            self.bytes += weight::of_name(name);
+        }
         update(&mut self.contexts, name.to_owned(), change)
     }
 
@@ -145,6 +158,7 @@ impl Store {
             }
             context.link(id, schema, (subject.clone(), number))
         });
+        self.bytes += weight::of_version(&subject, &registered.schema);
         for reference in &registered.schema.references {
             let target = Subject::within(subject.context(), &reference.subject);
             update(&mut self.referrers, target, |referrers| {
@@ -180,6 +194,7 @@ impl Store {
         if versions.is_empty() {
             self.subjects.remove_mut(subject);
         }
+        self.bytes -= weight::of_version(subject, &registered.schema);
         for reference in &registered.schema.references {
             let target = Subject::within(subject.context(), &reference.subject);
             let Some(referrers) = self.referrers.get_mut(&target) else { continue };

@@ -11,6 +11,7 @@ mod record;
 mod rules;
 mod schema;
 mod subject;
+mod weight;
 
 pub(crate) use config::{Config, Mode, POLICIES};
 pub(crate) use contract::{Layer, Metadata, VERSION_PROPERTY, or_default, unquoted};
@@ -20,6 +21,7 @@ pub(crate) use record::{Key, NOOP_KEY, Record};
 pub(crate) use rules::RuleSet;
 pub(crate) use schema::{Guid, Reference, Schema};
 pub(crate) use subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Subject};
+pub(crate) use weight::contract_cost;
 
 use bytes::Bytes;
 use headwater_client::internal::schema_ids::History;
@@ -40,6 +42,8 @@ pub(crate) struct Store {
     modes: Map<Subject, Mode>,
     /// Keys that the topic also holds in other bytes than ours, as Karapace has written them.
     spellings: Map<Key, BTreeSet<Bytes>>,
+    /// The estimated memory of the versions, configs, modes and contexts.
+    pub bytes: usize,
     /// The number of records so far. A decision holds while this stays the same.
     pub applied: u64,
     /// The number of records that could not be read, or that contradict an earlier one.
