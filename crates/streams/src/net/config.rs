@@ -53,6 +53,7 @@ pub struct StreamsConfig {
     creates_sinks: bool,
     has_checked_offsets: bool,
     keeps_history: bool,
+    pub(super) memory_target: Option<usize>,
 }
 
 impl StreamsConfig {
@@ -75,6 +76,7 @@ impl StreamsConfig {
             creates_sinks: true,
             has_checked_offsets: false,
             keeps_history: false,
+            memory_target: None,
         }
     }
 
@@ -156,6 +158,13 @@ impl StreamsConfig {
     pub fn keep_history(self) -> Self {
         let sizes = ["statestore.cache.max.bytes", "cache.max.bytes.buffering"];
         Self { keeps_history: sizes.iter().all(|name| self.get(name).is_none()), ..self }
+    }
+
+    /// Shrinks buffers and caches to about this size, unless `memory.max.bytes` is set. It never stops an application.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory_target(self, bytes: Option<usize>) -> Self {
+        Self { memory_target: bytes.filter(|_| self.get("memory.max.bytes").is_none()), ..self }
     }
 
     /// A new client with these settings, for a program that also creates topics, writes or reads.

@@ -13,12 +13,18 @@ const BUFFER_BYTES: (usize, usize) = (1 << 20, 8 << 20);
 /// The cache of a file holds the upper levels of its trees. The system caches the leaves.
 const PAGE_CACHE_BYTES: (usize, usize) = (64 << 10, 2 << 20);
 
+/// With a target, the buffers and the caches of files may get this small, so that many applications fit.
+const SMALL_BUFFER_BYTES: usize = 128 << 10;
+const SMALL_PAGE_CACHE_BYTES: usize = 16 << 10;
+
 /// Fewer bytes are not worth a write to the disk.
 const EVICTION_BYTES_MIN: usize = 32 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     limit_bytes: usize,
+    /// The size for which buffers, caches and evictions are planned. Only `limit_bytes` stops an application.
+    target_bytes: usize,
     threads: usize,
     applications: AtomicUsize,
     accounts: AtomicUsize,
@@ -29,17 +35,21 @@ pub(super) struct Memory {
 
 impl Memory {
     pub fn new(limit_bytes: usize, threads: usize) -> Self {
-        Self { limit_bytes, threads, ..Self::default() }
+        Self { limit_bytes, target_bytes: limit_bytes, threads, ..Self::default() }
+    }
+
+    pub fn with_target(self, bytes: Option<usize>) -> Self {
+        Self { target_bytes: self.limit_bytes.min(bytes.unwrap_or(usize::MAX)), ..self }
     }
 
     /// For each of a worker's four buffers: fetched, paused, restored and produced records.
     pub fn buffer_bytes(&self) -> usize {
-        (self.eighth() / 2 / self.threads).clamp(BUFFER_BYTES.0, BUFFER_BYTES.1)
+        (self.eighth() / 2 / self.threads).clamp(self.buffer_bytes_min(), BUFFER_BYTES.1)
     }
 
     /// For the records of one subtopology that wait in reorder buffers.
     pub fn reorder_bytes(&self) -> usize {
-        (self.eighth() / 2).max(BUFFER_BYTES.0)
+        (self.eighth() / 2).max(self.buffer_bytes_min())
     }
 
     /// For the record caches of one worker.
@@ -49,7 +59,12 @@ impl Memory {
 
     /// For one of an application's files.
     pub fn page_cache_bytes(&self, files: usize) -> usize {
-        (self.eighth() / files.max(1)).clamp(PAGE_CACHE_BYTES.0, PAGE_CACHE_BYTES.1)
+        let bytes = self.eighth() / files.max(1);
+        match self.has_target() {
+            // An application keeps its size when further ones start.
+            true => (bytes / 4).clamp(SMALL_PAGE_CACHE_BYTES, PAGE_CACHE_BYTES.1),
+            false => bytes.clamp(PAGE_CACHE_BYTES.0, PAGE_CACHE_BYTES.1),
+        }
     }
 
     pub fn used_bytes(&self) -> usize {
@@ -58,17 +73,25 @@ impl Memory {
     }
 
     pub fn check(&self) -> Result<(), StreamsError> {
-        let (bytes, limit_bytes) = (self.fixed_bytes.load(Relaxed), self.store_bytes());
+        let (bytes, limit_bytes) = (self.fixed_bytes.load(Relaxed), self.limit_bytes / 8 * 5);
         if bytes > limit_bytes { Err(StreamsError::Memory { bytes, limit_bytes }) } else { Ok(()) }
     }
 
+    fn has_target(&self) -> bool {
+        self.target_bytes < self.limit_bytes
+    }
+
+    fn buffer_bytes_min(&self) -> usize {
+        if self.has_target() { SMALL_BUFFER_BYTES } else { BUFFER_BYTES.0 }
+    }
+
     fn store_bytes(&self) -> usize {
-        self.limit_bytes / 8 * 5
+        self.target_bytes / 8 * 5
     }
 
     /// An eighth of one application's part.
     fn eighth(&self) -> usize {
-        self.limit_bytes / 8 / self.applications.load(Relaxed).max(1)
+        self.target_bytes / 8 / self.applications.load(Relaxed).max(1)
     }
 }
 

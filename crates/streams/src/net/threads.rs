@@ -40,7 +40,10 @@ impl StreamThreads {
             .map_err(|cause| StreamsError::system(format!("cannot start a thread: {cause}")))?;
         Ok(Self {
             threads,
-            memory: Arc::new(Memory::new(settings.memory_bytes, settings.threads)),
+            memory: Arc::new(
+                Memory::new(settings.memory_bytes, settings.threads)
+                    .with_target(config.memory_target),
+            ),
             config: config.clone(),
             client,
         })
