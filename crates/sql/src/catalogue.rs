@@ -10,6 +10,7 @@
 //! A server decides a change from the whole topic, and commits it only if no other server has begun to write since.
 //! The transactional id of the writers ensures this.
 
+use crate::budgets::record_bytes;
 use crate::config::SqlConfig;
 use crate::limits::{CATCH_UP_TIME_MAX, CHANGE_TIME_MAX, REFUSALS_MAX};
 use crate::persistent::failures::{FAILED, Failure};
@@ -197,9 +198,27 @@ pub(crate) struct Content {
     warnings: BTreeMap<String, Warnings>,
     /// By the key of the object's record.
     creators: BTreeMap<String, Creator>,
+    /// The estimated memory of each object, by the key of its record.
+    object_bytes: BTreeMap<Arc<str>, usize>,
 }
 
 impl Content {
+    /// The estimated memory of the catalog's objects after these changes.
+    pub fn records_bytes(&self, changes: &[Change]) -> usize {
+        let kept =
+            self.object_bytes.iter().filter(|(key, _)| changes.iter().all(|it| it.key != ***key));
+        let new = changes.iter().map(|it| record_bytes(&it.key, it.value.as_deref()));
+        kept.map(|(_, bytes)| *bytes).chain(new).sum()
+    }
+
+    fn put_object(&mut self, key: &str, value: Option<&[u8]>) {
+        match value {
+            Some(_) => self.object_bytes.insert(key.into(), record_bytes(key, value)),
+            None => self.object_bytes.remove(key),
+        };
+        self.catalog.apply(key, value);
+    }
+
     /// It leaves out the record of an earlier run, which a server of an older release does not remove.
     pub fn warnings(&self, query: &str) -> Option<&Warnings> {
         let run = self.runs.get(query)?;
@@ -266,7 +285,7 @@ impl State for Follower {
             let (runs, name) = match (key.strip_prefix(RUN), key.strip_prefix(ENDED)) {
                 (Some(id), _) => (&mut content.runs, id),
                 (_, Some(application)) => (&mut content.ended, application),
-                _ => return content.catalog.apply(key, record.value),
+                _ => return content.put_object(key, record.value),
             };
             put(runs, name, record.value, |run| {
                 matches!(run.version, RUN_VERSION | NEWER_RUN_VERSION | NEWEST_RUN_VERSION)

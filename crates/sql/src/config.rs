@@ -1,6 +1,7 @@
 //! The server's settings, under the names of `ksql-server.properties`.
 
-use crate::limits::{INSERTS_IDLE_TIME_MAX, PERSISTENT_QUERIES_MAX, PUSH_QUERIES_MAX};
+use crate::budgets;
+use crate::limits::INSERTS_IDLE_TIME_MAX;
 use crate::refusal::{Outcome, Refusal};
 use crate::session::{OF_SQL, OF_STREAMS, OFFSET_RESET};
 use crate::statements::ConnectApi;
@@ -158,7 +159,7 @@ pub(crate) struct Guards {
     pub allows_inserts: bool,
     pub inserts_idle_time_max: Duration,
     pub push_queries_max: usize,
-    pub persistent_queries_max: usize,
+    pub persistent_queries_max: Option<usize>,
 }
 
 impl SqlConfig {
@@ -213,7 +214,8 @@ impl SqlConfig {
             // Queries learn of each other through commits, also with at_least_once.
             streams.entry("commit.interval.ms".to_owned()).or_insert_with(|| "100".to_owned());
         }
-        let streams = StreamsConfig::from_properties(client.iter().chain(&streams));
+        let streams = StreamsConfig::from_properties(client.iter().chain(&streams))
+            .memory_target(budgets::streams_bytes());
         streams.client().map_err(|error| ConfigError(format!("{STREAMS}*: {error}")))?;
         let mut config = Self {
             advertised,
@@ -315,8 +317,8 @@ impl Guards {
             inserts_idle_time_max: own
                 .value(INSERTS_IDLE_TIME)
                 .map_or(INSERTS_IDLE_TIME_MAX, Duration::from_secs),
-            push_queries_max: own.value(PUSH_QUERIES).unwrap_or(PUSH_QUERIES_MAX),
-            persistent_queries_max: own.value(PERSISTENT_QUERIES).unwrap_or(PERSISTENT_QUERIES_MAX),
+            push_queries_max: own.value(PUSH_QUERIES).unwrap_or_else(budgets::push_queries_max),
+            persistent_queries_max: own.value(PERSISTENT_QUERIES),
         })
     }
 

@@ -36,6 +36,7 @@
 
 mod access;
 mod api;
+mod budgets;
 mod catalogue;
 mod compatibility;
 mod config;

@@ -2,8 +2,9 @@
 //!
 //! The log never holds a query up. It is not a part of the queries' transactions, so a line may repeat or be lost.
 
+use crate::budgets::{log_lines_max, log_records_bytes_max};
 use crate::config::LogConfig;
-use crate::limits::{LOG_LINES_MAX, LOG_MESSAGE_CHARS_MAX, LOG_RECORDS_BYTES_MAX};
+use crate::limits::LOG_MESSAGE_CHARS_MAX;
 use crate::shared::now_ms;
 use crate::throttle::Throttle;
 use base64::Engine;
@@ -49,9 +50,9 @@ pub(crate) struct ProcessingLog {
 
 impl ProcessingLog {
     pub fn new(config: &LogConfig) -> (Self, mpsc::Receiver<Line>) {
-        let (lines, waiting) = mpsc::channel(LOG_LINES_MAX);
+        let (lines, waiting) = mpsc::channel(log_lines_max());
         let record_bytes =
-            config.includes_rows.then(|| Arc::new(Semaphore::new(LOG_RECORDS_BYTES_MAX)));
+            config.includes_rows.then(|| Arc::new(Semaphore::new(log_records_bytes_max())));
         (Self { lines, record_bytes, count: Arc::default(), warnings: Arc::default() }, waiting)
     }
 

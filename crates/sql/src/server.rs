@@ -1,5 +1,6 @@
 //! A running server: its start and its stop.
 
+use crate::budgets::{self, Budgets};
 use crate::catalogue::Catalogue;
 use crate::config::{LogConfig, SqlConfig};
 use crate::limits::{
@@ -19,6 +20,7 @@ use headwater_client::internal::{BoxFuture, ExponentialBackoff};
 use headwater_http::Server;
 use headwater_http::internal::Authorizer;
 use headwater_producer::{Producer, ProducerConfig};
+use headwater_sql_query::PlanCache;
 use headwater_state_topic::internal::ReadOnly;
 use std::fmt;
 use std::sync::Arc;
@@ -74,7 +76,9 @@ impl SqlServer {
         let catalogue = open_catalogue(&config, &admin).await?;
         queries.sweep(&catalogue.now());
         let new_producer = || {
-            let settings = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::new("") };
+            let usual = ProducerConfig::new("");
+            let buffer_bytes = budgets::producer_bytes(&usual);
+            let settings = ProducerConfig { linger: Duration::ZERO, buffer_bytes, ..usual };
             Producer::on(client.with_own_connections(), settings).map_err(StartError::permanent)
         };
         let (producer, log_producer) = (new_producer()?, new_producer()?);
@@ -86,6 +90,7 @@ impl SqlServer {
         let (log, lines) = ProcessingLog::new(&config.log);
         let shared = Arc::new(Shared {
             authorizer: Authorizer::new(access::SERVICE, admin.clone(), &config.http),
+            budgets: Budgets::new(&config),
             config,
             admin,
             producer,
@@ -94,7 +99,7 @@ impl SqlServer {
             catalogue,
             queries,
             pushes: Default::default(),
-            plans: Default::default(),
+            plans: PlanCache::within(budgets::plans_bytes_max()),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
             commands: Default::default(),
             setting_warnings: Default::default(),

@@ -1,5 +1,6 @@
 //! The things that all requests and queries of a server use.
 
+use crate::budgets::Budgets;
 use crate::catalogue::Catalogue;
 use crate::config::SqlConfig;
 use crate::log::ProcessingLog;
@@ -22,6 +23,7 @@ use tokio::sync::{Semaphore, watch};
 
 pub(crate) struct Shared {
     pub config: SqlConfig,
+    pub budgets: Budgets,
     pub admin: AdminClient,
     /// Writes inserted rows, and creates no topic.
     pub producer: Producer,

@@ -12,12 +12,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The size of all entries. A unit is a byte of SQL, or a part of a type or a constant. It takes about 64 bytes at most.
 const CACHE_SIZE_MAX: usize = 256 << 10;
+const UNIT_BYTES: usize = 64;
 /// The cache does not keep a larger plan.
 const ENTRY_SIZE_MAX: usize = CACHE_SIZE_MAX / 16;
 
 /// The plans of one server. All its binders must have the same functions and the same log.
-#[derive(Default)]
-pub struct PlanCache(Mutex<Entries>);
+pub struct PlanCache {
+    entries: Mutex<Entries>,
+    size_max: usize,
+}
+
+impl Default for PlanCache {
+    fn default() -> Self {
+        Self::within(usize::MAX)
+    }
+}
 
 /// The query without its `WHERE`, and its settings.
 type Key = (String, Settings);
@@ -30,6 +39,11 @@ struct Entries {
 }
 
 impl PlanCache {
+    /// A cache that takes at most about so many bytes.
+    pub fn within(bytes: usize) -> Self {
+        Self { entries: Mutex::default(), size_max: CACHE_SIZE_MAX.min(bytes / UNIT_BYTES) }
+    }
+
     /// Gives the same result as [`PullQuery::plan`], and leaves `query` as it was.
     ///
     /// # Errors
@@ -62,11 +76,11 @@ impl PlanCache {
 
     /// A full cache starts again, because a miss costs only microseconds.
     fn insert(&self, key: Key, plan: &Arc<Plan>, size: usize) {
-        if size > ENTRY_SIZE_MAX {
+        if size > ENTRY_SIZE_MAX.min(self.size_max) {
             return;
         }
         let mut entries = self.entries();
-        if entries.size + size > CACHE_SIZE_MAX {
+        if entries.size + size > self.size_max {
             *entries = Entries::default();
         }
         entries.size += size;
@@ -74,7 +88,7 @@ impl PlanCache {
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

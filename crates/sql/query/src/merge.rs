@@ -49,6 +49,11 @@ impl<'a> Merge<'a> {
         self.sent_count >= self.query.plan.limit
     }
 
+    /// The memory of the rows and groups that it keeps.
+    pub fn bytes(&self) -> usize {
+        self.kept_bytes + self.groups.bytes
+    }
+
     /// Gives the remaining rows. A query on a stream also has a last message.
     ///
     /// # Errors
@@ -93,7 +98,7 @@ impl<'a> Merge<'a> {
     }
 
     fn check_bytes(&self) -> Result<(), PullError> {
-        if self.kept_bytes + self.groups.bytes <= PULL_BYTES_MAX {
+        if self.bytes() <= PULL_BYTES_MAX {
             return Ok(());
         }
         Err(PullError::new(format_args!(

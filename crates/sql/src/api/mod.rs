@@ -25,7 +25,7 @@ use headwater_client::admin::DescribeCluster;
 use headwater_client::internal::Page;
 use headwater_formats::internal::{invalid_utf8_texts, replaced_surrogates};
 use headwater_http::Service;
-use headwater_http::internal::{Memory, sender_of, shortened};
+use headwater_http::internal::{Memory, MemoryBudget, sender_of, shortened};
 use headwater_sql_query::Form;
 use headwater_streams::invalid_header_names;
 use serde::de::DeserializeOwned;
@@ -49,12 +49,17 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Service {
         .fold(Router::new(), |router, (path, handler)| router.route(path, handler))
         .fallback(async || Refusal::new(40400, "the server has no such path"))
         .with_state(Arc::clone(shared));
-    let measured = Arc::clone(shared);
+    let (measured, budgeted) = (Arc::clone(shared), Arc::clone(shared));
     Service::new(SERVICE, router)
         .guarded(shared.authorizer.clone(), ROUTES)
         .with_http2()
         .with_estimate(crate::memory::estimate)
         .metrics(move |out| out.push_str(&metrics(&measured).to_string()))
+        .with_budget(Arc::clone(&shared.budgets.transient), MemoryBudget::charged_bytes)
+        .with_budget(Arc::clone(&shared.budgets.catalog), move |_| {
+            let content = budgeted.catalogue.now();
+            budgeted.budgets.catalog_bytes(&content.catalog, content.records_bytes(&[]))
+        })
         .in_pieces(|path| path == INSERTS_PATH)
         .errors(|status, text| refusal(status, text).into_response())
 }

@@ -70,7 +70,7 @@ async fn delete_rows(shared: &Shared, query: &Query, run: &Run) -> Outcome {
     let mut next = Some(Key::default());
     while let Some(first) = next {
         let starts = [(topic.clone(), OffsetSpec::Earliest)].into();
-        let reader = Reader::open(&shared.admin, starts).await?;
+        let reader = Reader::open(shared, starts).await?.without_budget();
         let content = shared.catalogue.turn().await.begin().await?;
         if content.runs.get(&query.id) != Some(run) {
             return Err(Refusal::unavailable("the query has changed"));

@@ -4,7 +4,7 @@
 
 use crate::access::{check_effects, check_names};
 use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, Run, Start, User};
-use crate::limits::{CHANGE_TIME_MAX, CLEANUP_TIME_MAX, RETRY_PAUSE};
+use crate::limits::{CHANGE_TIME_MAX, CLEANUP_TIME_MAX, PERSISTENT_QUERIES_MAX, RETRY_PAUSE};
 use crate::persistent::{self, Queries};
 use crate::refusal::{Outcome, Refusal};
 use crate::session::{Session, starts_at_end};
@@ -117,12 +117,16 @@ async fn prepare(
     let (mut decision, topics) = decide(shared, session, statement, before).await?;
     let mut after = before.catalog.clone();
     decision.changes.iter().for_each(|it| after.apply(&it.key, it.value.as_deref()));
-    let (count, count_max) = (after.queries().count(), shared.config.guards.persistent_queries_max);
-    if count > count_max.max(before.catalog.queries().count()) {
+    let count_max = shared.config.guards.persistent_queries_max.unwrap_or(PERSISTENT_QUERIES_MAX);
+    if after.queries().count() > count_max.max(before.catalog.queries().count()) {
         return Err(Refusal::bad_statement(format_args!(
             "the service may have {count_max} persistent queries ({})",
             full_name("sql", "ksql.query.persistent.active.limit")
         )));
+    }
+    // These two may lengthen the record of a query that exists.
+    if !matches!(statement, Statement::Resume(_) | Statement::ResetQuery(_)) {
+        check_budget(shared, before, &after, &decision.changes)?;
     }
     // A server must know a query's run before the query, and longer than the query.
     let (mut changes, mut last) = (Vec::new(), Vec::new());
@@ -185,6 +189,20 @@ async fn prepare(
         decision.changes.iter().map(|it| Change { key: it.key.clone(), value: it.value.clone() });
     changes.extend(own.chain(last));
     Ok((decision, changes))
+}
+
+fn check_budget(shared: &Shared, before: &Content, after: &Catalog, changes: &[Change]) -> Outcome {
+    let budgets = &shared.budgets;
+    if !budgets.catalog.is_limited() {
+        return Ok(());
+    }
+    let used = budgets.catalog_bytes(&before.catalog, before.records_bytes(&[]));
+    let wanted = budgets.catalog_bytes(after, before.records_bytes(changes));
+    budgets.catalog.admit(used, wanted).map_err(|over| {
+        Refusal::bad_statement(format_args!(
+            "the streams, tables, types and queries would {over}; drop some, or raise that setting or the memory limit"
+        ))
+    })
 }
 
 fn changed_queries(decision: &Decision) -> impl Iterator<Item = &str> {

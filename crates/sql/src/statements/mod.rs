@@ -8,6 +8,7 @@ pub(crate) use change::borrowed;
 pub(crate) use connectors::ConnectApi;
 
 use crate::access::{Caller, Rule, check_names};
+use crate::budgets::commands_bytes_max;
 use crate::catalogue::{Content, QUERY, SOURCE};
 use crate::limits::{ANSWER_BYTES_MAX, COMMANDS_MAX, WARNINGS_MAX};
 use crate::memory::{entity_cost, rejected, statement_cost};
@@ -42,6 +43,13 @@ impl Commands {
             entity::command_id(statement),
             message.to_owned(),
         ));
+        let mut bytes: usize =
+            commands.iter().map(|(_, id, message)| id.len() + message.len()).sum();
+        while bytes > commands_bytes_max()
+            && let Some((_, id, message)) = commands.pop_front()
+        {
+            bytes -= id.len() + message.len();
+        }
     }
 
     /// The messages that the caller may see, by id.

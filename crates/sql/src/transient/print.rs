@@ -43,7 +43,7 @@ impl Print {
         reply: &mut Reply,
     ) -> Outcome<Option<Ending>> {
         let start = if self.from_beginning { OffsetSpec::Earliest } else { OffsetSpec::Latest };
-        let mut reader = Reader::open(&shared.admin, [(self.topic.clone(), start)].into()).await?;
+        let mut reader = Reader::open(shared, [(self.topic.clone(), start)].into()).await?;
         let [mut keys, mut values] =
             [Part::Key, Part::Value].map(|part| Guessers::new(shared, part.subject(&self.topic)));
         let mut access = SchemaAccess::new(caller);

@@ -5,6 +5,7 @@
 
 use super::reader::{Reader, with_raw};
 use super::{Reply, attended, on_own_thread, parse};
+use crate::budgets::query_too_large;
 use crate::limits::{LOOKUPS_MAX, RETRY_PAUSE};
 use crate::refusal::{Outcome, Refusal, as_json};
 use crate::session::Session;
@@ -18,7 +19,7 @@ use futures_util::future::{select_ok, try_join_all};
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
 use headwater_consumer::Record;
-use headwater_http::internal::{Operation, Resource, set_sender};
+use headwater_http::internal::{Charge, Operation, Resource, set_sender};
 use headwater_sql_plan::{Binder, SourceReader, TableStore};
 use headwater_sql_query::{Access, Ending, Merge, PULL_TIME_MAX, PullQuery, Row};
 use headwater_sql_syntax::{Query, Statement};
@@ -68,6 +69,8 @@ struct Pull {
     /// The last reason why the query had to wait for a partition.
     obstacle: Mutex<Option<Refusal>>,
     has_used_standby: AtomicBool,
+    /// The groups and the sorted rows.
+    charge: Mutex<Charge>,
 }
 
 /// `response` is the other end of `reply`.
@@ -188,6 +191,7 @@ impl Pull {
         let binder = Binder::new(functions, &session.settings, shared.log.of("pull"));
         let plan = shared.plans.plan(&mut query, &content.catalog, &binder)?;
         Ok(Self {
+            charge: Mutex::new(shared.budgets.transient.charge()),
             shared,
             session,
             query,
@@ -216,7 +220,7 @@ impl Pull {
         let (source, mut scan) = (self.plan.source(), self.plan.scan());
         let rows = SourceReader::new(source, &self.shared.runtime("pull"), &self.session.settings)?;
         let starts = [(source.topic.clone(), OffsetSpec::Earliest)];
-        let mut reader = Reader::open(&self.shared.admin, starts.into()).await?;
+        let mut reader = Reader::open(&self.shared, starts.into()).await?;
         reader.is_bounded = true;
         while !merge.is_full() && !reader.has_ended() {
             let Some(record) = reader.next(Record::timestamp) else {
@@ -224,7 +228,7 @@ impl Pull {
                 continue;
             };
             let row = with_raw(&record, |raw| rows.row(raw, record.partition(), record.offset()))?;
-            pass(row.and_then(|row| scan.push(&row)), merge, reply).await?;
+            self.pass(row.and_then(|row| scan.push(&row)), merge, reply).await?;
         }
         Ok(())
     }
@@ -245,7 +249,7 @@ impl Pull {
                     let (parts, further) = self
                         .read(head, Read { partition, key: None, from, standby: false })
                         .await?;
-                    pass(parts, merge, reply).await?;
+                    self.pass(parts, merge, reply).await?;
                     next = further;
                 }
             }
@@ -270,7 +274,7 @@ impl Pull {
                     reads.extend(partitions.iter().map(|it| self.read(head, read(it))));
                 }
                 for (parts, _) in try_join_all(reads).await? {
-                    pass(parts, merge, reply).await?;
+                    self.pass(parts, merge, reply).await?;
                 }
             }
         }
@@ -446,20 +450,22 @@ impl Pull {
         let parts = parts.iter().map(|part| Ok(self.plan.read_part(part.get().as_bytes())?));
         Ok((parts.collect::<Outcome<_>>()?, next))
     }
-}
 
-async fn pass(
-    parts: impl IntoIterator<Item = Row>,
-    merge: &mut Merge<'_>,
-    reply: &mut Reply,
-) -> Outcome {
-    // The time limit can end the query only where it waits.
-    consume_budget().await;
-    for part in parts {
-        if let Some(row) = merge.push(part)? {
-            reply.row(&row, false).await?;
-        }
+    async fn pass(
+        &self,
+        parts: impl IntoIterator<Item = Row>,
+        merge: &mut Merge<'_>,
+        reply: &mut Reply,
+    ) -> Outcome {
+        // The time limit can end the query only where it waits.
         consume_budget().await;
+        for part in parts {
+            match merge.push(part)? {
+                Some(row) => reply.row(&row, false).await?,
+                None => self.charge.lock().resize(merge.bytes()).map_err(query_too_large)?,
+            }
+            consume_budget().await;
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -4,6 +4,7 @@ use super::reader::Reader;
 use super::task::LocalTask;
 use super::{Reply, attended, on_own_thread};
 use crate::access::{Caller, sources_of};
+use crate::budgets::{push_cache_bytes_max, query_too_large};
 use crate::catalogue::Content;
 use crate::limits::{PUSH_CACHE_BYTES_MAX, PUSH_FLUSH_INTERVAL};
 use crate::refusal::{Outcome, Refusal};
@@ -13,9 +14,9 @@ use crate::topics;
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
 use headwater_http::Principal;
-use headwater_http::internal::Operation;
+use headwater_http::internal::{Charge, Operation, text_cost};
 use headwater_settings::internal::full_name;
-use headwater_sql_plan::{Push, PushRow, Runtime};
+use headwater_sql_plan::{Push, PushRow, Runtime, Settings};
 use headwater_sql_query::{Ending, push_id_prefix};
 use headwater_sql_syntax::Query;
 use parking_lot::Mutex;
@@ -27,6 +28,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+
+/// A statement of this estimated memory is a part of the cost of each query, so it starts while the budget is full.
+const FREE_STATEMENT_BYTES: usize = 64 << 10;
 
 /// The push queries and the `PRINT`s that run on this server.
 #[derive(Default)]
@@ -87,6 +91,7 @@ pub(super) struct Place {
     closed: Arc<Notify>,
     caller: Caller,
     topics: Vec<String>,
+    _statement: Charge,
 }
 
 impl Place {
@@ -99,10 +104,14 @@ impl Place {
         sql: String,
     ) -> Outcome<Self> {
         caller.need_on_topics(Operation::Read, &topics)?;
+        let mut statement = shared.budgets.transient.charge();
+        let bytes = text_cost(&sql).saturating_sub(FREE_STATEMENT_BYTES);
+        statement.resize(bytes).map_err(query_too_large)?;
         let (id, closed) = (format!("{prefix}{}", environment::seed() >> 1), Arc::default());
         let (mut running, most) =
             (shared.pushes.running.lock(), shared.config.guards.push_queries_max);
         if running.len() >= most {
+            shared.budgets.transient.count_rejection();
             let message = format!(
                 "the server may run {most} push queries ({})",
                 full_name("sql", "ksql.max.push.queries")
@@ -114,7 +123,7 @@ impl Place {
             Running { caller: caller.principal().clone(), sql, closed: Arc::clone(&closed) },
         );
         drop(running);
-        Ok(Self { shared, id, closed, caller, topics })
+        Ok(Self { shared, id, closed, caller, topics, _statement: statement })
     }
 
     /// Gives the outcome of `work`, unless somebody ends the query or its caller loses the permission.
@@ -181,16 +190,22 @@ async fn run(
     drop(content);
     let rows = Arc::new(Mutex::new(Vec::new()));
     let sizes = ["statestore.cache.max.bytes", "cache.max.bytes.buffering"];
-    let cache_bytes = PUSH_CACHE_BYTES_MAX.min(number(shared, session, &sizes).unwrap_or(0));
-    let flush_interval = number(shared, session, &["commit.interval.ms"])
+    let (of_server, layers) =
+        (&shared.config.query_defaults, [&session.settings, &shared.config.query_defaults]);
+    // The operator's size wins over the memory limit.
+    let cache_bytes_max =
+        push_cache_bytes_max().max(number(shared, &[of_server], &sizes).unwrap_or(0));
+    let cache_bytes = number(shared, &layers, &sizes).unwrap_or(0);
+    let cache_bytes = PUSH_CACHE_BYTES_MAX.min(cache_bytes_max).min(cache_bytes);
+    let flush_interval = number(shared, &layers, &["commit.interval.ms"])
         .map_or(PUSH_FLUSH_INTERVAL, Duration::from_millis);
     let mut task = {
         let rows = Arc::clone(&rows);
         let take = Arc::new(move |row: PushRow| rows.lock().push(row));
         let runtime = Runtime { cached: cache_bytes > 0, ..shared.runtime(id) };
-        LocalTask::new(&push.topology("push", &runtime, take)?, id, &shared.pushes, cache_bytes)?
+        LocalTask::new(&push.topology("push", &runtime, take)?, id, shared, cache_bytes)?
     };
-    let mut reader = Reader::open(&shared.admin, starts).await?;
+    let mut reader = Reader::open(shared, starts).await?;
     reader.checks_ends = query.window.is_some() || !query.joins.is_empty();
     reply.begin_push(id, &push.columns)?;
     let mut remaining = push.limit.unwrap_or(u64::MAX);
@@ -223,9 +238,9 @@ async fn run(
     Ok(Some(Ending::LimitReached))
 }
 
-/// The first valid value of these settings in the request, or else on the server.
-fn number<T: FromStr>(shared: &Shared, session: &Session, names: &[&str]) -> Option<T> {
-    [&session.settings, &shared.config.query_defaults].into_iter().find_map(|settings| {
+/// The first valid value of these settings in the layers.
+fn number<T: FromStr>(shared: &Shared, layers: &[&Settings], names: &[&str]) -> Option<T> {
+    layers.iter().find_map(|settings| {
         names.iter().find_map(|&name| {
             let number = settings.get(name)?.trim().parse::<T>().ok();
             if number.is_none() && shared.setting_warnings.admits() {

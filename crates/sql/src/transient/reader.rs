@@ -1,7 +1,9 @@
 //! Reads all partitions of some topics without a group. The oldest record comes first, as in a task of a persistent query.
 
-use crate::limits::{PREFETCH_BYTES, QUEUED_RECORDS_MAX, RETRY_PAUSE, TOPICS_INTERVAL};
+use crate::budgets::{prefetch_bytes, query_too_large, queued_bytes_max};
+use crate::limits::{QUEUED_RECORDS_MAX, RETRY_PAUSE, TOPICS_INTERVAL};
 use crate::refusal::{Outcome, Refusal};
+use crate::shared::Shared;
 use crate::throttle::Throttle;
 use crate::topics::{self, Topics};
 use headwater_client::AdminClient;
@@ -10,6 +12,7 @@ use headwater_consumer::{
     Consumer, ConsumerError, Isolation, OffsetReset, Record, Settings, StartAt, TopicPartition,
 };
 use headwater_formats::internal::lossy_utf8;
+use headwater_http::internal::{Charge, MemoryBudget};
 use headwater_streams::Header;
 use headwater_streams::core::{Inputs, Next, RawRecord};
 use std::collections::BTreeMap;
@@ -30,6 +33,9 @@ pub(crate) struct Reader {
     /// In the order of the queues.
     sources: Vec<Source>,
     inputs: Inputs<Record>,
+    /// The keys and values in `inputs`. The charge has those beyond two prefetches.
+    queued_bytes: usize,
+    charge: Charge,
     checked: Instant,
     warnings: Throttle,
     /// The reader leaves out the records that came after its start.
@@ -44,7 +50,8 @@ pub(crate) struct Reader {
 
 impl Reader {
     /// `starts` says for each topic where to begin. The places are fixed when the call returns.
-    pub async fn open(admin: &AdminClient, starts: BTreeMap<String, OffsetSpec>) -> Outcome<Self> {
+    pub async fn open(shared: &Shared, starts: BTreeMap<String, OffsetSpec>) -> Outcome<Self> {
+        let admin = &shared.admin;
         let topics = topics::find(admin, starts.keys().cloned().collect()).await?;
         let (mut sources, mut places) = (Vec::new(), Vec::new());
         for (name, start) in starts {
@@ -60,7 +67,7 @@ impl Reader {
         let settings = Settings {
             isolation: Isolation::ReadCommitted,
             offset_reset: OffsetReset::None,
-            prefetch_bytes: PREFETCH_BYTES,
+            prefetch_bytes: prefetch_bytes(),
             // A partition that is resumed waits for the end of the fetch that is under way.
             fetch_max_wait_ms: 100,
             ..Settings::default()
@@ -75,6 +82,8 @@ impl Reader {
             topics,
             sources,
             inputs,
+            queued_bytes: 0,
+            charge: shared.budgets.transient.charge(),
             checked,
             warnings: Throttle::default(),
             is_bounded: false,
@@ -84,10 +93,18 @@ impl Reader {
         })
     }
 
+    /// For the server's own work, which other queries must not fail.
+    pub fn without_budget(self) -> Self {
+        Self { charge: MemoryBudget::new("", None).charge(), ..self }
+    }
+
     /// The next record, if no partition can have an older one. `time_of` gives the time of a record.
     pub fn next(&mut self, mut time_of: impl FnMut(&Record) -> i64) -> Option<Record> {
         match self.inputs.next(0, |_, record| time_of(record)) {
-            Next::Record(_, record) => Some(record),
+            Next::Record(_, record) => {
+                self.queued_bytes = self.queued_bytes.saturating_sub(bytes_of(&record));
+                Some(record)
+            }
             Next::Wait(_) => None,
         }
     }
@@ -107,9 +124,13 @@ impl Reader {
         if self.checked.elapsed() >= TOPICS_INTERVAL {
             self.check_topics().await?;
         }
+        let beyond = self.queued_bytes.saturating_sub(2 * prefetch_bytes());
+        self.charge.resize(beyond).map_err(query_too_large)?;
+        let records_max =
+            if self.queued_bytes > queued_bytes_max() { 0 } else { QUEUED_RECORDS_MAX };
         for (source, queue) in self.sources.iter_mut().zip(&self.inputs.queues) {
             let is_full =
-                queue.records.len() > QUEUED_RECORDS_MAX || (self.is_bounded && queue.is_caught_up);
+                queue.records.len() > records_max || (self.is_bounded && queue.is_caught_up);
             match (std::mem::replace(&mut source.is_paused, is_full), is_full) {
                 (false, true) => self.consumer.pause(&source.partition).map_err(Refusal::failed)?,
                 (true, false) => {
@@ -126,7 +147,8 @@ impl Reader {
                 let mut all = self.sources.iter().zip(&mut self.inputs.queues);
                 if let Some((source, queue)) = all.find(|it| it.0.partition == *batch.source()) {
                     let end = if self.is_bounded { source.end } else { i64::MAX };
-                    queue.records.extend(batch.into_iter().filter(|record| record.offset() < end));
+                    let records = batch.into_iter().filter(|record| record.offset() < end);
+                    queue.records.extend(records.inspect(|it| self.queued_bytes += bytes_of(it)));
                     let is_new = queue.records.back().is_some_and(|it| it.offset() >= source.end);
                     self.has_stale_ends |= is_new && self.checks_ends && self.sources.len() > 1;
                 }
@@ -220,6 +242,10 @@ impl Reader {
         }
         self.consumer.seek(partition, StartAt::Offset(next)).map_err(Refusal::failed)
     }
+}
+
+fn bytes_of(record: &Record) -> usize {
+    record.key().map_or(0, <[u8]>::len) + record.value().map_or(0, <[u8]>::len)
 }
 
 /// Lends a record in the form that a task takes.

@@ -1,13 +1,13 @@
 //! Runs the topology of a push query as one task for all partitions. Its stores and repartition topics stay in memory.
 
-use super::push::{Drops, Pushes};
+use super::push::Drops;
 use super::reader::with_raw;
 use crate::limits::PUSH_STORE_BYTES_MAX;
 use crate::refusal::{Outcome, Refusal};
-use crate::shared::now_ms;
+use crate::shared::{Shared, now_ms};
 use crate::throttle::Throttle;
 use headwater_consumer::Record;
-use headwater_settings::internal::{Budget, Memory};
+use headwater_http::internal::Charge;
 use headwater_streams::core::{
     ByteStore, Dropped, Host, MemoryStore, Plan, RawRecord, Route, StoreError, Task, TopicKind,
 };
@@ -49,19 +49,24 @@ impl LocalTask {
     pub fn new(
         topology: &Topology,
         query: &str,
-        pushes: &Pushes,
+        shared: &Shared,
         cache_bytes: usize,
     ) -> Outcome<Self> {
-        let used = &pushes.store_bytes;
+        let used = &shared.pushes.store_bytes;
         let plan = topology.plan().map_err(Refusal::bad_statement)?;
-        let store = |_| Store { entries: MemoryStore::default(), bytes: 0, used: Arc::clone(used) };
+        let store = |_| Store {
+            entries: MemoryStore::default(),
+            bytes: 0,
+            used: Arc::clone(used),
+            charge: shared.budgets.transient.charge(),
+        };
         let stores = plan.stores.iter().map(store).collect();
         let mut world = World {
             plan: Arc::clone(&plan),
             stores,
             moving: VecDeque::new(),
             query: query.to_owned(),
-            drops: Arc::clone(&pushes.drops),
+            drops: Arc::clone(&shared.pushes.drops),
             warnings: Throttle::default(),
         };
         let mut task = Task::whole(&plan, -1, now_ms(), &mut world).map_err(Refusal::failed)?;
@@ -143,6 +148,8 @@ struct Store {
     entries: MemoryStore,
     bytes: usize,
     used: Arc<AtomicUsize>,
+    /// It follows `bytes` at each write.
+    charge: Charge,
 }
 
 impl Store {
@@ -166,13 +173,13 @@ impl ByteStore for Store {
         self.bytes += bytes;
         let used = self.used.fetch_add(bytes, Ordering::Relaxed) + bytes;
         self.entries.put(key, value)?;
-        let limit = Memory::of_process().cap(Budget::PushQueries, PUSH_STORE_BYTES_MAX);
-        if used <= limit {
-            return Ok(());
-        }
+        let need = match self.charge.resize(self.bytes) {
+            Ok(()) if used <= PUSH_STORE_BYTES_MAX => return Ok(()),
+            Ok(()) => format!("need more than {} MiB", PUSH_STORE_BYTES_MAX >> 20),
+            Err(over) => over.to_string(),
+        };
         Err(StoreError::new(format_args!(
-            "the push queries of this server need more than {} MiB; keep the result in a table",
-            limit >> 20
+            "the push queries of this server {need}; keep the result in a table"
         )))
     }
 
