@@ -70,6 +70,7 @@ mod herder;
 mod iceberg;
 #[doc(hidden)]
 pub mod internal;
+mod memory;
 mod offsets;
 mod plugins;
 mod providers;

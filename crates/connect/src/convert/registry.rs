@@ -402,7 +402,8 @@ impl RegistryConverter {
         }
         let subject = Box::pin(self.client.subject_for(topic, self.part, id, rest.clone())).await?;
         let schema = Box::pin(self.schema(&subject, id, topic)).await?;
-        if self.readers_count >= READERS_MAX || self.readers_bytes > READERS_BYTES_MAX {
+        let bytes_max = crate::memory::buffer_bytes(READERS_BYTES_MAX);
+        if self.readers_count >= READERS_MAX || self.readers_bytes > bytes_max {
             (self.readers, self.readers_count, self.readers_bytes) = Default::default();
         }
         self.readers_count += 1;

@@ -6,6 +6,7 @@ use super::shared::{Role, Shared};
 use super::{HerderError, Submission, held_reason};
 use crate::config::{WorkerConfig, joined};
 use crate::error::StartError;
+use crate::memory::connector_bytes;
 use crate::offsets::OffsetsError;
 use crate::plugins::Plugin;
 use crate::storage::config::{
@@ -189,6 +190,7 @@ impl Leader {
         let is_new = stored.is_none();
         let (drill, is_held) =
             shared.configs.read(|it| (it.drill().map(str::to_owned), it.is_held(name)));
+        self.check_budget(&change, stored.as_ref(), target)?;
         let records = match (change, stored) {
             (Change::Put { config, author, initial_state, submission }, None) => {
                 let state = initial_state.unwrap_or_default();
@@ -252,6 +254,38 @@ impl Leader {
         }
         self.tend(name).await;
         Ok(is_new)
+    }
+
+    /// Rejects a change that would grow the connectors beyond their budget.
+    fn check_budget(
+        &self,
+        change: &Change,
+        stored: Option<&Stored>,
+        target: TargetState,
+    ) -> Result<(), HerderError> {
+        let Shared { budget, configs, runtime, .. } = &*self.shared;
+        let config = match (change, stored) {
+            _ if !budget.is_limited() => return Ok(()),
+            // A standalone worker must start with its files, and a connector that exists gets another error.
+            (Change::Put { submission: Submission::File, .. }, _)
+            | (Change::Put { submission: Submission::Create, .. }, Some(_)) => return Ok(()),
+            (Change::Put { config, .. } | Change::Manage(Some(config)), _) => config,
+            // A stopped connector has given up its tasks.
+            (Change::Target(state), Some(stored))
+                if target == TargetState::Stopped && *state != target =>
+            {
+                &stored.config
+            }
+            _ => return Ok(()),
+        };
+        let (used, tasks) =
+            (configs.read(Configs::bytes), runtime.tasks_count(config).unwrap_or(1));
+        let others = used.saturating_sub(stored.map_or(0, Stored::bytes));
+        budget.admit(used, others.saturating_add(connector_bytes(config, tasks))).map_err(|over| {
+            HerderError::Invalid(format!(
+                "The connectors and their tasks would {over}. Lower tasks.max, delete connectors, or raise that setting or the memory limit."
+            ))
+        })
     }
 
     /// A task stores its offsets as it stops, so the change waits for that.

@@ -19,11 +19,11 @@ pub(crate) use crate::storage::status::{State, Status};
 pub(crate) use shared::Crew;
 
 use crate::config::joined;
-use crate::storage::config::Restart;
+use crate::storage::config::{Configs, Restart};
 use crate::storage::status::Key;
 use headwater_connector::{Json, Properties};
 use headwater_http::Principal;
-use headwater_http::internal::PeerGroup;
+use headwater_http::internal::{MemoryBudget, PeerGroup};
 use leader::{Change, Job};
 use shared::{Role, Shared};
 use std::collections::BTreeMap;
@@ -154,6 +154,15 @@ impl Herder {
     /// Whether the connector waits in a drill for `resume`. Nothing may use its config to connect meanwhile.
     pub(crate) fn is_held(&self, name: &str) -> bool {
         self.shared.configs.read(|it| it.is_held(name))
+    }
+
+    pub(crate) fn budget(&self) -> Arc<MemoryBudget> {
+        self.shared.budget.clone()
+    }
+
+    /// The estimated memory of all connectors and their tasks.
+    pub(crate) fn used_bytes(&self) -> usize {
+        self.shared.configs.read(Configs::bytes)
     }
 
     pub(crate) fn peers(&self) -> &PeerGroup {

@@ -13,7 +13,7 @@ use crate::task::{Runtime, TaskHandle};
 use futures_util::FutureExt;
 use headwater_client::AdminClient;
 use headwater_http::Endpoint;
-use headwater_http::internal::PeerGroup;
+use headwater_http::internal::{MemoryBudget, PeerGroup};
 use headwater_state_topic::Fencing;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +39,7 @@ pub(super) struct Shared {
     pub configs: Log<Configs>,
     pub statuses: Log<Statuses>,
     pub runtime: Runtime,
+    pub budget: Arc<MemoryBudget>,
     pub reports: Reports,
     /// The tasks of this worker, by connector and number.
     pub handles: Mutex<BTreeMap<(String, usize), TaskHandle>>,
@@ -108,6 +109,7 @@ impl Crew {
             statuses,
             node_registry: runtime.registry_on(&own.host),
             runtime,
+            budget: crate::memory::budget(config),
             reports: Reports::new(&worker_id),
             handles: Mutex::default(),
             role: watch::Sender::new(Role::Outside("The worker is joining its group.".to_owned())),

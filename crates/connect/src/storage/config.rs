@@ -66,6 +66,11 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
+    /// The estimated memory of the connector and its tasks.
+    pub fn bytes(&self) -> usize {
+        crate::memory::connector_bytes(&self.config, self.own_tasks())
+    }
+
     fn task_class(&self) -> Option<&str> {
         self.tasks.first()?.get(TASK_CLASS).map(String::as_str)
     }
@@ -125,6 +130,10 @@ impl Configs {
     /// The empty state in this cluster.
     pub fn of_cluster(id: &str) -> Self {
         Self { drill: is_drill(id).then(|| id.to_owned()), ..Self::default() }
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.connectors.values().map(Stored::bytes).sum()
     }
 
     pub fn drill(&self) -> Option<&str> {

@@ -9,6 +9,7 @@ pub(super) use reader::Reader;
 use super::environment::{Environment, below};
 use crate::connector_config::Checked;
 use crate::iceberg::is_managed;
+use crate::memory::prefetch_bytes;
 use headwater_client::{AdminClient, AdminError, ClientConfig, ConfigError, Disposition, Security};
 use headwater_connector::{Error, Finding, Properties};
 use headwater_consumer::{
@@ -17,9 +18,6 @@ use headwater_consumer::{
 use headwater_producer::{ProduceError, Producer, TransactionalConfig, TransactionalProducer};
 use std::fmt::Display;
 use std::time::Duration;
-
-/// A consumer fetches so many bytes ahead of its sink.
-const PREFETCH_BYTES: usize = 4 << 20;
 
 /// The brokers' default limit. A snapshot may be one transaction, so Java's minute is too short.
 const TRANSACTION_TIME: Duration = Duration::from_secs(900);
@@ -147,7 +145,7 @@ impl Clients {
             config = config.client_id(client_id);
         }
         config.settings.auto_commit_ms = None;
-        config.settings.prefetch_bytes = PREFETCH_BYTES;
+        config.settings.prefetch_bytes = prefetch_bytes();
         let settings = config.settings.clone();
         config.settings.offset_reset = OffsetReset::None;
         Ok((Consumer::with_security(config, security).map_err(Error::fatal)?, settings))

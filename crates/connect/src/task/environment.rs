@@ -137,6 +137,10 @@ impl Environment {
                 return Err(vec![Finding::new(POLICY.name, rule)]);
             }
         };
+        let mut memory_bytes = usize::try_from(settings.number(MEMORY)).unwrap_or_default();
+        if properties.get(MEMORY.name).is_none_or(|it| it.trim().is_empty()) {
+            memory_bytes = crate::memory::source_buffer_bytes(memory_bytes);
+        }
         Ok(Self {
             properties,
             providers: config.providers.clone(),
@@ -149,7 +153,7 @@ impl Environment {
             flush_interval: duration(&settings, FLUSH_INTERVAL).max(Duration::from_millis(1)),
             flush_timeout: duration(&settings, FLUSH_TIMEOUT),
             stop_timeout: duration(&settings, STOP_TIMEOUT),
-            memory_bytes: usize::try_from(settings.number(MEMORY)).unwrap_or_default(),
+            memory_bytes,
             overridable: allowed.map(|names| names.into_iter().map(str::to_owned).collect()),
             node_registries: RwLock::default(),
         })

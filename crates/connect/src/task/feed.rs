@@ -206,7 +206,9 @@ impl Feed {
             let length = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
             bytes += batch.iter().map(|it| length(it.key()) + length(it.value())).sum::<usize>();
             records.extend(batch);
-            if bytes >= GATHERED_BYTES || records.len() >= self.records_max {
+            if bytes >= GATHERED_BYTES.min(crate::memory::prefetch_bytes())
+                || records.len() >= self.records_max
+            {
                 break;
             }
             match self.consumer.poll_until_revoked().now_or_never() {

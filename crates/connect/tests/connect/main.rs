@@ -5,6 +5,7 @@ mod catalog;
 mod cluster;
 mod drill;
 mod iceberg;
+mod memory;
 mod mirrored;
 mod rest;
 mod secured;

@@ -1,8 +1,9 @@
 //! The consumers of a source: one for its signals, and one that reads its topics for a verification.
 
-use super::{Clients, Layers, PREFETCH_BYTES, admin_error};
+use super::{Clients, Layers, admin_error};
 use crate::config::joined;
 use crate::connector_config::Checked;
+use crate::memory::prefetch_bytes;
 use crate::task::Environment;
 use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey, TopicDescription};
 use headwater_client::{AdminClient, ErrorCode, Security};
@@ -43,7 +44,7 @@ impl Reader {
         let settings = &mut config.settings;
         (settings.group, settings.auto_commit_ms) = (None, None);
         (settings.isolation, settings.offset_reset) = (Isolation::ReadCommitted, reset);
-        settings.prefetch_bytes = PREFETCH_BYTES;
+        settings.prefetch_bytes = prefetch_bytes();
         let consumer = Consumer::with_security(config, security).map_err(Error::fatal)?;
         Ok(Self { admin: AdminClient::on(consumer.client().clone()), consumer })
     }

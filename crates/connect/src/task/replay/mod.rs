@@ -125,7 +125,9 @@ impl<'a> Run<'a> {
                 let done = self.report.written + self.report.present + self.report.failed;
                 progress.set("progress", json!({"done": done, "total": total}));
                 let (mut batch, mut bytes) = (Vec::new(), 0_usize);
-                while batch.len() < BATCH_LETTERS_MAX && bytes < BATCH_BYTES_MAX {
+                while batch.len() < BATCH_LETTERS_MAX
+                    && bytes < crate::memory::buffer_bytes(BATCH_BYTES_MAX)
+                {
                     let raw = letters.first(partition, left.clone()).await?;
                     left.start = raw.as_ref().map_or(left.end, |it| it.offset() + 1);
                     let Some(raw) = raw else { break };

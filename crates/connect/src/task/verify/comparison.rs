@@ -86,7 +86,7 @@ impl Comparison {
             pipeline,
             numbers,
             origins,
-            sorter: Sorter::new(MEMORY_BYTES, Arc::downgrade(&alive)),
+            sorter: Sorter::new(crate::memory::buffer_bytes(MEMORY_BYTES), Arc::downgrade(&alive)),
             truncations: Truncations::default(),
             is_unwrapped,
             times: BTreeMap::new(),

@@ -1,0 +1,54 @@
+//! The worker's sizes under a memory limit, and the estimated memory of a connector.
+//!
+//! The sources' unacknowledged records get a quarter of the budget, and the connectors with their tasks get the rest.
+//! All tasks of the group count, because one worker may have to run them after the others have failed.
+
+use crate::config::WorkerConfig;
+use headwater_connector::Properties;
+use headwater_http::internal::MemoryBudget;
+use headwater_settings::internal::{Budget, Memory};
+use std::sync::Arc;
+
+/// A task's clients, without their prefetched records.
+const TASK_BYTES: usize = 128 << 10;
+/// A consumer fetches so many bytes ahead of its sink.
+const PREFETCH_BYTES: usize = 4 << 20;
+/// Under a memory limit it gets this fraction of the budget, and at least the minimum.
+const PREFETCH_FRACTION: usize = 512;
+const PREFETCH_BYTES_MIN: usize = 128 << 10;
+/// A replay, a verification and the schemas of a converter each get this fraction of the budget.
+const BUFFER_FRACTION: usize = 16;
+
+/// The copies of a config that the worker keeps for the connector, and again for each task.
+const CONFIG_COPIES: usize = 4;
+const SETTING_BYTES: usize = 96;
+/// A config counts in steps of this size, so a small edit, such as a new password, is rarely growth.
+const CONFIG_STEP_BYTES: usize = 4 << 10;
+
+pub(crate) fn budget(config: &WorkerConfig) -> Arc<MemoryBudget> {
+    let derived = Memory::of_process().bytes(Budget::Connectors).map(|bytes| bytes / 4 * 3);
+    MemoryBudget::of_state("connect", "connectors", &config.http, derived)
+}
+
+/// A connector without tasks counts as one with a single task.
+pub(crate) fn connector_bytes(config: &Properties, tasks: usize) -> usize {
+    let settings = config.iter().map(|(name, value)| SETTING_BYTES + name.len() + value.len());
+    let copies = CONFIG_COPIES * settings.sum::<usize>().next_multiple_of(CONFIG_STEP_BYTES);
+    // A sink holds the records that it writes, and the next ones.
+    let task = copies + TASK_BYTES + 2 * prefetch_bytes();
+    task.saturating_mul(tasks.max(1)).saturating_add(copies)
+}
+
+pub(crate) fn source_buffer_bytes(usual: usize) -> usize {
+    Memory::of_process().cap_count(Budget::Connectors, 4, usual)
+}
+
+pub(crate) fn prefetch_bytes() -> usize {
+    let bytes =
+        Memory::of_process().cap_count(Budget::Connectors, PREFETCH_FRACTION, PREFETCH_BYTES);
+    bytes.max(PREFETCH_BYTES_MIN)
+}
+
+pub(crate) fn buffer_bytes(usual: usize) -> usize {
+    Memory::of_process().cap_count(Budget::Connectors, BUFFER_FRACTION, usual)
+}
