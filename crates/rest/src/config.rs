@@ -1,7 +1,10 @@
 //! The proxy's settings, under the names of Confluent's `kafka-rest.properties`.
 
 use crate::encode::Strategy;
-use crate::limits::{ANSWER_BYTES_MAX, INSTANCE_BYTES, INSTANCES_MAX, READERS_MAX};
+use crate::limits::{
+    ANSWER_BYTES_MAX, CONSUMER_BYTES, INSTANCES_MAX, PREFETCH_BYTES, PREFETCH_BYTES_MIN,
+    READERS_MAX, UNREAD_ANSWERS_MAX,
+};
 use headwater_client::{CLIENT_SETTINGS, ClientConfig, Security};
 use headwater_consumer::ConsumerConfig;
 use headwater_http::HttpSettings;
@@ -71,9 +74,8 @@ headwater_settings::table! {
 const CLIENT_DEFAULTS: [(&str, &str); 2] =
     [("bootstrap.servers", "localhost:9092"), ("client.id", "headwater-rest")];
 const PRODUCER_DEFAULTS: [(&str, &str); 1] = [("max.block.ms", "20000")];
-/// Many consumers share the proxy's memory. A consumer that seeks must wait for its last fetch.
-const CONSUMER_DEFAULTS: [(&str, &str); 2] =
-    [("fetch.max.bytes", "2097152"), ("fetch.max.wait.ms", "100")];
+/// A consumer that seeks must wait for its last fetch.
+const FETCH_WAIT_DEFAULT: (&str, &str) = ("fetch.max.wait.ms", "100");
 
 /// A proxy cannot start with these settings. The text names the setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -148,7 +150,14 @@ impl RestConfig {
         };
         let admin = with(&[], take(&mut given, "admin."));
         let producer = with(&PRODUCER_DEFAULTS, take(&mut given, "producer."));
-        let consumer = with(&CONSUMER_DEFAULTS, take(&mut given, "consumer."));
+        let memory = Memory::of_process();
+        let consumers = |usual| memory.cap_count(Budget::RestConsumers, 2 * CONSUMER_BYTES, usual);
+        let prefetch = memory.cap_count(Budget::RestConsumers, 2 * INSTANCES_MAX, PREFETCH_BYTES);
+        let prefetch = prefetch.max(PREFETCH_BYTES_MIN).to_string();
+        let consumer = with(
+            &[("fetch.max.bytes", &prefetch), FETCH_WAIT_DEFAULT],
+            take(&mut given, "consumer."),
+        );
         let known =
             [TABLE, OF_SERIALIZERS, &["bootstrap.servers", "schema.registry.url"].map(text)]
                 .concat();
@@ -176,13 +185,15 @@ impl RestConfig {
             value_strategy: strategy(&serializers, VALUE_STRATEGY)?,
             registry: None,
             instance_timeout: own.millis(INSTANCE_TIMEOUT).unwrap_or_default(),
-            instances_max: own.value(INSTANCES).unwrap_or_else(|| {
-                Memory::of_process().cap_count(Budget::RestConsumers, INSTANCE_BYTES, INSTANCES_MAX)
-            }),
-            readers_max: own.value::<u16>(READERS).unwrap_or(READERS_MAX).into(),
+            instances_max: own.value(INSTANCES).unwrap_or_else(|| consumers(INSTANCES_MAX)),
+            readers_max: own
+                .value::<u16>(READERS)
+                .map_or_else(|| consumers(READERS_MAX.into()), usize::from),
             fetch_wait: own.millis(FETCH_WAIT).unwrap_or_default(),
             fetch_bytes_min: own.number(FETCH_BYTES),
-            answer_bytes_max: own.value(ANSWER_BYTES).unwrap_or(ANSWER_BYTES_MAX),
+            answer_bytes_max: own.value(ANSWER_BYTES).unwrap_or_else(|| {
+                memory.cap_count(Budget::HttpConnections, UNREAD_ANSWERS_MAX, ANSWER_BYTES_MAX)
+            }),
         };
         if registry.get("url").is_some_and(|url| !url.trim().is_empty()) {
             let named = registry.iter().map(|(name, value)| (format!("{REGISTRY}{name}"), value));

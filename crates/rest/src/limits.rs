@@ -46,8 +46,14 @@ pub(crate) const TOPIC_WAIT: Duration = Duration::from_secs(3);
 /// The defaults of `consumer.instances.max` and `stream.readers.max`.
 pub(crate) const INSTANCES_MAX: usize = 256;
 pub(crate) const READERS_MAX: u16 = 64;
-/// The memory of a consumer instance that has fetched ahead. A memory limit lowers their number by it.
-pub(crate) const INSTANCE_BYTES: usize = 2 << 20;
+/// The default of `consumer.fetch.max.bytes`.
+pub(crate) const PREFETCH_BYTES: usize = 2 << 20;
+/// Under a memory limit, instances and streams fetch so many bytes ahead before their number is lowered.
+pub(crate) const PREFETCH_BYTES_MIN: usize = 256 << 10;
+/// The memory of an instance or a stream with that much. They each get half of the budget.
+pub(crate) const CONSUMER_BYTES: usize = 2 * PREFETCH_BYTES_MIN;
+/// Under a memory limit, so many of the largest answers fit the budget for connections.
+pub(crate) const UNREAD_ANSWERS_MAX: usize = 8;
 /// The default of `consumer.request.max.bytes`.
 pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// The longest wait for records. It ends before the default of `request.handler.timeout.ms`.
