@@ -253,15 +253,18 @@ async fn a_mirror_names_only_what_the_user_may_see() {
     let mut settings: BTreeMap<_, _> = source.properties().into_iter().collect();
     settings.insert("mirror.sync.interval.ms".to_owned(), "100".to_owned());
     headwater_operations::mirror::create(&site.admin, "old", &settings).await.unwrap();
-    site.allow(&[("ops", LOOK), ("owner", "DESCRIBE topic orders, ALTER cluster")]).await;
-    let console = site.console_as_node(&site.users_file(["ops", "owner"].into_iter())).await;
-    let (ops, owner) = (console.of("ops"), console.of("owner"));
-    for mark in [r#""name":"orders""#, r#""subject":"taken""#] {
-        eventually(async || owner.call("mirrors.list", json!({})).await.1.contains(mark)).await;
+    site.allow(&[("bob", LOOK), ("alice", "DESCRIBE topic orders, ALTER cluster")]).await;
+    let console = site.console_as_node(&site.users_file(["bob", "alice"].into_iter())).await;
+    let form = site.console_with_form("").await;
+    let with_form = (form.log_in("bob").await, form.log_in("alice").await);
+    for (ops, owner) in [(console.of("bob"), console.of("alice")), with_form] {
+        for mark in [r#""name":"orders""#, r#""subject":"taken""#] {
+            eventually(async || owner.call("mirrors.list", json!({})).await.1.contains(mark)).await;
+        }
+        let text = ops.call("mirrors.list", json!({})).await.1;
+        assert!(text.contains(r#""kind":"conflict""#), "{text}");
+        assert!(!text.contains("orders") && !text.contains("taken"), "{text}");
     }
-    let text = ops.call("mirrors.list", json!({})).await.1;
-    assert!(text.contains(r#""kind":"conflict""#), "{text}");
-    assert!(!text.contains("orders") && !text.contains("taken"), "{text}");
 }
 
 #[tokio::test]

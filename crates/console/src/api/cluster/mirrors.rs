@@ -1,15 +1,17 @@
 //! The mirrors of the cluster, with their lag and the things that block a cut-over.
 
-use super::{SURVEY_TIME_MAX, own_admin, within};
+use super::{ANSWER_TIME_MAX, SURVEY_TIME_MAX, own_admin, within};
 use crate::calls::{Calls, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::acl::Operation::{Alter, Describe};
 use headwater_client::core::{AdminError, CallError, SendError};
-use headwater_http::internal::{Permissions, Resource};
+use headwater_client::{AdminClient, ErrorCode};
+use headwater_http::internal::Resource;
 use headwater_operations::Error;
 use headwater_operations::mirror::{self, Finding, MirrorReport, State, TopicReport};
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use ts_rs::TS;
 
@@ -53,7 +55,33 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Vec<Mirror>> {
     let (admin, permissions) = (own_admin(&session), session.permissions().await?);
     let asked = async { mirror::list(&admin).await.map_err(explained) };
     let reports = within(SURVEY_TIME_MAX, "broker", asked).await?;
-    Ok(reports.into_iter().map(|report| Mirror::shown(report, &permissions)).collect())
+    let topics = reports.iter().flat_map(|report| &report.topics).map(|topic| topic.name.clone());
+    let topics =
+        topics.filter(|name| permissions.allows(Describe, Resource::Topic(name))).collect();
+    let asked = async {
+        // With the login form the permissions allow everything, and the brokers list all topics of a mirror.
+        Outcome::Ok(match session.config.has_login {
+            true => (describable(&admin, topics).await?, session.may_on_cluster(Alter).await?),
+            false => (topics, permissions.allows(Alter, Resource::Cluster)),
+        })
+    };
+    let (visible, is_admin) = within(ANSWER_TIME_MAX, "broker", asked).await?;
+    Ok(reports.into_iter().map(|report| Mirror::shown(report, &visible, is_admin)).collect())
+}
+
+/// The topics that the brokers let this client describe. The mirror may not have created them yet.
+async fn describable(admin: &AdminClient, topics: BTreeSet<String>) -> Outcome<BTreeSet<String>> {
+    let mut visible = BTreeSet::new();
+    for (name, outcome) in admin.describe_topics(Vec::from_iter(topics)).await {
+        match outcome {
+            Err(error) if error.error_code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
+            Err(error) if error.error_code() != Some(ErrorCode::UnknownTopicOrPartition) => {
+                return Err(error.into());
+            }
+            _ => visible.extend([name]),
+        }
+    }
+    Ok(visible)
 }
 
 fn explained(error: Error) -> Failure {
@@ -68,11 +96,9 @@ fn explained(error: Error) -> Failure {
 }
 
 impl Mirror {
-    fn shown(report: MirrorReport, permissions: &Permissions) -> Mirror {
-        let may_see =
-            |topic: &TopicReport| permissions.allows(Describe, Resource::Topic(&topic.name));
+    fn shown(report: MirrorReport, visible: &BTreeSet<String>, is_admin: bool) -> Mirror {
+        let may_see = |topic: &TopicReport| visible.contains(&topic.name);
         // A finding may name any topic, group or user of the source.
-        let is_admin = permissions.allows(Alter, Resource::Cluster);
         let finding = |found: Finding| MirrorFinding {
             kind: found.kind,
             subject: is_admin.then_some(found.subject),
