@@ -1,9 +1,35 @@
-//! Estimates the memory of a call before its input is parsed.
+//! Estimates the memory of a call before its input is parsed, and sizes the reads under a memory limit.
 
 use headwater_formats::limits::AVRO_OUTPUT_BYTES_MAX;
-use headwater_http::internal::{Shape, Tier};
+use headwater_http::internal::{MemoryBudget, Shape, Tier};
+use headwater_settings::internal::{Budget, Memory};
+use std::sync::{Arc, LazyLock};
 
 const PRODUCE_PATH: &str = "/api/records/produce";
+
+/// The estimated memory of a read of records with the smallest buffer.
+pub(crate) const READING_BYTES: usize = 512 << 10;
+const BUFFER_BYTES_MIN: usize = 128 << 10;
+/// A larger buffer gets this fraction of the budget.
+const BUFFER_FRACTION: usize = 64;
+
+/// The reads of all clusters. A short and a long one always fit.
+pub(crate) static READINGS: LazyLock<Arc<MemoryBudget>> = LazyLock::new(|| {
+    let bytes = Memory::of_process().bytes(Budget::ConsoleReads);
+    MemoryBudget::new("console_reads", bytes.map(|bytes| bytes.max(2 * READING_BYTES)))
+});
+
+/// Short and long reads each get half of the budget.
+pub(crate) fn readings_max(usual: usize) -> usize {
+    Memory::of_process().cap_count(Budget::ConsoleReads, 2 * READING_BYTES, usual)
+}
+
+/// The size of a buffer for records, rows or the values of charts.
+pub(crate) fn buffer_bytes(usual: usize) -> usize {
+    Memory::of_process()
+        .cap_count(Budget::ConsoleReads, BUFFER_FRACTION, usual)
+        .max(BUFFER_BYTES_MIN)
+}
 
 /// Any string may be a schema, a script or a condition, apart from those of a record without a schema.
 pub(crate) fn estimate(path: &str, body: &[u8]) -> (Tier, usize) {

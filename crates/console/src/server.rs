@@ -10,6 +10,7 @@ use axum::Router;
 use axum::http::{Method, Uri};
 use axum::response::IntoResponse;
 use futures_util::future::join_all;
+use headwater_http::internal::MemoryBudget;
 use headwater_http::{HttpSettings, Server, Service};
 use std::fmt;
 use std::sync::Arc;
@@ -82,6 +83,7 @@ impl Console {
         let service = Service::new(SERVICE, router)
             .with_http2()
             .with_estimate(crate::memory::estimate)
+            .with_budget(Arc::clone(&crate::memory::READINGS), MemoryBudget::charged_bytes)
             .errors(|status, message| Failure::new(status, message).into_response());
         let mut preparations = Vec::new();
         for callers in clusters.iter().filter_map(|it| it.callers.as_ref()) {

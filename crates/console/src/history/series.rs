@@ -52,8 +52,10 @@ impl Past {
             }
             return;
         };
+        let values_max =
+            crate::memory::buffer_bytes(VALUES_MAX * size_of::<f64>()) / size_of::<f64>();
         let most =
-            (VALUES_MAX / (sample.topics.len() + sample.groups.len()).max(1)).min(POINTS_MAX);
+            (values_max / (sample.topics.len() + sample.groups.len()).max(1)).min(POINTS_MAX);
         push_each(&mut self.topics, &sample.topics, most, |topic| topic.rate);
         let missing = push_each(&mut self.groups, &sample.groups, most, |group| {
             Some(group.lag.total()? as f64)

@@ -14,6 +14,7 @@ use crate::session::Session;
 use headwater_client::acl::Operation;
 use headwater_http::internal::Resource;
 use headwater_producer::Header;
+use headwater_settings::internal::{Budget, Memory};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -144,8 +145,9 @@ async fn read(session: &Session, input: &Resend) -> Outcome<Vec<Outgoing>> {
             for record in records.iter().filter(|it| left.remove(&(partition, it.offset()))) {
                 let outgoing = Outgoing::new(record, input)?;
                 bytes += outgoing.bytes();
-                if bytes > BYTES_MAX {
-                    let mib = BYTES_MAX >> 20;
+                let bytes_max = Memory::of_process().cap(Budget::ConsoleReads, BYTES_MAX);
+                if bytes > bytes_max {
+                    let mib = bytes_max >> 20;
                     return Err(Failure::bad(format!("The records have more than {mib} MiB"))
                         .remedy("Nothing was sent. Select fewer records."));
                 }

@@ -7,6 +7,7 @@ use super::leaders::{LOOK_EVERY, Leaders, require_same};
 use super::query::{Ranges, RecordQuery, size};
 use super::record::Record;
 use crate::failure::{Failure, Outcome};
+use crate::memory::buffer_bytes;
 use crate::session::Session;
 use headwater_client::{AdminClient, AdminError};
 use headwater_consumer::{
@@ -64,6 +65,7 @@ impl Scan {
                 Pace::Glance => GLANCE_BYTES_MAX,
                 Pace::Bulk => PARTITION_BYTES_MAX,
             },
+            prefetch_bytes: buffer_bytes(Settings::default().prefetch_bytes),
             poll_records_max: BATCH_RECORDS_MAX,
             ..Settings::default()
         };

@@ -2,6 +2,7 @@
 
 use crate::calls::Items;
 use crate::failure::{Failure, Outcome};
+use crate::memory::{READING_BYTES, READINGS, readings_max};
 use crate::session::Session;
 use futures_util::stream::{self, StreamExt};
 use std::sync::Arc;
@@ -31,7 +32,7 @@ pub(crate) struct Readings {
 
 impl Default for Readings {
     fn default() -> Readings {
-        let places = || Arc::new(Semaphore::new(READINGS_MAX));
+        let places = || Arc::new(Semaphore::new(readings_max(READINGS_MAX)));
         Readings { short: places(), long: places() }
     }
 }
@@ -62,6 +63,10 @@ pub(super) async fn only<T>(mut items: Items<T>) -> Outcome<T> {
         .unwrap_or_else(|| Err(Failure::unavailable("The read ended without a result")))
 }
 
+fn busy(message: String) -> Failure {
+    Failure::unavailable(message).remedy("Stop one of them, or try again later.")
+}
+
 /// Starts `work`. It ends when the caller drops the items, or when the login ends. Unless it has succeeded, the last
 /// item is a failure.
 pub(super) async fn start<T: Send + 'static>(
@@ -75,15 +80,20 @@ pub(super) async fn start<T: Send + 'static>(
         Length::Long => (long, "filters, downloads and live views"),
     };
     let Ok(Ok(place)) = tokio::time::timeout(WAIT_MAX, places.acquire_owned()).await else {
-        return Err(Failure::unavailable(format!(
-            "The console already runs {READINGS_MAX} {kind}"
-        ))
-        .remedy("Stop one of them, or try again later."));
+        READINGS.count_rejection();
+        return Err(busy(format!(
+            "The console already runs {} {kind}",
+            readings_max(READINGS_MAX)
+        )));
     };
+    let mut charge = READINGS.charge();
+    charge
+        .resize(READING_BYTES)
+        .map_err(|over| busy(format!("The reads of all clusters {over}")))?;
     let (sender, mut receiver) = mpsc::channel(1);
     let runtime = Handle::current();
     let thread = tokio::task::spawn_blocking(move || {
-        let _place = place;
+        let _held = (charge, place);
         let out = Out { sender: sender.clone(), patience: session.config.idle };
         runtime.block_on(async {
             tokio::select! {

@@ -64,7 +64,8 @@ pub(super) struct Batch {
 impl Batch {
     pub fn add(&mut self, cells: impl Iterator<Item = Option<String>>, is_deleted: bool) {
         self.count += 1;
-        if !self.is_live && (self.rows.len() >= BATCH_ROWS_MAX || self.bytes >= BATCH_BYTES_MAX) {
+        let bytes_max = crate::memory::buffer_bytes(BATCH_BYTES_MAX);
+        if !self.is_live && (self.rows.len() >= BATCH_ROWS_MAX || self.bytes >= bytes_max) {
             return;
         }
         let cells: Vec<_> = cells.collect();
@@ -80,7 +81,7 @@ impl Batch {
         self.rows.insert(self.count, row);
         while self.is_live
             && self.rows.len() > 1
-            && (self.rows.len() > BATCH_ROWS_MAX || self.bytes > BATCH_BYTES_MAX)
+            && (self.rows.len() > BATCH_ROWS_MAX || self.bytes > bytes_max)
         {
             let Some((_, oldest)) = self.rows.pop_first() else { break };
             self.numbers.remove(&oldest.id);
