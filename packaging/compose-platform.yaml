@@ -17,6 +17,9 @@ services:
     hostname: platform
     # Add "--demo" for generated orders. The volume must be new.
     command: ["--config", "/node.properties"]
+    environment:
+      # Only Compose needs this: it replaces the container for a new variable, but not for a config's new content.
+      ADMIN_PASSWORD: ${ADMIN_PASSWORD:-}
     restart: unless-stopped
     stop_grace_period: 2m
     healthcheck:

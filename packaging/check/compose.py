@@ -35,11 +35,23 @@ def start(engine: Engine, project: Any) -> None:
         retry(engine.execute, spec, *command)
 
 
+def check_allocator() -> None:
+    """The image and the units fix glibc's thresholds at the same values."""
+    files = ["Containerfile", "headwater-broker.service", "headwater-platform.service"]
+    found = [re.findall(r"MALLOC_(?:MMAP|TRIM)_THRESHOLD_=\d+", (PACKAGING / file).read_text()) for file in files]
+    assert len(found[0]) == 2 and all(one == found[0] for one in found), found
+
+
 def check(engine: Engine) -> None:
+    check_allocator()
     assert len(resolve("compose.yaml")["services"]) == 3
 
     step("compose-platform.yaml")
-    os.environ["ADMIN_PASSWORD"] = "secret"
+    hashes = set()
+    for password in ["earlier", "secret"]:
+        os.environ["ADMIN_PASSWORD"] = password
+        hashes.add(run("docker-compose", "-f", PACKAGING / "compose-platform.yaml", "config", "--hash=platform"))
+    assert len(hashes) == 2, "`up` keeps the container with the earlier password"
     start(engine, resolve("compose-platform.yaml"))
     for port, path in SERVICES.items():
         get("platform", port, path)
