@@ -23,6 +23,7 @@ fn cluster(topics: i32, filled: i32, dead: Option<i32>) -> Cluster {
         is_cordoned: false,
         is_emptied: false,
         is_in_maintenance: false,
+        replicas_max: None,
         directories: vec![Directory { usable_bytes: Some(1 << 44), is_cordoned: false }],
     };
     let mut random = SplitMix64::new(1);

@@ -27,6 +27,8 @@ pub struct Broker {
     pub is_emptied: bool,
     /// Whether an operator has marked it so. It gets no new replicas, and its own are not rebuilt.
     pub is_in_maintenance: bool,
+    /// The most replicas that its memory holds. Only healing gives it more.
+    pub replicas_max: Option<usize>,
     /// Its working log directories. Empty if the broker has not reported its loads.
     pub directories: Vec<Directory>,
 }

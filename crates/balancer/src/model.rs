@@ -36,6 +36,8 @@ pub(crate) struct Node {
     /// Whether a move to it has failed lately. It then gets only replicas that a partition needs to commit.
     pub is_resting: bool,
     pub has_loads: bool,
+    /// The number of further replicas that it can hold.
+    pub replicas_left: Amount,
     pub storage: Storage,
 
     /// Bytes and number of its replicas.
@@ -237,6 +239,7 @@ impl<'a> Model<'a> {
             let growth = self.growth(part, lack);
             let node = &mut self.nodes[node];
             node.replicas.add(part, part.weight(), sign);
+            node.replicas_left -= sign;
             let log = part.replica(node.id).and_then(|one| one.log);
             let disk = node.disk_of(part);
             let is_growing = lack > 0 || part.replica(node.id).is_none_or(|one| !one.is_in_sync);
@@ -282,6 +285,7 @@ impl<'a> Model<'a> {
     /// Whether a node may get a replica that could also stay where it is.
     pub fn accepts(&self, part: &Part<'_>, node: usize, percent: Amount) -> bool {
         !self.nodes[node].is_resting
+            && (self.nodes[node].replicas_left > 0 || part.to.contains(&node))
             && self.fits_anywhere(part, node, percent)
             && self.fits_at_peak(part, node, percent)
     }
@@ -405,6 +409,10 @@ fn nodes(cluster: &Cluster) -> Vec<Node> {
             is_unstable: false,
             is_resting: false,
             has_loads: !directories.is_empty(),
+            replicas_left: broker
+                .and_then(|one| one.replicas_max?.try_into().ok())
+                .unwrap_or(u32::MAX)
+                .into(),
             storage: Storage {
                 disks: (0..directories.len().max(1)).map(disk).collect(),
                 unplaced: Disk::default(),

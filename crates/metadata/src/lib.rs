@@ -52,7 +52,7 @@ pub mod internal {
     pub use crate::config::topic_rules::{
         DELETION_PROTECTION, TOPIC_RULES, TopicFacts, TopicRule, TopicRules, Violation,
     };
-    pub use crate::decide::capacity::{brokers_at_replica_limit, capacity_features};
+    pub use crate::decide::capacity::{capacity_features, replica_limit};
     pub use crate::decide::dispatch::{OpenDecision, decide_open};
     pub use crate::drill::rewrite_for_drill;
     pub use headwater_settings::internal::{Budget, Memory, Servers};

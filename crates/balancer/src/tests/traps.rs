@@ -64,6 +64,17 @@ fn a_short_imbalance_moves_nothing_but_a_lasting_one_does() {
 }
 
 #[test]
+fn only_healing_exceeds_the_replica_limit_of_a_broker() {
+    let mut world = with_new_broker(&[1 << 40]);
+    (world.cluster.brokers[3].replicas_max, world.speed) = (Some(4), 4 * MIB);
+    world.settle();
+    assert_eq!((world.bytes()[3], world.copied), (40 * MIB, 40 * MIB));
+    world.set_active(0, false);
+    (0..100).for_each(|_| drop(world.round()));
+    assert_eq!(world.bytes()[3], 120 * MIB);
+}
+
+#[test]
 fn no_single_disk_of_a_broker_passes_the_limit() {
     let mut world = with_new_broker(&[30 * MIB, 15 * MIB, 9 * MIB]);
     world.settle();

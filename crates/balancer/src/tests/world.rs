@@ -64,6 +64,7 @@ impl World {
             is_cordoned: false,
             is_emptied: false,
             is_in_maintenance: false,
+            replicas_max: None,
             directories: Vec::new(),
         });
         self.disks.push(disks.to_vec());

@@ -112,18 +112,13 @@ impl Room {
     }
 }
 
-/// The brokers that the balancer must give no further replica. Healing may exceed the limits, so there are none while a
-/// broker is down.
-pub fn brokers_at_replica_limit(image: &Image) -> Vec<BrokerId> {
-    if image.brokers().any(|broker| !broker.is_active()) {
-        return Vec::new();
-    }
-    let room = Room::of(image);
-    image.brokers().map(|broker| broker.id).filter(|id| room.left(*id) == 0).collect()
+/// The most replicas that a broker can hold, if it has a limit.
+pub fn replica_limit(broker: &BrokerImage) -> Option<usize> {
+    limit_of(broker, REPLICAS_FEATURE)
 }
 
 fn limits_below(image: &Image, count: usize) -> Vec<(BrokerId, usize)> {
-    let limits = image.brokers().filter_map(|one| Some((one.id, limit_of(one, REPLICAS_FEATURE)?)));
+    let limits = image.brokers().filter_map(|one| Some((one.id, replica_limit(one)?)));
     limits.filter(|(_, limit)| *limit < count).collect()
 }
 
@@ -317,7 +312,6 @@ mod tests {
             assert_eq!(run(cluster, command), Ok(()));
         }
         assert_eq!([1, 2].map(|id| replicas_on(cluster, id)), [3, 37]);
-        assert_eq!(brokers_at_replica_limit(&cluster.image), [BrokerId(1)]);
 
         let moving = || {
             let partition = headwater_types::PartitionIndex(0);
@@ -329,7 +323,6 @@ mod tests {
         assert!(matches!(Check::of(&planned.into()), Check::Moves));
         assert_eq!(run(cluster, Command::ReassignPartitions(moving())), FULL);
         cluster.run(Command::FenceBroker(BrokerId(2))).unwrap();
-        assert_eq!(brokers_at_replica_limit(&cluster.image), []);
         assert_eq!(run(cluster, Command::ReassignPartitions(moving())), Ok(()));
         assert_eq!(replicas_on(cluster, 1), 4);
     }

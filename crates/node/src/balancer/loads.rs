@@ -10,7 +10,7 @@ use headwater_log::LogConfig;
 use headwater_metadata::config::{BrokerConfig, ServerConfig};
 use headwater_metadata::decide::is_cordoned;
 use headwater_metadata::image::{BrokerImage, Image, PartitionImage, TopicImage};
-use headwater_metadata::internal::brokers_at_replica_limit;
+use headwater_metadata::internal::replica_limit;
 use headwater_protocol::extension::balancer::{Reserve, Traffic};
 use headwater_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult,
@@ -51,14 +51,8 @@ pub(super) fn cluster(source: &Source<'_>, reports: &Reports, rates: &Rates) -> 
         })
     });
     let logs = logs.collect();
-    let at_limit = brokers_at_replica_limit(image);
-    let brokers = image.brokers().map(|one| {
-        let mut broker = broker(source.view, one, reports);
-        broker.is_cordoned |= at_limit.contains(&one.id);
-        broker
-    });
     Cluster {
-        brokers: brokers.collect(),
+        brokers: image.brokers().map(|one| broker(source.view, one, reports)).collect(),
         topics: image.topics_by_name().map(|one| topic(source, one, &logs, rates)).collect(),
     }
 }
@@ -106,6 +100,7 @@ fn broker(view: &View, broker: &BrokerImage, reports: &Reports) -> Broker {
         is_cordoned: reports_cordon || is_cordoned(image, broker) || image.is_full(broker.id),
         is_emptied: is_in(&view.settings.balancer_emptied_brokers),
         is_in_maintenance: is_in(&view.settings.balancer_maintenance_brokers),
+        replicas_max: replica_limit(broker),
         directories,
     }
 }

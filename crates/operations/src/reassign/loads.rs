@@ -55,6 +55,7 @@ impl Loads {
                 is_cordoned: false,
                 is_emptied: false,
                 is_in_maintenance: false,
+                replicas_max: None,
                 directories: directories.collect(),
             }
         });
