@@ -64,6 +64,10 @@ pub enum Error {
     #[error("{}: the log cannot start at offset {}", .0.display(), .1)]
     #[doc(hidden)]
     StartOffset(PathBuf, i64),
+    /// The start offset of a tiered partition is in its manifest, and not in its log.
+    #[error("{}: the partition is tiered; use `headwater topic delete-records` while the cluster runs", .0.display())]
+    #[doc(hidden)]
+    TieredStart(PathBuf),
     /// The target of a copy or a move exists, or lies in the source.
     #[error("{}: the target must be a new path outside the source", .0.display())]
     #[doc(hidden)]

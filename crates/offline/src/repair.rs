@@ -10,6 +10,7 @@ use headwater_log::check::{
     check_log_dir, log_dir_identity, plan_repair,
 };
 use headwater_log::internal::without_alias;
+use headwater_metadata::config::is_tiered;
 use headwater_types::{Offset, PartitionIndex};
 use serde::Serialize;
 use std::cell::LazyCell;
@@ -245,6 +246,12 @@ fn raise_start(
     // After a crash, the journal may hold more records than the segments.
     if folder.ends_with(METADATA_FOLDER) || (around.clean_stop && start.0 > log.end.0) {
         return Err(Error::StartOffset(folder.to_owned(), start.0));
+    }
+    let node = log_dir_identity(&**disk, data)?.map(|identity| identity.node);
+    let stopped = node.and_then(|node| Stopped::read(disk, data, node).ok());
+    let topic = stopped.as_ref().and_then(|one| one.image.topic_named(&identity.topic));
+    if topic.is_some_and(|topic| is_tiered(&topic.configs)) {
+        return Err(Error::TieredStart(folder.to_owned()));
     }
     let first = around.log_start.max(log.first);
     if start <= first {

@@ -35,6 +35,22 @@ async fn a_repair_raises_the_start_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repair_refuses_to_raise_the_start_of_a_tiered_partition() {
+    let (data, store) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let server = ServerConfig::embedded()
+        .set("log.dirs", path(&data))
+        .set("remote.log.storage.system.enable", "true")
+        .set("remote.log.storage.url", &format!("file://{}", path(&store)));
+    let broker = Broker::start(server.build().unwrap()).await.unwrap();
+    command(&broker, "topic create orders --config remote.storage.enable=true");
+    command(&broker, "produce orders");
+    broker.shutdown().await.unwrap();
+    let folder = format!("{}/orders-0", path(&data));
+    let (code, _, errors) = run(&["repair", &folder, "--start-offset", "1", "--execute"]);
+    assert!(code != 0 && errors.contains("the partition is tiered"), "{errors}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_made_and_restored_without_a_shell() {
     let place = tempfile::tempdir().unwrap();
     let [logs, backup, old] = ["logs", "backup", "old"].map(|it| format!("{}/{it}", path(&place)));
