@@ -243,8 +243,8 @@ impl PendingConnection {
 /// Returns a listener's connection limits. A separate inter-broker listener is exempt from the broker-wide limits, so
 /// clients cannot lock brokers out (KIP-402, KIP-612).
 fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
-    let mut settings = shared.node.network_settings();
-    if is_only_for_brokers(shared, listener) {
+    let (server, mut settings) = (shared.node.server(), shared.node.network_settings());
+    if server.listeners.len() > 1 && listener == server.inter_broker_listener {
         settings.connections_max = usize::MAX;
         settings.connection_creation_rate = usize::MAX;
     }
@@ -257,11 +257,6 @@ fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
         settings.connections_max = max;
     }
     settings
-}
-
-pub(crate) fn is_only_for_brokers(shared: &Shared, listener: &str) -> bool {
-    let server = shared.node.server();
-    server.listeners.len() > 1 && listener == server.inter_broker_listener
 }
 
 /// Waits until fewer than `max.connections` are open.

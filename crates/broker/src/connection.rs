@@ -143,7 +143,7 @@ struct Connection<'a> {
     login_due_ms: Option<u64>,
     /// The timeout for the rest of a partly received frame.
     frame_clock: FrameClock,
-    /// The connection's use of the memory budget, if it has one.
+    /// The connection's use of the memory budget, if there is one. Other brokers are exempt.
     charge: Option<Charge<'a>>,
 }
 
@@ -292,9 +292,13 @@ impl Connection<'_> {
     #[inline]
     fn update_charge(
         &mut self,
-        Parts { requests, output, .. }: &Parts<'_>,
+        Parts { requests, output, .. }: &mut Parts<'_>,
     ) -> Result<(), CloseReason> {
         let Some(charge) = &mut self.charge else { return Ok(()) };
+        if requests.is_of_broker() {
+            (self.charge, output.is_charged) = (None, false);
+            return Ok(());
+        }
         let is_reserved = matches!(self.reservation, Reservation::Granted { _permit: Some(_) });
         let received = self.frames.iter().map(|frame| frame.len() + FRAME_OVERHEAD_BYTES);
         let held_bytes = if is_reserved { 0 } else { self.receiver.memory_bytes() }
@@ -304,6 +308,7 @@ impl Connection<'_> {
         let active_ms = output.stalled_since_ms.unwrap_or(self.active_us / 1_000);
         let (principal, clock) = (&requests.context.principal, &self.shell.shared.clock);
         charge.update(principal, held_bytes, active_ms, || clock.elapsed_ms());
+        output.is_charged = charge.holds_much();
         if charge.is_evicted() { Err(CloseReason::Evicted(Arc::clone(principal))) } else { Ok(()) }
     }
 

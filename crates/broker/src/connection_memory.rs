@@ -6,6 +6,7 @@
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -18,6 +19,13 @@ const IDLE_TLS_BYTES: usize = 16 << 10;
 const UNIT_BYTES: usize = 4 << 10;
 /// Closing frees this fraction of the budget, because it has to look at all connections.
 const FREED_DIVISOR: usize = 16;
+/// The user who holds the most loses connections first, unless that is less than this fraction of the budget.
+const HEAVY_DIVISOR: usize = 4;
+/// A connection's memory is weighted by its time without progress, within these bounds. So a large response that has
+/// just stalled outranks a connection that has long been idle.
+const COUNTED_MS: RangeInclusive<u64> = 200..=10_000;
+/// A request with this much memory returns it as soon as it is answered, and not at the connection's next event.
+const MUCH_BYTES: usize = 64 << 10;
 /// Anonymous clients count as one user for each address.
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
@@ -89,25 +97,25 @@ impl Accounts {
         if self.used_bytes <= budget_bytes {
             return;
         }
-        let mut by_user = BTreeMap::<&User, (usize, BinaryHeap<(u64, u64)>)>::new();
-        for (id, Account { user, bytes, status }) in &self.by_id {
-            let idle_ms = now_ms.saturating_sub(status.active_ms.load(Relaxed));
-            let (sum, connections) = by_user.entry(user).or_default();
-            *sum += bytes;
-            connections.push(((*bytes as u64).saturating_mul(idle_ms + 1), *id));
+        let mut sums = BTreeMap::<&User, usize>::new();
+        for account in self.by_id.values() {
+            *sums.entry(&account.user).or_default() += account.bytes;
         }
-        let (sums, mut connections): (Vec<_>, Vec<_>) = by_user.into_values().unzip();
-        let mut users: BinaryHeap<(usize, usize)> = sums.into_iter().zip(0..).collect();
+        let largest = sums.into_iter().max_by_key(|(_, sum)| *sum);
+        let heavy =
+            largest.filter(|(_, sum)| *sum > budget_bytes / HEAVY_DIVISOR).map(|(user, _)| user);
+        let rank = |(id, Account { user, bytes, status }): (&u64, &Account)| {
+            let idle_ms = now_ms.saturating_sub(status.active_ms.load(Relaxed));
+            let weight = *bytes as u64 * idle_ms.clamp(*COUNTED_MS.start(), *COUNTED_MS.end());
+            (heavy == Some(user), weight, idle_ms, *id)
+        };
+        let mut order: BinaryHeap<_> = self.by_id.iter().map(rank).collect();
         while self.used_bytes > budget_bytes - budget_bytes / FREED_DIVISOR
-            && let Some((sum, user)) = users.pop()
+            && let Some(account) = order.pop().and_then(|(.., id)| self.remove(id))
         {
-            let next = connections.get_mut(user).and_then(BinaryHeap::pop);
-            if let Some(account) = next.and_then(|(_, id)| self.remove(id)) {
-                account.status.is_evicted.store(true, Relaxed);
-                account.status.wakeup.notify_one();
-                self.evictions += 1;
-                users.push((sum - account.bytes, user));
-            }
+            account.status.is_evicted.store(true, Relaxed);
+            account.status.wakeup.notify_one();
+            self.evictions += 1;
         }
     }
 
@@ -131,6 +139,10 @@ impl Charge<'_> {
     /// Whether the connection must close.
     pub fn is_evicted(&self) -> bool {
         self.status.is_evicted.load(Relaxed)
+    }
+
+    pub fn holds_much(&self) -> bool {
+        self.held_bytes >= MUCH_BYTES
     }
 
     /// Records the memory of the connection's requests and responses, and when it last made progress.
@@ -169,6 +181,14 @@ impl Drop for Charge<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dial::{Target, call};
+    use crate::testing::TestCluster;
+    use headwater_node::PeerIdentity;
+    use headwater_node::internal::PeerConnection;
+    use headwater_types::BrokerId;
+    use std::time::Duration;
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpStream;
 
     const MIB: usize = 1 << 20;
 
@@ -204,6 +224,39 @@ mod tests {
         assert!(!first.is_evicted());
         let second = holding(&memory, ("User:a", 1), 50 * MIB, 1);
         assert_eq!([first.is_evicted(), second.is_evicted()], [true, false]);
+    }
+
+    #[test]
+    fn a_burst_closes_its_own_connections_and_not_quiet_ones() {
+        let memory = ConnectionMemory::new(10 * MIB);
+        let quiet: Vec<_> = (0..200).map(|_| holding(&memory, ("User:a", 1), 0, 0)).collect();
+        let burst: Vec<_> = (0..9).map(|_| holding(&memory, ("User:a", 1), MIB, 60_000)).collect();
+        assert!(burst.iter().any(Charge::is_evicted) && !quiet.iter().any(Charge::is_evicted));
+    }
+
+    #[test]
+    fn among_many_small_users_the_longest_idle_connections_close() {
+        let memory = ConnectionMemory::new(32 * IDLE_BYTES);
+        let busy: Vec<_> = (0..6).map(|_| holding(&memory, (ANONYMOUS, 0), 0, 100)).collect();
+        let others: Vec<_> =
+            (1..27).map(|host| holding(&memory, (ANONYMOUS, host), 0, 0)).collect();
+        let _last = holding(&memory, (ANONYMOUS, 99), 0, 100);
+        assert!(others.iter().any(Charge::is_evicted) && !busy.iter().any(Charge::is_evicted));
+    }
+
+    #[tokio::test]
+    async fn a_broker_closes_idle_clients_but_no_other_broker() {
+        let mut cluster = TestCluster::start_with(1, [("connections.memory.bytes", "100000")]);
+        let shared = cluster.broker(1).shared();
+        let target = Target::of(&shared, BrokerId(1)).unwrap();
+        let peer = target.dial(PeerConnection::Markers, 1 << 20).await.unwrap();
+        let mut clients = Vec::new();
+        for _ in 0..100 {
+            clients.push(TcpStream::connect(cluster.bootstrap()).await.unwrap());
+        }
+        assert_eq!(clients[0].read(&mut [0]).await.unwrap(), 0);
+        call(&peer, &PeerIdentity::request(), Duration::from_secs(60)).await.unwrap();
+        assert!(shared.connection_memory.as_ref().unwrap().usage().0 <= 100_000);
     }
 
     #[test]

@@ -5,7 +5,6 @@ mod state;
 
 pub(crate) use state::{Wakes, WorkerState, resume_inline};
 
-use crate::acceptor::is_only_for_brokers;
 use crate::connection::serve;
 use crate::connection_memory::Charge;
 use crate::connection_quotas::ConnectionSlot;
@@ -187,13 +186,9 @@ impl WorkerShell {
         });
     }
 
-    /// Counts a new connection in the memory budget. A separate listener for brokers is exempt.
+    /// Counts a new connection in the memory budget.
     pub fn charge(&self, id: ConnectionId, peer: IpAddr, has_tls: bool) -> Option<Charge<'_>> {
         let memory = self.shared.connection_memory.as_ref()?;
-        let listener = Arc::clone(&self.lock().requests.connection(id)?.context.listener);
-        if is_only_for_brokers(&self.shared, &listener) {
-            return None;
-        }
         Some(memory.open(peer, has_tls, self.wakeup(id)?, self.shared.clock.elapsed_ms()))
     }
 

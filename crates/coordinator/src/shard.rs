@@ -271,6 +271,12 @@ impl<M: Machine> Shard<M> {
         self.open_transactions.records()
     }
 
+    /// The responses that wait for a commit.
+    #[doc(hidden)]
+    pub fn deferred_responses(&self) -> impl Iterator<Item = &M::Response> {
+        self.deferred.iter().flat_map(|deferred| &deferred.replies).map(|(_, response)| response)
+    }
+
     fn defer_effects(&mut self, effects: Vec<M::Event>) {
         self.effects.extend(effects.into_iter().map(|effect| (self.log_end, effect)));
     }

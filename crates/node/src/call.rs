@@ -71,6 +71,8 @@ pub struct Call<'a> {
     pub(crate) pipelined_api: Option<ApiKey>,
     /// Whether this is a Produce request that waits for its records to be synced to disk.
     pub(crate) waits_for_sync: bool,
+    /// Whether this request has shown that a registered broker sent it.
+    pub(crate) is_of_broker: bool,
     /// Name and version of the client software, if this request reports them.
     pub(crate) software: Option<(Str, Str)>,
     /// The expected size of the response's buffer. Each time it has to grow, its records are copied again.
@@ -103,6 +105,7 @@ impl<'a> Call<'a> {
             ticket,
             pipelined_api: None,
             waits_for_sync: false,
+            is_of_broker: false,
             software: None,
             response_bytes: RESPONSE_BYTES_MIN,
             files: Vec::new(),

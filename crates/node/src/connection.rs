@@ -25,6 +25,9 @@ use std::sync::Arc;
 /// client busy, and bounds the backlog of a client that reads no responses.
 pub const IN_FLIGHT_MAX: usize = 100;
 
+/// No request begins behind a waiting one that holds more memory than this.
+const PIPELINED_BYTES_MAX: usize = 256 << 10;
+
 /// The sequence number of a request on its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SlotNumber(pub u64);
@@ -37,13 +40,26 @@ enum Slot {
         ticket: Ticket,
         /// While this request is parked, later requests on the connection may start only if they are of this API.
         pipelined_api: Option<ApiKey>,
-        /// The estimated memory that the request holds.
-        bytes: usize,
+        frame_bytes: usize,
+        decoded_bytes: usize,
     },
     /// The response is ready, but must wait for the earlier ones.
     Ready(Reply),
     /// Nothing will be sent (a produce with acks=0).
     Silent,
+}
+
+impl Slot {
+    fn waiting_bytes(&self) -> usize {
+        match self {
+            // The records are in the log by now.
+            Self::Waiting { pipelined_api: Some(ApiKey::Produce), decoded_bytes, .. } => {
+                *decoded_bytes
+            }
+            Self::Waiting { frame_bytes, decoded_bytes, .. } => frame_bytes + decoded_bytes,
+            Self::Ready(_) | Self::Silent => 0,
+        }
+    }
 }
 
 /// The state of one client connection, with a slot for each unanswered request, in request order.
@@ -59,6 +75,7 @@ pub struct Connection {
     pub(crate) muted: Option<Ticket>,
     pub(crate) sync_waits: SyncWaits,
     pub(crate) implicit_session: ImplicitSession,
+    pub(crate) is_of_broker: bool,
     slots: VecDeque<Slot>,
     /// The sequence number of the request at the front of `slots`.
     first: u64,
@@ -76,6 +93,7 @@ impl Connection {
             muted: None,
             sync_waits: SyncWaits::default(),
             implicit_session: ImplicitSession::default(),
+            is_of_broker: false,
             slots: VecDeque::new(),
             first: 0,
             closing: false,
@@ -118,19 +136,21 @@ impl Connection {
         &mut self,
         ticket: Ticket,
         pipelined_api: Option<ApiKey>,
-        bytes: usize,
+        (frame_bytes, decoded_bytes): (usize, usize),
     ) {
-        self.slots.push_back(Slot::Waiting { ticket, pipelined_api, bytes });
+        self.slots.push_back(Slot::Waiting { ticket, pipelined_api, frame_bytes, decoded_bytes });
     }
 
     /// The estimated memory of the parked requests.
     #[doc(hidden)]
     pub fn waiting_bytes(&self) -> usize {
-        let bytes = |slot: &Slot| match slot {
-            Slot::Waiting { bytes, .. } => *bytes,
-            Slot::Ready(_) | Slot::Silent => 0,
-        };
-        self.slots.iter().map(bytes).sum()
+        self.slots.iter().map(Slot::waiting_bytes).sum()
+    }
+
+    /// Whether the peer has shown that it is a registered broker of this cluster.
+    #[doc(hidden)]
+    pub fn is_of_broker(&self) -> bool {
+        self.is_of_broker
     }
 
     /// Sets or clears the API whose later requests may start while the request in slot `number` is still waiting.
@@ -185,7 +205,9 @@ impl Connection {
         // Check only the last waiting request. All earlier ones must allow pipelining, or the last could not have
         // begun.
         let last = self.slots.iter().rev().find_map(|slot| match slot {
-            Slot::Waiting { pipelined_api, .. } => Some(*pipelined_api),
+            Slot::Waiting { pipelined_api, .. } => {
+                Some(pipelined_api.filter(|_| slot.waiting_bytes() <= PIPELINED_BYTES_MAX))
+            }
             Slot::Ready(_) | Slot::Silent => None,
         });
         let api_key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
@@ -242,7 +264,7 @@ mod tests {
     #[test]
     fn responses_are_sent_in_request_order() {
         let mut connection = Connection::new(RequestContext::for_tests());
-        connection.push_waiting(ticket(1), None, 0);
+        connection.push_waiting(ticket(1), None, (0, 0));
         let parked = SlotNumber(0);
         connection.push_ready(reply("second"));
         connection.push_silent();
@@ -273,10 +295,21 @@ mod tests {
     }
 
     #[test]
+    fn a_waiting_request_holds_its_frame_until_its_records_are_appended() {
+        let mut connection = Connection::new(RequestContext::for_tests());
+        connection.push_waiting(ticket(1), None, (1 << 20, 100));
+        assert_eq!(connection.waiting_bytes(), (1 << 20) + 100);
+        connection.set_pipelined_api(SlotNumber(0), Some(ApiKey::Produce));
+        assert_eq!(connection.waiting_bytes(), 100);
+        connection.set_pipelined_api(SlotNumber(0), Some(ApiKey::OffsetCommit));
+        assert!(!connection.may_begin(&frame(ApiKey::OffsetCommit)));
+    }
+
+    #[test]
     fn a_request_begins_when_all_before_it_were_answered() {
         let mut connection = Connection::new(RequestContext::for_tests());
         assert!(connection.may_begin(&frame(ApiKey::Fetch)));
-        connection.push_waiting(ticket(1), None, 0);
+        connection.push_waiting(ticket(1), None, (0, 0));
         assert!(connection.has_room(), "it may be read");
         assert!(!connection.may_begin(&frame(ApiKey::ListOffsets)));
         assert!(!connection.may_begin(&frame(ApiKey::Fetch)));
@@ -287,13 +320,13 @@ mod tests {
     #[test]
     fn a_waiting_request_may_let_requests_of_one_api_begin() {
         let mut connection = Connection::new(RequestContext::for_tests());
-        connection.push_waiting(ticket(1), Some(ApiKey::Produce), 0);
+        connection.push_waiting(ticket(1), Some(ApiKey::Produce), (0, 0));
         assert!(connection.may_begin(&frame(ApiKey::Produce)));
         assert!(!connection.may_begin(&frame(ApiKey::Fetch)));
         assert!(!connection.may_begin(&[]), "an unknown one");
 
         // The second request waits for its log to be opened.
-        connection.push_waiting(ticket(2), None, 0);
+        connection.push_waiting(ticket(2), None, (0, 0));
         assert!(!connection.may_begin(&frame(ApiKey::Produce)));
         connection.set_pipelined_api(SlotNumber(1), Some(ApiKey::Produce));
         assert!(connection.may_begin(&frame(ApiKey::Produce)));
@@ -306,7 +339,7 @@ mod tests {
         let mut connection = Connection::new(RequestContext::for_tests());
         for index in 0..IN_FLIGHT_MAX as u32 {
             assert!(connection.may_begin(&frame(ApiKey::Produce)), "at {index}");
-            connection.push_waiting(ticket(index), Some(ApiKey::Produce), 0);
+            connection.push_waiting(ticket(index), Some(ApiKey::Produce), (0, 0));
         }
         assert!(!connection.has_room());
         assert!(!connection.may_begin(&frame(ApiKey::Produce)));

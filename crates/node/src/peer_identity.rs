@@ -55,8 +55,11 @@ impl PeerIdentity {
         request
     }
 
-    /// Whether the request names a sender that is not registered.
-    pub(crate) fn has_unknown_sender(request: &DescribeClusterRequest, image: &Image) -> bool {
+    /// Whether the request's sender is registered, if it names one.
+    pub(crate) fn has_known_sender(
+        request: &DescribeClusterRequest,
+        image: &Image,
+    ) -> Option<bool> {
         let sender = request.unknown_tagged_fields.get(SENDER_TAG).and_then(|field| {
             let (broker, rest) = field.split_first_chunk()?;
             let (epoch, rest) = rest.split_first_chunk()?;
@@ -66,7 +69,7 @@ impl PeerIdentity {
                 incarnation: Uuid(*rest.first_chunk()?),
             })
         });
-        sender.is_some_and(|sender| !sender.is_registered(image))
+        sender.map(|sender| sender.is_registered(image))
     }
 
     /// Adds this broker's identity to the response, if the request asks for it.

@@ -145,6 +145,7 @@ impl Worker {
         let (ticket, software, pipelined_api) =
             (call.ticket, call.software.take(), call.pipelined_api);
         let waits_alone = is_alone && call.waits_for_sync;
+        connection.is_of_broker |= call.is_of_broker;
         connection.sync_waits.begin(waits_alone.then_some(frame_bytes), now);
         if let Some((name, version)) = software {
             connection.context.software = Some((truncated_copy(&name), truncated_copy(&version)));
@@ -176,9 +177,7 @@ impl Worker {
                     request,
                     deadline_ms,
                 );
-                // A request that allows pipelining has taken effect, and no longer needs its frame.
-                let kept_bytes = if pipelined_api.is_some() { 0 } else { frame_bytes };
-                connection.push_waiting(ticket, pipelined_api, kept_bytes + reader.memory_used());
+                connection.push_waiting(ticket, pipelined_api, (frame_bytes, reader.memory_used()));
                 return Ok(());
             }
             Ok(Step::Ready(reply)) => connection.push_ready(reply),

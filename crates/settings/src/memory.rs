@@ -43,6 +43,8 @@ pub enum Budget {
     Connections,
     /// The newest batches, and those that wait for the journal.
     RecentBatches,
+    /// The chunks that were read from tiered storage.
+    RemoteChunks,
     /// The keys that the log cleaner holds.
     Compaction,
     /// Groups, with their members and offsets.
@@ -86,24 +88,25 @@ pub enum Budget {
 }
 
 /// The percentages of the broker's part.
-const OF_BROKER: [(Budget, usize); 20] = [
+const OF_BROKER: [(Budget, usize); 21] = [
     (Budget::Replicas, 28),
     (Budget::Configs, 2),
     (Budget::Frames, 4),
-    (Budget::HugeFrames, 11),
+    (Budget::HugeFrames, 8),
     (Budget::Decoding, 4),
     (Budget::Response, 5),
     (Budget::Commands, 1),
     (Budget::MetadataLog, 2),
     (Budget::Quotas, 1),
-    (Budget::Connections, 8),
-    (Budget::RecentBatches, 4),
-    (Budget::Compaction, 4),
-    (Budget::Groups, 10),
+    (Budget::Connections, 12),
+    (Budget::RecentBatches, 3),
+    (Budget::RemoteChunks, 4),
+    (Budget::Compaction, 3),
+    (Budget::Groups, 8),
     (Budget::Transactions, 3),
     (Budget::ProducerIds, 4),
     (Budget::FetchSessions, 3),
-    (Budget::ImplicitSessions, 2),
+    (Budget::ImplicitSessions, 1),
     (Budget::ShareSessions, 1),
     (Budget::SharePartitions, 2),
     (Budget::ShareStates, 1),
@@ -219,8 +222,7 @@ mod tests {
 
     #[test]
     fn a_limit_only_lowers_the_usual_values() {
-        for (limit, expected) in
-            [(-1, 1_000), (0, 1_000), (1, 1), (148 << 20, 10), (1 << 40, 1_000)]
+        for (limit, expected) in [(-1, 1_000), (0, 1_000), (1, 1), (148 << 20, 8), (1 << 40, 1_000)]
         {
             let memory = Memory::new(limit, Servers::Broker);
             assert_eq!(memory.cap_count(Budget::Groups, 1 << 20, 1_000), expected, "{limit}");

@@ -22,6 +22,8 @@ pub(crate) struct Output {
     pub(super) queue: SendQueue,
     /// Whether the task waits only for the next request, so that it need not learn of a sent response.
     pub(super) awaits_request: bool,
+    /// Whether the task must learn of a sent response anyway, to return its request's memory to the budget.
+    pub(super) is_charged: bool,
     /// When the last response was written to the socket, in elapsed ms. The idle timeout restarts then, so that a
     /// request that was parked for minutes does not make its client look idle.
     pub(super) last_response_ms: u64,
@@ -45,6 +47,7 @@ impl Output {
             tls,
             queue: SendQueue::default(),
             awaits_request: false,
+            is_charged: false,
             last_response_ms: 0,
             stalled_since_ms: None,
             disconnect_epoch: connection.disconnect_epoch,
@@ -133,7 +136,7 @@ impl Output {
                 && self.queue.bytes() <= INLINE_BYTES_MAX
                 && matches!(self.flush(shared), Ok(Flushed::All));
         }
-        self.awaits_request
+        self.awaits_request && !self.is_charged
     }
 
     /// Stops counting the unanswered requests as waiting.

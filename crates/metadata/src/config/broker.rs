@@ -23,9 +23,11 @@ const REQUEST_BYTES_MIN: usize = 2 << 20;
 /// It also leaves this much more than `message.max.bytes`.
 const REQUEST_ROOM_BYTES: usize = 512 << 10;
 /// The budget for connections holds this many unsent Fetch responses.
-const FETCH_RESPONSES: usize = 8;
+const FETCH_RESPONSES: usize = 12;
 /// A memory limit leaves at least this much for a Fetch response.
 const FETCH_BYTES_MIN: usize = 1 << 20;
+/// It leaves the smallest cache for tiered storage that the setting allows.
+const REMOTE_CACHE_BYTES_MIN: usize = 16 << 20;
 /// The metadata log keeps the records of this many snapshot intervals in memory.
 const RETAINED_SNAPSHOT_INTERVALS: usize = 2;
 
@@ -49,8 +51,9 @@ typed_config! {
         message_max_bytes: i32 = "message.max.bytes";
         /// The maximum size of a Fetch response.
         fetch_max_bytes: i32 = "fetch.max.bytes", |from, name| {
-            let fitting = memory(from).cap_count(Budget::Connections, FETCH_RESPONSES, from.get(name));
-            if_set(from, name).unwrap_or(fitting.max(FETCH_BYTES_MIN) as i32)
+            let all = budget(from, "connections.memory.bytes", Budget::Connections, 1);
+            let fitting = all.map_or(usize::MAX, |bytes| (bytes / FETCH_RESPONSES).max(FETCH_BYTES_MIN));
+            if_set(from, name).unwrap_or_else(|| fitting.min(from.get(name)) as i32)
         };
         fetch_session_slots: usize = "max.incremental.fetch.session.cache.slots";
         /// The maximum number of partitions in a DescribeTopicPartitions response.
@@ -107,7 +110,10 @@ typed_config! {
         remote_retry_backoff_ms: u64 = "remote.log.manager.task.retry.backoff.ms";
         remote_retry_backoff_max_ms: u64 = "remote.log.manager.task.retry.backoff.max.ms";
         remote_upload_interval_max_ms: u64 = "remote.log.segment.max.upload.interval.ms";
-        remote_reader_cache_bytes: usize = "remote.log.reader.cache.bytes";
+        remote_reader_cache_bytes: usize = "remote.log.reader.cache.bytes", |from, name| {
+            let fitting = || capped(from, name, Budget::RemoteChunks, 1).max(REMOTE_CACHE_BYTES_MIN);
+            if_set(from, name).unwrap_or_else(fitting)
+        };
         remote_reader_pending_max: usize = "remote.log.reader.max.pending.tasks";
         remote_reader_threads: usize = "remote.log.reader.threads";
         log_cleaner_enable: bool = "log.cleaner.enable";

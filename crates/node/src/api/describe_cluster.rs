@@ -35,9 +35,11 @@ pub(super) fn handle(
         }
     }
     let image = &call.view.image;
-    if PeerIdentity::has_unknown_sender(&request, image) {
+    let is_known = PeerIdentity::has_known_sender(&request, image);
+    if is_known == Some(false) {
         return refused(ErrorCode::StaleBrokerEpoch, "The sender is no broker of this cluster.");
     }
+    call.is_of_broker = is_known == Some(true);
     let brokers: Vec<_> = image
         .brokers()
         .filter(|broker| broker.is_active() || request.include_fenced_brokers)

@@ -11,7 +11,8 @@
 
 use super::{Coordinator, CoordinatorKind, HostedMachine};
 use crate::node::Node;
-use headwater_group::internal::GroupCoordinator;
+use headwater_coordinator::Shard;
+use headwater_group::internal::{Api, GroupCoordinator, Response};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::internal::Budget;
 use headwater_share::internal::ShareStates;
@@ -33,6 +34,10 @@ const OVERDRAFT_DIVISOR: usize = 4;
 const MEASUREMENT_PAUSE_MS: u64 = 100;
 /// A measurement is repeated after this time, in ms, because state also expires.
 const MEASUREMENT_AGE_MAX_MS: u64 = 1_000;
+/// The responses that wait for one partition's commit may take this fraction of the budget, and one more response.
+const DEFERRED_DIVISOR: usize = 64;
+/// The memory of a partition or a listed group in a response, without its texts.
+const RESPONSE_ITEM_BYTES: usize = 100;
 /// The most memory that one byte of a group's record takes. A partition has four bytes in an assignment.
 const GROUP_RECORD_FACTOR: usize = 32;
 /// The keys of the two record types for offsets begin with these bytes.
@@ -54,6 +59,16 @@ pub(crate) trait Measured: headwater_coordinator::Machine {
     fn bytes_of(&self, key: &str) -> usize;
 
     fn growth_by<'r>(&self, request: &'r Self::Request, in_transaction: bool) -> Growth<'r>;
+
+    /// Whether the response to a request copies state.
+    fn copies_state(_: &Self::Request) -> bool {
+        false
+    }
+
+    /// The memory of such a response.
+    fn copied_bytes(&self, _: &Self::Response) -> usize {
+        0
+    }
 
     /// The memory of a record whose transaction is open.
     fn pending_bytes(_: &Self::Record) -> usize {
@@ -237,6 +252,17 @@ impl<K: CoordinatorKind> Coordinator<K> {
     }
 }
 
+/// Whether a client must repeat a request later, because earlier copies of the state still wait for a commit. They
+/// outlive their connections.
+pub(super) fn must_postpone<K: Measured>(
+    shard: &Shard<K>,
+    request: &K::Request,
+    limit: usize,
+) -> bool {
+    let waiting = shard.deferred_responses().map(|response| shard.machine().copied_bytes(response));
+    K::copies_state(request) && waiting.sum::<usize>() > limit / DEFERRED_DIVISOR
+}
+
 fn unreserved(limit: usize) -> usize {
     limit - limit / RESERVE_DIVISOR
 }
@@ -260,6 +286,43 @@ impl Measured for GroupCoordinator {
 
     fn growth_by<'r>(&self, request: &'r Self::Request, in_transaction: bool) -> Growth<'r> {
         self.growth(request, in_transaction)
+    }
+
+    fn copies_state(request: &Self::Request) -> bool {
+        matches!(
+            request.api,
+            Api::OffsetFetch(_)
+                | Api::ListGroups(_)
+                | Api::DescribeGroups(_)
+                | Api::ConsumerGroupDescribe(_)
+                | Api::StreamsGroupDescribe(_)
+                | Api::ShareGroupDescribe(_)
+        )
+    }
+
+    fn copied_bytes(&self, response: &Response) -> usize {
+        let group = |id: &str| RESPONSE_ITEM_BYTES + id.len() + self.group_bytes(id);
+        match response {
+            Response::OffsetFetch(it) => {
+                let topics = it.groups.iter().flat_map(|group| &group.topics);
+                let metadata = topics.flat_map(|topic| &topic.partitions).map(|one| &one.metadata);
+                metadata.map(|text| RESPONSE_ITEM_BYTES + text.as_deref().map_or(0, str::len)).sum()
+            }
+            Response::ListGroups(it) => {
+                it.groups.iter().map(|one| RESPONSE_ITEM_BYTES + one.group_id.len()).sum()
+            }
+            Response::DescribeGroups(it) => it.groups.iter().map(|one| group(&one.group_id)).sum(),
+            Response::ConsumerGroupDescribe(it) => {
+                it.groups.iter().map(|one| group(&one.group_id)).sum()
+            }
+            Response::StreamsGroupDescribe(it) => {
+                it.groups.iter().map(|one| group(&one.group_id)).sum()
+            }
+            Response::ShareGroupDescribe(groups) => {
+                groups.iter().map(|one| group(&one.group_id)).sum()
+            }
+            _ => 0,
+        }
     }
 
     fn pending_bytes(record: &Self::Record) -> usize {

@@ -5,6 +5,7 @@
 //! decided. That lock is taken before the partition's lock, never after. The metadata is also read under the machine's
 //! lock, because a machine that was notified of a change must not see the earlier state.
 
+use super::budget::must_postpone;
 use super::loading::{self, LoadError};
 use super::{CoordinatorKind, Mailbox, OversizedWrite};
 use crate::call::Call;
@@ -180,7 +181,8 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         now: Now,
         out: &mut Outbox,
     ) -> Option<K::Response> {
-        if let Some(limit) = K::budget_bytes(&node.view().settings) {
+        let limit = K::budget_bytes(&node.view().settings);
+        if let Some(limit) = limit {
             let principal = sender.map(|sender| &*sender.principal);
             let request_of = (&request, transaction.is_some());
             if !K::coordinator(node).admit(self, principal, request_of, limit, now) {
@@ -208,6 +210,10 @@ impl<K: CoordinatorKind> HostedMachine<K> {
                 return Some(K::refuse(&request, ErrorCode::CoordinatorLoadInProgress));
             }
         };
+        if limit.is_some_and(|limit| must_postpone(&shard, &request, limit)) {
+            inner.state = State::Active(shard);
+            return Some(K::refuse(&request, ErrorCode::CoordinatorLoadInProgress));
+        }
         let step = &mut Step { node, cluster: K::cluster_view(node, sender), now, out };
         let output = match transaction {
             Some(TransactionContext { producer, .. }) => {

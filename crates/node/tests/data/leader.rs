@@ -132,6 +132,18 @@ fn records_are_committed_once_all_followers_have_synced_them() {
 }
 
 #[test]
+fn only_a_registered_follower_s_connection_counts_as_a_broker_s() {
+    let mut broker = leader(&[]);
+    let real = FetchRequest { max_wait_ms: 0, ..fetch(&broker, 2, all(0)) };
+    let claimed = FetchRequest { unknown_tagged_fields: Default::default(), ..real.clone() };
+    for (request, expected) in [(claimed, false), (real, true)] {
+        let connection = broker.connect();
+        broker.request_on(connection, V, &request);
+        assert_eq!(broker.worker.connection(connection).expect("open").is_of_broker(), expected);
+    }
+}
+
+#[test]
 fn a_position_report_returns_no_records() {
     let mut broker = leader(&[]);
     send_record(&mut broker, "a");

@@ -223,3 +223,23 @@ fn a_memory_limit_paces_automatic_topic_creation() {
     );
     assert_eq!(broker.image.topic_count(), 3);
 }
+
+#[test]
+fn only_a_few_copies_of_the_offsets_wait_for_a_commit() {
+    let mut broker = limited();
+    let mut long = committing("g", "t", 1);
+    long.topics[0].partitions[0].committed_metadata = Some("m".repeat(4_000).into());
+    broker.hold_disk(true);
+    broker.send(8, &long);
+    for _ in 0..2 {
+        let reader = broker.connect();
+        broker.send_on(reader, 8, &fetching("g", "t"));
+        broker.disconnect(reader);
+    }
+    let reader = broker.connect();
+    let postponed = broker.request_on(reader, 8, &fetching("g", "t"));
+    assert_eq!(code(postponed.groups[0].error_code), ErrorCode::CoordinatorLoadInProgress);
+    broker.hold_disk(false);
+    assert!(broker.response::<OffsetCommitRequest>(8).is_some());
+    assert_eq!(committed(&mut broker, "g", "t"), Ok(1));
+}

@@ -99,8 +99,13 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> HandlerResul
         });
     };
     let selects = call.view.settings.selects_replica_by_rack && !request.rack_id.is_empty();
+    // A memory limit lowers `fetch.max.bytes`, and whole batches rarely fill a response exactly.
+    let bytes_min = match call.view.settings.connection_memory_bytes {
+        Some(_) => request.min_bytes.min(call.view.settings.fetch_max_bytes / 2),
+        None => request.min_bytes,
+    };
     let options = ReadOptions {
-        bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
+        bytes_min: usize::try_from(bytes_min).unwrap_or(0),
         bytes_max: usize::try_from(request.max_bytes)
             .unwrap_or(0)
             .min(quota_bytes)

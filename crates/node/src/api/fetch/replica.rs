@@ -35,6 +35,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> HandlerResu
     }
     call.exempt_from_time_quota();
     let Some(run) = sender(call, request) else { return refuse_all(call, request, not_a_replica) };
+    call.is_of_broker = true;
     let sessions = &call.node.replication.sessions;
     let session = match sessions.begin(run, request.session_id, request.session_epoch, call.now) {
         Ok(session) => session,

@@ -21,8 +21,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of meters (quota usage trackers) on a broker. Beyond it, new clients under the same default quota
-/// share one meter.
+/// The maximum number of meters (quota usage trackers) on a broker. Beyond it, each user's new client ids under a default
+/// quota share one meter. After a quarter more, new users do too.
 const METERS_MAX: usize = 50_000;
 /// The memory of a meter with its user and client id. A memory limit lowers the number of meters.
 const METER_BYTES: usize = 600;
@@ -69,6 +69,9 @@ impl Meters {
         let mut name = (key, own);
         let meters_max = settings.memory.cap_count(Budget::Quotas, METER_BYTES, METERS_MAX);
         if self.all.len() >= meters_max && !self.all.contains_key(&name) {
+            name.1.client_id.clone_from(&set.client_id);
+        }
+        if self.all.len() >= meters_max + meters_max / 4 && !self.all.contains_key(&name) {
             name = (key, set);
         }
         let meter = self.all.entry(name).or_default();
@@ -144,5 +147,26 @@ mod tests {
         assert_eq!(produce("late", "", 0), (Err(1000), METERS_MAX + 1));
         assert_eq!(produce("named", "named", 0), (Ok(()), METERS_MAX + 2));
         assert_eq!(produce("late", "", 2 * SWEEP_EVERY_MS), (Ok(()), 1));
+    }
+
+    #[test]
+    fn one_user_s_client_ids_make_no_other_user_share_a_meter() {
+        let settings = BrokerConfig::resolve(Layers::at_start(&ServerConfig::default()));
+        let entity = |user: &str, id: &str| QuotaEntity {
+            user: Some(user.into()),
+            client_id: Some(id.into()),
+            ip: None,
+        };
+        let (mut meters, now) = (Meters::default(), Now { wall_ms: 0, monotonic_ms: 0 });
+        let mut produce = |user: &str, id: usize| {
+            let (client, quota) = (entity(user, &id.to_string()), (1.0, entity("", "")));
+            meters
+                .get(QuotaKey::Produce, &client, quota, &settings, now)
+                .at(now)
+                .try_add(11.0)
+                .is_ok()
+        };
+        assert_eq!((0..2 * METERS_MAX).filter(|id| produce("a", *id)).count(), METERS_MAX + 1);
+        assert!(produce("b", 0));
     }
 }
