@@ -4,6 +4,7 @@
 //! a subject, or the topic that gives the subject.
 
 use crate::limits::CACHED_WEIGHT_MAX;
+use headwater_settings::internal::{Budget, Memory};
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -44,7 +45,8 @@ impl<K: Ord + Clone, V: Clone> Cache<K, V> {
             order.push_back((scope.to_owned(), key, weight));
             *sum += weight;
         }
-        while (order.len() > self.entries_max || (*sum > CACHED_WEIGHT_MAX && order.len() > 1))
+        let weight_max = Memory::of_process().cap(Budget::Schemas, CACHED_WEIGHT_MAX);
+        while (order.len() > self.entries_max || (*sum > weight_max && order.len() > 1))
             && let Some((scope, oldest, weight)) = order.pop_front()
             && let Some(entries) = scopes.get_mut(&scope)
         {
