@@ -5,6 +5,7 @@ import re
 import shutil
 import socket
 from pathlib import Path
+from typing import Any
 
 from api_server import api_server
 from containers import IPV6_PREFIX, Engine, Spec
@@ -51,6 +52,22 @@ NODE_PORTS: Values = {
 }
 ALONE: Values = {"replicas": 1, "clusterDomain": "cluster.example", "racks": ["east"], "mtls": {"caSecret": "clients-ca"}}
 APART: Values = ALONE | {"replicas": 3, "racks": ["east", "west", "north"], "separateServices": {"enabled": True}}
+SIDECAR = {
+    "name": "sidecar",
+    "image": "agent",
+    "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+    "volumeMounts": [{"name": "data", "mountPath": "/data", "readOnly": True}],
+}
+SHOP, PROMETHEUS = ([{"podSelector": {"matchLabels": {"app": name}}}] for name in ["shop", "prometheus"])
+EXTRAS: Values = {
+    "extraContainers": [SIDECAR],
+    "networkPolicy": {"enabled": True, "clients": SHOP, "metrics": PROMETHEUS},
+    "provisioning": {
+        "topics": [{"name": "orders", "config": {"retention.bytes": 1 << 40, "cleanup.policy": "compact,delete"}}],
+        "users": [{"name": ODD_TEXT, "secret": "123"}],
+        "acls": [{"principal": "User:shop", "operations": ["alter", "describe"], "type": "cluster", "deny": True}],
+    },
+}
 DIGEST = "sha256:" + "0" * 64
 BAD_VALUES: list[tuple[str, Values]] = [
     ("replicas", {"replicas": 2}),
@@ -72,6 +89,7 @@ BAD_VALUES: list[tuple[str, Values]] = [
     ("digest", {"image": {"digest": "latest"}}),
     ("needs maintenance.enabled", {"maintenance": {"stopped": [0]}}),
     ("there is no node 3", {"maintenance": {"enabled": True, "stopped": [3]}}),
+    ("secret", {"provisioning": {"users": [{"name": "shop"}]}}),
     ("at most 43", APART | {"nameOverride": "a" * 44}),
 ]
 
@@ -87,6 +105,7 @@ def dry_run(manifest: str) -> None:
 def check(engine: Engine) -> None:
     with api_server():
         check_templates()
+        check_extras()
         releases = check_releases()
         layouts = check_layouts()
     check_nodes(engine, *releases)
@@ -109,10 +128,47 @@ def check_templates() -> None:
             assert "EXTERNAL://192.0.2.1:30094" in manifest and "nodePort: 30094" in manifest
     assert f'"headwater-platform@{DIGEST}"' in helm("template", {"image": {"digest": DIGEST, "tag": "1"}})
     assert "BROKER_RACK" not in helm("template", APART | {"spread": "zones"}, "--kube-version=1.28.0")
+    assert "schema.registry." not in helm("template", {"without": ["registry"]}), "the command line warns of unused settings"
     # With --reuse-values, a release from an earlier chart lacks these.
-    helm("template", dict.fromkeys(["maintenance", "separateServices", "mtls", "clusterDomain", "racks"]))
+    helm("template", dict.fromkeys(["maintenance", "separateServices", "mtls", "clusterDomain", "racks", *EXTRAS]))
     dry_run((PACKAGING / "kubernetes.yaml").read_text())
     rejected("violate PodSecurity", dry_run, helm("template", {"podSecurityContext": {"runAsNonRoot": False}}))
+
+
+def rendered(values: Values, kind: str) -> list[Any]:
+    """The `spec` of each object of that kind."""
+    stream = run("kubectl", "apply", "--dry-run=client", "-o", "json", "-f", "-", stdin=helm("template", values))
+    return [one["spec"] for one in json.loads(stream)["items"] if one["kind"] == kind]
+
+
+def check_extras() -> None:
+    step("chart: sidecars, the network policy and provisioning")
+    values = APART | EXTRAS
+    dry_run(helm("template", values | {"nameOverride": "a" * 43}))
+    dry_run(helm("template", EXTRAS | {"nameOverride": "a" * 50}))
+    sets = rendered(values, "StatefulSet")
+    assert [one["template"]["spec"]["containers"][1:] for one in sets] == [[SIDECAR], [SIDECAR]]
+
+    (job,) = rendered(values, "Job")
+    pod = job["template"]["spec"]
+    assert [one["command"][2:] for one in pod["initContainers"][2:] + pod["containers"]] == [
+        ["config", "alter", "--topic=orders", "--set=cleanup.policy=compact,delete", f"--set=retention.bytes={1 << 40}"],
+        ["user", "set", "--password-file=/etc/headwater/users/0", "--", ODD_TEXT],
+        ["acl", "add", "--deny", "--", "User:shop", "alter,describe", "cluster"],
+    ], pod
+    assert not rendered(values | {"maintenance": {"enabled": True}}, "Job")
+
+    (policy,) = rendered(values, "NetworkPolicy")
+    own, *rules = policy["ingress"]
+    for selector, owners in [(policy["podSelector"], sets), (own["from"][0]["podSelector"], [*sets, job])]:
+        (names,) = selector["matchExpressions"]
+        for labels in (owner["template"]["metadata"]["labels"] for owner in owners):
+            assert selector["matchLabels"].items() <= labels.items() and labels[names["key"]] in names["values"], labels
+    admitted = [(rule["from"], {one["port"] for one in rule["ports"]}) for rule in rules]
+    assert admitted == [(SHOP, {9092, 9096, 9021, *SERVICES}), (PROMETHEUS, {9404, 9021, *SERVICES})], admitted
+    (policy,) = rendered({"networkPolicy": {"enabled": True}, "without": ["rest"], "external": NODE_PORTS["external"]}, "NetworkPolicy")
+    public = {one["port"] for rule in policy["ingress"] if "from" not in rule for one in rule["ports"]}
+    assert public == {9092, 9095, 8081, 8083, 8088, 9021}, public
 
 
 def check_releases() -> tuple[Release, Release, Release]:

@@ -22,7 +22,7 @@ class Release:
         self.objects: dict[tuple[str, str], Any] = {(item["kind"], item["metadata"]["name"]): item for item in items}
         self.set = self.objects["StatefulSet", name]["spec"]
         self.template = self.set["template"]
-        (self.container,) = self.template["spec"]["containers"]
+        self.container = self.template["spec"]["containers"][0]
         self.ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
         self.pods = [f"{name}-{ordinal}" for ordinal in range(self.set["replicas"])]
 

@@ -54,6 +54,18 @@ sessionSecret: ""
 # More principals that ACLs do not restrict, such as User:ops.
 superUsers: []
 
+# A Job applies these after each install and upgrade, except in maintenance. It deletes nothing.
+provisioning:
+  # Only a new topic gets `partitions` and `replicationFactor`. Existing topics get `config` too.
+  #   - {name: orders, partitions: 12, replicationFactor: 3, config: {retention.ms: 86400000}}
+  topics: []
+  # Each secret has the key `password`.
+  #   - {name: shop, secret: shop-login}
+  users: []
+  # As for `headwater acl add`.
+  #   - {principal: "User:shop", operations: [read, write], type: topic, name: orders, prefix: false, deny: false}
+  acls: []
+
 tls:
   # A secret with the nodes' certificate, and their authority as `ca.crt`. By default the chart generates both.
   # To create it from files, where node.pem holds the key and the certificate:
@@ -110,6 +122,15 @@ external:
   # For all of these Services.
   annotations: {}
 
+# Restricts connections to the pods. Only the release's pods then reach the controllers' and the brokers' internal ports.
+# The lists have the form of a NetworkPolicy's `from`. The port of `external` stays open to all.
+networkPolicy:
+  enabled: false
+  # The peers that may connect to Kafka and the services. Empty admits all.
+  clients: []
+  # The peers that may connect to port 9404 and the services, such as Prometheus. Empty admits none.
+  metrics: []
+
 metrics:
   # Adds the prometheus.io annotations for the brokers' metrics to the pods.
   annotations: true
@@ -137,3 +158,5 @@ serviceAccountName: ""
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+# Sidecars, also for the pods of separate services. They can mount extraVolumes, and the volume `data`.
+extraContainers: []

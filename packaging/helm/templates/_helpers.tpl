@@ -101,7 +101,7 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 
 {{/* An upgrade that keeps this checksum restarts no node. */}}
 {{- define "headwater.podChecksum" -}}
-{{- list .Chart.Version .Chart.AppVersion (include "headwater.configMap" .) (include "headwater.isSeparate" .) (omit .Values "replicas" "maintenance" "separateServices") | toJson | sha256sum -}}
+{{- list .Chart.Version .Chart.AppVersion (include "headwater.configMap" .) (include "headwater.isSeparate" .) (omit .Values "replicas" "maintenance" "separateServices" "networkPolicy" "provisioning") | toJson | sha256sum -}}
 {{- end -}}
 
 {{/* A node's file. Takes the root and the node's id. */}}

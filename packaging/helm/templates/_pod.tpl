@@ -19,8 +19,7 @@ imagePullSecrets:
 {{- end }}
 {{- end -}}
 
-{{/* The last entries are mounts, so a caller can add more. */}}
-{{- define "headwater.container" -}}
+{{- define "headwater.restrictedImage" -}}
 image: {{ include "headwater.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
@@ -28,6 +27,24 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 terminationMessagePolicy: FallbackToLogsOnError
+{{- end -}}
+
+{{/* The command line, acting as a node. The last entries are mounts, so a caller can add more. */}}
+{{- define "headwater.hookContainer" -}}
+{{ include "headwater.restrictedImage" . }}
+env:
+  - {name: HEADWATER_PROFILES, value: /etc/headwater/config/profiles.toml}
+resources:
+  requests: {cpu: 10m, memory: 128Mi}
+  limits: {cpu: 500m, memory: 512Mi}
+volumeMounts:
+  - {name: config, mountPath: /etc/headwater/config, readOnly: true}
+  - {name: tls, mountPath: /etc/headwater/tls, readOnly: true}
+{{- end -}}
+
+{{/* The last entries are mounts, so a caller can add more. */}}
+{{- define "headwater.container" -}}
+{{ include "headwater.restrictedImage" . }}
 volumeMounts:
   - {name: data, mountPath: /data}
   - {name: tmp, mountPath: /tmp}

@@ -23,8 +23,8 @@ data:
 
     [profiles.node.settings]
     "security.protocol" = "SSL"
-    {{- /* The registry does not get the stores by itself, because its host is no broker's. */}}
-    {{- range $prefix := list "" "schema.registry." }}
+    {{- /* The registry does not get the stores by itself, because its host is no broker's. Without a registry, each command would warn of them. */}}
+    {{- range $prefix := ternary (list "") (list "" "schema.registry.") (has "registry" (.Values.without | default list)) }}
     "{{ $prefix }}ssl.truststore.type" = "PEM"
     "{{ $prefix }}ssl.truststore.location" = "/etc/headwater/tls/ca.crt"
     {{- if include "headwater.isCombined" $ }}

@@ -24,19 +24,8 @@ spec:
   {{- include "headwater.pod" . | nindent 2 }}
   containers:
     - name: check
-      image: {{ include "headwater.image" . | quote }}
-      imagePullPolicy: {{ .Values.image.pullPolicy }}
       command: [/headwater, cluster, drain, {{ join "," $removed | quote }}, --check]
-      env:
-        - {name: HEADWATER_PROFILES, value: /etc/headwater/config/profiles.toml}
-      resources:
-        requests: {cpu: 10m, memory: 128Mi}
-        limits: {cpu: 500m, memory: 512Mi}
-      securityContext: {{ toJson (first $set.spec.template.spec.containers).securityContext }}
-      terminationMessagePolicy: FallbackToLogsOnError
-      volumeMounts:
-        - {name: config, mountPath: /etc/headwater/config, readOnly: true}
-        - {name: tls, mountPath: /etc/headwater/tls, readOnly: true}
+      {{- include "headwater.hookContainer" . | nindent 6 }}
   volumes:
     {{- range $set.spec.template.spec.volumes }}
     {{- if has .name (list "config" "tls") }}

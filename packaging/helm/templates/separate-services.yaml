@@ -57,6 +57,9 @@ spec:
             failureThreshold: 12
           resources: {{ toJson (.Values.separateServices.resources | default dict) }}
           {{- include "headwater.container" . | nindent 10 }}
+        {{- range .Values.extraContainers }}
+        - {{ toJson . }}
+        {{- end }}
       volumes:
         - {name: data, emptyDir: {}}
         {{- include "headwater.volumes" . | nindent 8 }}

@@ -25,6 +25,8 @@ metadata:
   labels: {{ toJson $selector }}
   annotations:
     checksum/pods: {{ quote $checksum }}
+    # upgrade.yaml detects `kubectl scale` by this.
+    headwater/replicas: {{ int .Values.replicas | quote }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
@@ -124,6 +126,9 @@ spec:
             failureThreshold: 12
           resources: {{ toJson .Values.resources }}
           {{- include "headwater.container" . | nindent 10 }}
+        {{- range .Values.extraContainers }}
+        - {{ toJson . }}
+        {{- end }}
       volumes:
         {{- include "headwater.volumes" . | nindent 8 }}
         {{- if $isInMaintenance }}

@@ -7,13 +7,19 @@ safe only if it reaches every pod that is down before it stops a ready one.
 */ -}}
 {{- $name := include "headwater.name" . -}}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- /* Pods from `kubectl scale` have no file. Without this, the upgrade would fail with a conflict or in the drain check. */ -}}
+{{- $running := dig "spec" "replicas" 0 $set | int -}}
+{{- $configured := dig "metadata" "annotations" "headwater/replicas" $running $set | int -}}
+{{- if and (gt $running $configured) (gt $running (int .Values.replicas)) -}}
+{{- fail (printf "the StatefulSet was scaled to %d outside Helm, but only %d nodes have settings. To keep the new pods, upgrade with replicas=%d. To remove them, first run: kubectl -n %s scale statefulset/%s --replicas=%d" $running $configured $running .Release.Namespace $name $configured) -}}
+{{- end -}}
 {{- $isChanged := ne (dig "metadata" "annotations" "checksum/pods" "" $set) (include "headwater.podChecksum" .) -}}
 {{- /* The end of maintenance brings rolling updates back, and replaces each pod that was created during it. */ -}}
 {{- $wasInMaintenance := include "headwater.hasMaintenance" (dig "spec" "template" dict $set) -}}
 {{- $isManual := or (.Values.maintenance).enabled (include "headwater.isPatched" $set) -}}
 {{- $down := "" -}}
 {{- $mounted := list -}}
-{{- range $id := until (max .Values.replicas (dig "spec" "replicas" 0 $set) | int) -}}
+{{- range $id := until (max .Values.replicas $running | int) -}}
 {{- $podName := printf "%s-%d" $name $id -}}
 {{- $pod := dict -}}
 {{- if $.Release.IsUpgrade }}{{ $pod = lookup "v1" "Pod" $.Release.Namespace $podName }}{{ end -}}
