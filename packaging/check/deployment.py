@@ -1,21 +1,23 @@
 #!/usr/bin/env -S python3 -B -u
-"""Runs the image and the chart on a real Kubernetes cluster, while a client writes records and calls the registry.
+"""Runs the image and the chart on a real Kubernetes cluster, while a client writes records and calls the services.
 
     PACKAGING_CONTEXT=kind-test PACKAGING_IMAGE=headwater-platform:test packaging/check/deployment.py [STAGE...]
 
-The stages are rollout, scaling, volume, services and recovery.
+The stages are provisioning, rollout, scaling, volume, services and recovery.
 PACKAGING_CONTEXT names the kubectl context of a test cluster with a default storage class. The check never uses the
 current context by itself. It works in a new namespace, and deletes that.
 PACKAGING_IMAGE is the platform's image as REPOSITORY:TAG, which that cluster must have or be able to pull.
-PACKAGING_ENGINE, such as docker or podman, also runs the image as other users.
+PACKAGING_ENGINE, such as docker or podman, also runs the image as other users, and as Testcontainers does.
 
 The exit code is 77 if the check cannot run.
 """
 
+import itertools
 import json
 import os
 import secrets
 import shutil
+import socket
 import subprocess
 import sys
 import threading
@@ -44,8 +46,10 @@ class Cluster:
         run(*self.kubectl, "label", "namespace", self.namespace, "pod-security.kubernetes.io/enforce=restricted")
         repository, _, tag = self.image.rpartition(":")
         small = {"resources": {"requests": {"cpu": "50m", "memory": "128Mi"}}}
-        values = {"image": {"repository": repository, "tag": tag}, "storage": {"size": "2Gi"}, "separateServices": small, **small}
-        run(*self.helm, "install", "headwater", CHART, "--values=-", stdin=json.dumps(values))
+        values: dict[str, object] = {"image": {"repository": repository, "tag": tag}, "storage": {"size": "2Gi"}}
+        values |= {"separateServices": small, **small}
+        values["provisioning"] = {"topics": [{"name": "orders", "partitions": 12, "replicationFactor": 3}]}
+        run(*self.helm, "install", "headwater", CHART, "--values=-", stdin=json.dumps(values), seconds=ROLLOUT_S)
         self.settle()
 
         pod = json.loads(run(*self.kubectl, "get", "statefulset/headwater", "-o", "json"))["spec"]["template"]["spec"]
@@ -69,11 +73,11 @@ class Cluster:
     def command(self, line: str) -> list[str]:
         return [*self.kubectl, "exec", "-i", "client", "--", "/headwater", *line.split()]
 
-    def cli(self, line: str) -> str:
-        return run(*self.command(line), seconds=ROLLOUT_S)
+    def cli(self, line: str, stdin: str = "") -> str:
+        return run(*self.command(line), stdin=stdin, seconds=ROLLOUT_S)
 
-    def upgrade(self, values: str) -> None:
-        run(*self.helm, "upgrade", "headwater", CHART, "--reuse-values", f"--set={values}", seconds=ROLLOUT_S)
+    def upgrade(self, values: str, *options: str) -> None:
+        run(*self.helm, "upgrade", "headwater", CHART, "--reuse-values", f"--set={values}", *options, seconds=ROLLOUT_S)
 
     def stop_only(self, *nodes: int) -> None:
         values = ["--set=maintenance.enabled=true", f"--set-json=maintenance.stopped={list(nodes)}"]
@@ -93,7 +97,7 @@ class Cluster:
 @contextmanager
 def records(cluster: Cluster) -> Iterator[None]:
     """Writes numbers to all partitions with one idempotent producer. At the end the topic must have each of them once."""
-    cluster.cli("topic create orders --partitions 12 --replication-factor 3")
+    assert "orders" in cluster.cli("topic list"), "the installation has not created the topic"
     producer = subprocess.Popen(cluster.command("produce orders --key-separator : --timeout 5m"), stdin=subprocess.PIPE, text=True)
     is_over, count = threading.Event(), 0
 
@@ -122,19 +126,27 @@ def records(cluster: Cluster) -> Iterator[None]:
 
 @contextmanager
 def requests(cluster: Cluster) -> Iterator[None]:
-    """Calls the registry's Service on new connections and without retries. No call may fail."""
-    address = f"https://headwater.{cluster.namespace}.svc:8081"
-    line = f"node ready --metrics {address} --command-config /etc/headwater/config/client.properties --timeout 10s"
+    """Registers schemas and calls the other services in turn, through their Service and on new connections. No call may fail."""
+    ready = f"node ready --command-config /etc/headwater/config/client.properties --metrics https://headwater.{cluster.namespace}.svc"
+    reads = [("connector list", ""), ("sql", "LIST STREAMS;"), *((f"{ready}:{port}", "") for port in [8081, 8082, 9021])]
+    for read in reads:
+        retry(cluster.cli, *read)
     is_over, errors, count = threading.Event(), list[str](), 0
 
     def call() -> None:
         nonlocal count
-        while not is_over.wait(0.1):
-            count += 1
-            try:
-                cluster.cli(line)
-            except (Failed, subprocess.TimeoutExpired) as error:
-                errors.append(str(error))
+        for read in itertools.cycle(reads):
+            # Only a new subject needs the registry's leader.
+            write = f"schema register {secrets.token_hex(8)} - --type avro", '"long"'
+            for request in [write, read]:
+                if is_over.wait(0.1):
+                    return
+                count += 1
+                try:
+                    cluster.cli(*request)
+                except (Failed, subprocess.TimeoutExpired) as error:
+                    errors.append(str(error))
+                    step(f"a request has failed: {error}")
 
     caller = threading.Thread(target=call, daemon=True)
     caller.start()
@@ -143,7 +155,7 @@ def requests(cluster: Cluster) -> Iterator[None]:
     finally:
         is_over.set()
         caller.join()
-    assert count and not errors, f"{len(errors)} of {count} requests have failed: {errors[:3]}"
+    assert count and not errors, f"{len(errors)} of {count} requests have failed"
     step(f"all {count} requests have succeeded")
 
 
@@ -157,20 +169,66 @@ def check_image(engine: str, image: str) -> None:
             run(engine, "rm", "--force", "--volumes", container)
 
 
+def check_mapped_port(engine: str, image: str) -> None:
+    """The manual's recipe for Testcontainers, with a client on the engine's machine."""
+    step("the image on another port of the host")
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    options = [f"--publish=127.0.0.1:{port}:9092", f"--env=HEADWATER_ADVERTISED_LISTENERS=PLAINTEXT://localhost:{port}"]
+    container = run(engine, "run", "--detach", *options, image, f"--without={SERVICES}").strip()
+    try:
+        retry(run, engine, "exec", container, "/headwater", "node", "ready")
+        client = [engine, "run", "--rm", "-i", "--network=host", "--entrypoint=/headwater", image, "-b", f"localhost:{port}"]
+        run(*client, "produce", "orders", stdin="one\n")
+        assert run(*client, *READ.split()) == "one\n"
+    finally:
+        run(engine, "rm", "--force", "--volumes", container)
+
+
+def provisioning(cluster: Cluster) -> None:
+    """The second upgrade repeats the commands, with another password and another config."""
+    wanted = {
+        "topics": [{"name": "shop-carts", "partitions": 2, "config": {}}],
+        "users": [{"name": "shop"}],
+        "acls": [{"principal": "User:shop", "operations": ["read", "write"], "type": "topic", "name": "shop-", "prefix": True}],
+    }
+    server = f"-b headwater-nodes.{cluster.namespace}.svc:9092 -Xssl.ca.location=/etc/headwater/tls/ca.crt"
+    login = f"{server} -Xsecurity.protocol=SASL_SSL -Xsasl.mechanism=SCRAM-SHA-512 -Xsasl.username=shop"
+    for password, retention in [("first", 86_400_000), ("second", 172_800_000)]:
+        run(*cluster.kubectl, "create", "secret", "generic", password, f"--from-literal=password={password}")
+        changes = f"provisioning.users[0].secret={password},provisioning.topics[0].config.retention\\.ms={retention}"
+        cluster.upgrade(changes, f"--set-json=provisioning={json.dumps(wanted)}")
+        cluster.cli(f"{login} -Xsasl.password={password} produce shop-carts", "one\n")
+        assert str(retention) in cluster.cli("config describe --topic shop-carts retention.ms -o json")
+    rejected("AUTHORIZATION_FAILED", cluster.cli, f"{login} -Xsasl.password=second topic create other")
+
+
 def rollout(cluster: Cluster) -> None:
+    """The pods get another user and a sidecar."""
+    sidecar = {
+        "name": "sidecar",
+        "image": cluster.image,
+        "command": ["/headwater", "node", "idle", "--for=2h"],
+        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+    }
     with requests(cluster):
-        cluster.upgrade("podSecurityContext.runAsUser=1000")
+        cluster.upgrade("podSecurityContext.runAsUser=1000", f"--set-json=extraContainers={json.dumps([sidecar])}")
         cluster.settle()
+    run(*cluster.kubectl, "exec", "headwater-0", "--container=sidecar", "--", "/headwater", "node", "alive")
 
 
 def scaling(cluster: Cluster) -> None:
+    run(*cluster.kubectl, "scale", "statefulset/headwater", "--replicas=4")
+    rejected("scaled to 4 outside Helm", cluster.upgrade, "replicas=3")
     cluster.upgrade("replicas=4")
     cluster.settle()
     cluster.cli("partition reassign orders --partition 0 --to 1,2,3 --execute")
     rejected("headwater-drain-check", cluster.upgrade, "replicas=3")
     assert "broker 3 still has" in run(*cluster.kubectl, "logs", "headwater-drain-check")
     cluster.cli("cluster drain 3 --execute")
-    cluster.upgrade("replicas=3")
+    # `kubectl scale` still owns the field. Helm 3 has neither that conflict nor this option.
+    is_helm_3 = run(*cluster.helm, "version", "--short").startswith("v3")
+    cluster.upgrade("replicas=3", *([] if is_helm_3 else ["--force-conflicts"]))
     retry(cluster.cli, "cluster remove 3 --execute")
 
 
@@ -213,7 +271,7 @@ def recovery(cluster: Cluster) -> None:
     assert sorted(cluster.cli(READ).split()) == before, "the recovery has changed the records"
 
 
-UNDER_LOAD = {stage.__name__: stage for stage in [rollout, scaling, volume, services]}
+UNDER_LOAD = {stage.__name__: stage for stage in [provisioning, rollout, scaling, volume, services]}
 STAGES = [*UNDER_LOAD, "recovery"]
 
 
@@ -244,6 +302,7 @@ def main() -> None:
     os.chdir(ROOT)
     if engine:
         check_image(engine, image)
+        check_mapped_port(engine, image)
     cluster = Cluster(os.environ["PACKAGING_CONTEXT"], image)
     run(*cluster.kubectl, "create", "namespace", cluster.namespace)
     try:
@@ -254,7 +313,7 @@ def main() -> None:
         raise
     finally:
         run(*cluster.kubectl, "delete", "namespace", cluster.namespace, "--wait=false")
-    print("all checks have passed" if engine else "the chart has passed. NOT RUN: the image as other users, which needs PACKAGING_ENGINE")
+    print("all checks have passed" if engine else "the chart has passed. NOT RUN: the image alone, which needs PACKAGING_ENGINE")
 
 
 if __name__ == "__main__":
