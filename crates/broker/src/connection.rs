@@ -300,11 +300,17 @@ impl Connection<'_> {
             return Ok(());
         }
         let is_reserved = matches!(self.reservation, Reservation::Granted { _permit: Some(_) });
-        let received = self.frames.iter().map(|frame| frame.len() + FRAME_OVERHEAD_BYTES);
-        let held_bytes = if is_reserved { 0 } else { self.receiver.memory_bytes() }
-            + received.sum::<usize>()
-            + requests.waiting_bytes()
-            + output.queue.memory_bytes();
+        let mut held_bytes = if is_reserved { 0 } else { self.receiver.memory_bytes() };
+        if !self.frames.is_empty() {
+            held_bytes +=
+                self.frames.iter().map(|it| it.len() + FRAME_OVERHEAD_BYTES).sum::<usize>();
+        }
+        if requests.in_flight() > 0 {
+            held_bytes += requests.waiting_bytes();
+        }
+        if !output.queue.is_empty() {
+            held_bytes += output.queue.memory_bytes();
+        }
         let active_ms = output.stalled_since_ms.unwrap_or(self.active_us / 1_000);
         let (principal, clock) = (&requests.context.principal, &self.shell.shared.clock);
         charge.update(principal, held_bytes, active_ms, || clock.elapsed_ms());
