@@ -1,10 +1,16 @@
 //! A connection that sends single requests, without the limits and retries of a real client.
 
+use super::any_api::Api;
 use crate::support::PATIENCE;
 use headwater_client::protocol::header::{decode_response, encode_request};
+use headwater_client::protocol::messages::api_versions::ApiVersionsRequest;
+use headwater_client::protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use headwater_client::protocol::messages::create_topics::{CreatableTopic, CreateTopicsRequest};
+use headwater_client::protocol::messages::delete_groups::DeleteGroupsRequest;
+use headwater_client::protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use headwater_client::protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_client::protocol::messages::init_producer_id::InitProducerIdRequest;
+use headwater_client::protocol::messages::list_groups::ListGroupsRequest;
 use headwater_client::protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
@@ -52,8 +58,20 @@ pub fn when_ready<T>(mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
     }
 }
 
+/// A batch with one record.
+pub fn batch(producer: Option<i64>, value: &[u8]) -> Vec<u8> {
+    let stamp =
+        |id| ProducerStamp { id: ProducerId(id), epoch: ProducerEpoch(0), base_sequence: 0 };
+    let mut batch =
+        BatchBuilder::new(BatchOptions { producer: producer.map(stamp), ..Default::default() });
+    let timestamp = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
+    batch.push(NewRecord { timestamp, value: Some(value), ..Default::default() }).unwrap();
+    batch.finish().unwrap().into_bytes().into()
+}
+
 pub struct Client {
     address: String,
+    user: Option<&'static str>,
     stream: TcpStream,
 }
 
@@ -62,48 +80,88 @@ impl Client {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.set_nodelay(true).unwrap();
-        Client { address: address.to_owned(), stream }
+        Client { address: address.to_owned(), user: None, stream }
     }
 
     /// The password is the user's name.
-    pub fn log_in(address: &str, user: &str) -> Client {
+    pub fn log_in(address: &str, user: &'static str) -> Client {
         let mut client = Client::connect(address);
         let handshake = SaslHandshakeRequest { mechanism: "PLAIN".into() };
         assert_eq!(client.call(1, &handshake).unwrap().error_code, 0);
         let auth_bytes = format!("\0{user}\0{user}").into();
         let login = SaslAuthenticateRequest { auth_bytes, ..Default::default() };
         assert_eq!(client.call(2, &login).unwrap().error_code, 0);
-        client
+        Client { user: Some(user), ..client }
+    }
+
+    /// A further connection of the same user.
+    pub fn again(&self) -> Client {
+        let address = &self.address;
+        self.user.map_or_else(|| Client::connect(address), |user| Client::log_in(address, user))
+    }
+
+    pub fn write(&mut self, frame: &[u8]) -> std::io::Result<()> {
+        self.stream.write_all(&u32::try_from(frame.len()).unwrap().to_be_bytes())?;
+        self.stream.write_all(frame)
+    }
+
+    /// Returns `None` if the broker has closed the connection.
+    pub fn exchange(&mut self, frame: &[u8]) -> Option<Vec<u8>> {
+        let response = self.write(frame).and_then(|()| {
+            let mut length = [0; 4];
+            self.stream.read_exact(&mut length)?;
+            let mut response = vec![0; u32::from_be_bytes(length) as usize];
+            self.stream.read_exact(&mut response).map(|()| response)
+        });
+        let error = response.as_ref().err().map(std::io::Error::kind);
+        assert_ne!(error, Some(std::io::ErrorKind::WouldBlock), "no response to {:?}", &frame[..4]);
+        response.ok()
+    }
+
+    /// Gives a user all permissions for the topics, groups and transactional ids with a prefix.
+    pub fn allow(&mut self, user: &str, prefix: &str) {
+        let creations = [2, 3, 5].map(|resource_type| AclCreation {
+            resource_type,
+            resource_name: prefix.into(),
+            resource_pattern_type: 4,
+            principal: format!("User:{user}").into(),
+            host: "*".into(),
+            operation: 2,
+            permission_type: 3,
+            ..Default::default()
+        });
+        let request = CreateAclsRequest { creations: creations.into(), ..Default::default() };
+        assert!(self.call(3, &request).unwrap().results.iter().all(|one| one.error_code == 0));
+    }
+
+    /// The APIs that the broker offers. Each must have a definition.
+    pub fn served(&mut self, mut all: Vec<Api>) -> Vec<Api> {
+        let offered = self.call(0, &ApiVersionsRequest::default()).unwrap().api_keys;
+        all.retain(|api| offered.iter().any(|one| one.api_key == api.key));
+        assert_eq!(all.len(), offered.len());
+        all
+    }
+
+    /// Deletes the empty groups of both tenants. Returns the start of the id and the error of each group that is left.
+    pub fn delete_empty_groups(&mut self) -> Vec<(String, i16)> {
+        let groups = self.call(3, &ListGroupsRequest::default()).unwrap().groups;
+        let names =
+            groups.into_iter().map(|one| one.group_id).filter(|id| id.starts_with(['t', 'o']));
+        let groups_names = names.take(1_000).collect();
+        let response = self.call(2, &DeleteGroupsRequest { groups_names, ..Default::default() });
+        let left = response.unwrap().results.into_iter().filter(|one| one.error_code != 0);
+        left.map(|one| (one.group_id.chars().take(20).collect(), one.error_code)).collect()
     }
 
     /// The broker closes the connection after a request that is too large. The client then connects again.
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> Outcome<R::Response> {
         let mut writer = Writer::new();
         encode_request(&mut writer, request, version, 1, None).unwrap();
-        let frame = writer.into_bytes().unwrap();
-        let mut exchange = || {
-            self.stream.write_all(&u32::try_from(frame.len()).unwrap().to_be_bytes())?;
-            self.stream.write_all(&frame)?;
-            let mut length = [0; 4];
-            self.stream.read_exact(&mut length)?;
-            let mut response = vec![0; u32::from_be_bytes(length) as usize];
-            self.stream.read_exact(&mut response).map(|()| response)
+        let Some(response) = self.exchange(&writer.into_bytes().unwrap()) else {
+            *self = self.again();
+            return Err(ErrorCode::NetworkException);
         };
-        match exchange() {
-            Ok(response) => {
-                Ok(decode_response::<R>(&mut Reader::new(response.into()), version).unwrap().1)
-            }
-            Err(error) => {
-                assert_ne!(
-                    error.kind(),
-                    std::io::ErrorKind::WouldBlock,
-                    "{:?} got no response",
-                    R::KEY
-                );
-                *self = Client::connect(&self.address);
-                Err(ErrorCode::NetworkException)
-            }
-        }
+        Ok(decode_response::<R>(&mut Reader::new(response.into()), version).unwrap().1)
     }
 
     pub fn create_topic(&mut self, name: &str, partitions: usize) -> Outcome {
@@ -130,13 +188,17 @@ impl Client {
         producer: Option<i64>,
         value: &[u8],
     ) -> Outcome {
-        let stamp =
-            |id| ProducerStamp { id: ProducerId(id), epoch: ProducerEpoch(0), base_sequence: 0 };
-        let mut batch =
-            BatchBuilder::new(BatchOptions { producer: producer.map(stamp), ..Default::default() });
-        let timestamp = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
-        batch.push(NewRecord { timestamp, value: Some(value), ..Default::default() }).unwrap();
-        self.send_batch(topic, partitions, Records::in_memory(batch.finish().unwrap().into_bytes()))
+        self.send_batch(topic, partitions, Records::in_memory(batch(producer, value).into()))
+    }
+
+    /// Writes a record to a topic's first partition, and reads the log's first one.
+    pub fn produce_and_fetch(&mut self, topic: &str) -> Outcome {
+        self.produce(topic, 1, None, &[b'v'; 1_000])?;
+        let partitions =
+            vec![FetchPartition { partition_max_bytes: 100_000, ..Default::default() }];
+        let topics = vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
+        let response = self.call(12, &FetchRequest { topics, ..Default::default() })?;
+        check(response.responses[0].partitions[0].error_code)
     }
 
     /// Writes so many zeros in a small batch, and makes the broker decompress it to find an offset by time.
@@ -202,7 +264,7 @@ impl Client {
     pub fn find_coordinators(&mut self) {
         for key_type in [0, 1] {
             let request =
-                FindCoordinatorRequest { key: "a".into(), key_type, ..Default::default() };
+                FindCoordinatorRequest { key: "t".into(), key_type, ..Default::default() };
             when_ready(|| check(self.call(3, &request)?.error_code)).unwrap();
         }
     }

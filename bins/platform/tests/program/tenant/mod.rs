@@ -1,21 +1,24 @@
-//! A careless tenant on a node with 256 MiB sends valid requests with large counts, long names and abandoned sessions.
+//! A careless tenant on a node with 256 MiB sends valid requests of every API and service, with large counts, long names
+//! and abandoned sessions. It has permissions for names that begin with `t`.
 //!
-//! `TENANT_SEEDS=1..20` runs more seeds. The test reads the anonymous resident memory, because the code of an
-//! unoptimised program takes half of the limit, and the kernel can evict it. The allocator keeps freed memory, so the
-//! end of the test checks that the budgets are free again.
+//! `TENANT_SEEDS=1..20` runs more seeds, each with more requests. `TENANT_ONLY` can be `state`, `apis` or `services`.
+//! The test reads the anonymous resident memory, because the code of an unoptimised program takes half of the limit, and
+//! the kernel can evict it.
 
+mod any_api;
 mod client;
 mod requests;
+mod services;
 
 use crate::support::*;
-use client::Client;
+use any_api::{Api, Filling};
+use client::{Client, when_ready};
 use headwater_client::protocol::types::SplitMix64;
-use requests::{KINDS, Shape, Tenant};
-use serde_json::json;
+use requests::Delivery;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::time::Duration;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 const LIMIT_MIB: usize = 256;
@@ -27,118 +30,253 @@ const ASKED_BYTES_MAX: usize = 320 << 20;
 const REQUESTS_MAX: usize = 400;
 const ERRORS_MAX: usize = 3;
 
-/// The number of drawn requests without `TENANT_SEEDS`.
-const QUICK_DRAWS: usize = 3;
+/// Meanwhile the other tenant writes and reads on this many connections in turn. None of them may be closed.
+const STEADY_CLIENTS: usize = 20;
+const STEADY_PAUSE: Duration = Duration::from_millis(20);
 
 const NAME_LENGTHS: [usize; 3] = [12, 249, 32_000];
 const COUNTS: [usize; 3] = [1, 200, 9_000];
 const FRAME_BYTES: [usize; 3] = [512 << 10, 8 << 20, 20 << 20];
+const LARGEST: Shape = Shape { name_bytes: 32_000, count: 9_000, frame_bytes: 8 << 20 };
+/// Single requests also have these lengths of arrays.
+const LONG_COUNTS: [usize; 3] = [19_000, 90_000, 900_000];
+
+/// The size of a request. It has fewer items if their names would exceed the frame.
+#[derive(Clone, Copy, Debug)]
+pub struct Shape {
+    pub name_bytes: usize,
+    pub count: usize,
+    pub frame_bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// Requests that fill one kind of the broker's state.
+    State(requests::Kind, Shape),
+    Service(services::Kind, Shape),
+    /// The index of an API. Requests whose responses are not read are repeated.
+    Api(usize, Filling, Delivery),
+}
 
 #[test]
 fn a_careless_tenant_stops_neither_the_node_nor_another_tenant() {
-    let Ok(seeds) = std::env::var("TENANT_SEEDS") else { return run(0, QUICK_DRAWS) };
+    let Ok(seeds) = std::env::var("TENANT_SEEDS") else { return run(0, false) };
     let (first, end) = seeds.split_once("..").unwrap();
-    (first.parse().unwrap()..end.parse().unwrap()).for_each(|seed| run(seed, 2 * KINDS.len()));
+    (first.parse().unwrap()..end.parse().unwrap()).for_each(|seed| run(seed, true));
 }
 
-/// Sends the largest request of each kind, and so many drawn ones, in a drawn order.
-fn run(seed: u64, draws: usize) {
+fn run(seed: u64, is_long: bool) {
     let directory = TempDir::new().unwrap();
+    let mut running = start(&directory);
+    let peak = Peak::watch(running.id());
+    // The services create their topics when they start.
+    let mut services = services::Tenant::new(&mut running);
+    let listener = running.after("broker    listens on  SASL_PLAINTEXT://");
+    let mut admin = Client::connect(&running.broker());
+    admin.allow("team", "t");
+    admin.allow("other", "other");
+    let apis = admin.served(any_api::all());
+    let mut other = Client::log_in(&listener, "other");
+    other.create_topic("other", 1).unwrap();
+    let mut careless = requests::Tenant::new(&listener);
+    apis.iter().for_each(|api| careless.check_small_request(api));
+    let (working, stopped) = channel::<()>();
+    let mut clients: Vec<_> = (0..STEADY_CLIENTS).map(|_| other.again()).collect();
+    let steady = std::thread::spawn(move || {
+        while stopped.recv_timeout(STEADY_PAUSE) == Err(RecvTimeoutError::Timeout) {
+            clients.rotate_left(1);
+            assert_eq!(when_ready(|| clients[0].produce_and_fetch("other")), Ok(()));
+        }
+    });
+
+    for (number, step) in plan(seed, is_long, &apis).into_iter().enumerate() {
+        let api = if let Step::Api(index, ..) = step { apis[index].name.as_str() } else { "" };
+        let (context, start) =
+            (format!("seed {seed}, step {number}: {api} {step:?}"), Instant::now());
+        if let Step::State(kind, _) = step {
+            careless.prepare(kind);
+        }
+        let (mut asked, mut errors) = (0, 0);
+        for _ in 0..REQUESTS_MAX {
+            let (bytes, is_accepted) = match step {
+                Step::State(kind, shape) => {
+                    let (bytes, outcome) = careless.send(kind, shape);
+                    (bytes, outcome.is_ok())
+                }
+                Step::Service(kind, shape) => services.send(kind, shape),
+                Step::Api(index, filling, how) => {
+                    (careless.send_any(&apis[index], filling, how), true)
+                }
+            };
+            (asked, errors) = (asked + bytes, errors + usize::from(!is_accepted));
+            peak.check(&context);
+            if asked >= ASKED_BYTES_MAX || errors == ERRORS_MAX {
+                break;
+            }
+        }
+        assert_eq!(other.write_as_new_application("other", number), Ok(()), "{context}");
+        assert!(!steady.is_finished(), "{context}");
+        if let Step::Service(..) = step {
+            services.serves_others(&context);
+        }
+        println!("{} MiB, {:.1?}: {context}", peak.check(&context), start.elapsed());
+    }
+
+    let metrics = running.after("broker    metrics at  http://");
+    let metrics = metrics.trim_end_matches("/metrics");
+    if std::env::var("TENANT_ONLY").is_err() {
+        let (_, page) = ask(metrics, "GET /metrics", "", "");
+        for budget in ["connections", "groups", "transactions"] {
+            let name = format!("headwater_memory_rejections_total{{budget=\"{budget}\"}} ");
+            let count = page.lines().find_map(|line| line.strip_prefix(&name));
+            assert!(count.is_some_and(|count| count != "0"), "seed {seed}: {name}{count:?}");
+        }
+    }
+    careless.clean_up();
+    services.clean_up();
+    let start = Instant::now();
+    // Sessions and transactional ids expire within seconds here.
+    while let Some(line) = budget_in_use(metrics) {
+        let left = admin.delete_empty_groups();
+        assert!(start.elapsed() < PATIENCE, "seed {seed}: {line}, with the groups {left:?}");
+    }
+    drop(working);
+    steady.join().unwrap();
+    assert_eq!(other.create_topic("other.wide", 2_000), Ok(()), "seed {seed}");
+    println!(
+        "{} MiB at the end, {} now",
+        peak.check(&format!("seed {seed}, the end")),
+        resident_mib(running.id())
+    );
+}
+
+fn start(directory: &TempDir) -> Running {
     let options = BROKER.replace("--broker-listen 0", "--registry-listen 0");
-    let mut command = program(&directory, &options);
-    let login =
-        "org.apache.kafka.common.security.plain.PlainLoginModule required user_other=\"other\";";
+    let mut command = program(directory, &options);
+    // The image and the systemd units set these.
+    command.env("MALLOC_MMAP_THRESHOLD_", "2200000").env("MALLOC_TRIM_THRESHOLD_", "4400000");
+    let login = "org.apache.kafka.common.security.plain.PlainLoginModule required \
+                 user_team=\"team\" user_other=\"other\";";
     for setting in [
         &format!("memory.limit.bytes={}", LIMIT_MIB << 20),
         "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
         "sasl.enabled.mechanisms=PLAIN",
         &format!("listener.name.sasl_plaintext.plain.sasl.jaas.config={login}"),
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
         "metrics.listener=127.0.0.1:0",
         "durability=replicated",
         "offsets.topic.num.partitions=2",
         "transaction.state.log.num.partitions=2",
         "share.coordinator.state.topic.num.partitions=2",
+        "transactional.id.expiration.ms=10000",
+        "transaction.remove.expired.transaction.cleanup.interval.ms=1000",
     ] {
         command.args(["--set", setting]);
     }
-    let mut running = Running::start(&mut command);
-    let id = running.id();
-    let peak = Arc::new(AtomicUsize::new(0));
-    let (_sampling, stopped) = channel::<()>();
-    let sampled = Arc::clone(&peak);
-    std::thread::spawn(move || {
-        while stopped.recv_timeout(Duration::from_millis(5)) == Err(RecvTimeoutError::Timeout) {
-            sampled.fetch_max(resident_mib(id), Relaxed);
+    for kind in ["consumer", "share", "streams"] {
+        for setting in ["min.session.timeout.ms=6000", "session.timeout.ms=10000"] {
+            command.args(["--set", &format!("group.{kind}.{setting}")]);
         }
-    });
-    let check_peak = |context: &str| {
-        let peak = peak.load(Relaxed).max(resident_mib(id));
-        assert!(peak < PEAK_MIB_MAX, "{peak} MiB in {context}");
-    };
-
-    // The services create their topics when they start.
-    let (sql, ..) = (running.sql(), running.registry(), running.connect());
-    let mut other =
-        Client::log_in(&running.after("broker    listens on  SASL_PLAINTEXT://"), "other");
-    let mut careless =
-        Tenant::new(running.broker(), running.after("rest      listens on  http://"));
-    other.create_topic("other", 1).unwrap();
-    let mut random = SplitMix64::new(seed);
-    let mut pick = |count: usize| random.draw() as usize % count;
-    let largest = Shape { name_bytes: 32_000, count: 9_000, frame_bytes: 8 << 20 };
-    let mut plan = Vec::new();
-    for index in 0..KINDS.len() + draws {
-        let (name_bytes, count) = (NAME_LENGTHS[pick(3)], COUNTS[pick(3)]);
-        let drawn = (
-            KINDS[pick(KINDS.len())],
-            Shape { name_bytes, count, frame_bytes: FRAME_BYTES[pick(3)] },
-        );
-        plan.insert(pick(index + 1), KINDS.get(index).map_or(drawn, |kind| (*kind, largest)));
     }
-    for (step, (kind, shape)) in plan.into_iter().enumerate() {
-        let context = format!("seed {seed}, step {step}: {kind:?} with {shape:?}");
-        careless.prepare(kind);
-        let (mut asked, mut errors) = (0, 0);
-        for _ in 0..REQUESTS_MAX {
-            let (bytes, outcome) = careless.send(kind, shape);
-            (asked, errors) = (asked + bytes, errors + usize::from(outcome.is_err()));
-            check_peak(&context);
-            if asked >= ASKED_BYTES_MAX || errors == ERRORS_MAX {
-                break;
-            }
-        }
-        assert_eq!(other.write_as_new_application("other", step), Ok(()), "{context}");
-    }
-    group_a_large_topic(&careless, &sql);
-    check_peak(&format!("seed {seed}, the query"));
-    assert_eq!(other.write_as_new_application("other", usize::MAX), Ok(()), "seed {seed}");
-
-    careless.clean_up();
-    let metrics = running.after("broker    metrics at  http://");
-    let (_, metrics) = ask(metrics.trim_end_matches("/metrics"), "GET /metrics", "", "");
-    let used = metrics
-        .lines()
-        .find_map(|line| line.strip_prefix(r#"headwater_memory_used_bytes{budget="groups"} "#));
-    assert!(used.unwrap().parse::<usize>().unwrap() < 1 << 20, "seed {seed}: {used:?}");
-    assert_eq!(other.create_topic("wide", 2_000), Ok(()), "seed {seed}");
-    check_peak(&format!("seed {seed}, the end"));
+    Running::start(&mut command)
 }
 
-/// Runs a push query whose state would take 320 MB.
-fn group_a_large_topic(careless: &Tenant, sql: &str) {
-    careless.fill_topic(400, 50_000);
-    let create =
-        "CREATE STREAM events (v VARCHAR) WITH (kafka_topic='team', value_format='KAFKA');";
-    let created = ask(sql, "POST /ksql", "", &json!({"ksql": create}).to_string());
-    assert_eq!(created.0, 200, "{created:?}");
-    let query = format!(
-        "SELECT ROWOFFSET, LATEST_BY_OFFSET(CONCAT({})) FROM events GROUP BY ROWOFFSET \
-         HAVING COUNT(*) > 1 EMIT CHANGES;",
-        ["v"; 16].join(", ")
-    );
-    let body = json!({"ksql": query, "streamsProperties": {"auto.offset.reset": "earliest"}});
-    let (_, answer) = ask(sql, "POST /query", "", &body.to_string());
-    assert!(answer.contains("the push queries of this server need more than"), "{answer}");
+/// The largest request of each kind, requests of each API, and drawn ones, in a drawn order.
+fn plan(seed: u64, is_long: bool, apis: &[Api]) -> Vec<Step> {
+    let mut random = SplitMix64::new(seed);
+    let mut pick = |count: usize| random.draw() as usize % count;
+    let shape = |pick: &mut dyn FnMut(usize) -> usize| Shape {
+        name_bytes: NAME_LENGTHS[pick(3)],
+        count: COUNTS[pick(3)],
+        frame_bytes: FRAME_BYTES[pick(3)],
+    };
+    let mut steps = Vec::new();
+    steps.extend(requests::KINDS.map(|kind| Step::State(kind, LARGEST)));
+    steps.extend(services::KINDS.map(|kind| Step::Service(kind, LARGEST)));
+    for _ in 0..if is_long { 20 } else { 2 } {
+        steps.push(Step::State(requests::KINDS[pick(requests::KINDS.len())], shape(&mut pick)));
+        steps.push(Step::Service(services::KINDS[pick(services::KINDS.len())], shape(&mut pick)));
+    }
+    for (index, api) in apis.iter().enumerate() {
+        let newest = *api.versions.end();
+        let known_faults = match api.name.as_str() {
+            "Metadata" => Some((false, LARGEST, Delivery::Unread)),
+            "DeleteTopics" => Some((false, LARGEST, Delivery::Disconnected)),
+            "CreateTopics" => Some((false, Shape { name_bytes: 12, ..LARGEST }, Delivery::Read)),
+            "DescribeConfigs" => Some((true, Shape { count: 19_000, ..LARGEST }, Delivery::Read)),
+            _ => None,
+        };
+        if let Some((is_known, shape, how)) = known_faults {
+            let version = newest.min(if how == Delivery::Read { 7 } else { 5 });
+            steps.push(Step::Api(index, Filling { version, long_array: 0, is_known, shape }, how));
+        }
+        for _ in 0..if is_long { 1 + 2 * api.array_count(newest) } else { 1 } {
+            let version = newest - pick(api.versions.len()).min(pick(api.versions.len())) as i16;
+            let mut shape = shape(&mut pick);
+            let how = match pick(if is_long { 16 } else { 1 }) {
+                1 => Delivery::Unread,
+                2 => Delivery::Disconnected,
+                _ => Delivery::Read,
+            };
+            if how == Delivery::Read && pick(2) == 0 {
+                shape.count = LONG_COUNTS[pick(if is_long { 3 } else { 1 })];
+            }
+            let (long_array, is_known) = (pick(api.array_count(version).max(1)), pick(2) == 0);
+            steps.push(Step::Api(index, Filling { version, long_array, is_known, shape }, how));
+        }
+    }
+    if let Ok(only) = std::env::var("TENANT_ONLY") {
+        steps.retain(|step| match step {
+            Step::State(..) => only == "state",
+            Step::Service(..) => only == "services",
+            Step::Api(..) => only == "apis",
+        });
+    }
+    for index in 1..steps.len() {
+        steps.swap(index, pick(index + 1));
+    }
+    steps
+}
+
+/// The metric of a budget of which more than an eighth is in use.
+fn budget_in_use(metrics: &str) -> Option<String> {
+    let (_, page) = ask(metrics, "GET /metrics", "", "");
+    let values = |name: &'static str| {
+        let lines = page.lines().filter_map(move |line| line.strip_prefix(name)?.split_once(' '));
+        lines.map(|(labels, value)| (labels, value.parse::<usize>().unwrap()))
+    };
+    assert!(values("headwater_memory_used_bytes").count() >= 3, "{page}");
+    let mut all =
+        values("headwater_memory_used_bytes").zip(values("headwater_memory_budget_bytes"));
+    all.find(|((_, used), (_, budget))| *used > budget / 8)
+        .map(|it| format!("{it:?}"))
+}
+
+/// The most memory that a process has had.
+struct Peak {
+    process: u32,
+    mib: Arc<AtomicUsize>,
+    _sampling: Sender<()>,
+}
+
+impl Peak {
+    fn watch(process: u32) -> Peak {
+        let (mib, (_sampling, stopped)) = (Arc::<AtomicUsize>::default(), channel());
+        let sampled = Arc::clone(&mib);
+        std::thread::spawn(move || {
+            while stopped.recv_timeout(Duration::from_millis(5)) == Err(RecvTimeoutError::Timeout) {
+                sampled.fetch_max(resident_mib(process), Relaxed);
+            }
+        });
+        Peak { process, mib, _sampling }
+    }
+
+    fn check(&self, context: &str) -> usize {
+        let peak = self.mib.load(Relaxed).max(resident_mib(self.process));
+        assert!(peak < PEAK_MIB_MAX, "{peak} MiB in {context}");
+        peak
+    }
 }
 
 /// Returns 0 for a process that has ended, which the next request notices.

@@ -1,7 +1,8 @@
 //! The requests of the careless tenant. Each makes the node keep something under a new name.
 
+use super::any_api::{Api, Filling};
 use super::client::{Client, Outcome, check, when_ready};
-use crate::support::ask;
+use super::{ASKED_BYTES_MAX, Shape};
 use headwater_client::Str;
 use headwater_client::protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use headwater_client::protocol::messages::delete_groups::DeleteGroupsRequest;
@@ -23,8 +24,10 @@ use headwater_client::protocol::messages::streams_group_heartbeat::{
 use headwater_client::protocol::types::{ErrorCode, TopicId};
 
 /// The topic that the tenant uses, and its partitions.
-const TOPIC: &str = "team";
+pub const TOPIC: &str = "team";
 const PARTITIONS: usize = 200;
+/// The group that has offsets for them.
+pub const GROUP: &str = "team";
 /// The topic of share groups with long ids. An unoptimised broker needs 2 ms to hash such an id for each partition.
 const NARROW_TOPIC: &str = "team.narrow";
 /// A coordinator writes the records of one request as one batch, which has at most 1 MiB.
@@ -35,6 +38,18 @@ const REPLICA_BYTES: usize = 2_000;
 /// A broker without a memory limit accepts a batch that decompresses to this size.
 const DECOMPRESSED_BYTES_MAX: usize = 250 << 20;
 const GROUP_RESOURCE: i8 = 32;
+/// The tenant keeps this many connections open, which exceeds their budget.
+const ABANDONED_MAX: usize = 2_000;
+/// It sends a request at most this often without reading the response.
+const UNREAD_MAX: usize = 40;
+
+/// What the tenant does after it has sent a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    Read,
+    Unread,
+    Disconnected,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -45,7 +60,7 @@ pub enum Kind {
     ShareSessions,
     ProducerIds,
     TransactionalIds,
-    RestConsumers,
+    Connections,
     CompressedBatches,
     Offsets,
     ClassicMembers,
@@ -62,7 +77,7 @@ pub const KINDS: [Kind; 14] = [
     Kind::ShareSessions,
     Kind::ProducerIds,
     Kind::TransactionalIds,
-    Kind::RestConsumers,
+    Kind::Connections,
     Kind::CompressedBatches,
     Kind::Offsets,
     Kind::ClassicMembers,
@@ -71,37 +86,66 @@ pub const KINDS: [Kind; 14] = [
     Kind::StreamsMembers,
 ];
 
-/// The size of a request. It has fewer items if their names would exceed the frame.
-#[derive(Clone, Copy, Debug)]
-pub struct Shape {
-    pub name_bytes: usize,
-    pub count: usize,
-    pub frame_bytes: usize,
-}
-
 pub struct Tenant {
-    broker: String,
-    rest: String,
     client: Client,
+    abandoned: Vec<Client>,
     topic_id: TopicId,
     names_count: usize,
-    topics: Vec<Str>,
+    requests_count: usize,
     /// Each group with its kind and its member.
     groups: Vec<(Kind, Str, Str)>,
 }
 
 impl Tenant {
-    pub fn new(broker: String, rest: String) -> Tenant {
-        let mut client = Client::connect(&broker);
+    pub fn new(broker: &str) -> Tenant {
+        let files = rustix::process::Resource::Nofile;
+        let limit = rustix::process::getrlimit(files);
+        rustix::process::setrlimit(
+            files,
+            rustix::process::Rlimit { current: limit.maximum, ..limit },
+        )
+        .unwrap();
+        let mut client = Client::log_in(broker, "team");
         client.find_coordinators();
         let topic_id = client.create_topic_with_id(TOPIC, PARTITIONS).unwrap();
         client.create_topic(NARROW_TOPIC, 2).unwrap();
-        let (topics, groups) = Default::default();
-        Tenant { broker, rest, client, topic_id, names_count: 0, topics, groups }
+        when_ready(|| client.commit(GROUP.into(), TOPIC, PARTITIONS, &Str::new())).unwrap();
+        let (abandoned, groups) = Default::default();
+        Tenant { client, abandoned, topic_id, names_count: 0, requests_count: 0, groups }
+    }
+
+    /// Shows that the broker can decode what `any_api` builds.
+    pub fn check_small_request(&mut self, api: &Api) {
+        let shape = Shape { name_bytes: 12, count: 2, frame_bytes: 1 << 10 };
+        for version in [*api.versions.start(), *api.versions.end()] {
+            let filling = Filling { version, long_array: 0, is_known: false, shape };
+            let frame = self.frame(api, filling);
+            assert!(self.client.again().exchange(&frame).is_some(), "{} v{version}", api.name);
+        }
+    }
+
+    /// Sends a request on a new connection. Returns the memory that it asks for.
+    pub fn send_any(&mut self, api: &Api, filling: Filling, delivery: Delivery) -> usize {
+        let (frame, mut client) = (self.frame(api, filling), self.client.again());
+        if delivery == Delivery::Read {
+            client.exchange(&frame);
+            return ASKED_BYTES_MAX;
+        }
+        // The broker may close the connection at any time.
+        let _ = client.write(&frame);
+        self.abandoned.extend((delivery == Delivery::Unread).then_some(client));
+        frame.len().max(ASKED_BYTES_MAX / UNREAD_MAX)
+    }
+
+    fn frame(&mut self, api: &Api, filling: Filling) -> Vec<u8> {
+        self.requests_count += 1;
+        api.frame(filling, self.topic_id, self.requests_count % 10_000)
     }
 
     /// Makes room for another kind of group, which a full budget would refuse at once.
     pub fn prepare(&mut self, kind: Kind) {
+        // The broker may have closed the connection for its memory.
+        self.client = self.client.again();
         if !KINDS.iter().take_while(|one| **one != Kind::Offsets).any(|one| *one == kind) {
             self.delete_groups();
         }
@@ -119,9 +163,7 @@ impl Tenant {
         match kind {
             Kind::Topics => {
                 let name = self.name(name_bytes.min(249));
-                let outcome = self.client.create_topic(&name, count);
-                self.topics.extend(outcome.map(|()| name));
-                (count * REPLICA_BYTES, outcome)
+                (count * REPLICA_BYTES, self.client.create_topic(&name, count))
             }
             Kind::GroupConfigs => (named(in_frame), self.configure_groups(in_frame, name_bytes)),
             Kind::Metadata => {
@@ -129,11 +171,6 @@ impl Tenant {
                 let topics = Some(self.names(in_frame, name_bytes).map(topic).collect());
                 let request = MetadataRequest { topics, ..Default::default() };
                 let response = self.client.call(9, &request);
-                let topics = response.iter().flat_map(|response| &response.topics);
-                let short = topics
-                    .filter_map(|topic| topic.name.as_deref())
-                    .filter(|name| name.len() < 250);
-                self.topics.extend(short.map(Str::from));
                 // The broker creates the topics, so the tenant learns of no error.
                 (named(in_frame) + count * REPLICA_BYTES, response.map(drop))
             }
@@ -152,16 +189,16 @@ impl Tenant {
             Kind::TransactionalIds => {
                 (named(1), when_ready(|| self.client.init_producer(Some(name.clone()))).map(drop))
             }
-            Kind::RestConsumers => {
-                let request = format!("POST /consumers/{}", self.name(name_bytes.min(249)));
-                let (status, _) = ask(&self.rest, &request, "", "{}");
-                (named(1), if status == 200 { Ok(()) } else { Err(ErrorCode::PolicyViolation) })
+            Kind::Connections => {
+                let count = count.min(ABANDONED_MAX.saturating_sub(self.abandoned.len()));
+                self.abandoned.extend((0..count).map(|_| self.client.again()));
+                (ASKED_BYTES_MAX, Ok(()))
             }
             Kind::CompressedBatches => {
                 let bytes = (count * name_bytes).min(DECOMPRESSED_BYTES_MAX);
                 let outcome = self.client.produce_and_look_up(NARROW_TOPIC, bytes);
                 // The broker keeps nothing of it, so one request is enough.
-                (super::ASKED_BYTES_MAX, outcome)
+                (ASKED_BYTES_MAX, outcome)
             }
             Kind::Offsets => {
                 let (metadata, group) =
@@ -201,7 +238,7 @@ impl Tenant {
     fn configure_groups(&mut self, count: usize, name_bytes: usize) -> Outcome {
         let config = AlterableConfig {
             name: "consumer.session.timeout.ms".into(),
-            value: Some("50000".into()),
+            value: Some("20000".into()),
             ..Default::default()
         };
         let resource = |resource_name| AlterConfigsResource {
@@ -223,7 +260,7 @@ impl Tenant {
         };
         let topics = self.names(count, name_bytes).map(topic).collect();
         let request = FetchRequest { session_epoch: 0, topics, ..Default::default() };
-        let response = Client::connect(&self.broker).call(12, &request)?;
+        let response = self.client.again().call(12, &request)?;
         // The tenant goes on without a session too, if the cache had room for it.
         let is_full = response.session_id == 0 && name_bytes < 250;
         if is_full { Err(ErrorCode::FetchSessionIdNotFound) } else { check(response.error_code) }
@@ -330,20 +367,20 @@ impl Tenant {
         })
     }
 
-    pub fn fill_topic(&self, count: usize, value_bytes: usize) {
-        let (mut client, value) = (Client::connect(&self.broker), vec![b'x'; value_bytes]);
-        (0..count).try_for_each(|_| when_ready(|| client.produce(TOPIC, 1, None, &value))).unwrap();
-    }
-
-    /// Deletes the tenant's groups and further topics, and closes its connection.
+    /// Closes the tenant's connections, and deletes its groups and topics.
     pub fn clean_up(mut self) {
+        self.abandoned.clear();
+        self.client = self.client.again();
         self.delete_groups();
-        for topic_names in self.topics.chunks(2_000) {
-            let request = DeleteTopicsRequest {
-                topic_names: topic_names.to_vec(),
-                timeout_ms: 60_000,
-                ..Default::default()
-            };
+        let all = MetadataRequest { topics: None, ..Default::default() };
+        loop {
+            let topics = self.client.call(9, &all).unwrap().topics.into_iter();
+            let topic_names: Vec<_> = topics.filter_map(|topic| topic.name).take(2_000).collect();
+            if topic_names.is_empty() {
+                return;
+            }
+            let request =
+                DeleteTopicsRequest { topic_names, timeout_ms: 60_000, ..Default::default() };
             self.client.call(5, &request).unwrap();
         }
     }
