@@ -2,7 +2,7 @@
 //! requests under way as it does with HTTP/1.1.
 
 use crate::connection::{Caller, until_stopped};
-use crate::limits::{DISCARD_TIME_MAX, STREAMS_MAX};
+use crate::limits::{DISCARD_TIME_MAX, LIMITED_STREAMS_MAX, STREAMS_MAX};
 use crate::request;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -28,6 +28,7 @@ pub(crate) async fn is_begun(stream: &TcpStream) -> bool {
 
 pub(crate) async fn talk(stream: impl AsyncRead + AsyncWrite + Unpin, caller: Caller) {
     let (limits, stopping) = (caller.shared.settings.limits, caller.stopping.clone());
+    let streams_max = if caller.usage.is_counted() { LIMITED_STREAMS_MAX } else { STREAMS_MAX };
     let caller = Arc::new(caller);
     let service = service_fn(|request| {
         let answer = answer(Arc::clone(&caller), request);
@@ -39,7 +40,7 @@ pub(crate) async fn talk(stream: impl AsyncRead + AsyncWrite + Unpin, caller: Ca
             .timer(TokioTimer::new())
             .keep_alive_interval(limits.idle)
             .keep_alive_timeout(limits.idle)
-            .max_concurrent_streams(STREAMS_MAX)
+            .max_concurrent_streams(streams_max)
             .max_header_list_size(u32::try_from(limits.head_bytes).unwrap_or(u32::MAX))
             .serve_connection(TokioIo::new(stream), service),
     );

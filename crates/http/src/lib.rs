@@ -94,5 +94,6 @@ pub mod internal {
     pub use crate::shape::{Shape, TOKEN_WEIGHT, text_cost};
     pub use crate::start_error;
     pub use crate::throttle::LoginThrottle;
+    pub use crate::waiting::Receipt;
     pub use headwater_security::acl::Operation;
 }

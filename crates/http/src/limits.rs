@@ -67,9 +67,15 @@ pub(crate) const INPUT_BYTES_MAX: usize = Limits::DEFAULT.head_bytes + SMALL_BOD
 pub(crate) const STREAM_BYTES: usize = 128 << 10;
 /// So many unread responses fill the budget for connections, however large they are.
 pub(crate) const LARGE_RESPONSES_MAX: usize = 4;
+/// A response counts as unread when the socket has taken nothing for this long.
+pub(crate) const STALL_GRACE: Duration = Duration::from_secs(5);
+/// Until then, such responses together may be so many times as long as the budget for connections.
+pub(crate) const SENDING_FACTOR: usize = 4;
 
 /// The requests that one connection of HTTP/2 may have under way.
 pub(crate) const STREAMS_MAX: u32 = 100;
+/// The same under a memory limit, because no budget counts the responses that wait for a stream's window.
+pub(crate) const LIMITED_STREAMS_MAX: u32 = 32;
 
 /// hyper cannot work with a smaller buffer.
 const HEAD_BYTES_MIN: i64 = 8192;

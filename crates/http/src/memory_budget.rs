@@ -61,6 +61,11 @@ impl MemoryBudget {
         self.limit.is_some()
     }
 
+    /// Its size in bytes.
+    pub fn limit(&self) -> Option<usize> {
+        self.limit
+    }
+
     /// Decides on a change of the used bytes. A state above the limit may stay or shrink.
     ///
     /// # Errors
@@ -99,6 +104,11 @@ impl MemoryBudget {
 }
 
 impl Charge {
+    /// Its size.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Changes its size.
     ///
     /// # Errors

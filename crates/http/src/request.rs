@@ -51,7 +51,7 @@ impl Refusal {
 }
 
 pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> Response {
-    let (began, phase) = (Instant::now(), caller.usage.begin_request());
+    let (began, mut phase) = (Instant::now(), caller.usage.begin_request());
     let Shared { settings, service, metrics, .. } = &*caller.shared;
     let origin = settings.browsers.allowed_origin(request.headers());
     let (parts, body) = request.into_parts();
@@ -88,6 +88,7 @@ pub(crate) async fn answer(caller: Arc<Caller>, request: Request<Incoming>) -> R
         return response;
     }
     caller.usage.note_response(response.body().size_hint().exact());
+    phase.receipt = response.extensions_mut().remove();
     // The body owns the phase. Unlike `map_frame`, this wrapper keeps the length.
     response.map(|body| {
         Body::new(body.map_err(move |error| {
