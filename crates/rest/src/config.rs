@@ -2,8 +2,8 @@
 
 use crate::encode::Strategy;
 use crate::limits::{
-    ANSWER_BYTES_MAX, CONSUMER_BYTES, INSTANCES_MAX, PREFETCH_BYTES, PREFETCH_BYTES_MIN,
-    READERS_MAX, UNREAD_ANSWERS_MAX,
+    ANSWER_BYTES_MAX, ANSWER_BYTES_MIN, CONSUMER_BYTES, INSTANCES_MAX, PREFETCH_BYTES,
+    PREFETCH_BYTES_MIN, READERS_MAX,
 };
 use headwater_client::{CLIENT_SETTINGS, ClientConfig, Security};
 use headwater_consumer::ConsumerConfig;
@@ -165,6 +165,7 @@ impl RestConfig {
 
         let http = HttpSettings::from_properties(own.given(), DEFAULT_PORT);
         let is_legacy = own.text(COMPATIBILITY) == LEGACY;
+        let instances_max = own.value(INSTANCES).unwrap_or_else(|| consumers(INSTANCES_MAX));
         let mut config = Self {
             http: http.map_err(|error| ConfigError(error.to_string()))?,
             advertised: advertised(own.get(ADVERTISED))?,
@@ -185,14 +186,16 @@ impl RestConfig {
             value_strategy: strategy(&serializers, VALUE_STRATEGY)?,
             registry: None,
             instance_timeout: own.millis(INSTANCE_TIMEOUT).unwrap_or_default(),
-            instances_max: own.value(INSTANCES).unwrap_or_else(|| consumers(INSTANCES_MAX)),
+            instances_max,
             readers_max: own
                 .value::<u16>(READERS)
                 .map_or_else(|| consumers(READERS_MAX.into()), usize::from),
             fetch_wait: own.millis(FETCH_WAIT).unwrap_or_default(),
             fetch_bytes_min: own.number(FETCH_BYTES),
             answer_bytes_max: own.value(ANSWER_BYTES).unwrap_or_else(|| {
-                memory.cap_count(Budget::HttpConnections, UNREAD_ANSWERS_MAX, ANSWER_BYTES_MAX)
+                memory
+                    .cap_count(Budget::HttpConnections, instances_max, ANSWER_BYTES_MAX)
+                    .max(ANSWER_BYTES_MIN)
             }),
         };
         if registry.get("url").is_some_and(|url| !url.trim().is_empty()) {

@@ -52,8 +52,8 @@ pub(crate) const PREFETCH_BYTES: usize = 2 << 20;
 pub(crate) const PREFETCH_BYTES_MIN: usize = 256 << 10;
 /// The memory of an instance or a stream with that much. They each get half of the budget.
 pub(crate) const CONSUMER_BYTES: usize = 2 * PREFETCH_BYTES_MIN;
-/// Under a memory limit, so many of the largest answers fit the budget for connections.
-pub(crate) const UNREAD_ANSWERS_MAX: usize = 8;
+/// Under a memory limit, the answers of all instances fit the budget for connections, but each may have this size.
+pub(crate) const ANSWER_BYTES_MIN: usize = 256 << 10;
 /// The default of `consumer.request.max.bytes`.
 pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// The longest wait for records. It ends before the default of `request.handler.timeout.ms`.

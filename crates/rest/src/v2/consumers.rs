@@ -137,6 +137,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
             fetch_wait: wait.map_or(config.fetch_wait, Duration::from_millis),
             fetch_bytes_min: usize::try_from(bytes_min).unwrap_or_default(),
             unreported: None,
+            last_page: None,
             stopped: Default::default(),
             paused: Default::default(),
             used: Instant::now(),

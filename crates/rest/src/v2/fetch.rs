@@ -12,6 +12,7 @@ use crate::limits::{FETCH_WAIT_MAX, GATHER_WAIT};
 use crate::refusal::{Outcome, Refusal, code};
 use axum::http::Method;
 use headwater_consumer::{Batch, ConsumerHandle, Part, Record, StartAt, TopicPartition};
+use headwater_http::internal::Receipt;
 use headwater_settings::internal::full_name;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -129,14 +130,19 @@ pub(crate) async fn records(mut call: Call) -> Outcome {
             break failure;
         }
     };
-    rewind.1 = rest.into_iter().collect();
+    let firsts = std::mem::replace(&mut rewind.1, rest.into_iter().collect());
     // Behind other records a bad one waits for the next request, which meets it again.
     if let Some(refusal) = failure.filter(|_| page.count == 0) {
         return Err(refusal);
     }
     page.text.pop_if(|last| *last == b',');
     page.text.push(b']');
-    Ok(typed(page.format.media_type(), page.text))
+    let mut response = typed(page.format.media_type(), page.text);
+    if let Some((receipt, sent)) = Receipt::under_limit().filter(|_| page.count > 0) {
+        response.extensions_mut().insert(receipt);
+        instance.last_page = Some((sent, firsts));
+    }
+    Ok(response)
 }
 
 fn positive<T: TryFrom<i64>>(number: Option<i64>) -> Option<T> {

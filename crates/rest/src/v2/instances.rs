@@ -9,7 +9,7 @@ use crate::format::Format;
 use crate::limits::EXPIRY_INTERVAL;
 use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
-use headwater_consumer::{Consumer, ConsumerError, TopicPartition};
+use headwater_consumer::{Consumer, ConsumerError, StartAt, TopicPartition};
 use headwater_http::Principal;
 use headwater_http::internal::{Operation, Permissions, Resource};
 use headwater_settings::internal::full_name;
@@ -33,6 +33,8 @@ pub(super) struct Instance {
     pub fetch_bytes_min: usize,
     /// An error that came behind the records of the last answer. The next fetch reports it.
     pub unreported: Option<Refusal>,
+    /// Under a memory limit: whether the last answer was sent completely, and its first offset in each partition.
+    pub last_page: Option<(watch::Receiver<bool>, BTreeMap<TopicPartition, i64>)>,
     /// The partitions that give no records until a seek, with the reasons.
     pub stopped: BTreeMap<TopicPartition, Refusal>,
     /// The partitions that are paused because the owner may not read them.
@@ -43,6 +45,18 @@ pub(super) struct Instance {
 }
 
 impl Instance {
+    /// Waits until the last answer is sent or cut off. In the second case the consumer goes back to its records.
+    async fn settle_last_page(&mut self) {
+        let Some((sent, firsts)) = &mut self.last_page else { return };
+        if sent.wait_for(|is_sent| *is_sent).await.is_err() {
+            for (partition, offset) in &*firsts {
+                // The next owner of a lost partition begins at the group's offset.
+                let _ = self.consumer.seek(partition, StartAt::Offset(*offset));
+            }
+        }
+        self.last_page = None;
+    }
+
     /// Gives the client's form of a poll's error, unless a seek has fixed it meanwhile.
     pub fn note(&mut self, error: ConsumerError) -> Option<Refusal> {
         let (ConsumerError::Damaged { partition, .. }
@@ -114,7 +128,9 @@ impl Instances {
     /// A request that waits for records ends at once, and gives its records back.
     pub(super) async fn remove(&self, call: &Call) -> Outcome<Instance> {
         let slot = self.0.lock().remove(&key(call, call.name("instance"))).map(|(slot, _)| slot);
-        slot.ok_or_else(missing)?.lock().await.take().ok_or_else(missing)
+        let mut instance = slot.ok_or_else(missing)?.lock().await.take().ok_or_else(missing)?;
+        instance.settle_last_page().await;
+        Ok(instance)
     }
 
     /// Lets all consumers leave their groups. It commits nothing, because the last answers may not have arrived.
@@ -136,7 +152,10 @@ impl Call {
         let key = key(self, self.name("instance"));
         let slot = self.shared.instances.0.lock().get(&key).map(|(slot, _)| Arc::clone(slot));
         let guard = slot.ok_or_else(missing)?.lock_owned().await;
-        OwnedMutexGuard::try_map(guard, Option::as_mut).map(Turn).map_err(|_| missing())
+        let turn = OwnedMutexGuard::try_map(guard, Option::as_mut).map(Turn);
+        let mut turn = turn.map_err(|_| missing())?;
+        turn.settle_last_page().await;
+        Ok(turn)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The consumer instances of version 2.
 
 use crate::support::*;
+use headwater_settings::internal::{Memory, Servers};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -236,4 +237,38 @@ async fn instances_are_bounded_and_forgotten_ones_expire() {
     })
     .await;
     assert_eq!(hasty.refused("GET", &format!("{one}/records"), Value::Null).await, 40403);
+}
+
+#[tokio::test]
+async fn under_a_memory_limit_a_page_that_was_cut_off_comes_again() {
+    // The limit holds for a whole process, so the test runs in its own.
+    const IS_CHILD: &str = "HEADWATER_TEST_IS_CHILD";
+    if std::env::var_os(IS_CHILD).is_none() {
+        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+        let output = child.arg("a_page_that_was_cut_off").env(IS_CHILD, "1").output().unwrap();
+        return assert!(output.status.success(), "{output:?}");
+    }
+    Memory::limit_process(Some(1 << 40), Servers::Both);
+    let site = Site::start(&[("consumer.request.max.bytes", "20000000")]).await;
+    // The page is larger than the buffers of a socket.
+    let records = json!({"records": [{"value": "x".repeat(900_000)}]});
+    for _ in 0..12 {
+        assert_eq!(site.produce("/topics/t/partitions/0", "json", &records).await.0, 200);
+    }
+    let one = site.assigned(json!({"format": "json", "fetch.min.bytes": 10_800_000}), "t").await;
+    let address = site.proxy.url().replace("http://", "");
+    let mut stream = TcpStream::connect(&address).await.unwrap();
+    let request = format!("GET {one}/records?timeout=60000 HTTP/1.1\r\nhost: {address}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut start = [0; 12];
+    stream.read_exact(&mut start).await.unwrap();
+    assert_eq!(&start, b"HTTP/1.1 200");
+    drop(stream);
+
+    site.ok("POST", &format!("{one}/offsets"), Value::Null).await;
+    assert_eq!(site.committed().await.as_i64().unwrap_or(0), 0);
+    let read = site.fetch(&one, "timeout=60000", 12).await;
+    assert_eq!(column(&read, "/offset"), (0..12).collect::<Value>());
+    site.ok("DELETE", &one, Value::Null).await;
+    assert_eq!(site.committed().await, 12);
 }
