@@ -6,6 +6,7 @@
 use crate::config::WorkerConfig;
 use headwater_connector::Properties;
 use headwater_http::internal::MemoryBudget;
+use headwater_producer::ProducerConfig;
 use headwater_settings::internal::{Budget, Memory};
 use std::sync::Arc;
 
@@ -13,9 +14,12 @@ use std::sync::Arc;
 const TASK_BYTES: usize = 128 << 10;
 /// A consumer fetches so many bytes ahead of its sink.
 const PREFETCH_BYTES: usize = 4 << 20;
-/// Under a memory limit it gets this fraction of the budget, and at least the minimum.
-const PREFETCH_FRACTION: usize = 512;
+/// Under a memory limit it gets the minimum up to this budget. Beyond it, both the prefetch and the number of tasks grow
+/// with the square root of the budget.
+const SMALL_BUDGET_BYTES: usize = 64 << 20;
 const PREFETCH_BYTES_MIN: usize = 128 << 10;
+/// A worker with an Iceberg catalog keeps this fraction of the connectors' budget for tables.
+pub(crate) const TABLES_FRACTION: usize = 4;
 /// A replay, a verification and the schemas of a converter each get this fraction of the budget.
 const BUFFER_FRACTION: usize = 16;
 
@@ -44,11 +48,35 @@ pub(crate) fn source_buffer_bytes(usual: usize) -> usize {
 }
 
 pub(crate) fn prefetch_bytes() -> usize {
-    let bytes =
-        Memory::of_process().cap_count(Budget::Connectors, PREFETCH_FRACTION, PREFETCH_BYTES);
-    bytes.max(PREFETCH_BYTES_MIN)
+    Memory::of_process().bytes(Budget::Connectors).map_or(PREFETCH_BYTES, prefetch_within)
+}
+
+fn prefetch_within(budget: usize) -> usize {
+    let square =
+        budget.saturating_mul(PREFETCH_BYTES_MIN / (SMALL_BUDGET_BYTES / PREFETCH_BYTES_MIN));
+    square.isqrt().clamp(PREFETCH_BYTES_MIN, PREFETCH_BYTES)
+}
+
+/// Under a memory limit, a producer's default buffer still holds the largest record.
+pub(crate) fn fit_largest_record(producer: &mut ProducerConfig) {
+    if Memory::of_process().limit().is_some() {
+        producer.buffer_bytes = producer.buffer_bytes.max(producer.request_bytes_max);
+    }
 }
 
 pub(crate) fn buffer_bytes(usual: usize) -> usize {
     Memory::of_process().cap_count(Budget::Connectors, BUFFER_FRACTION, usual)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_number_of_tasks_grows_with_the_budget() {
+        let tasks = |budget: usize| budget / (TASK_BYTES + 2 * prefetch_within(budget));
+        for budget in [16 << 20, 64 << 20, 256 << 20, 1 << 30] {
+            assert!(tasks(4 * budget) >= 2 * tasks(budget), "{budget}");
+        }
+    }
 }

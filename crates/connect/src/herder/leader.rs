@@ -6,7 +6,8 @@ use super::shared::{Role, Shared};
 use super::{HerderError, Submission, held_reason};
 use crate::config::{WorkerConfig, joined};
 use crate::error::StartError;
-use crate::memory::connector_bytes;
+use crate::iceberg::is_managed;
+use crate::memory::{TABLES_FRACTION, connector_bytes};
 use crate::offsets::OffsetsError;
 use crate::plugins::Plugin;
 use crate::storage::config::{
@@ -62,6 +63,7 @@ pub(super) struct Leader {
     /// It is `None` where the cluster has no transactions.
     transactional_id: Option<String>,
     needs_transactions: bool,
+    keeps_tables: bool,
     writer: Option<LogWriter<Configs>>,
     /// The round in which the writer has ended. A new one would fence the true leader, so it waits for an election.
     spent: Option<Role>,
@@ -77,6 +79,7 @@ impl Leader {
             // Java's leader has the same id.
             transactional_id: Some(format!("connect-cluster-{}", config.group_id)),
             needs_transactions: config.exactly_once,
+            keeps_tables: config.tables.is_some(),
             writer: None,
             spent: None,
             retry_at: None,
@@ -201,7 +204,7 @@ impl Leader {
                 let record = connector_record(name, Some(&config), author.as_ref());
                 first.into_iter().chain([record]).collect()
             }
-            (Change::Manage(_), Some(stored)) if !crate::iceberg::is_managed(&stored.config) => {
+            (Change::Manage(_), Some(stored)) if !is_managed(&stored.config) => {
                 return Err(HerderError::Exists(format!("a user's connector has the name {name}")));
             }
             (Change::Manage(Some(config)), stored) => {
@@ -264,22 +267,35 @@ impl Leader {
         target: TargetState,
     ) -> Result<(), HerderError> {
         let Shared { budget, configs, runtime, .. } = &*self.shared;
-        let config = match (change, stored) {
+        let (config, is_stopped) = match (change, stored) {
             _ if !budget.is_limited() => return Ok(()),
             // A standalone worker must start with its files, and a connector that exists gets another error.
+            // A table that exists must follow its topic.
             (Change::Put { submission: Submission::File, .. }, _)
-            | (Change::Put { submission: Submission::Create, .. }, Some(_)) => return Ok(()),
-            (Change::Put { config, .. } | Change::Manage(Some(config)), _) => config,
+            | (Change::Put { submission: Submission::Create, .. } | Change::Manage(_), Some(_)) => {
+                return Ok(());
+            }
+            (Change::Put { config, initial_state, .. }, None) => {
+                (config, *initial_state == Some(TargetState::Stopped))
+            }
+            (Change::Put { config, .. }, Some(_)) => (config, target == TargetState::Stopped),
+            (Change::Manage(Some(config)), None) => (config, false),
             // A stopped connector has given up its tasks.
             (Change::Target(state), Some(stored))
                 if target == TargetState::Stopped && *state != target =>
             {
-                &stored.config
+                (&stored.config, false)
             }
             _ => return Ok(()),
         };
-        let (used, tasks) =
-            (configs.read(Configs::bytes), runtime.tasks_count(config).unwrap_or(1));
+        let tasks = if is_stopped { 1 } else { runtime.tasks_count(config).unwrap_or(1) };
+        let mut used = configs.read(Configs::bytes);
+        if self.keeps_tables && !is_managed(config) {
+            let tables: usize = configs.read(|it| {
+                it.connectors.values().filter(|it| is_managed(&it.config)).map(Stored::bytes).sum()
+            });
+            used += (budget.limit().unwrap_or(0) / TABLES_FRACTION).saturating_sub(tables);
+        }
         let others = used.saturating_sub(stored.map_or(0, Stored::bytes));
         budget.admit(used, others.saturating_add(connector_bytes(config, tasks))).map_err(|over| {
             HerderError::Invalid(format!(

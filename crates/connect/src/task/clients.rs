@@ -9,7 +9,7 @@ pub(super) use reader::Reader;
 use super::environment::{Environment, below};
 use crate::connector_config::Checked;
 use crate::iceberg::is_managed;
-use crate::memory::prefetch_bytes;
+use crate::memory::{fit_largest_record, prefetch_bytes};
 use headwater_client::{AdminClient, AdminError, ClientConfig, ConfigError, Disposition, Security};
 use headwater_connector::{Error, Finding, Properties};
 use headwater_consumer::{
@@ -61,9 +61,15 @@ impl Clients {
             // As in Java, a task waits for its brokers, because a restart would send records twice.
             defaults.push(("delivery.timeout.ms", "2147483647"));
         }
+        let is_buffer_given = worker.properties.contains_key("producer.buffer.memory")
+            || config.contains_key("producer.override.buffer.memory");
         let producer = layers.parse("producer", &defaults, |mut properties| {
             properties.push(("transactional.id".to_owned(), "-".to_owned()));
-            producer_config(properties, is_source && worker.is_exactly_once)
+            let mut parsed = producer_config(properties, is_source && worker.is_exactly_once)?;
+            if !is_buffer_given {
+                fit_largest_record(&mut parsed.producer);
+            }
+            Ok(parsed)
         });
         let group = format!("connect-{name}");
         let defaults = [

@@ -22,6 +22,7 @@ async fn a_worker_above_its_budget_runs_its_tasks_and_rejects_only_growth() {
         assert_eq!(call(&worker, &line, config(tasks)).await.0, expected, "{name} {tasks}");
     }
     ask(&worker, "PUT /connectors/p/stop").await;
+    assert_eq!(call(&worker, "PUT /connectors/p/config", config("5")).await.0, 200);
     assert_eq!(call(&worker, "PUT /connectors/p/resume", Json::Null).await.0, 400);
     ask(&worker, "DELETE /connectors/p").await;
 }
