@@ -14,6 +14,8 @@ use std::sync::Arc;
 const FREE_COST_BYTES: usize = 16 << 20;
 /// Under a memory limit, each such request gets this fraction of the budget. The store gets three quarters.
 const FREE_COST_FRACTION: usize = 16;
+/// Contexts stay after their deletion, so they get only this fraction of the store's budget.
+const CONTEXTS_FRACTION: usize = 16;
 
 /// The estimated memory of new metadata and rules. They stay in memory, unlike a schema's parsed form.
 const CONTRACT_BYTES_MAX: usize = 8 << 20;
@@ -34,6 +36,14 @@ impl Call<'_> {
     /// Rejects records that would grow the store beyond its budget.
     pub(super) fn admit_records(self, records: &[Record]) -> Result<(), Refusal> {
         let (used, budget) = (self.store.bytes, &self.policy.budget);
+        if let Some(limit) = budget.limit()
+            && self.store.grown_contexts_bytes(records) > Some(limit / CONTEXTS_FRACTION)
+        {
+            budget.count_rejection();
+            return Err(Code::NotPermitted.because(format_args!(
+                "The contexts would need more than 1/{CONTEXTS_FRACTION} of the schemas' memory. Use an existing context, or raise max.state.memory.size or the memory limit."
+            )));
+        }
         budget.admit(used, used + self.store.growth(records)).map_err(|over| {
             Code::NotPermitted.because(format_args!(
                 "The schemas would {over}. Delete subjects permanently, or raise that setting or the memory limit."

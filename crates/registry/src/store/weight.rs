@@ -38,6 +38,16 @@ pub(super) fn of_config(scope: &Subject, config: &Config) -> usize {
 }
 
 impl Store {
+    /// The memory of all contexts after these records, if they add one. A context's memory never returns.
+    pub(crate) fn grown_contexts_bytes(&self, records: &[Record]) -> Option<usize> {
+        let new = records.iter().filter_map(|record| match record {
+            Record::Context(name) if !self.contexts.contains_key(name) => Some(of_name(name)),
+            _ => None,
+        });
+        let new = new.reduce(usize::saturating_add)?;
+        Some(new + self.contexts.keys().map(|name| of_name(name)).sum::<usize>())
+    }
+
     /// The most that these records add to [`Store::bytes`].
     pub(crate) fn growth(&self, records: &[Record]) -> usize {
         let growth = |record: &Record| match record {

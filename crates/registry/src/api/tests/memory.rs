@@ -35,3 +35,19 @@ fn a_registry_above_its_budget_rejects_only_growth_and_deletions_free_all_bytes(
     empty.append(r#"{"keytype":"CONTEXT","context":"."}"#, Some("{}")).unwrap();
     assert_eq!(rig.store.bytes, empty.store.bytes);
 }
+
+#[test]
+fn contexts_cannot_use_up_the_budget() {
+    let mut rig = Rig::new();
+    rig.policy.budget = MemoryBudget::new("schemas", Some(64_000));
+    let mut register = |context: &str, subject: &str| {
+        rig.call(&format!("POST /subjects/:.{context}:{subject}/versions"), avro(&["x"]))
+    };
+    let names = ["a", "b", "c", "d", "e"].map(|letter| letter.repeat(400));
+    for name in &names[..4] {
+        register(name, "s").unwrap();
+    }
+    let (code, message) = register(&names[4], "s").unwrap_err();
+    assert!(code == 42205 && message.starts_with("The contexts"), "{message}");
+    register(&names[0], "t").unwrap();
+}
