@@ -11,12 +11,13 @@ use crate::limits::{
     PUSH_CACHE_BYTES_MAX, PUSH_QUERIES_MAX,
 };
 use crate::refusal::Refusal;
-use headwater_http::internal::{MemoryBudget, OverBudget, Shape, text_cost};
+use headwater_http::internal::{Charge, MemoryBudget, Shape, text_cost};
 use headwater_producer::ProducerConfig;
 use headwater_settings::internal::Budget::{PersistentQueries, PushQueries};
 use headwater_settings::internal::Memory;
 use headwater_sql_plan::{Catalog, Query};
 use headwater_sql_syntax::SourceKind;
+use std::fmt::Display;
 use std::sync::Arc;
 
 /// The estimated memory of a running query's clients and of their smallest buffers.
@@ -29,6 +30,10 @@ const OBJECT_BYTES: usize = 1 << 10;
 const TOKEN_BYTES: usize = 16;
 /// Less would make fetches too small.
 const PREFETCH_BYTES_MIN: usize = 128 << 10;
+/// So much state is a part of the cost of each push or pull query, so a small one runs while the budget is full.
+const FREE_STATE_BYTES: usize = 256 << 10;
+/// The state of one query gets at most this fraction of the budget.
+const STATE_FRACTION: usize = 2;
 
 pub(crate) struct Budgets {
     pub catalog: Arc<MemoryBudget>,
@@ -60,6 +65,37 @@ impl Budgets {
     }
 }
 
+/// The stores, groups or sorted rows of one push or pull query.
+pub(crate) struct StateCharge {
+    budget: Arc<MemoryBudget>,
+    charge: Charge,
+    bytes: usize,
+}
+
+impl StateCharge {
+    pub fn new(budget: &Arc<MemoryBudget>) -> Self {
+        Self { budget: Arc::clone(budget), charge: budget.charge(), bytes: 0 }
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The error continues a sentence such as "The queries".
+    pub fn resize(&mut self, bytes: usize) -> Result<(), String> {
+        let beyond = bytes.saturating_sub(FREE_STATE_BYTES);
+        if let Some(most) = self.budget.limit().map(|limit| limit / STATE_FRACTION)
+            && beyond > most
+        {
+            self.budget.count_rejection();
+            return Err(format!("need more than {} KiB of memory for one query", most >> 10));
+        }
+        self.charge.resize(beyond).map_err(|over| over.to_string())?;
+        self.bytes = bytes;
+        Ok(())
+    }
+}
+
 fn query_bytes(query: &Query) -> usize {
     let is_stateful = query.sink.kind == SourceKind::Table || query.sources.len() > 1;
     let each = if is_stateful { STATEFUL_PARTITION_BYTES } else { PARTITION_BYTES };
@@ -75,7 +111,7 @@ pub(crate) fn record_bytes(key: &str, value: Option<&[u8]>) -> usize {
 }
 
 /// The error for a push or pull query that has outgrown the budget.
-pub(crate) fn query_too_large(over: OverBudget) -> Refusal {
+pub(crate) fn query_too_large(over: impl Display) -> Refusal {
     Refusal::bad_statement(format_args!(
         "the push and pull queries of this server {over}; read fewer rows or partitions, or keep the result in a table"
     ))
@@ -123,4 +159,21 @@ pub(crate) fn push_cache_bytes_max() -> usize {
 
 pub(crate) fn plans_bytes_max() -> usize {
     Memory::of_process().cap_count(PushQueries, 16, usize::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_query_gets_half_of_the_budget_and_a_small_one_always_runs() {
+        let budget = MemoryBudget::new("a", Some(2 << 20));
+        let [mut one, mut two, mut small] = [(); 3].map(|()| StateCharge::new(&budget));
+        let half = FREE_STATE_BYTES + (1 << 20);
+        assert!(one.resize(half + 1).is_err());
+        assert!(one.resize(half).is_ok() && two.resize(half).is_ok());
+        assert!(
+            small.resize(FREE_STATE_BYTES).is_ok() && small.resize(FREE_STATE_BYTES + 1).is_err()
+        );
+    }
 }

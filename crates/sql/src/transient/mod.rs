@@ -4,6 +4,7 @@ mod print;
 mod pull;
 mod push;
 mod reader;
+mod record;
 mod reply;
 mod task;
 

@@ -2,6 +2,7 @@
 
 use super::push::Place;
 use super::reader::Reader;
+use super::record::Record;
 use super::{Reply, on_own_thread};
 use crate::access::{Caller, SchemaAccess};
 use crate::refusal::Outcome;
@@ -10,7 +11,6 @@ use crate::session::Session;
 use crate::shared::Shared;
 use bytes::Bytes;
 use headwater_client::admin::OffsetSpec;
-use headwater_consumer::Record;
 use headwater_sql_formats::{Guesser, Part};
 use headwater_sql_query::Ending;
 use headwater_sql_syntax::Text;

@@ -3,9 +3,10 @@
 //! The owner of a partition filters its rows, and checks the caller's permissions again. A query that cannot read a
 //! partition fails, so an answer never lacks rows without saying so.
 
-use super::reader::{Reader, with_raw};
+use super::reader::Reader;
+use super::record::{Record, with_raw};
 use super::{Reply, attended, on_own_thread, parse};
-use crate::budgets::query_too_large;
+use crate::budgets::{StateCharge, query_too_large};
 use crate::limits::{LOOKUPS_MAX, RETRY_PAUSE};
 use crate::refusal::{Outcome, Refusal, as_json};
 use crate::session::Session;
@@ -18,8 +19,7 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::future::{select_ok, try_join_all};
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
-use headwater_consumer::Record;
-use headwater_http::internal::{Charge, Operation, Resource, set_sender};
+use headwater_http::internal::{Operation, Resource, set_sender};
 use headwater_sql_plan::{Binder, SourceReader, TableStore};
 use headwater_sql_query::{Access, Ending, Merge, PULL_TIME_MAX, PullQuery, Row};
 use headwater_sql_syntax::{Query, Statement};
@@ -70,7 +70,7 @@ struct Pull {
     obstacle: Mutex<Option<Refusal>>,
     has_used_standby: AtomicBool,
     /// The groups and the sorted rows.
-    charge: Mutex<Charge>,
+    charge: Mutex<StateCharge>,
 }
 
 /// `response` is the other end of `reply`.
@@ -191,7 +191,7 @@ impl Pull {
         let binder = Binder::new(functions, &session.settings, shared.log.of("pull"));
         let plan = shared.plans.plan(&mut query, &content.catalog, &binder)?;
         Ok(Self {
-            charge: Mutex::new(shared.budgets.transient.charge()),
+            charge: Mutex::new(StateCharge::new(&shared.budgets.transient)),
             shared,
             session,
             query,

@@ -1,5 +1,6 @@
 //! Reads all partitions of some topics without a group. The oldest record comes first, as in a task of a persistent query.
 
+use super::record::Record;
 use crate::budgets::{prefetch_bytes, query_too_large, queued_bytes_max};
 use crate::limits::{QUEUED_RECORDS_MAX, RETRY_PAUSE, TOPICS_INTERVAL};
 use crate::refusal::{Outcome, Refusal};
@@ -9,15 +10,17 @@ use crate::topics::{self, Topics};
 use headwater_client::AdminClient;
 use headwater_client::admin::OffsetSpec;
 use headwater_consumer::{
-    Consumer, ConsumerError, Isolation, OffsetReset, Record, Settings, StartAt, TopicPartition,
+    Batch, Consumer, ConsumerError, Isolation, OffsetReset, Settings, StartAt, TopicPartition,
 };
-use headwater_formats::internal::lossy_utf8;
 use headwater_http::internal::{Charge, MemoryBudget};
-use headwater_streams::Header;
-use headwater_streams::core::{Inputs, Next, RawRecord};
+use headwater_streams::core::{Inputs, Next};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
+
+/// The queues of one reader get this fraction of the free budget.
+const QUEUES_FRACTION: usize = 3;
 
 struct Source {
     partition: TopicPartition,
@@ -36,6 +39,7 @@ pub(crate) struct Reader {
     /// The keys and values in `inputs`. The charge has those beyond two prefetches.
     queued_bytes: usize,
     charge: Charge,
+    budget: Arc<MemoryBudget>,
     checked: Instant,
     warnings: Throttle,
     /// The reader leaves out the records that came after its start.
@@ -84,6 +88,7 @@ impl Reader {
             inputs,
             queued_bytes: 0,
             charge: shared.budgets.transient.charge(),
+            budget: Arc::clone(&shared.budgets.transient),
             checked,
             warnings: Throttle::default(),
             is_bounded: false,
@@ -95,14 +100,15 @@ impl Reader {
 
     /// For the server's own work, which other queries must not fail.
     pub fn without_budget(self) -> Self {
-        Self { charge: MemoryBudget::new("", None).charge(), ..self }
+        let budget = MemoryBudget::new("", None);
+        Self { charge: budget.charge(), budget, ..self }
     }
 
     /// The next record, if no partition can have an older one. `time_of` gives the time of a record.
     pub fn next(&mut self, mut time_of: impl FnMut(&Record) -> i64) -> Option<Record> {
         match self.inputs.next(0, |_, record| time_of(record)) {
             Next::Record(_, record) => {
-                self.queued_bytes = self.queued_bytes.saturating_sub(bytes_of(&record));
+                self.queued_bytes = self.queued_bytes.saturating_sub(record.bytes());
                 Some(record)
             }
             Next::Wait(_) => None,
@@ -125,7 +131,12 @@ impl Reader {
             self.check_topics().await?;
         }
         let beyond = self.queued_bytes.saturating_sub(2 * prefetch_bytes());
-        self.charge.resize(beyond).map_err(query_too_large)?;
+        // While the budget is full, two more prefetches are free.
+        if let Err(over) = self.charge.resize(beyond)
+            && beyond > self.charge.bytes() + 2 * prefetch_bytes()
+        {
+            return Err(query_too_large(over));
+        }
         let records_max =
             if self.queued_bytes > queued_bytes_max() { 0 } else { QUEUED_RECORDS_MAX };
         for (source, queue) in self.sources.iter_mut().zip(&self.inputs.queues) {
@@ -143,16 +154,7 @@ impl Reader {
         let is_idle = self.has_ended() && !self.is_bounded;
         let patience = if is_idle { TOPICS_INTERVAL } else { RETRY_PAUSE };
         match timeout(patience.min(wait), self.consumer.poll_batch()).await {
-            Ok(Ok(batch)) => {
-                let mut all = self.sources.iter().zip(&mut self.inputs.queues);
-                if let Some((source, queue)) = all.find(|it| it.0.partition == *batch.source()) {
-                    let end = if self.is_bounded { source.end } else { i64::MAX };
-                    let records = batch.into_iter().filter(|record| record.offset() < end);
-                    queue.records.extend(records.inspect(|it| self.queued_bytes += bytes_of(it)));
-                    let is_new = queue.records.back().is_some_and(|it| it.offset() >= source.end);
-                    self.has_stale_ends |= is_new && self.checks_ends && self.sources.len() > 1;
-                }
-            }
+            Ok(Ok(batch)) => self.enqueue(batch)?,
             Ok(Err(error)) => self.recover(error).await?,
             Err(_) => {}
         }
@@ -173,6 +175,40 @@ impl Reader {
             queue.is_caught_up = !self.has_stale_ends && lag.map_or(is_at_end, |lag| lag == 0);
         }
         Ok(())
+    }
+
+    /// Once the queues are full, it copies only a partition's share of the batch, and fetches the rest again later.
+    fn enqueue(&mut self, batch: Batch) -> Outcome {
+        let share = self.share_bytes();
+        let mut all = self.sources.iter().zip(&mut self.inputs.queues);
+        let Some((source, queue)) = all.find(|it| it.0.partition == *batch.source()) else {
+            return Ok(());
+        };
+        let end = if self.is_bounded { source.end } else { i64::MAX };
+        let before = self.queued_bytes;
+        for fetched in batch.into_iter().filter(|record| record.offset() < end) {
+            let record = match share {
+                None => Record::Shared(fetched),
+                Some(share) if self.queued_bytes - before <= share => Record::copy(&fetched),
+                Some(_) => {
+                    let rest = StartAt::Offset(fetched.offset());
+                    self.consumer.seek(&source.partition, rest).map_err(Refusal::failed)?;
+                    break;
+                }
+            };
+            self.queued_bytes += record.bytes();
+            queue.records.push_back(record);
+        }
+        let is_new = queue.records.back().is_some_and(|it| it.offset() >= source.end);
+        self.has_stale_ends |= is_new && self.checks_ends && self.sources.len() > 1;
+        Ok(())
+    }
+
+    /// The bytes that one partition may add to full queues.
+    fn share_bytes(&self) -> Option<usize> {
+        let limit = self.budget.limit().filter(|_| self.queued_bytes > prefetch_bytes())?;
+        let left = (limit + self.charge.bytes()).saturating_sub(self.budget.charged_bytes());
+        Some((left / QUEUES_FRACTION).max(prefetch_bytes()) / self.sources.len().max(1))
     }
 
     async fn check_topics(&mut self) -> Outcome {
@@ -242,18 +278,4 @@ impl Reader {
         }
         self.consumer.seek(partition, StartAt::Offset(next)).map_err(Refusal::failed)
     }
-}
-
-fn bytes_of(record: &Record) -> usize {
-    record.key().map_or(0, <[u8]>::len) + record.value().map_or(0, <[u8]>::len)
-}
-
-/// Lends a record in the form that a task takes.
-pub(super) fn with_raw<T>(record: &Record, take: impl FnOnce(RawRecord<'_>) -> T) -> T {
-    let headers = record.headers().map(|header| {
-        let name = lossy_utf8(header.key);
-        header.value.map_or_else(|| Header::null(&*name), |value| Header::new(&*name, value))
-    });
-    let (key, value, headers) = (record.key(), record.value(), &headers.collect::<Vec<_>>());
-    take(RawRecord { key, value, timestamp: record.timestamp(), headers })
 }

@@ -1,17 +1,17 @@
 //! Runs the topology of a push query as one task for all partitions. Its stores and repartition topics stay in memory.
 
 use super::push::Drops;
-use super::reader::with_raw;
+use super::record::{Record, with_raw};
+use crate::budgets::StateCharge;
 use crate::limits::PUSH_STORE_BYTES_MAX;
 use crate::refusal::{Outcome, Refusal};
 use crate::shared::{Shared, now_ms};
 use crate::throttle::Throttle;
-use headwater_consumer::Record;
-use headwater_http::internal::Charge;
 use headwater_streams::core::{
     ByteStore, Dropped, Host, MemoryStore, Plan, RawRecord, Route, StoreError, Task, TopicKind,
 };
 use headwater_streams::{Header, Topology};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -54,11 +54,13 @@ impl LocalTask {
     ) -> Outcome<Self> {
         let used = &shared.pushes.store_bytes;
         let plan = topology.plan().map_err(Refusal::bad_statement)?;
+        let charge = Arc::new(Mutex::new(StateCharge::new(&shared.budgets.transient)));
         let store = |_| Store {
             entries: MemoryStore::default(),
             bytes: 0,
             used: Arc::clone(used),
-            charge: shared.budgets.transient.charge(),
+            charged_bytes: 0,
+            charge: Arc::clone(&charge),
         };
         let stores = plan.stores.iter().map(store).collect();
         let mut world = World {
@@ -148,11 +150,18 @@ struct Store {
     entries: MemoryStore,
     bytes: usize,
     used: Arc<AtomicUsize>,
-    /// It follows `bytes` at each write.
-    charge: Charge,
+    /// This store's part of the charge, which all stores of the query share.
+    charged_bytes: usize,
+    charge: Arc<Mutex<StateCharge>>,
 }
 
 impl Store {
+    fn update_charge(&mut self) -> Result<(), String> {
+        let mut charge = self.charge.lock();
+        let bytes = charge.bytes() - self.charged_bytes + self.bytes;
+        charge.resize(bytes).map(|()| self.charged_bytes = self.bytes)
+    }
+
     fn release(&mut self, bytes: usize) {
         self.bytes -= bytes;
         self.used.fetch_sub(bytes, Ordering::Relaxed);
@@ -173,10 +182,10 @@ impl ByteStore for Store {
         self.bytes += bytes;
         let used = self.used.fetch_add(bytes, Ordering::Relaxed) + bytes;
         self.entries.put(key, value)?;
-        let need = match self.charge.resize(self.bytes) {
+        let need = match self.update_charge() {
             Ok(()) if used <= PUSH_STORE_BYTES_MAX => return Ok(()),
             Ok(()) => format!("need more than {} MiB", PUSH_STORE_BYTES_MAX >> 20),
-            Err(over) => over.to_string(),
+            Err(over) => over,
         };
         Err(StoreError::new(format_args!(
             "the push queries of this server {need}; keep the result in a table"
@@ -199,6 +208,8 @@ impl ByteStore for Store {
             true
         })?;
         self.release(bytes);
+        // A charge can always shrink.
+        let _ = self.update_charge();
         self.entries.expire(below)
     }
 }
