@@ -12,19 +12,32 @@ pub(crate) const READING_BYTES: usize = 512 << 10;
 const BUFFER_BYTES_MIN: usize = 128 << 10;
 /// A larger buffer gets this fraction of the budget.
 const BUFFER_FRACTION: usize = 64;
+/// The charts of a cluster get this fraction of the budget.
+const HISTORY_FRACTION: usize = 4;
 
-/// The reads of all clusters. A short and a long one always fit.
-pub(crate) static READINGS: LazyLock<Arc<MemoryBudget>> = LazyLock::new(|| {
+/// The short and the long reads of all clusters.
+pub(crate) static SHORT_READINGS: LazyLock<Arc<MemoryBudget>> =
+    LazyLock::new(|| pool("console_reads"));
+pub(crate) static LONG_READINGS: LazyLock<Arc<MemoryBudget>> =
+    LazyLock::new(|| pool("console_long_reads"));
+
+/// Half of the budget. One read always fits.
+fn pool(name: &'static str) -> Arc<MemoryBudget> {
     let bytes = Memory::of_process().bytes(Budget::ConsoleReads);
-    MemoryBudget::new("console_reads", bytes.map(|bytes| bytes.max(2 * READING_BYTES)))
-});
+    MemoryBudget::new(name, bytes.map(|bytes| (bytes / 2).max(READING_BYTES)))
+}
+
+/// The number of values in the charts of a cluster.
+pub(crate) fn history_values_max(usual: usize) -> usize {
+    Memory::of_process().cap_count(Budget::ConsoleReads, HISTORY_FRACTION * size_of::<f64>(), usual)
+}
 
 /// Short and long reads each get half of the budget.
 pub(crate) fn readings_max(usual: usize) -> usize {
     Memory::of_process().cap_count(Budget::ConsoleReads, 2 * READING_BYTES, usual)
 }
 
-/// The size of a buffer for records, rows or the values of charts.
+/// The size of a buffer for records or rows.
 pub(crate) fn buffer_bytes(usual: usize) -> usize {
     Memory::of_process()
         .cap_count(Budget::ConsoleReads, BUFFER_FRACTION, usual)

@@ -83,7 +83,8 @@ impl Console {
         let service = Service::new(SERVICE, router)
             .with_http2()
             .with_estimate(crate::memory::estimate)
-            .with_budget(Arc::clone(&crate::memory::READINGS), MemoryBudget::charged_bytes)
+            .with_budget(Arc::clone(&crate::memory::SHORT_READINGS), MemoryBudget::charged_bytes)
+            .with_budget(Arc::clone(&crate::memory::LONG_READINGS), MemoryBudget::charged_bytes)
             .errors(|status, message| Failure::new(status, message).into_response());
         let mut preparations = Vec::new();
         for callers in clusters.iter().filter_map(|it| it.callers.as_ref()) {

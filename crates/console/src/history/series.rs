@@ -52,8 +52,7 @@ impl Past {
             }
             return;
         };
-        let values_max =
-            crate::memory::buffer_bytes(VALUES_MAX * size_of::<f64>()) / size_of::<f64>();
+        let values_max = crate::memory::history_values_max(VALUES_MAX);
         let most =
             (values_max / (sample.topics.len() + sample.groups.len()).max(1)).min(POINTS_MAX);
         push_each(&mut self.topics, &sample.topics, most, |topic| topic.rate);

@@ -2,7 +2,7 @@
 
 use crate::calls::Items;
 use crate::failure::{Failure, Outcome};
-use crate::memory::{READING_BYTES, READINGS, readings_max};
+use crate::memory::{LONG_READINGS, READING_BYTES, SHORT_READINGS, readings_max};
 use crate::session::Session;
 use futures_util::stream::{self, StreamExt};
 use std::sync::Arc;
@@ -75,21 +75,21 @@ pub(super) async fn start<T: Send + 'static>(
     work: impl AsyncFnOnce(&Arc<Session>, Out<T>) -> Outcome<()> + Send + 'static,
 ) -> Outcome<Items<T>> {
     let Readings { short, long } = session.config.readings.clone();
-    let (places, kind) = match length {
-        Length::Short => (short, "reads"),
-        Length::Long => (long, "filters, downloads and live views"),
+    let (places, budget, kind) = match length {
+        Length::Short => (short, &SHORT_READINGS, "reads"),
+        Length::Long => (long, &LONG_READINGS, "filters, downloads and live views"),
     };
     let Ok(Ok(place)) = tokio::time::timeout(WAIT_MAX, places.acquire_owned()).await else {
-        READINGS.count_rejection();
+        budget.count_rejection();
         return Err(busy(format!(
             "The console already runs {} {kind}",
             readings_max(READINGS_MAX)
         )));
     };
-    let mut charge = READINGS.charge();
+    let mut charge = budget.charge();
     charge
         .resize(READING_BYTES)
-        .map_err(|over| busy(format!("The reads of all clusters {over}")))?;
+        .map_err(|over| busy(format!("The {kind} of all clusters {over}")))?;
     let (sender, mut receiver) = mpsc::channel(1);
     let runtime = Handle::current();
     let thread = tokio::task::spawn_blocking(move || {
