@@ -101,7 +101,29 @@ impl Tenant {
         );
         let created = ask(&tenant.sql, "POST /ksql", "", &statement(&create));
         assert_eq!(created.0, 200, "{created:?}");
+        tenant.read_wide_topic(&mut client);
         tenant
+    }
+
+    /// The topic is larger than the budget of the queries. A query must still read each record once.
+    fn read_wide_topic(&self, client: &mut Client) {
+        const PARTITIONS: usize = 12;
+        const BATCH_RECORDS: usize = 100;
+        client.create_topic("svc.wide", PARTITIONS).unwrap();
+        when_ready(|| client.produce("svc.wide", PARTITIONS, None, b"")).unwrap();
+        let create =
+            "CREATE STREAM wide (v VARCHAR) WITH (kafka_topic='svc.wide', value_format='KAFKA');";
+        assert!(accepted(&self.sql, "POST /ksql", &statement(create)));
+        let body = json!({"records": vec![json!({"value": "eHh4".repeat(1_700)}); BATCH_RECORDS]});
+        for partition in 0..PARTITIONS {
+            let request = format!("POST /topics/svc.wide/partitions/{partition}");
+            let (status, answer) = ask(&self.rest, &request, "", &body.to_string());
+            assert_eq!(status, 200, "{answer:.500}");
+        }
+        let count = statement("SELECT COUNT(*) FROM wide WHERE LEN(v) > 0;");
+        let (_, answer) = ask(&self.sql, "POST /query", "", &count);
+        assert!(answer.contains(&format!("[{}]", PARTITIONS * BATCH_RECORDS)), "{answer:.500}");
+        assert!(accepted(&self.sql, "POST /ksql", &statement("DROP STREAM wide;")));
     }
 
     /// Sends one request. Returns the memory that it asks for, and whether it was accepted.
@@ -233,6 +255,7 @@ impl Tenant {
             (&self.sql, "sql_catalog"),
             (&self.sql, "transient_queries"),
             (&self.console, "console_reads"),
+            (&self.console, "console_long_reads"),
         ] {
             until(budget, || used_bytes(address, budget) < LEFT_BYTES_MAX);
         }
