@@ -158,7 +158,10 @@ impl TopicRule {
     /// # Errors
     /// The rule is invalid. The text says why.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let parts = text.split_once('=').filter(|_| !text.contains(','));
+        if text.contains(',') {
+            return Err("a rule cannot contain a comma; join the allowed values with |".to_owned());
+        }
+        let parts = text.split_once('=');
         let parts = parts.and_then(|(key, allowed)| Some((key.split_once(':')?, allowed.trim())));
         let ((topics, name), allowed) =
             parts.ok_or("a rule is TOPICS:NAME=ALLOWED, such as team.*:partitions=..50")?;
@@ -245,7 +248,8 @@ impl Choice {
             })?,
         };
         let is_numeric = matches!(kind, ConfigType::Int | ConfigType::Long | ConfigType::Double);
-        let wrong = || format!("'{text}' is not a value or a range of {name}");
+        let hint = if is_numeric { "; numbers take no unit" } else { "" };
+        let wrong = || format!("'{text}' is not a value or a range of {name}{hint}");
         match text.split_once("..") {
             _ if text == "*" => Ok(Self::Any),
             _ if text.is_empty() || text == ".." => Err(wrong()),
@@ -331,7 +335,8 @@ mod tests {
             ("a:partitions=..", "not a value"),
             ("a:partitions=5..3", "not a value"),
             ("a:partitions=-1", "not a value"),
-            ("a:retention.ms=..7d", "not a value"),
+            ("a:retention.ms=..7d", "numbers take no unit"),
+            ("a:cleanup.policy=delete,compact", "with |"),
             ("a:retention.ms=-1..", "not a value"),
             ("a:cleanup.policy=a..z", "not a value"),
             ("a:auto.create=no", "not a value"),

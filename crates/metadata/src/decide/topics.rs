@@ -15,6 +15,9 @@ use crate::record::{ConfigRecord, Kind, TopicRecord};
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// An error quotes at most this much of a name.
+const QUOTED_CHARS_MAX: usize = 300;
+
 /// The topic in which Kafka keeps its own metadata; no client may create it.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -43,7 +46,10 @@ pub(super) fn create(
             plan(&before, topic, context, &mut placer)
         };
         let result = result.and_then(|plan| {
-            let left = room.after(&topic.name, &plan.partitions)?;
+            // A violated rule is the better explanation, because the client can act on it.
+            let left = room.after(&topic.name, &plan.partitions).or_else(|full| {
+                admission.check(&before, &topic.name, None, plan.state(), context).and(Err(full))
+            })?;
             admission.admit_topic(&before, &topic.name, plan.state(), context)?;
             room = left;
             Ok(plan)
@@ -176,8 +182,11 @@ pub fn check_topic_name(name: &str) -> Result<(), CommandError> {
     } else if matches!(name, "." | "..") {
         format!("'{name}' is not allowed")
     } else if name.chars().count() > limits::TOPIC_NAME_CHARS_MAX {
+        // Responses repeat this message for each partition.
+        let start: String = name.chars().take(QUOTED_CHARS_MAX).collect();
+        let more = if start.len() < name.len() { "..." } else { "" };
         format!(
-            "the length of '{name}' is longer than the max allowed length {}",
+            "the length of '{start}{more}' is longer than the max allowed length {}",
             limits::TOPIC_NAME_CHARS_MAX
         )
     } else if !name.chars().all(fits) {

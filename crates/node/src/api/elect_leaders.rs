@@ -11,6 +11,7 @@ use crate::waiting::poll_until;
 use headwater_metadata::command::{
     Command, CommandError, CommandReply, ElectLeaders, ElectionType, ItemResult,
 };
+use headwater_metadata::limits::TOPIC_NAME_CHARS_MAX;
 use headwater_protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
     TopicPartitions,
@@ -147,10 +148,12 @@ fn error_response(
 /// others have no error yet.
 fn initial_results(call: &Call<'_>, requested: &TopicPartitions) -> ReplicaElectionResult {
     let topic = call.view.image.topic_named(&requested.topic);
+    // Each partition's message quotes the name, so an overlong one is cut.
+    let name: String = requested.topic.chars().take(TOPIC_NAME_CHARS_MAX).collect();
     let partitions = requested.partitions.iter().map(|&index| {
         let text = match topic.map(|topic| topic.partition(PartitionIndex(index)).is_some()) {
-            None => format!("No such topic as {}", requested.topic),
-            Some(false) => format!("No such partition as {}-{index}", requested.topic),
+            None => format!("No such topic as {name}"),
+            Some(false) => format!("No such partition as {name}-{index}"),
             Some(true) => return result(index, (ErrorCode::None, None)),
         };
         result(index, (ErrorCode::UnknownTopicOrPartition, Some(text.into())))

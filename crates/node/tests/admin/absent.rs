@@ -174,6 +174,9 @@ fn no_election_is_needed_if_every_partition_has_its_preferred_leader() {
         ];
         assert_eq!(ask(election_type, Some(named), 1_000), (ErrorCode::None, expected));
     }
+    let long = "n".repeat(32_000);
+    let cut = bad(&format!("{long}-0"), unknown, &format!("No such topic as {}", &long[..249]));
+    assert_eq!(ask(0, Some(&[(&long, &[0])]), 1_000), (ErrorCode::None, vec![cut]));
     let one: &[(&str, &[i32])] = &[("t", &[0])];
     let invalid = ErrorCode::InvalidRequest;
     let expected = (invalid, vec![bad("t-0", invalid, "Unknown election type 5")]);

@@ -120,17 +120,25 @@ impl Client {
 
     /// Gives a user all permissions for the topics, groups and transactional ids with a prefix.
     pub fn allow(&mut self, user: &str, prefix: &str) {
-        let creations = [2, 3, 5].map(|resource_type| AclCreation {
+        self.create_acls(user, &[2, 3, 5], (prefix, 4));
+    }
+
+    pub fn allow_on_cluster(&mut self, user: &str) {
+        self.create_acls(user, &[4], ("kafka-cluster", 3));
+    }
+
+    fn create_acls(&mut self, user: &str, types: &[i8], (name, resource_pattern_type): (&str, i8)) {
+        let creations = types.iter().map(|&resource_type| AclCreation {
             resource_type,
-            resource_name: prefix.into(),
-            resource_pattern_type: 4,
+            resource_name: name.into(),
+            resource_pattern_type,
             principal: format!("User:{user}").into(),
             host: "*".into(),
             operation: 2,
             permission_type: 3,
             ..Default::default()
         });
-        let request = CreateAclsRequest { creations: creations.into(), ..Default::default() };
+        let request = CreateAclsRequest { creations: creations.collect(), ..Default::default() };
         assert!(self.call(3, &request).unwrap().results.iter().all(|one| one.error_code == 0));
     }
 

@@ -1,9 +1,10 @@
 //! A careless tenant on a node with 256 MiB sends valid requests of every API and service, with large counts, long names
 //! and abandoned sessions. It has permissions for names that begin with `t`.
 //!
-//! `TENANT_SEEDS=1..20` runs more seeds, each with more requests. `TENANT_ONLY` can be `state`, `apis` or `services`.
+//! `TENANT_SEEDS=1..20` runs more seeds with more requests. Even ones give the tenant permissions for the cluster too.
+//! `TENANT_ONLY` can be `state`, `apis` or `services`.
 //! The test reads the anonymous resident memory, because the code of an unoptimised program takes half of the limit, and
-//! the kernel can evict it.
+//! the kernel can evict it. The allocator keeps freed pages for reuse, so the end checks that the budgets are free again.
 
 mod any_api;
 mod client;
@@ -65,6 +66,7 @@ fn a_careless_tenant_stops_neither_the_node_nor_another_tenant() {
     (first.parse().unwrap()..end.parse().unwrap()).for_each(|seed| run(seed, true));
 }
 
+#[expect(clippy::print_stdout, reason = "a failed run shows which steps raised the memory")]
 fn run(seed: u64, is_long: bool) {
     let directory = TempDir::new().unwrap();
     let mut running = start(&directory);
@@ -75,6 +77,9 @@ fn run(seed: u64, is_long: bool) {
     let mut admin = Client::connect(&running.broker());
     admin.allow("team", "t");
     admin.allow("other", "other");
+    if is_long && seed.is_multiple_of(2) {
+        admin.allow_on_cluster("team");
+    }
     let apis = admin.served(any_api::all());
     let mut other = Client::log_in(&listener, "other");
     other.create_topic("other", 1).unwrap();
@@ -202,6 +207,7 @@ fn plan(seed: u64, is_long: bool, apis: &[Api]) -> Vec<Step> {
         let newest = *api.versions.end();
         let known_faults = match api.name.as_str() {
             "Metadata" => Some((false, LARGEST, Delivery::Unread)),
+            "DescribeProducers" | "ElectLeaders" => Some((false, LARGEST, Delivery::Read)),
             "DeleteTopics" => Some((false, LARGEST, Delivery::Disconnected)),
             "CreateTopics" => Some((false, Shape { name_bytes: 12, ..LARGEST }, Delivery::Read)),
             "DescribeConfigs" => Some((true, Shape { count: 19_000, ..LARGEST }, Delivery::Read)),
@@ -209,7 +215,15 @@ fn plan(seed: u64, is_long: bool, apis: &[Api]) -> Vec<Step> {
         };
         if let Some((is_known, shape, how)) = known_faults {
             let version = newest.min(if how == Delivery::Read { 7 } else { 5 });
-            steps.push(Step::Api(index, Filling { version, long_array: 0, is_known, shape }, how));
+            let long_array =
+                usize::from(["DescribeProducers", "ElectLeaders"].contains(&&*api.name));
+            steps.push(Step::Api(index, Filling { version, long_array, is_known, shape }, how));
+        }
+        // A long name is multiplied if something copies it for each item of a long array.
+        for long_array in 0..if is_long { api.array_count(newest) } else { 0 } {
+            let shape = Shape { count: LONG_COUNTS[0], frame_bytes: 4 << 20, ..LARGEST };
+            let filling = Filling { version: newest, long_array, is_known: false, shape };
+            steps.push(Step::Api(index, filling, Delivery::Read));
         }
         for _ in 0..if is_long { 1 + 2 * api.array_count(newest) } else { 1 } {
             let version = newest - pick(api.versions.len()).min(pick(api.versions.len())) as i16;
@@ -249,8 +263,7 @@ fn budget_in_use(metrics: &str) -> Option<String> {
     assert!(values("headwater_memory_used_bytes").count() >= 3, "{page}");
     let mut all =
         values("headwater_memory_used_bytes").zip(values("headwater_memory_budget_bytes"));
-    all.find(|((_, used), (_, budget))| *used > budget / 8)
-        .map(|it| format!("{it:?}"))
+    all.find(|((_, used), (_, budget))| *used > budget / 8).map(|it| format!("{it:?}"))
 }
 
 /// The most memory that a process has had.
