@@ -4,12 +4,15 @@ use crate::config::PREFIX;
 use crate::limits::{RETRY_PAUSE, TOPICS_INTERVAL};
 use crate::refusal::{Outcome, Refusal};
 use headwater_client::admin::{
-    CreateTopics, DeleteTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey, TopicKey,
+    ConfigResource, CreateTopics, DeleteTopics, DescribeConfigs, ListOffsets, NewTopic, OffsetSpec,
+    PartitionKey, TopicKey,
 };
 use headwater_client::{AdminClient, ErrorCode, TopicId};
 use headwater_sql_plan::TopicInfo;
 use std::collections::BTreeMap;
 use tokio::time::{sleep, timeout};
+
+const DELETION_PROTECTION: &str = "deletion.protection";
 
 /// The topics of Kafka and of the services around it.
 const INTERNAL: [&str; 9] = [
@@ -144,6 +147,19 @@ pub(crate) fn succeeded<T>(
 ) -> Outcome {
     let mut errors = outcomes.filter_map(Result::err);
     errors.find(|it| it.error_code() != Some(harmless)).map_or(Ok(()), |error| Err(error.into()))
+}
+
+/// Refuses a topic with deletion protection. If its configs are unknown, the brokers decide at the deletion.
+pub async fn check_deletable(admin: &AdminClient, topic: &str) -> Outcome {
+    let resource = (ConfigResource::topic(topic), Some(vec![DELETION_PROTECTION.to_owned()]));
+    let call = DescribeConfigs { resources: [resource].into(), ..Default::default() };
+    let mut entries = admin.describe_configs(call).await.into_values().flatten().flatten();
+    if entries.any(|it| it.name == DELETION_PROTECTION && it.value.as_deref() == Some("true")) {
+        return Err(Refusal::bad_statement(format_args!(
+            "the topic {topic} has {DELETION_PROTECTION}; lift it first, or leave out DELETE TOPIC"
+        )));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

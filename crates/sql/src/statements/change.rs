@@ -115,6 +115,9 @@ async fn prepare(
     before: &Arc<Content>,
 ) -> Outcome<(Decision, Vec<Change>)> {
     let (mut decision, topics) = decide(shared, session, statement, before).await?;
+    for topic in &decision.delete_topics {
+        topics::check_deletable(&shared.admin, topic).await?;
+    }
     let mut after = before.catalog.clone();
     decision.changes.iter().for_each(|it| after.apply(&it.key, it.value.as_deref()));
     let count_max = shared.config.guards.persistent_queries_max.unwrap_or(PERSISTENT_QUERIES_MAX);

@@ -1,7 +1,7 @@
 //! Rows that the broker rejects, and inserts into a recreated topic.
 
 use crate::support::*;
-use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
+use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
 use headwater_producer::Record;
 use serde_json::json;
 
@@ -45,6 +45,20 @@ async fn an_insert_finds_its_partition_after_another_server_has_recreated_the_to
         assert_eq!(ends.into_values().next().unwrap().unwrap().offset, Some(1));
         other.run("DROP STREAM visits DELETE TOPIC;").await;
     }
+}
+
+#[tokio::test]
+async fn a_stream_stays_if_its_topic_is_protected() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    let configs = [("deletion.protection".to_owned(), "true".to_owned())].into();
+    let topics = [("kept".to_owned(), NewTopic { configs, ..Default::default() })].into();
+    let created =
+        cluster.admin().create_topics(CreateTopics { topics, ..Default::default() }).await;
+    assert!(created.values().all(Result::is_ok), "{created:?}");
+    client.run("CREATE STREAM kept (v INT) WITH (kafka_topic='kept', value_format='json');").await;
+    client.refused("/ksql", "DROP STREAM kept DELETE TOPIC;", 400, "deletion.protection").await;
+    client.run("DROP STREAM kept;").await;
 }
 
 #[tokio::test]
