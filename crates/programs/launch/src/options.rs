@@ -4,11 +4,17 @@ use headwater_broker::{BrokerOptions, ServerConfig};
 use headwater_metadata::config::Layers;
 use headwater_metadata::internal::{Memory, Servers};
 
+/// The budgets do not shrink further below this limit.
+const USABLE_BYTES_MIN: usize = 64 << 20;
+
 /// Sets the memory limit of the process, from the broker's settings or from the cgroup.
 pub fn limit_memory(server: &ServerConfig, servers: Servers) {
     Memory::limit_process(Layers::at_start(server).int("memory.limit.bytes"), servers);
     if let Some(bytes) = Memory::of_process().limit() {
         tracing::info!(bytes, "the budgets follow a memory limit");
+        if bytes < USABLE_BYTES_MIN {
+            tracing::warn!(bytes, "a broker needs at least 64 MiB; memory.limit.bytes is in bytes");
+        }
     }
 }
 
