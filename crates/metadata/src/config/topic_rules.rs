@@ -327,7 +327,7 @@ mod tests {
         for (rule, reason) in [
             ("partitions=3", "TOPICS:NAME=ALLOWED"),
             ("a:partitions", "TOPICS:NAME=ALLOWED"),
-            ("a:cleanup.policy=compact,delete", "TOPICS:NAME=ALLOWED"),
+            ("a:cleanup.policy=compact,delete", "join the allowed values with |"),
             (":partitions=3", "neither"),
             ("*.a:partitions=3", "neither"),
             ("a:partition=3", "not a topic config"),
@@ -336,7 +336,6 @@ mod tests {
             ("a:partitions=5..3", "not a value"),
             ("a:partitions=-1", "not a value"),
             ("a:retention.ms=..7d", "numbers take no unit"),
-            ("a:cleanup.policy=delete,compact", "with |"),
             ("a:retention.ms=-1..", "not a value"),
             ("a:cleanup.policy=a..z", "not a value"),
             ("a:auto.create=no", "not a value"),
