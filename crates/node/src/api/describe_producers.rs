@@ -18,8 +18,6 @@ use std::collections::BTreeSet;
 
 /// The maximum number of producers in one response. A partition may have many, and a request may name many partitions.
 const RESPONSE_PRODUCERS_MAX: usize = 500_000;
-/// The memory of one of them while the response is built.
-const PRODUCER_BYTES: usize = 128;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
@@ -39,7 +37,7 @@ fn respond(
 ) -> HandlerResult<DescribeProducersResponse> {
     let partitions = request.topics.iter().map(|topic| topic.partition_indexes.len()).sum();
     let too_many = refusal_of_size(partitions);
-    let mut capacity = call.node.clients.response_items_max(PRODUCER_BYTES, RESPONSE_PRODUCERS_MAX);
+    let mut capacity = RESPONSE_PRODUCERS_MAX;
     let mut described = BTreeSet::new();
     let topics = request.topics.into_iter().take(RESPONSE_ITEMS_MAX).map(|topic| {
         let refusal = too_many.clone().or_else(|| check_topic(call, &topic.name).err());
