@@ -253,7 +253,7 @@ fn plan(seed: u64, is_long: bool, apis: &[Api]) -> Vec<Step> {
     steps
 }
 
-/// The metric of a budget of which more than an eighth is in use.
+/// The metric of a budget of which more than an eighth is in use, or that of groups with 1 MiB.
 fn budget_in_use(metrics: &str) -> Option<String> {
     let (_, page) = ask(metrics, "GET /metrics", "", "");
     let values = |name: &'static str| {
@@ -263,7 +263,10 @@ fn budget_in_use(metrics: &str) -> Option<String> {
     assert!(values("headwater_memory_used_bytes").count() >= 3, "{page}");
     let mut all =
         values("headwater_memory_used_bytes").zip(values("headwater_memory_budget_bytes"));
-    all.find(|((_, used), (_, budget))| *used > budget / 8).map(|it| format!("{it:?}"))
+    all.find(|((labels, used), (_, budget))| {
+        *used > budget / 8 || labels.contains("groups") && *used >= 1 << 20
+    })
+    .map(|it| format!("{it:?}"))
 }
 
 /// The most memory that a process has had.

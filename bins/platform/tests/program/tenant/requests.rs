@@ -43,7 +43,7 @@ const ABANDONED_MAX: usize = 2_000;
 /// It sends a request at most this often without reading the response.
 const UNREAD_MAX: usize = 40;
 
-/// What the tenant does after it has sent a request.
+/// The tenant reads the response, leaves it unread, or disconnects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
     Read,
