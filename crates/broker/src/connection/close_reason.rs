@@ -27,7 +27,7 @@ pub(super) enum CloseReason {
     #[error("the client did not log in in time")]
     LoginTimeout,
     #[error(
-        "connections exceed their memory budget (connections.memory.bytes), and {0} holds the most"
+        "connections exceed their memory budget (connections.memory.bytes); this one is of {0}"
     )]
     Evicted(Arc<str>),
     #[error("{0}")]

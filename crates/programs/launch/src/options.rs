@@ -13,7 +13,10 @@ pub fn limit_memory(server: &ServerConfig, servers: Servers) {
     if let Some(bytes) = Memory::of_process().limit() {
         tracing::info!(bytes, "the budgets follow a memory limit");
         if bytes < USABLE_BYTES_MIN {
-            tracing::warn!(bytes, "a broker needs at least 64 MiB; memory.limit.bytes is in bytes");
+            tracing::warn!(
+                bytes,
+                "the budgets assume at least 64 MiB; memory.limit.bytes is in bytes"
+            );
         }
     }
 }
