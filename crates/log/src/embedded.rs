@@ -29,8 +29,8 @@ const BATCH_BYTES: usize = 128 << 10;
 const VALUE_BYTES_MAX: usize = 16 << 20;
 /// An upper bound on the bytes that a batch adds to one value.
 const OVERHEAD_BYTES_MAX: usize = 128;
-/// The size of each of the journal's two files.
-const JOURNAL_BYTES: u64 = 16 << 20;
+/// The size of each of the journal's two files. Larger files are slower, because they are filled with zeros first.
+const JOURNAL_BYTES: u64 = 4 << 20;
 /// Appends leave this much of the disk free, so that a full log can still be trimmed and closed.
 const RESERVE_BYTES: u64 = 1 << 20;
 /// The shortest time between two checks of the retention and the free space, in ms.
