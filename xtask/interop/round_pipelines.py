@@ -2,6 +2,7 @@
 
 A seed draws tables, changes, migrations, reports and two kills of the platform. HEADWATER_PLATFORM names the binary.
 SEEDS is a range such as `0..50`, or a list such as `7,12`. A seed that runs alone prints its steps in full if it fails.
+Each seed also draws query trees, which run as views in a case of their own. TREES names the seeds for these cases alone.
 """
 import os
 import random
@@ -19,22 +20,31 @@ from pipelines.databases import ENGINES
 from pipelines.pipeline import Pipeline
 from pipelines.plan import KILLS, Plan
 from pipelines.process import Platform
+from pipelines.views import Views, check, engine_of
 
-# So many seeds share a platform and its kills. Each may need two of PostgreSQL's ten slots.
-BATCH_SEEDS = 5
+# So many seeds share a platform and its kills.
+BATCH_SEEDS, BATCH_TREES = 5, 10
+LIMITS = {"postgres": ("--max_connections=300", "--max_replication_slots=30", "--max_wal_senders=30")}
 STEP_LETTERS_MAX = 300
 OPEN_TRANSACTION_WAIT_S = 15
 AT_END = ExitStack()
 
 
-def seeds() -> list[int]:
-    text = os.environ.get("SEEDS", "1..4")
+def numbers(text: str) -> list[int]:
     return list(range(*map(int, text.split("..")))) if ".." in text else [int(it) for it in text.split(",")]
+
+
+def seeds() -> list[int]:
+    return numbers(os.environ.get("SEEDS", "0..0" if "TREES" in os.environ else "1..4"))
+
+
+def tree_seeds() -> list[int]:
+    return numbers(os.environ.get("TREES", os.environ.get("SEEDS", "0..10")))
 
 
 @cache
 def server(engine: str) -> Server:
-    started = AT_END.enter_context(Server(engine, *ENGINES[engine].DEFAULTS))
+    started = AT_END.enter_context(Server(engine, *ENGINES[engine].DEFAULTS, *LIMITS.get(engine, ())))
     started.start()
     return started
 
@@ -110,8 +120,61 @@ def add_case(seed: int, batch: tuple[int, ...]) -> None:
     case(run)
 
 
+@cache
+def play_trees(batch: tuple[int, ...]) -> dict[int, Views]:
+    ports = {engine: server(engine).port for engine in ("postgres", *map(engine_of, batch))}
+    with ExitStack() as at_end:
+        folder = Path(at_end.enter_context(TemporaryDirectory(dir=server("postgres").folder)))
+        databases = at_end.enter_context(ExitStack())
+        pool = ThreadPoolExecutor(len(batch))
+        platform = at_end.enter_context(Platform(folder)).serving()
+        played = [Views(seed, platform, ports) for seed in batch]
+        for views in played:
+            databases.callback(views.shop.drop)
+            databases.callback(views.copy.drop)
+
+        def each(*steps: Callable[[Views], None]) -> None:
+            for step in steps:
+                list(pool.map(lambda it, step=step: it.take(step), played))
+
+        each(Views.begin, Views.await_source)
+        check(played, platform)
+        each(Views.go_on)
+        status = platform.status(time.monotonic())
+        each(lambda it: it.judge(status))
+        for _ in range(3):
+            each(Views.few_changes)
+            time.sleep(random.Random(str(batch)).choice([0.02, 0.1, 0.3]))
+        say(f"killing the platform of the trees {batch}, which has used {platform.cpu_s():.0f} s of processor time")
+        platform.kill()
+        each(lambda it: it.history.append("kill -9"), Views.few_changes)
+        platform.start()
+        platform.serving()
+        each(lambda it: it.history.append("start"), Views.end, Views.await_source)
+        check(played, platform)
+        log = platform.sql.table("ksql_processing_log")
+        each(lambda it: it.judge_log(log), Views.drop)
+    return dict(zip(batch, played))
+
+
+def add_trees_case(seed: int, batch: tuple[int, ...]) -> None:
+    def run() -> None:
+        views = play_trees(batch)[seed]
+        print(views.describe())
+        if failures := {name: lines for name, lines in [("the seed", views.failure), *((it.name, it.failure) for it in views.views)] if lines}:
+            if len(tree_seeds()) == 1:
+                print(*(f"  {it}" for it in views.history), sep="\n")
+            for name, lines in failures.items():
+                print(f"trees {seed}, wrong: {name}", *lines, sep="\n    ")
+            raise AssertionError(f"repeat it with TREES={seed}: " + "; ".join(f"{name}: {lines[-1]}" for name, lines in failures.items()))
+
+    run.__name__ = f"trees_{seed}"
+    case(run)
+
+
 if __name__ == "__main__":
-    for place, number in enumerate(seeds()):
-        first = place - place % BATCH_SEEDS
-        add_case(number, tuple(seeds()[first:first + BATCH_SEEDS]))
+    for add, chosen, size in [(add_case, seeds(), BATCH_SEEDS), (add_trees_case, tree_seeds(), BATCH_TREES)]:
+        for place, number in enumerate(chosen):
+            first = place - place % size
+            add(number, tuple(chosen[first:first + size]))
     main(AT_END.close)

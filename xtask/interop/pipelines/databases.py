@@ -10,6 +10,8 @@ from connectors.process import PATIENCE_S
 
 Row = dict[str, Any]
 VIOLATIONS = (psycopg.IntegrityError, pymysql.IntegrityError)
+# The databases refuse a few valid queries, such as a FULL JOIN whose equality PostgreSQL has optimized away.
+REFUSALS = (psycopg.errors.FeatureNotSupported, psycopg.errors.GroupingError, pymysql.OperationalError, pymysql.ProgrammingError, pymysql.NotSupportedError)
 
 
 class Database:

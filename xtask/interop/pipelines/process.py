@@ -29,14 +29,14 @@ class Sql(Server):
         status, text = self.send("/ksql", {"ksql": statement}, PATIENCE_S)
         return [str(it) for entity in json.loads(text) for it in entity.get("warnings", [])] if status == 200 else [f"{status} {text}"]
 
-    def table(self, name: str) -> list[dict[str, Any]]:
+    def table(self, name: str, columns: str = "*") -> list[dict[str, Any]]:
         """All rows by a pull query. Only a DOUBLE becomes a float."""
-        status, text = self.send("/query-stream", {"sql": f"SELECT * FROM {name};"}, PATIENCE_S)
+        status, text = self.send("/query-stream", {"sql": f"SELECT {columns} FROM {name};"}, PATIENCE_S)
         assert status == 200, f"the pull query fails: {status} {text}"
         head, *rows = [json.loads(line, parse_float=Decimal) for line in text.splitlines()]
         assert all(isinstance(it, list) for it in rows), f"the pull query fails: {rows[-1]}"
-        columns = list(zip(head["columnNames"], head["columnTypes"]))
-        return [{name.lower(): float(it) if kind == "DOUBLE" and it is not None else it for (name, kind), it in zip(columns, row)} for row in rows]
+        kinds = list(zip(head["columnNames"], head["columnTypes"]))
+        return [{name.lower(): float(it) if kind == "DOUBLE" and it is not None else it for (name, kind), it in zip(kinds, row)} for row in rows]
 
 
 class Status(NamedTuple):
