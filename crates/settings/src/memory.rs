@@ -87,24 +87,24 @@ pub enum Budget {
     ConsoleReads,
 }
 
-/// The percentages of the broker's part.
+/// The percentages of the broker's part. A tenth stays free for the allocator's overhead and for wrong estimates.
 const OF_BROKER: [(Budget, usize); 21] = [
-    (Budget::Replicas, 28),
+    (Budget::Replicas, 24),
     (Budget::Configs, 2),
-    (Budget::Frames, 4),
-    (Budget::HugeFrames, 8),
+    (Budget::Frames, 3),
+    (Budget::HugeFrames, 7),
     (Budget::Decoding, 4),
     (Budget::Response, 5),
     (Budget::Commands, 1),
     (Budget::MetadataLog, 2),
     (Budget::Quotas, 1),
     (Budget::Connections, 12),
-    (Budget::RecentBatches, 3),
-    (Budget::RemoteChunks, 4),
-    (Budget::Compaction, 3),
+    (Budget::RecentBatches, 2),
+    (Budget::RemoteChunks, 3),
+    (Budget::Compaction, 2),
     (Budget::Groups, 8),
     (Budget::Transactions, 3),
-    (Budget::ProducerIds, 4),
+    (Budget::ProducerIds, 3),
     (Budget::FetchSessions, 3),
     (Budget::ImplicitSessions, 1),
     (Budget::ShareSessions, 1),
@@ -112,18 +112,18 @@ const OF_BROKER: [(Budget, usize); 21] = [
     (Budget::ShareStates, 1),
 ];
 
-/// The percentages of the services' part.
+/// The percentages of the services' part. A tenth stays free here too.
 const OF_SERVICES: [(Budget, usize); 11] = [
-    (Budget::HttpBodies, 8),
-    (Budget::HttpRequests, 20),
+    (Budget::HttpBodies, 7),
+    (Budget::HttpRequests, 18),
     (Budget::SmallHttpRequests, 4),
     (Budget::HttpConnections, 4),
     (Budget::PushQueries, 12),
-    (Budget::PersistentQueries, 16),
-    (Budget::RestConsumers, 10),
-    (Budget::RestEncoders, 3),
+    (Budget::PersistentQueries, 15),
+    (Budget::RestConsumers, 8),
+    (Budget::RestEncoders, 2),
     (Budget::Schemas, 6),
-    (Budget::Connectors, 12),
+    (Budget::Connectors, 10),
     (Budget::ConsoleReads, 4),
 ];
 
@@ -215,7 +215,7 @@ mod tests {
                 let memory = Memory::new(limit, servers);
                 let all = OF_BROKER.iter().chain(&OF_SERVICES);
                 let sum: usize = all.map(|(budget, _)| memory.bytes(*budget).unwrap()).sum();
-                assert!(BASE_BYTES + sum <= limit as usize, "{memory:?}");
+                assert!(BASE_BYTES + sum / 9 * 10 <= limit as usize, "{memory:?}");
             }
         }
     }
