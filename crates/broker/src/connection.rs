@@ -235,7 +235,10 @@ impl Connection<'_> {
                 Some(Next::Again) => {}
                 Some(next) => return Ok(next),
                 None if self.shell.shared.faults.affects_requests() => return Ok(Next::Inject),
-                None => self.handle_frames(state)?,
+                None => {
+                    let first = self.frames.pop_front();
+                    self.handle_frames(state, first)?;
+                }
             }
         }
         Ok(Next::Again)
@@ -417,11 +420,17 @@ impl Connection<'_> {
         Ok(if may_handle { self.frames.pop_front() } else { None })
     }
 
-    /// Handles requests until one must wait, or the unsent responses reach their limit.
-    fn handle_frames(&mut self, state: &mut WorkerState) -> Result<(), CloseReason> {
+    /// Handles requests until one must wait, or the unsent responses reach their limit. It begins with `next`, which
+    /// the caller has taken from the queue.
+    fn handle_frames(
+        &mut self,
+        state: &mut WorkerState,
+        mut next: Option<Bytes>,
+    ) -> Result<(), CloseReason> {
         let mut begun_us = self.shell.shared.clock.elapsed_us();
-        while let Some(frame) = self.next_frame(state)? {
+        while let Some(frame) = next {
             begun_us = self.handle_frame(state, frame, None, begun_us)?;
+            next = self.next_frame(state)?;
         }
         state.end_round(&self.shell.shared);
         Ok(())

@@ -137,6 +137,7 @@ pub(crate) struct Charge<'a> {
 
 impl Charge<'_> {
     /// Whether the connection must close.
+    #[inline]
     pub fn is_evicted(&self) -> bool {
         self.status.is_evicted.load(Relaxed)
     }
@@ -146,6 +147,7 @@ impl Charge<'_> {
     }
 
     /// Records the memory of the connection's requests and responses, and when it last made progress.
+    #[inline]
     pub fn update(
         &mut self,
         principal: &Arc<str>,
@@ -154,19 +156,34 @@ impl Charge<'_> {
         now_ms: impl FnOnce() -> u64,
     ) {
         self.status.active_ms.store(active_ms, Relaxed);
+        let is_same = held_bytes / UNIT_BYTES * UNIT_BYTES == self.held_bytes;
+        if !is_same || !Arc::ptr_eq(principal, &self.principal) {
+            self.update_account(principal, held_bytes, now_ms);
+        }
+    }
+
+    /// It is never inlined, because most requests do not need it.
+    #[inline(never)]
+    fn update_account(
+        &mut self,
+        principal: &Arc<str>,
+        held_bytes: usize,
+        now_ms: impl FnOnce() -> u64,
+    ) {
         // One response may be larger than the whole budget. Its client would never get it if it counted in full.
         let held_bytes = held_bytes.min(self.memory.budget_bytes / 2) / UNIT_BYTES * UNIT_BYTES;
-        if held_bytes == self.held_bytes && Arc::ptr_eq(principal, &self.principal) {
-            return;
-        }
-        (self.held_bytes, self.principal) = (held_bytes, Arc::clone(principal));
+        self.held_bytes = held_bytes;
         let accounts = &mut *self.memory.accounts.lock();
-        if let Some(account) = accounts.by_id.get_mut(&self.id) {
-            let bytes = self.idle_bytes + held_bytes;
-            accounts.used_bytes = accounts.used_bytes - account.bytes + bytes;
-            account.bytes = bytes;
+        let Some(account) = accounts.by_id.get_mut(&self.id) else { return };
+        let bytes = self.idle_bytes + held_bytes;
+        accounts.used_bytes = accounts.used_bytes - account.bytes + bytes;
+        account.bytes = bytes;
+        if !Arc::ptr_eq(principal, &self.principal) {
+            self.principal = Arc::clone(principal);
             account.user =
                 (Arc::clone(principal), (**principal == *ANONYMOUS).then_some(self.peer));
+        }
+        if accounts.used_bytes > self.memory.budget_bytes {
             accounts.enforce(self.memory.budget_bytes, now_ms());
         }
     }

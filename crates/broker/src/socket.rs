@@ -56,12 +56,13 @@ impl SendQueue {
         if self.parts.is_empty() {
             self.queued_memory_bytes = 0;
         }
-        for part in parts {
+        // For the usual single part, this is cheaper than a loop or `VecDeque::extend`.
+        parts.into_iter().for_each(|part| {
             if let ReplyPart::Memory(bytes) = &part {
                 self.queued_memory_bytes += bytes.len();
             }
             self.parts.push_back(part);
-        }
+        });
     }
 
     /// The memory that the unsent responses hold.

@@ -149,6 +149,7 @@ impl Connection {
 
     /// Whether the peer has shown that it is a registered broker of this cluster.
     #[doc(hidden)]
+    #[inline]
     pub fn is_of_broker(&self) -> bool {
         self.is_of_broker
     }
@@ -190,6 +191,7 @@ impl Connection {
     }
 
     /// How many requests have not been answered yet.
+    #[inline]
     pub fn in_flight(&self) -> usize {
         self.slots.len()
     }

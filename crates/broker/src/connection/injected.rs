@@ -32,7 +32,9 @@ impl Connection<'_> {
         let (shell, shared) = (self.shell, &self.shell.shared);
         self.apply_injected_faults(shared.faults.delay()).await?;
         if !shared.faults.intercepts() {
-            return self.handle_frames(&mut shell.lock());
+            let state = &mut *shell.lock();
+            let first = self.next_frame(state)?;
+            return self.handle_frames(state, first);
         }
         loop {
             let Some(frame) = self.next_frame(&mut shell.lock())? else { return Ok(()) };

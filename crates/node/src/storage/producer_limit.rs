@@ -54,13 +54,22 @@ pub(crate) struct ProducerCeiling {
 
 impl ProducerCeiling {
     /// Whether a batch may be appended. The caller has checked that the broker has a memory limit.
+    #[inline]
     pub fn admit(&self, view: &View, partition: &Partition, batch: &BatchHeader) -> bool {
-        let max = view.settings.max_producer_ids;
-        let is_full = self.count.load(Relaxed) >= max.saturating_mul(CEILING_FACTOR);
-        let may_be_new = batch.producer_id.0 >= 0 && (is_full || batch.base_sequence == 0);
-        if !may_be_new || !partition.lacks_producer(batch.producer_id) {
+        if batch.producer_id.0 < 0 {
             return true;
         }
+        let ceiling = view.settings.max_producer_ids.saturating_mul(CEILING_FACTOR);
+        let is_full = self.count.load(Relaxed) >= ceiling;
+        let may_be_new = is_full || batch.base_sequence == 0;
+        !may_be_new
+            || !partition.lacks_producer(batch.producer_id)
+            || self.admit_new(view, partition, is_full)
+    }
+
+    #[cold]
+    fn admit_new(&self, view: &View, partition: &Partition, is_full: bool) -> bool {
+        let max = view.settings.max_producer_ids;
         let share =
             max.checked_div(view.partitions.size() as u64).unwrap_or(0).max(REPLICA_IDS_MIN);
         let is_rejected = is_full && partition.recount_producer_ids() as u64 >= share;
