@@ -196,9 +196,15 @@ impl TestBroker {
     }
 
     /// Makes each log directory report a disk of this size. Writes beyond it still succeed.
+    ///
+    /// # Panics
+    /// As for [`advance`](Self::advance).
     #[doc(hidden)]
+    #[track_caller]
     pub fn set_disk_size(&self, bytes: u64) {
         self.disk.set_size(bytes);
+        // Measure at once. Until its next tick, the broker would rely on the free space of the real disk.
+        self.advance(Duration::ZERO);
     }
 
     /// Makes every fsync hang until the next [`TestBroker::set_disk`]. In a cluster the other brokers take over after a

@@ -168,6 +168,18 @@ async fn only_producers_stop_on_full_disks() {
 }
 
 #[tokio::test]
+async fn a_new_disk_size_applies_to_the_next_write() {
+    let broker = broker("one", &[("log.dir.reserved.bytes", "10000000")]);
+    let side = Side::new(broker.bootstrap(), Vec::new());
+    side.create_topic(ORDERS, 1, &[]).await;
+    let producer = side.producer(&[("enable.idempotence", "false"), ("retries", "0")]);
+    let write = async || producer.send(Record::to(ORDERS).value("x")).await.unwrap().await;
+    write().await.unwrap();
+    broker.set_disk_size(DISK_BYTES);
+    assert_eq!(write().await.unwrap_err().error_code(), Some(ErrorCode::KafkaStorageError));
+}
+
+#[tokio::test]
 async fn a_new_replica_goes_to_the_log_directory_with_the_most_room() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [first, second] = dirs.each_ref().map(tempfile::TempDir::path);
@@ -191,7 +203,6 @@ async fn a_mirror_waits_for_room() {
     let pair = Pair::new(source.bootstrap(), target.bootstrap());
     pair.mirror_topic(ORDERS, 1).await;
     target.set_disk_size(DISK_BYTES);
-    target.advance(Duration::ZERO);
     pair.source.write(ORDERS, 1..2).await;
     pair.until("the error", async || {
         same(format!("{:?}", pair.describe().await?).contains("disk is full"), true)
