@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use tempfile::TempDir;
 
-fn packaged(name: &str) -> String {
+pub fn packaged(name: &str) -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging");
     std::fs::read_to_string(folder.join(name)).unwrap()
 }

@@ -3,11 +3,14 @@
 //!
 //! `TENANT_SEEDS=1..20` runs more seeds with more requests. Even ones give the tenant permissions for the cluster too.
 //! `TENANT_ONLY` can be `state`, `apis` or `services`.
+//! The node has the image's allocator settings, or none with `TENANT_ALLOCATOR=default`.
+//!
 //! The test reads the anonymous resident memory, because the code of an unoptimised program takes half of the limit, and
-//! the kernel can evict it. The allocator keeps freed pages for reuse, so the end checks that the budgets are free again.
+//! the kernel can evict it. glibc keeps freed pages for reuse, so the end checks the part that is not free.
 
 mod any_api;
 mod client;
+mod heap;
 mod requests;
 mod services;
 
@@ -25,6 +28,8 @@ use tempfile::TempDir;
 const LIMIT_MIB: usize = 256;
 /// The rest of the limit is for the code of an optimised program.
 const PEAK_MIB_MAX: usize = LIMIT_MIB - 32;
+/// After the cleanup, the node may hold this much more than at its start: the metadata log, caches and buffers.
+const KEPT_MIB_MAX: usize = 12;
 
 /// The tenant repeats a request until it has asked for this much memory, sent this many, or got this many errors.
 const ASKED_BYTES_MAX: usize = 320 << 20;
@@ -85,6 +90,7 @@ fn run(seed: u64, is_long: bool) {
     other.create_topic("other", 1).unwrap();
     let mut careless = requests::Tenant::new(&listener);
     apis.iter().for_each(|api| careless.check_small_request(api));
+    let start_mib = heap::allocated_mib(running.id());
     let (working, stopped) = channel::<()>();
     let mut clients: Vec<_> = (0..STEADY_CLIENTS).map(|_| other.again()).collect();
     let steady = std::thread::spawn(move || {
@@ -137,6 +143,7 @@ fn run(seed: u64, is_long: bool) {
             assert!(count.is_some_and(|count| count != "0"), "seed {seed}: {name}{count:?}");
         }
     }
+    println!("{} MiB are allocated before the cleanup", heap::allocated_mib(running.id()));
     careless.clean_up();
     services.clean_up();
     let start = Instant::now();
@@ -147,6 +154,15 @@ fn run(seed: u64, is_long: bool) {
     }
     drop(working);
     steady.join().unwrap();
+    let start = Instant::now();
+    loop {
+        let mib = heap::allocated_mib(running.id());
+        println!("{mib} MiB are allocated, and were {start_mib} at the start");
+        if mib <= start_mib + KEPT_MIB_MAX {
+            break;
+        }
+        assert!(start.elapsed() < PATIENCE, "seed {seed}: the memory has not returned");
+    }
     assert_eq!(other.create_topic("other.wide", 2_000), Ok(()), "seed {seed}");
     println!(
         "{} MiB at the end, {} now",
@@ -158,8 +174,11 @@ fn run(seed: u64, is_long: bool) {
 fn start(directory: &TempDir) -> Running {
     let options = BROKER.replace("--broker-listen 0", "--registry-listen 0");
     let mut command = program(directory, &options);
-    // The image and the systemd units set these.
-    command.env("MALLOC_MMAP_THRESHOLD_", "2200000").env("MALLOC_TRIM_THRESHOLD_", "4400000");
+    if std::env::var("TENANT_ALLOCATOR").as_deref() != Ok("default") {
+        let image = crate::packaging::packaged("Containerfile");
+        let line = image.lines().find(|line| line.starts_with("ENV MALLOC_")).unwrap();
+        command.envs(line.split(' ').filter_map(|word| word.split_once('=')));
+    }
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required \
                  user_team=\"team\" user_other=\"other\";";
     for setting in [
