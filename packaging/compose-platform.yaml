@@ -17,9 +17,11 @@ services:
     hostname: platform
     # Add "--demo" for generated orders. The volume must be new.
     command: ["--config", "/node.properties"]
-    environment:
-      # Only Compose needs this: it replaces the container for a new variable, but not for a config's new content.
-      ADMIN_PASSWORD: ${ADMIN_PASSWORD:-}
+    deploy:
+      # Compose replaces the container for a new label, but not for a config's new content. It does not pass these
+      # labels to Docker, so `docker inspect` does not show the password.
+      labels:
+        password: ${ADMIN_PASSWORD:-}
     restart: unless-stopped
     stop_grace_period: 2m
     healthcheck:

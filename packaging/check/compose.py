@@ -52,7 +52,10 @@ def check(engine: Engine) -> None:
         os.environ["ADMIN_PASSWORD"] = password
         hashes.add(run("docker-compose", "-f", PACKAGING / "compose-platform.yaml", "config", "--hash=platform"))
     assert len(hashes) == 2, "`up` keeps the container with the earlier password"
-    start(engine, resolve("compose-platform.yaml"))
+    project = resolve("compose-platform.yaml")
+    inspected = {key: value for key, value in project["services"]["platform"].items() if key != "deploy"}
+    assert "secret" not in json.dumps(inspected), "`docker inspect` shows the password"
+    start(engine, project)
     for port, path in SERVICES.items():
         get("platform", port, path)
     rejected("status 401", get, "platform", 9021, "/")
