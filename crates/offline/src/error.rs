@@ -68,6 +68,10 @@ pub enum Error {
     #[error("{}: the partition is tiered; use `headwater topic delete-records` while the cluster runs", .0.display())]
     #[doc(hidden)]
     TieredStart(PathBuf),
+    /// Only the metadata shows whether a partition is tiered, and this log directory has none that is readable.
+    #[error("{}: the partition may be tiered, and this log directory has no readable metadata; add --force if the topic does not have remote.storage.enable=true", .0.display())]
+    #[doc(hidden)]
+    MayBeTiered(PathBuf),
     /// The target of a copy or a move exists, or lies in the source.
     #[error("{}: the target must be a new path outside the source", .0.display())]
     #[doc(hidden)]

@@ -11,6 +11,7 @@ use headwater_log::check::{
 };
 use headwater_log::internal::without_alias;
 use headwater_metadata::config::is_tiered;
+use headwater_metadata::decide::INTERNAL_TOPICS;
 use headwater_types::{Offset, PartitionIndex};
 use serde::Serialize;
 use std::cell::LazyCell;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
-    /// Give up records also if another replica in a running cluster may have them.
+    /// Give up records also if another replica in a running cluster, or tiered storage, may have them.
     pub force: bool,
     /// Also give up all records before this offset. It needs the folder of one partition.
     #[doc(hidden)]
@@ -95,7 +96,9 @@ impl Plan {
             if let (Some(start), Some(data), [folder], [row], []) =
                 (options.start_offset, data, &folders[..], &mut rows[..], &errors[..])
             {
-                errors.extend(raise_start(disk, data, folder, Offset(start), *executed, row).err());
+                let start = Offset(start);
+                errors
+                    .extend(raise_start(disk, data, folder, start, options, *executed, row).err());
             }
         }
         report
@@ -235,6 +238,7 @@ fn raise_start(
     data: &Path,
     folder: &Path,
     start: Offset,
+    options: &Options,
     execution: bool,
     row: &mut Partition,
 ) -> Result<(), Error> {
@@ -247,11 +251,10 @@ fn raise_start(
     if folder.ends_with(METADATA_FOLDER) || (around.clean_stop && start.0 > log.end.0) {
         return Err(Error::StartOffset(folder.to_owned(), start.0));
     }
-    let node = log_dir_identity(&**disk, data)?.map(|identity| identity.node);
-    let stopped = node.and_then(|node| Stopped::read(disk, data, node).ok());
-    let topic = stopped.as_ref().and_then(|one| one.image.topic_named(&identity.topic));
-    if topic.is_some_and(|topic| is_tiered(&topic.configs)) {
-        return Err(Error::TieredStart(folder.to_owned()));
+    match is_topic_tiered(disk, data, &identity.topic) {
+        Some(true) => return Err(Error::TieredStart(folder.to_owned())),
+        None if !options.force => return Err(Error::MayBeTiered(folder.to_owned())),
+        Some(false) | None => {}
     }
     let first = around.log_start.max(log.first);
     if start <= first {
@@ -272,6 +275,16 @@ fn raise_start(
     ));
     row.lost.push((first.0, Some(start.0)));
     Ok(())
+}
+
+/// Returns `None` if the log directory has no readable metadata, because a log itself does not show it.
+fn is_topic_tiered(disk: &Arc<dyn Disk>, data: &Path, topic: &str) -> Option<bool> {
+    if INTERNAL_TOPICS.contains(&topic) {
+        return Some(false);
+    }
+    let node = log_dir_identity(&**disk, data).ok()??.node;
+    let image = Stopped::read(disk, data, node).ok()?.image;
+    Some(image.topic_named(topic).is_some_and(|topic| is_tiered(&topic.configs)))
 }
 
 const METADATA_FOLDER: &str = "__cluster_metadata-0";

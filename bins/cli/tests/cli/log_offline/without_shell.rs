@@ -51,6 +51,24 @@ async fn a_repair_refuses_to_raise_the_start_of_a_tiered_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn without_the_metadata_a_new_start_needs_force() {
+    let (data, metadata) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let server = ServerConfig::embedded()
+        .set("log.dirs", path(&data))
+        .set("metadata.log.dir", path(&metadata));
+    let broker = Broker::start(server.build().unwrap()).await.unwrap();
+    command(&broker, "topic create orders");
+    command(&broker, "perf produce orders --records 1");
+    broker.shutdown().await.unwrap();
+    let folder = format!("{}/orders-0", path(&data));
+    let repair = ["repair", &folder, "--start-offset", "1", "--execute", "--force"];
+    let (code, _, errors) = run(&repair[..5]);
+    assert!(code != 0 && errors.contains("may be tiered"), "{errors}");
+    let (code, document, errors) = run(&repair);
+    assert_eq!((code, &document["partitions"][0]["lost"]), (0, &json!([[0, 1]])), "{errors}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_made_and_restored_without_a_shell() {
     let place = tempfile::tempdir().unwrap();
     let [logs, backup, old] = ["logs", "backup", "old"].map(|it| format!("{}/{it}", path(&place)));
