@@ -47,6 +47,17 @@ fn log_producer_id_excess(node: &Node) {
     }
 }
 
+fn log_omitted_producers(node: &Node) {
+    let producers = node.take_omitted_producers();
+    if producers > 0 {
+        tracing::warn!(
+            producers,
+            "a response to DescribeProducers was full and left out producers, so its client may miss open \
+             transactions; describe fewer partitions at a time, or lower max.producer.ids"
+        );
+    }
+}
+
 /// Names the kind of state that an internal topic stores.
 fn state_kind(topic: &str) -> &'static str {
     match topic {
@@ -91,6 +102,7 @@ pub(crate) fn log_new_events(node: &Node) {
     crate::balancer::log_new_events(node);
     log_cut_off(node);
     log_producer_id_excess(node);
+    log_omitted_producers(node);
     log_transaction_rejection(node);
     for abort in node.take_mirror_aborts() {
         tracing::warn!(

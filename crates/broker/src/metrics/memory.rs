@@ -32,5 +32,6 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
         );
     }
     page.add("headwater_producer_ids_rejected_total", &[], shared.node.rejected_producer_ids());
+    page.add("headwater_described_producers_omitted_total", &[], shared.node.omitted_producers());
     page.add("headwater_fetch_sessions_declined_total", &[], shared.node.declined_fetch_sessions());
 }

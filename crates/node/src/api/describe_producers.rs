@@ -94,9 +94,7 @@ fn producers_of(
     let producers = partition
         .with_log(LeaderEpoch::NONE, call.now, |view| view.log.active_producers())
         .map_err(|error| (code_of(&error), None))?;
-    let states: Vec<_> = producers.iter().take(*capacity).map(state).collect();
-    *capacity = capacity.saturating_sub(states.len());
-    Ok(states)
+    Ok(call.node.clients.omitted_producers.cut(&producers, capacity).iter().map(state).collect())
 }
 
 fn state(producer: &ActiveProducer) -> ProducerState {

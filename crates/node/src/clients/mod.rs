@@ -5,6 +5,7 @@
 pub(crate) mod consumer_session;
 pub(crate) mod fetch_session;
 pub(crate) mod implicit_session;
+mod omitted_producers;
 pub(crate) mod producer_ids;
 pub(crate) mod quotas;
 pub(crate) mod refused_batches;
@@ -19,6 +20,7 @@ use fetch_session::{CACHED_PARTITIONS_MAX, FetchSessions, PARTITION_BYTES_MAX};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::internal::{Budget, Memory};
 use headwater_types::Now;
+use omitted_producers::OmittedProducers;
 use parking_lot::Mutex;
 use producer_ids::ProducerIds;
 use quotas::Meters;
@@ -41,6 +43,7 @@ pub(crate) struct ClientSubsystem {
     pub auto_creations: Mutex<RecentCreations>,
     pub quotas: Mutex<Meters>,
     pub producer_ids: Arc<ProducerIds>,
+    pub omitted_producers: OmittedProducers,
     pub refused_batches: RefusedBatches,
     pub schemas: SchemaValidation,
     pub waiting_producers: WaitingProducers,
@@ -62,6 +65,7 @@ impl ClientSubsystem {
             auto_creations: Mutex::default(),
             quotas: Mutex::default(),
             producer_ids: Arc::default(),
+            omitted_producers: OmittedProducers::default(),
             refused_batches: RefusedBatches::default(),
             schemas: SchemaValidation::default(),
             waiting_producers: WaitingProducers::default(),
