@@ -66,6 +66,11 @@ pub(crate) const DEAD_HEADERS: Setting = Setting::new(
 
 pub(crate) const GROUPS: Setting =
     Setting::new("topic.creation.groups", Kind::List, "The groups of rules for new topics.");
+pub(crate) const KEEPS_ROWS: Setting = Setting::flag(
+    "topic.keep.rows",
+    "A CDC source creates the topics of keyed tables compacted, and warns of each one that loses rows.",
+)
+.or("true");
 const EXACTLY_ONCE: Setting = Setting::text(
     "exactly.once.support",
     "With required, the config is refused unless the worker and the connector deliver exactly once.",
@@ -113,7 +118,7 @@ pub(crate) const SINK: &[Setting] =
 
 /// The settings of all sources.
 pub(crate) const SOURCE: &[Setting] =
-    &[GROUPS, EXACTLY_ONCE, BOUNDARY, BOUNDARY_INTERVAL, OFFSETS_TOPIC];
+    &[GROUPS, KEEPS_ROWS, EXACTLY_ONCE, BOUNDARY, BOUNDARY_INTERVAL, OFFSETS_TOPIC];
 
 /// Another part checks these names, or they change nothing.
 const ELSEWHERE: &[Setting] = &[

@@ -16,4 +16,10 @@ pub trait Connector: Send + Sync + 'static {
     async fn validate(&self, _settings: &Settings) -> Vec<Finding> {
         Vec::new()
     }
+
+    /// The risks of a valid config. It may log in to the other system.
+    #[doc(hidden)]
+    async fn warnings(&self, _settings: &Settings) -> Vec<Finding> {
+        Vec::new()
+    }
 }

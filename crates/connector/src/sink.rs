@@ -36,6 +36,12 @@ pub trait Sink: Connector {
         false
     }
 
+    /// Whether the target has one row for each key. The worker then warns of a topic that has lost rows.
+    #[doc(hidden)]
+    fn copies_tables(&self, _settings: &Settings) -> bool {
+        false
+    }
+
     /// Opens the built-in Iceberg catalog, without the network. `settings` has only `iceberg.catalog.*`.
     #[doc(hidden)]
     fn open_warehouse(&self, _settings: &Settings) -> Result<Arc<dyn Warehouse>, Error> {

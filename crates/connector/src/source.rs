@@ -4,6 +4,7 @@ use crate::{
     Connector, Error, Progress, Record, ScanContext, Settings, SignalRecord, SignalTopic, Watermark,
 };
 use async_trait::async_trait;
+use bytestring::ByteString;
 use serde_json::Value as Json;
 
 /// Reads another system.
@@ -97,6 +98,11 @@ pub trait SourceContext: Send + Sync {
         Ok(())
     }
 
+    /// Names the topic of a captured table, before the transforms. A source calls it for each table at its start, and
+    /// before the first record of a later table.
+    #[doc(hidden)]
+    fn note_table(&self, _topic: &ByteString, _needed: Needed) {}
+
     /// The earliest timestamp among the first records of a topic's partitions. An empty or missing topic has none.
     #[doc(hidden)]
     async fn first_timestamp(&self, _topic: &str) -> Result<Option<i64>, Error> {
@@ -116,6 +122,18 @@ pub trait SourceContext: Send + Sync {
     ) -> Result<Option<SignalRecord>, Error> {
         Err(Error::fatal("this worker cannot read signals from a topic"))
     }
+}
+
+/// The records that a topic must keep, so that a new consumer gets all rows of its table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Needed {
+    /// The table has no key, so its topic is only a log.
+    Nothing,
+    /// Each record has a key and the whole row, so compaction suits the topic.
+    LastOfKey,
+    /// A record may lack its key or a part of its row, or no record shows a delete.
+    All,
 }
 
 /// Records, and the offsets from which a task would go on after them.

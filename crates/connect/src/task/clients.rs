@@ -11,6 +11,7 @@ use crate::connector_config::Checked;
 use crate::iceberg::is_managed;
 use crate::memory::{fit_largest_record, prefetch_bytes};
 use headwater_client::{AdminClient, AdminError, ClientConfig, ConfigError, Disposition, Security};
+use headwater_client::{Refusal, Subject};
 use headwater_connector::{Error, Finding, Properties};
 use headwater_consumer::{
     Consumer, ConsumerConfig, ConsumerError, Isolation, OffsetReset, Settings,
@@ -90,6 +91,18 @@ impl Clients {
     pub fn admin(&self) -> AdminClient {
         let (security, config) = self.admin.clone();
         AdminClient::with_security(config, security)
+    }
+
+    /// An admin client of the producer's cluster.
+    pub fn producer_admin(&self) -> AdminClient {
+        let (security, config) = self.producer.clone();
+        let servers = [("bootstrap.servers", config.producer.bootstrap_servers)];
+        match ClientConfig::from_properties(servers) {
+            Ok(own) if own.bootstrap != self.admin.1.bootstrap => {
+                AdminClient::with_security(own, security)
+            }
+            _ => self.admin(),
+        }
     }
 
     /// The consumer group of a sink, and an admin client of the consumer's cluster.
@@ -298,6 +311,16 @@ pub(crate) fn produce_error(mut error: &ProduceError) -> Error {
         ProduceError::CommitInDoubt { .. } => false,
         _ => error.disposition() == Disposition::Fatal,
     };
+    if let ProduceError::Refused(Refusal { subject: Subject::Partition { topic, .. }, .. }) = error
+        && error.error_code() == Some(headwater_client::ErrorCode::InvalidRecord)
+    {
+        let cure = format!(
+            "a compacted topic rejects a record without a key, such as a truncate event: if that is the cause, run \
+             `headwater config alter --topic {topic} --set cleanup.policy=delete --set retention.ms=-1`, and restart \
+             the task"
+        );
+        return classified(error, Some(&cure), is_fatal);
+    }
     classified(error, error.remedy(), is_fatal)
 }
 

@@ -111,7 +111,10 @@ pub(super) async fn need_to_write(
     Ok(())
 }
 
-async fn missing(admin: &AdminClient, mut topics: Vec<String>) -> Result<Vec<String>, Error> {
+pub(super) async fn missing(
+    admin: &AdminClient,
+    mut topics: Vec<String>,
+) -> Result<Vec<String>, Error> {
     refresh(admin.client(), MetadataRequestFor::Topics(topics.clone())).await?;
     let cluster = admin.client().cluster();
     let unknown = Some(ErrorCode::UnknownTopicOrPartition.code());

@@ -17,6 +17,7 @@ mod predecessor;
 mod registry;
 mod replay;
 mod requirements;
+mod retention;
 mod secrets;
 mod signals;
 mod sink;
@@ -293,6 +294,11 @@ impl Runtime {
         let findings = findings.unwrap_or_else(|it| vec![Finding::new("connector.class", it)]);
         for finding in findings {
             checked.refuse(&finding.name, config.secrets.hide(&finding.message));
+        }
+        if checked.errors.is_empty() {
+            let asking = async { Ok(config.plugin.connector().warnings(&config.own).await) };
+            let hide = |it: Finding| Finding::new(it.name, config.secrets.hide(&it.message));
+            checked.warnings.extend(bounded(asking).await.into_iter().flatten().map(hide));
         }
         checked
     }

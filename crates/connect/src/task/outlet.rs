@@ -6,6 +6,7 @@ use super::creation::{create_missing, need_to_write};
 use super::guard::Requirement;
 use super::ledger::Ledger;
 use super::pipeline::{Encoded, Fault, Pipeline};
+use super::retention::Tables;
 use super::supervisor::Usage;
 use super::tolerance::{Retries, Tolerance};
 use futures_util::future::try_join_all;
@@ -153,6 +154,7 @@ pub(super) struct Outlet<'a> {
     pipeline: Pipeline,
     encoded: Encoded,
     admin: AdminClient,
+    tables: &'a Tables<'a>,
     usage: Usage,
     /// The topics that the producer has seen.
     known: BTreeSet<ByteString>,
@@ -169,7 +171,7 @@ pub(super) struct Outlet<'a> {
 impl<'a> Outlet<'a> {
     pub fn new(
         tolerance: Tolerance<'a>,
-        pipeline: Pipeline,
+        (pipeline, tables): (Pipeline, &'a Tables<'a>),
         (ledger, oversized): (&'a Mutex<Ledger>, &'a Oversized),
         share: &'a Share<'a>,
         flights: mpsc::UnboundedSender<Flight<'a>>,
@@ -181,6 +183,7 @@ impl<'a> Outlet<'a> {
             pipeline,
             encoded,
             admin,
+            tables,
             usage,
             known,
             counts,
@@ -364,12 +367,17 @@ impl<'a> Outlet<'a> {
             return Ok(());
         }
         Box::pin(need_to_write(&task.guard, &self.admin, &new)).await?;
+        if task.shared.worker.creates_topics {
+            Box::pin(self.tables.create(&new)).await?;
+        }
         if config.creation.has_rules() {
             let rule = |topic: &str, _| config.creation.rule(topic).cloned();
             Box::pin(create_missing(&self.admin, new.clone(), rule)).await?;
         }
         let introductions: Vec<_> = new.iter().map(|topic| way.partitions(topic)).collect();
-        try_join_all(introductions).await.map(drop).map_err(|error| produce_error(&error))
+        try_join_all(introductions).await.map_err(|error| produce_error(&error))?;
+        self.tables.check_soon();
+        Ok(())
     }
 
     fn launch(

@@ -157,6 +157,10 @@ pub(super) struct Started {
     pub identity: TopicIdentity,
     /// The record before the start, if the log has confirmed it. The consumer then validates its leader epoch.
     pub after: Option<Checkpoint>,
+    /// The sink begins at the start of a log that has lost records, and has not read those.
+    pub lacks_start: bool,
+    /// The time of the last commit, if the sink continues after a record that it has read.
+    pub read_ms: Option<u64>,
 }
 
 /// The cluster and the group of a sink task.
@@ -326,7 +330,12 @@ impl Positions {
         let after = start.mark.record.filter(|record| {
             record.next_offset() == start.mark.next && verdicts.contains(&(*record, Verdict::Valid))
         });
-        Ok((partition.clone(), Started { start, identity, after }))
+        let is_new = facts.own.or(facts.group).is_none() || start.reason == StartReason::Reset;
+        let is_at_start = facts.log.start > 0 && start.mark.next == facts.log.start;
+        let lacks_start = (is_new && is_at_start) || !start.expired.is_empty();
+        let times = [facts.own, facts.group].into_iter().filter_map(|it| Some(it?.mark?.time_ms));
+        let read_ms = times.max().filter(|_| start.mark.record.is_some());
+        Ok((partition.clone(), Started { start, identity, after, lacks_start, read_ms }))
     }
 
     async fn verify(&self, at: &TopicPartition, record: &Checkpoint) -> Result<Verdict, Error> {

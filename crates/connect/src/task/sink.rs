@@ -9,12 +9,14 @@ use super::mark::Mark;
 use super::pipeline::Pipeline;
 use super::positions::{self, ClusterTopics, Marks, Positions, Started, named, unnamed};
 use super::predecessor;
+use super::retention;
 use super::status::now_ms;
 use super::supervisor::{End, Target, Task, Usage};
 use super::table;
 use super::tolerance::{DeadLetters, Tolerance};
 use super::writer::{Open, Reports, Writer};
 use crate::connector_config::{ConnectorConfig, TOPICS};
+use futures_util::FutureExt;
 use headwater_connector::internal::REFUSED;
 use headwater_connector::{Error, Sink, SinkContext, SinkPosition, SinkStart};
 use headwater_consumer::{Record as Raw, StartAt, TopicPartition};
@@ -50,7 +52,7 @@ pub(super) async fn run(
         pipeline.ignore_windows();
     }
     task.status.reads_uncommitted.store(config.clients.reads_uncommitted(), Ordering::Relaxed);
-    let tolerance = Tolerance { task, config };
+    let (tolerance, copies_tables) = (Tolerance { task, config }, sink.copies_tables(&config.own));
     let (reporter, reports) = mpsc::unbounded_channel();
     let mut context = SinkContext::default();
     context.name.clone_from(&task.spec.connector);
@@ -100,7 +102,8 @@ pub(super) async fn run(
     let writer =
         Writer { tolerance, sink, pipeline, letters, reports, usage, open: BTreeMap::new() };
     let (open, unflushed) = Default::default();
-    let mut run = Run { task, feed, positions, reader, writer, open, unflushed, next_start };
+    let mut run =
+        Run { task, feed, positions, reader, writer, open, unflushed, next_start, copies_tables };
     let outcome = run.serve().await;
     // The next run seeks before any partition flows.
     run.feed.flow(&Partitions::new());
@@ -124,6 +127,7 @@ struct Run<'a> {
     /// The first offset of each partition that the sink has got and not flushed.
     unflushed: BTreeMap<TopicPartition, i64>,
     next_start: Instant,
+    copies_tables: bool,
 }
 
 impl Run<'_> {
@@ -202,8 +206,12 @@ impl Run<'_> {
         let Some(started) = self.ask(positions.start(&new, &own, &memory)).await? else {
             return self.close(new).await;
         };
+        if self.copies_tables {
+            let checking = retention::check_copy(&positions.admin, &task.status, &started);
+            self.ask(checking.map(Ok)).await?;
+        }
         let mut starts = BTreeMap::new();
-        for (partition, Started { start, identity, after }) in started {
+        for (partition, Started { start, identity, after, .. }) in started {
             positions::report(&self.task.status, &partition, &start);
             let mark = start.mark;
             // An error says that the partition has gone, and the news follows.

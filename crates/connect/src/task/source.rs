@@ -4,6 +4,7 @@ use super::creation::first_timestamp;
 use super::ledger::Ledger;
 use super::outlet::{Outlet, Oversized, Way, acknowledge};
 use super::pipeline::Pipeline;
+use super::retention::Tables;
 use super::signals::Signals;
 use super::supervisor::{End, Target, Task};
 use super::tolerance::Tolerance;
@@ -11,7 +12,7 @@ use super::transactions::{self, Transactional};
 use crate::connector_config::ConnectorConfig;
 use crate::offsets::{Offsets, Partition, Store, check_flat};
 use headwater_connector::{Batch, Error, Json, Progress, Source, SourceContext, async_trait};
-use headwater_connector::{SignalRecord, SignalTopic};
+use headwater_connector::{ByteString, SignalRecord, SignalTopic, internal::Needed};
 use parking_lot::Mutex;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +34,7 @@ pub(super) struct Run<'a> {
     pub oversized: &'a Oversized,
     /// A transaction of this run is committed.
     pub has_committed: &'a AtomicBool,
+    tables: Tables<'a>,
     ledger: Mutex<Ledger>,
     /// The connector waits until an offset is stored.
     is_awaited: Notify,
@@ -90,6 +92,10 @@ impl SourceContext for Context<'_> {
             sleep(STORED_POLL).await;
         }
         Ok(())
+    }
+
+    fn note_table(&self, topic: &ByteString, needed: Needed) {
+        self.run.tables.note(topic, needed);
     }
 
     async fn first_timestamp(&self, topic: &str) -> Result<Option<i64>, Error> {
@@ -151,6 +157,7 @@ async fn run_once(
         is_finished,
         oversized,
         has_committed,
+        tables: Tables::new(config),
         ledger: Mutex::default(),
         is_awaited: Notify::new(),
     };
@@ -159,7 +166,7 @@ async fn run_once(
         (mpsc::channel(1), mpsc::unbounded_channel());
     let context = Context { run: &run, first, batches: sender, signals: Signals::default() };
     let (tolerance, books) = (Tolerance { task, config }, (&run.ledger, run.oversized));
-    let outlet = Outlet::new(tolerance, pipeline, books, &share, flights);
+    let outlet = Outlet::new(tolerance, (pipeline, &run.tables), books, &share, flights);
     // After an error of the outlet, the records before it are still acknowledged.
     let sending = async {
         Ok(match transactional {
@@ -172,6 +179,7 @@ async fn run_once(
     let outcome = tokio::select! {
         outcome = run.drive(context, delivering) => outcome,
         error = run.store_regularly() => Err(error),
+        never = Box::pin(run.tables.watch(task)) => match never {},
     };
     if outcome == Ok(End::Finished) {
         while !run.store().await? {

@@ -49,6 +49,9 @@ pub struct Recorded {
     /// The timestamp of each topic's first record.
     #[doc(hidden)]
     pub first_timestamp: Option<i64>,
+    /// The topics of the tables that the source has named.
+    #[doc(hidden)]
+    pub tables: std::collections::BTreeMap<String, crate::internal::Needed>,
     /// The keys and values in the topic for signals.
     signals: Vec<(String, String)>,
 }
@@ -148,6 +151,10 @@ impl SourceContext for Recorder {
 
     fn progress(&self) -> &Progress {
         &self.progress
+    }
+
+    fn note_table(&self, topic: &crate::ByteString, needed: crate::internal::Needed) {
+        self.state.lock().tables.insert(topic.to_string(), needed);
     }
 
     async fn offset(&self, _: &Json) -> Result<Option<Json>, Error> {

@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The offset's field. It is JSON in a text: the version, and then `[cause, table, has_started, time_ms]`.
 const FIELD: &str = "headwater_gaps";
+/// The gaps of [`Cause::Rewrite`] have the same form. Earlier releases would reject that cause in [`FIELD`].
+const REWRITES_FIELD: &str = "headwater_rewrites";
 const VERSION: u64 = 1;
 /// The status and the offset name no more tables for one cause. The log has the others.
 const TABLES_MAX: usize = 100;
@@ -30,12 +32,14 @@ pub enum Cause {
     /// A signal has said that the topic is new.
     Recreated,
     Replaced,
+    /// DDL has rewritten a table for a wider type, and may have changed values on the way.
+    Rewrite,
     Truncate,
     /// DDL has changed the values of a column.
     Values,
 }
 
-const CAUSES: [(Cause, &str); 9] = [
+const CAUSES: [(Cause, &str); 10] = [
     (Cause::Cascade, "cascade"),
     (Cause::Key, "key"),
     (Cause::KeyType, "key type"),
@@ -43,6 +47,7 @@ const CAUSES: [(Cause, &str); 9] = [
     (Cause::Placeholder, "placeholder"),
     (Cause::Recreated, "recreated"),
     (Cause::Replaced, "replaced"),
+    (Cause::Rewrite, "rewrite"),
     (Cause::Truncate, "truncate"),
     (Cause::Values, "values"),
 ];
@@ -50,7 +55,7 @@ const CAUSES: [(Cause, &str); 9] = [
 impl Cause {
     /// Whether a snapshot alone makes the topic equal to its table.
     fn ends_with_snapshot(self) -> bool {
-        matches!(self, Self::Placeholder | Self::Recreated | Self::Values)
+        matches!(self, Self::Placeholder | Self::Recreated | Self::Rewrite | Self::Values)
     }
 
     pub(crate) fn warning(self, tables: &str) -> String {
@@ -84,10 +89,14 @@ impl Cause {
                 "the topic does not show that {tables} was dropped, renamed or replaced: {REFILL}; if it is gone \
                  for good, exclude it"
             ),
+            Self::Rewrite => format!(
+                "ALTER TABLE ... TYPE has rewritten {tables}, and the log does not show whether USING has changed \
+                 values: {SNAPSHOT}, which also ends this warning"
+            ),
             Self::Truncate => format!(
                 "the topic keeps the rows that TRUNCATE has removed from {tables}: {REFILL}; in future use DELETE, \
                  or set skipped.operations=none, which helps only a consumer that applies truncate events, such as \
-                 the JDBC sink with truncate.enabled=true on a topic with one partition"
+                 the JDBC sink with truncate.enabled=true on an uncompacted topic with one partition"
             ),
             Self::Values => format!(
                 "the topic has outdated values of {tables}, because DDL has filled or converted a column: {SNAPSHOT}"
@@ -124,20 +133,24 @@ impl Gaps {
             }
             Some(gaps)
         };
-        load_field(offset, FIELD, parse).map(Option::unwrap_or_default)
+        let mut gaps = load_field(offset, FIELD, parse)?.unwrap_or_default();
+        gaps.by_cause
+            .extend(load_field(offset, REWRITES_FIELD, parse)?.unwrap_or_default().by_cause);
+        Ok(gaps)
     }
 
     pub(crate) fn store(&self, offset: &mut Json) {
-        let mut list = Vec::new();
+        let mut lists = BTreeMap::new();
         for (cause, name) in CAUSES {
-            let tables = self.by_cause.get(&cause).into_iter().flatten();
-            list.extend(
-                tables.map(|(table, gap)| json!([name, table, gap.has_started, gap.time_ms])),
-            );
+            let field = if cause == Cause::Rewrite { REWRITES_FIELD } else { FIELD };
+            for (table, gap) in self.by_cause.get(&cause).into_iter().flatten() {
+                let list = lists.entry(field).or_insert_with(|| vec![Json::from(VERSION)]);
+                list.push(json!([name, table, gap.has_started, gap.time_ms]));
+            }
         }
-        if let Some(fields) = offset.as_object_mut().filter(|_| !list.is_empty()) {
-            list.insert(0, VERSION.into());
-            fields.insert(FIELD.to_owned(), Json::from(list).to_string().into());
+        let Some(fields) = offset.as_object_mut() else { return };
+        for (field, list) in lists {
+            fields.insert(field.to_owned(), Json::from(list).to_string().into());
         }
     }
 
@@ -230,7 +243,9 @@ mod tests {
         gaps.insert("s.a", Cause::Values, 7);
         gaps.start_repairs(|it| it == "s.a");
         gaps.insert("s.a", Cause::Key, 7);
+        gaps.insert("s.a", Cause::Rewrite, 7);
         gaps.store(&mut offset);
+        assert_eq!(offset[REWRITES_FIELD], r#"[1,["rewrite","s.a",false,7]]"#);
         assert_eq!(offset[FIELD], r#"[1,["key","s.a",false,7],["values","s.a",true,7]]"#);
         assert_eq!(Gaps::load(Some(&offset)).unwrap().by_cause, gaps.by_cause);
         for text in ["[2]", "{}", r#"[1,["new","s.a",true,7]]"#, r#"[1,["key","s.a"]]"#] {

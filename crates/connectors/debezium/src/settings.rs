@@ -5,6 +5,7 @@ use crate::mask::Masks;
 use crate::modes::{BinaryMode, DecimalMode, TimeMode};
 use crate::names::{self, Adjustment};
 use bytestring::ByteString;
+use headwater_connector::internal::Needed;
 use headwater_connector::{Finding, Kind, Setting, Settings};
 use std::time::Duration;
 
@@ -354,6 +355,16 @@ impl Common {
 
     pub fn skips(&self, operation: &str) -> bool {
         self.skipped.iter().any(|it| it == operation)
+    }
+
+    /// The records that a table's topic must keep. With `is_whole`, each change of a row has its key and all values.
+    pub fn needed(&self, has_key: bool, is_whole: bool) -> Needed {
+        match has_key {
+            false => Needed::Nothing,
+            // A truncate event has no key. Without deletes, compaction would keep each row for good.
+            true if is_whole && self.skips("t") && !self.skips("d") => Needed::LastOfKey,
+            true => Needed::All,
+        }
     }
 
     pub fn is_in_snapshot(&self, table: &str) -> bool {

@@ -98,7 +98,7 @@ impl<'a> Warnings<'a> {
         let (mut shown, progress) = (self.shown.lock(), self.context.progress());
         let is_new = shown.gaps.insert(table, cause, now_ms());
         match cause {
-            Cause::Cascade => {}
+            Cause::Cascade | Cause::Rewrite => {}
             Cause::Placeholder => {
                 shown.placeholders += 1;
                 progress.set("updates_with_placeholder", shown.placeholders);

@@ -2,6 +2,7 @@
 
 use crate::column_type::ColumnType;
 use crate::config::Config;
+use crate::constraints::{Breach, Constraint};
 use crate::layout::Column;
 use crate::mysql::Mysql;
 use crate::postgres::Postgres;
@@ -21,6 +22,8 @@ pub(crate) const IDLE_SECONDS_MAX: u32 = 300;
 pub(crate) enum Failure {
     /// Only the record is at fault.
     Record(String),
+    /// The record breaks a foreign key or a unique constraint.
+    Breach(Breach),
     /// The user lacks a permission.
     Denied(Error),
     Task(Error),
@@ -31,6 +34,12 @@ impl Failure {
     pub fn of_row(config: &Config, message: &str, code: fmt::Arguments<'_>) -> Self {
         let message = if config.hides_values { "[hidden]" } else { message };
         Self::Record(format!("the database rejects the row: {message} ({code})"))
+    }
+
+    /// The record's failure comes from a foreign key, or else from a unique constraint.
+    pub fn of_constraint(self, is_foreign: bool, name: Option<&str>) -> Self {
+        let Self::Record(reason) = self else { return self };
+        Self::Breach(Breach { reason, is_foreign, name: name.map(str::to_owned) })
     }
 }
 
@@ -49,7 +58,7 @@ impl From<Error> for Failure {
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Record(reason) => Self::fatal(reason),
+            Failure::Record(reason) | Failure::Breach(Breach { reason, .. }) => Self::fatal(reason),
             Failure::Denied(error) | Failure::Task(error) => error,
         }
     }
@@ -128,6 +137,10 @@ pub(crate) trait Database: Send {
 
     /// `None` means that the table does not exist.
     async fn columns(&mut self, table: &TableName) -> Result<Option<ColumnTypes>, Failure>;
+
+    /// The unique indexes of an existing table, and the foreign keys that this session checks for it. It may run in a
+    /// transaction.
+    async fn constraints(&mut self, table: &TableName) -> Result<Vec<Constraint>, Failure>;
 
     /// Fails if the server would not roll back the table's rows, or would not find a row by the key of an upsert.
     async fn check_table(

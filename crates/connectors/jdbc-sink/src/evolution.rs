@@ -46,6 +46,7 @@ pub(crate) async fn run(
         Ok(()) => Ok(None),
         Err(Failure::Task(error)) if error.is_transient() => Err(error.into()),
         Err(Failure::Record(reason)) => Ok(Some(reason)),
+        Err(Failure::Breach(breach)) => Ok(Some(breach.reason)),
         Err(Failure::Denied(error) | Failure::Task(error)) => Ok(Some(error.to_string())),
     }
 }

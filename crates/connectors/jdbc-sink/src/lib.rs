@@ -25,6 +25,7 @@ mod catalogue;
 mod change;
 mod column_type;
 mod config;
+mod constraints;
 mod database;
 mod evolution;
 mod form;
@@ -39,7 +40,7 @@ mod rows;
 mod task;
 mod text;
 
-use config::{Config, KeyMode};
+use config::{Config, KeyMode, Mode};
 use headwater_connector::{
     Connector, Error, Finding, Setting, Settings, Sink, SinkContext, SinkTask, TopicPartition,
     async_trait,
@@ -71,12 +72,23 @@ impl Connector for JdbcSink {
             Err(finding) => vec![finding],
         }
     }
+
+    async fn warnings(&self, settings: &Settings) -> Vec<Finding> {
+        let Ok(config) = Config::new(settings) else { return Vec::new() };
+        // `validate` has reported a failed login.
+        constraints::warnings(settings, &Arc::new(config)).await.unwrap_or_default()
+    }
 }
 
 #[async_trait]
 impl Sink for JdbcSink {
     fn uses_keys(&self, settings: &Settings) -> bool {
         Config::new(settings).is_ok_and(|config| config.key_mode == KeyMode::RecordKey)
+    }
+
+    fn copies_tables(&self, settings: &Settings) -> bool {
+        Config::new(settings)
+            .is_ok_and(|config| config.mode != Mode::Insert && config.key_mode != KeyMode::Kafka)
     }
 
     async fn start(

@@ -12,6 +12,7 @@
 //! the same records again.
 
 use crate::config::Config;
+use crate::constraints::Breach;
 use crate::database::{self, Constraints, Database, Dialect, Failure, TableName, fields};
 use headwater_connector::{
     Error, Record, Settings, SinkContext, SinkPosition, SinkStart, TopicPartition,
@@ -194,7 +195,9 @@ impl Offsets {
         }
         match run(database, &statements).await {
             // No lock keeps another task from inserting the same row.
-            Err(Failure::Record(reason)) => Err(moved(&format!(": {reason}"))),
+            Err(Failure::Record(reason) | Failure::Breach(Breach { reason, .. })) => {
+                Err(moved(&format!(": {reason}")))
+            }
             outcome => outcome,
         }
     }

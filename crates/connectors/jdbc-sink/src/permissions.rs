@@ -34,7 +34,7 @@ pub(crate) async fn check(settings: &Settings, config: &Arc<Config>) -> Vec<Find
 }
 
 /// The tables that the config alone names, each with a topic. A transform may send records elsewhere.
-fn tables<'a>(settings: &'a Settings, config: &Config) -> BTreeMap<TableName, &'a str> {
+pub(crate) fn tables<'a>(settings: &'a Settings, config: &Config) -> BTreeMap<TableName, &'a str> {
     let given = |name: &str| settings.given().get(name).map_or("", |value| value.trim());
     let topics = match () {
         () if !config.table_format.contains("${") => vec![""],

@@ -110,6 +110,7 @@ impl Plans {
             Ok(None) => return Ok(None),
             Ok(Some(plan)) => Ok(Arc::new(plan)),
             Err(Failure::Record(reason)) => Err(reason),
+            Err(Failure::Breach(breach)) => Err(breach.reason),
             Err(failure) => return Err(failure),
         };
         self.oldest.get_or_insert_with(Instant::now);

@@ -12,6 +12,7 @@ use headwater_connector::{
     async_trait,
 };
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 /// The task remembers so many refused alterations. It tries further ones for each record.
@@ -161,32 +162,42 @@ impl Task {
         rows: &Rows,
         written: &mut Written,
     ) -> Result<(), Failure> {
-        let mut parts = vec![rows.list.as_slice()];
+        let (mut parts, mut constraints) = (vec![rows.list.as_slice()], BTreeMap::new());
         while let Some(part) = parts.pop() {
             self.database.query("SAVEPOINT part").await?;
-            let reason = match self.database.send(rows, part).await {
+            let outcome = match self.database.send(rows, part).await {
                 Ok(()) => {
                     self.database.query("RELEASE SAVEPOINT part").await?;
                     continue;
                 }
-                Err(Failure::Record(reason)) => reason,
+                Err(Failure::Record(reason)) => Ok(reason),
+                Err(Failure::Breach(breach)) => Err(breach),
                 Err(failure) => return Err(failure),
             };
             self.database.query("ROLLBACK TO SAVEPOINT part; RELEASE SAVEPOINT part").await?;
-            match part {
-                [row] if self.context.tolerates_errors => {
-                    written.reject(row.index, self.advise_row(records, row, reason))
+            let [row] = part else {
+                let (earlier, later) = part.split_at(part.len() / 2);
+                parts.extend([later, earlier]);
+                continue;
+            };
+            let reason = match outcome {
+                Ok(reason) => self.advise_row(records, row, reason),
+                Err(breach) => {
+                    let Plan { table, columns, .. } = &*row.plan;
+                    let all = match constraints.entry(table) {
+                        Entry::Occupied(known) => known.into_mut(),
+                        Entry::Vacant(new) => new.insert(self.database.constraints(table).await?),
+                    };
+                    let key = columns.iter().filter(|it| it.is_key).map(|it| it.name.clone());
+                    let reason = breach.explain(&self.config, all, &Vec::from_iter(key));
+                    self.advise_row(records, row, reason)
                 }
-                [row] => {
-                    written.rejected.clear();
-                    written.reject(row.index, self.advise_row(records, row, reason));
-                    break;
-                }
-                _ => {
-                    let (earlier, later) = part.split_at(part.len() / 2);
-                    parts.extend([later, earlier]);
-                }
+            };
+            if !self.context.tolerates_errors {
+                written.rejected.clear();
+                parts.clear();
             }
+            written.reject(row.index, reason);
         }
         written.rejected.sort_by_key(|rejected| rejected.index);
         Ok(())

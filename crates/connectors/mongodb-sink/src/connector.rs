@@ -40,6 +40,11 @@ impl Sink for MongodbSink {
         config.in_use().is_ok_and(|all| all.iter().any(|rules| rules.uses_keys()))
     }
 
+    fn copies_tables(&self, settings: &Settings) -> bool {
+        let Ok(config) = Config::new(settings) else { return false };
+        config.in_use().is_ok_and(|all| all.iter().any(|rules| rules.copies_table()))
+    }
+
     async fn start(
         &self,
         settings: &Settings,
@@ -67,6 +72,10 @@ impl Connector for MongodbDebeziumSink {
 #[async_trait]
 impl Sink for MongodbDebeziumSink {
     fn uses_keys(&self, _: &Settings) -> bool {
+        true
+    }
+
+    fn copies_tables(&self, _: &Settings) -> bool {
         true
     }
 

@@ -109,6 +109,13 @@ impl Rules {
         ids.is_from_key() || self.namespace.uses_key() || self.actions().contains(&"remove")
     }
 
+    /// Whether a record replaces the document of an earlier one.
+    pub fn copies_table(&self) -> bool {
+        let Mode::Documents { ids, write, .. } = &self.mode else { return true };
+        write.actions().contains(&"update")
+            && !matches!(ids, Ids::ObjectId | Ids::Uuid { .. } | Ids::KafkaMetaData)
+    }
+
     /// The server's names for the permissions that the writes need.
     pub fn actions(&self) -> Vec<&'static str> {
         match &self.mode {

@@ -48,6 +48,7 @@ impl Layout {
         name: &Name,
         definition: &Definition,
     ) -> Result<Self, Error> {
+        task.note_topic(name, definition);
         let (config, common) = (task.config, &task.config.common);
         let names: Vec<_> = definition.columns.iter().map(|it| it.name.as_str()).collect();
         let custom = common.custom_key(&name.to_string(), &names);

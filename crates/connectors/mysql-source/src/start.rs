@@ -202,11 +202,15 @@ impl Start<'_> {
     }
 }
 
-/// Notes the schema of each table's key, because DDL may change it before the table's next record.
+/// Notes each table's topic, and the schema of its key, because DDL may change it before the table's next record.
 fn note_keys(task: &Task<'_>, tables: &Tables, listed: &[Listed]) {
-    for Listed { name, .. } in listed.iter().filter(|_| task.keys.is_new()) {
-        // The table's first record reports an error.
-        drop(tables.definition(task, name).map(|it| Layout::new(task, name, &it)));
+    for Listed { name, .. } in listed {
+        let Some(definition) = tables.definition(task, name) else { continue };
+        task.note_topic(name, &definition);
+        if task.keys.is_new() {
+            // The table's first record reports an error.
+            drop(Layout::new(task, name, &definition));
+        }
     }
 }
 

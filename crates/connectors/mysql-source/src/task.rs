@@ -121,6 +121,16 @@ impl<'a> Task<'a> {
         self.warnings.remove(NO_TABLE);
     }
 
+    /// Names the topic of a captured table to the worker.
+    pub(crate) fn note_topic(&self, name: &Name, definition: &Definition) {
+        let common = &self.config.common;
+        let columns: Vec<_> = definition.columns.iter().map(|it| it.name.as_str()).collect();
+        let has_key = !definition.key.is_empty()
+            || !common.custom_key(&name.to_string(), &columns).is_empty();
+        let topic = common.topic(&[&name.database, &name.table]);
+        self.context.note_table(&topic, common.needed(has_key, true));
+    }
+
     /// The log has a change that no record can show.
     pub(crate) fn unreadable(&self, place: &Place, fact: &str, fix: &str) -> Result<(), Error> {
         if self.config.fails_on_unreadable {

@@ -39,12 +39,20 @@ impl Connector for PostgresSink {
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
         self.sink.validate(settings).await
     }
+
+    async fn warnings(&self, settings: &Settings) -> Vec<Finding> {
+        self.sink.warnings(settings).await
+    }
 }
 
 #[async_trait]
 impl Sink for PostgresSink {
     fn uses_keys(&self, settings: &Settings) -> bool {
         self.sink.uses_keys(settings)
+    }
+
+    fn copies_tables(&self, settings: &Settings) -> bool {
+        self.sink.copies_tables(settings)
     }
 
     async fn start(

@@ -54,6 +54,7 @@ pub(crate) async fn run(task: &Task<'_>, wire: &mut Wire) -> Result<(), Error> {
         )
     }));
     warnings.extend(structures.risks(config, &captured));
+    warnings.extend(structures.describe(task, &captured));
 
     let (mut observed, mut missed) = (Vec::new(), BTreeSet::new());
     for table in &captured {

@@ -3,6 +3,7 @@
 //! The log has neither DDL nor the rows that it changes. So each offset has a fingerprint of the tables at the last
 //! audit. A transaction's id in the catalog tells an `ALTER TABLE` that rewrites a table from a `VACUUM FULL`.
 
+use crate::labels::Label;
 use headwater_connector::{Error, Json};
 use headwater_debezium::gaps::load_field;
 use md5::{Digest, Md5};
@@ -38,6 +39,8 @@ pub(crate) struct Structure {
     pub columns: Vec<Column>,
     /// The names of the columns in the records' key.
     pub key: Vec<String>,
+    /// The key has a `char(n)` without its trailing spaces.
+    pub has_trimmed_key: bool,
     /// The table itself, or else its partitions.
     pub leaves: Vec<Leaf>,
 }
@@ -54,8 +57,22 @@ pub(crate) struct Column {
     /// An identity, or a stored generated column.
     pub is_generated: bool,
     pub may_be_large: bool,
+    /// The log has its value for a deleted row.
+    pub is_in_deletes: bool,
+    /// The type within its domains and arrays, if that is `char(n)` or an enum.
+    pub inner: Option<Inner>,
     /// The transaction that has last altered it.
     pub xid: u32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Inner {
+    Char {
+        is_array: bool,
+        has_one_character: bool,
+    },
+    /// With the type's OID.
+    Enum(u32),
 }
 
 /// A table that stores rows.
@@ -83,6 +100,10 @@ pub(crate) enum Suspect<'a> {
     },
     /// The column has other values in the rows that are not newer than these transactions.
     Values(&'a Column, Vec<u32>),
+    /// The same for a rewrite that keeps all values, unless it has `USING`. The catalog does not show that.
+    Widened(&'a Column, Vec<u32>),
+    /// The column's enum has a new name for this label.
+    Label(&'a Column, &'a Label),
     RemovedLeaf,
     AttachedLeaf(&'a Leaf, u32),
     /// `TRUNCATE` or `VACUUM FULL` has given a partition a new file.
@@ -168,15 +189,14 @@ impl Fingerprint {
             false => column.word(),
         };
         Self {
-            key: hash(&now.key.join("\0")),
+            key: now.key_hash(),
             files: now.leaves.iter().map(|it| (it.oid, it.file)).collect(),
             columns: now.columns.iter().enumerate().map(word).collect(),
         }
     }
 
     fn compare<'a>(&self, now: &'a Structure) -> Vec<Suspect<'a>> {
-        let mut suspects =
-            Vec::from_iter((hash(&now.key.join("\0")) != self.key).then_some(Suspect::Key));
+        let mut suspects = Vec::from_iter((now.key_hash() != self.key).then_some(Suspect::Key));
         let has_new_type = |(column, old): &(&Column, &u32)| {
             let old = **old;
             let stays_text = old & FAMILY == TEXT && column.word() & FAMILY == TEXT;
@@ -200,15 +220,23 @@ impl Fingerprint {
         if rewrite.is_none() {
             suspects.extend(rewritten.into_iter().map(Suspect::RewrittenLeaf));
         }
-        let columns = self.changed_columns(&now.columns, rewrite).into_iter();
-        suspects.extend(
-            columns.map(|it| Suspect::Values(it, rewrite.into_iter().chain([it.xid]).collect())),
-        );
+        let (changed, mut widened) = self.changed_columns(&now.columns, rewrite);
+        let xids = |column: &Column| rewrite.into_iter().chain([column.xid]).collect();
+        // A wider key is common, and the fix for a converted one would be a new topic.
+        widened.retain(|it| !now.key.contains(&it.name));
+        suspects.extend(changed.into_iter().map(|it| Suspect::Values(it, xids(it))));
+        suspects.extend(widened.into_iter().map(|it| Suspect::Widened(it, xids(it))));
         suspects
     }
 
-    /// `rewrite` is the transaction that has rewritten the table.
-    fn changed_columns<'a>(&self, now: &'a [Column], rewrite: Option<u32>) -> Vec<&'a Column> {
+    /// The columns with other values, and those that `USING` may have changed. `rewrite` is the transaction that has
+    /// last rewritten the table.
+    fn changed_columns<'a>(
+        &self,
+        now: &'a [Column],
+        rewrite: Option<u32>,
+    ) -> (Vec<&'a Column>, Vec<&'a Column>) {
+        let mut widened = Vec::new();
         let (mut changed, mut altered, mut has_new_type) = (Vec::new(), Vec::new(), false);
         for (place, column) in now.iter().enumerate().filter(|it| !it.1.name.is_empty()) {
             let (new, is_in_rewrite) = (column.word(), rewrite == Some(column.xid));
@@ -223,7 +251,11 @@ impl Fingerprint {
                 }
                 Some(old) if (old ^ new) & KIND != 0 => {
                     has_new_type = true;
-                    changed.extend((rewrite.is_some() && !widens(*old, new)).then_some(column));
+                    if rewrite.is_some() && !widens(*old, new) {
+                        changed.push(column);
+                    } else if is_in_rewrite || (rewrite.is_some() && needs_rewrite(*old, new)) {
+                        widened.push(column);
+                    }
                 }
                 // Each rewrite alters a column that has its value in the catalog.
                 Some(old) => {
@@ -232,7 +264,17 @@ impl Fingerprint {
             }
         }
         // Without another reason for the rewrite, `USING` has converted a column to its own type.
-        if changed.is_empty() && !has_new_type { altered } else { changed }
+        if changed.is_empty() && !has_new_type {
+            return (altered, widened);
+        }
+        widened.extend(altered);
+        (changed, widened)
+    }
+}
+
+impl Structure {
+    fn key_hash(&self) -> u32 {
+        hash(&(self.key.join("\0") + if self.has_trimmed_key { "\0\0" } else { "" }))
     }
 }
 
@@ -259,12 +301,19 @@ impl Column {
     }
 }
 
+fn is_integer(word: u32) -> bool {
+    let integer = |type_oid| Column { type_oid, modifier: -1, ..Column::default() }.word();
+    [20, 21, 23].into_iter().any(|it| (integer(it) ^ word) & KIND == 0)
+}
+
+/// Whether the server stores the values of a wider type in another form. If not, `VACUUM FULL` explains a new file.
+fn needs_rewrite(old: u32, new: u32) -> bool {
+    let has_new_scale = (old ^ new) & DIGITS != 0 && new & DIGITS != DIGITS;
+    old & FAMILY == FLOAT || is_integer(old) || (old & FAMILY == EXACT && has_new_scale)
+}
+
 /// Both are integers, or decimals with the same scale.
 fn converts(old: u32, new: u32) -> bool {
-    let is_integer = |word: u32| {
-        let integer = |type_oid| Column { type_oid, modifier: -1, ..Column::default() }.word();
-        [20, 21, 23].into_iter().any(|it| (integer(it) ^ word) & KIND == 0)
-    };
     old & FAMILY == EXACT
         && (old ^ new) & (FAMILY | DIGITS) == 0
         && is_integer(old) == is_integer(new)
@@ -276,15 +325,15 @@ fn widens(old: u32, new: u32) -> bool {
     (is_same_family && old & DIGITS <= new & DIGITS) || (is_integer && new & FAMILY == FLOAT)
 }
 
-fn hash(text: &str) -> u32 {
+pub(crate) fn hash(text: &str) -> u32 {
     u128::from_be_bytes(Md5::digest(text.as_bytes()).into()) as u32
 }
 
-fn words<'a>(words: impl IntoIterator<Item = &'a u32>) -> String {
+pub(crate) fn words<'a>(words: impl IntoIterator<Item = &'a u32>) -> String {
     Vec::from_iter(words.into_iter().map(|it| format!("{it:08x}"))).concat()
 }
 
-fn parse_words(text: &str) -> Option<Vec<u32>> {
+pub(crate) fn parse_words(text: &str) -> Option<Vec<u32>> {
     let (words, []) = text.as_bytes().as_chunks::<WORD_DIGITS>() else { return None };
     words.iter().map(|it| u32::from_str_radix(str::from_utf8(it).ok()?, 16).ok()).collect()
 }
@@ -298,7 +347,8 @@ mod tests {
         let column =
             Column { name: "a".to_owned(), type_oid: 23, modifier: -1, ..Column::default() };
         let leaf = Leaf { oid: 7, file: 9, ..Leaf::default() };
-        Structure { columns: vec![column; columns], key: vec!["a".to_owned()], leaves: vec![leaf] }
+        let (columns, key) = (vec![column; columns], vec!["a".to_owned()]);
+        Structure { columns, key, has_trimmed_key: false, leaves: vec![leaf] }
     }
 
     fn stored(tables: &BTreeMap<u32, Structure>) -> Json {

@@ -300,7 +300,11 @@ fn table(
         columns.push(Column {
             name: &used.attribute.name,
             schema: schema.default_value(used.default.clone()).build()?,
-            length: if let Kind::Text(length) = used.kind { length } else { None },
+            length: if let Kind::Text(length) | Kind::Trimmed(length) = used.kind {
+                length
+            } else {
+                None
+            },
         });
     }
     let names = [relation.schema.as_str(), relation.name.as_str()];

@@ -36,6 +36,7 @@ mod fields;
 mod fingerprint;
 mod hidden;
 mod history;
+mod labels;
 mod layout;
 mod partitions;
 mod pgoutput;
@@ -127,6 +128,7 @@ impl Source for PostgresSource {
         history::Stamp::load(Some(offset))?;
         coverage::Coverage::load(Some(offset))?;
         fingerprint::Fingerprints::load(Some(offset))?;
+        labels::Labels::load(Some(offset))?;
         headwater_debezium::gaps::check_offset(offset)?;
         restore::LastCommit::load(Some(offset), &config, 0)?;
         Stored::parse(Some(offset).filter(|offset| !offset.is_null())).map(drop)

@@ -85,6 +85,11 @@ const HSTORE: Setting = Setting::text("hstore.handling.mode", "The form of `hsto
 const INTERVAL: Setting = Setting::text("interval.handling.mode", "The form of `interval`.")
     .one_of(&["numeric", "string"])
     .or("numeric");
+const CHARS: Setting = Setting::text(
+    "char.handling.mode",
+    "The form of `char(n)`, with or without its trailing spaces. Without this setting the values are padded, and the status warns.",
+)
+.one_of(&["padded", "trimmed"]);
 const MONEY: Setting = Setting::new("money.fraction.digits", Kind::Int, "The scale of `money`.")
     .between(0, 18)
     .or("2");
@@ -123,6 +128,7 @@ const OWN: &[Setting] = &[
     NOTE_EXCLUDE,
     HSTORE,
     INTERVAL,
+    CHARS,
     MONEY,
     UNKNOWN,
     Setting::refused("database.include.list", ONE_DATABASE).also(&["database.whitelist"]),
@@ -192,6 +198,8 @@ pub(crate) struct Config {
     pub notes: Filter,
     pub hstore_is_map: bool,
     pub interval_is_text: bool,
+    /// `None` means that the user has not chosen.
+    pub trims_chars: Option<bool>,
     pub money_scale: i32,
     pub includes_unknown: bool,
 }
@@ -252,6 +260,7 @@ impl Config {
             notes: Filter::new(settings, NOTE_INCLUDE, NOTE_EXCLUDE)?,
             hstore_is_map: settings.text(HSTORE) == "map",
             interval_is_text: settings.text(INTERVAL) == "string",
+            trims_chars: settings.get(CHARS).map(|it| it == "trimmed"),
             money_scale: settings.number(MONEY) as i32,
             includes_unknown: settings.flag(UNKNOWN),
         })

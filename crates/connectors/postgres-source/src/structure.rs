@@ -3,17 +3,21 @@
 //! It reads the catalog without a lock. It reads a table only after DDL, to learn whether that has met any row.
 
 use crate::catalog::{self, Listed, Streamed, named, oid_array};
-use crate::fingerprint::{Column, Leaf, Structure, Suspect};
+use crate::fingerprint::{Column, Inner, Leaf, Structure, Suspect};
+use crate::labels::{Label, Labels};
 use crate::settings::{Config, SnapshotMode};
 use crate::task::Task;
 use crate::wire::Wire;
-use headwater_connector::Error;
+use headwater_connector::{Error, Json};
 use headwater_debezium::gaps::Cause;
-use headwater_postgres::quote_name;
+use headwater_postgres::{quote_name, quote_text};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The stream stands still during a query of a table's rows.
 const LIMITS: &str = "set local lock_timeout = '1s'; set local statement_timeout = '2s'; set local row_security = off";
+
+/// The status names so many columns of the type `char(n)`.
+const PADDED_MAX: usize = 1_000;
 
 /// The captured tables as they are now.
 #[derive(Default)]
@@ -21,6 +25,8 @@ pub(crate) struct Structures {
     by_oid: BTreeMap<u32, Structure>,
     /// The tables whose records have a key that is unique only at the end of a statement or a transaction.
     deferrable: BTreeSet<u32>,
+    /// By the OID of their enum.
+    labels: BTreeMap<u32, Vec<Label>>,
 }
 
 impl Structures {
@@ -34,7 +40,10 @@ impl Structures {
         let sql = format!(
             "select t.oid, case when not a.attisdropped then a.attname end, a.atttypid, a.atttypmod, a.atthasmissing, \
                 a.atthasdef or a.attnotnull, a.attidentity <> '' or a.attgenerated = 's', a.attstorage <> 'p', \
-                a.xmin, array_position(key.numbers, a.attnum), not key.is_immediate \
+                a.xmin, array_position(key.numbers, a.attnum), not key.is_immediate, \
+                a.attgenerated = '' and coalesce((select a.attnum = any (i.indkey) from pg_index i \
+                    join pg_class c on c.oid = i.indrelid where i.indrelid = t.oid and case c.relreplident \
+                        when 'd' then i.indisprimary when 'i' then i.indisreplident end limit 1), true) \
             from unnest({oids}) t (oid) {} join pg_attribute a on a.attrelid = t.oid and a.attnum > 0 \
             order by a.attnum",
             catalog::KEY_JOIN
@@ -54,9 +63,12 @@ impl Structures {
                 has_default_or_not_null: row.flag(5),
                 is_generated: row.flag(6),
                 may_be_large: row.flag(7),
+                is_in_deletes: row.flag(11),
+                inner: None,
                 xid: row.parse(8)?,
             });
         }
+        own.read_inner_types(wire, &oids).await?;
         for table in tables {
             let Some(now) = own.by_oid.get_mut(&table.oid) else { continue };
             let names = now.columns.iter().map(|it| it.name.as_str());
@@ -68,10 +80,51 @@ impl Structures {
                 own.deferrable.remove(&table.oid);
                 custom.iter().filter_map(|it| names.get(*it)).map(|it| (*it).to_owned()).collect()
             };
+            let is_char = |it: &Column| matches!(it.inner, Some(Inner::Char { .. }));
+            now.has_trimmed_key = config.trims_chars == Some(true)
+                && now.columns.iter().any(|it| is_char(it) && now.key.contains(&it.name));
         }
         own.read_leaves(wire, &oids).await?;
         own.read_missing_of_partitions(wire).await?;
         Ok(own)
+    }
+
+    /// Finds the columns with `char(n)` or an enum, and the labels of those enums.
+    async fn read_inner_types(&mut self, wire: &mut Wire, oids: &str) -> Result<(), Error> {
+        let sql = format!(
+            "with recursive used (owner, name, type, modifier, is_array) as (\
+                select attrelid, attname, atttypid, atttypmod, false from pg_attribute \
+                where attrelid = any ({oids}) and attnum > 0 and not attisdropped \
+                union all select owner, name, case typtype when 'd' then typbasetype else typelem end, \
+                    greatest(modifier, typtypmod), is_array or typtype <> 'd' \
+                from used join pg_type t on t.oid = type where typtype = 'd' or typcategory = 'A') \
+            select owner, name, type, typtype = 'e', is_array, modifier = 5 \
+            from used join pg_type t on t.oid = type where typtype = 'e' or type = 'pg_catalog.bpchar'::regtype"
+        );
+        for row in wire.query(&sql).await? {
+            let inner = if row.flag(3) {
+                self.labels.insert(row.parse(2)?, Vec::new());
+                Inner::Enum(row.parse(2)?)
+            } else {
+                Inner::Char { is_array: row.flag(4), has_one_character: row.flag(5) }
+            };
+            let columns =
+                self.by_oid.get_mut(&row.parse(0)?).into_iter().flat_map(|it| &mut it.columns);
+            columns.filter(|it| it.name == row.text(1)).for_each(|it| it.inner = Some(inner));
+        }
+        if self.labels.is_empty() {
+            return Ok(());
+        }
+        let sql = format!(
+            "select enumtypid, oid, enumlabel, xmin from pg_enum where enumtypid = any ({})",
+            oid_array(self.labels.keys())
+        );
+        for row in wire.query(&sql).await? {
+            let label =
+                Label { oid: row.parse(1)?, text: row.text(2).to_owned(), xid: row.parse(3)? };
+            self.labels.entry(row.parse(0)?).or_default().push(label);
+        }
+        Ok(())
     }
 
     /// The catalog has the value of a partitioned table's new column only with the partitions.
@@ -127,6 +180,38 @@ impl Structures {
         Ok(())
     }
 
+    /// Names each table's topic to the worker, and shows the columns of the type `char(n)`. Returns a warning about those.
+    pub(crate) fn describe(&self, task: &Task<'_>, tables: &[&Listed]) -> Option<String> {
+        let (common, mut scalars, mut padded) = (&task.config.common, Vec::new(), Vec::new());
+        for table in tables {
+            let Some(now) = self.by_oid.get(&table.oid) else { continue };
+            let is_whole =
+                now.columns.iter().all(|it| it.is_in_deletes || !now.key.contains(&it.name));
+            let topic = common.topic(&[&table.schema, &table.name]);
+            task.context.note_table(&topic, common.needed(!now.key.is_empty(), is_whole));
+            for Column { name, inner, .. } in &now.columns {
+                let Some(Inner::Char { is_array, has_one_character }) = *inner else { continue };
+                let full_name = format!("{}.{name}", table.full_name());
+                if common.columns.allows(&full_name) || now.key.contains(name) {
+                    scalars.extend((!is_array).then(|| (table.full_name(), name.as_str())));
+                    padded.extend((!has_one_character).then_some(full_name));
+                }
+            }
+        }
+        let mut by_table = BTreeMap::<_, Vec<_>>::new();
+        for (table, column) in scalars.into_iter().take(PADDED_MAX) {
+            by_table.entry(table).or_default().push(column);
+        }
+        let by_table = (!by_table.is_empty()).then(|| Json::from_iter(by_table));
+        task.context.progress().set("padded_columns", by_table);
+        let names = named(padded.iter()).filter(|_| task.config.trims_chars.is_none())?;
+        Some(format!(
+            "PostgreSQL pads {names} with spaces, so a consumer finds 'a' and 'a  ' different: set \
+             char.handling.mode=trimmed, and send a signal for a snapshot, or refill the topic if its key has such a \
+             column; char.handling.mode=padded keeps the spaces"
+        ))
+    }
+
     /// The warnings about changes that would not arrive whole.
     pub(crate) fn risks(&self, config: &Config, tables: &[&Listed]) -> Vec<String> {
         let deferrable = tables.iter().filter(|it| self.deferrable.contains(&it.oid));
@@ -168,7 +253,14 @@ impl Structures {
         let mut gaps = BTreeMap::new();
         for table in tables {
             let Some(now) = self.by_oid.get(&table.oid) else { continue };
-            let suspects = task.fingerprints.lock().compare(table.oid, now);
+            let mut suspects = task.fingerprints.lock().compare(table.oid, now);
+            for column in &now.columns {
+                let Some(Inner::Enum(oid)) = column.inner else { continue };
+                let (labels, then) =
+                    (self.labels.get(&oid).into_iter().flatten(), task.labels.lock());
+                let renamed = labels.filter(|it| then.is_renamed(it));
+                suspects.extend(renamed.map(|it| Suspect::Label(column, it)));
+            }
             for suspect in suspects {
                 if matches!(suspect, Suspect::KeyType { is_convertible: true })
                     && task.keys.has(&table.full_name())
@@ -177,12 +269,21 @@ impl Structures {
                 }
                 // One statement may attach many partitions or add many columns.
                 let gap = (table.full_name(), cause(&suspect, now));
-                if !gaps.contains_key(&gap) && confirm(wire, task.config, table, suspect).await? {
+                // The fix for a certain change covers a possible one.
+                let is_covered = gap.1 == Cause::Rewrite
+                    && [Cause::Key, Cause::Values]
+                        .iter()
+                        .any(|it| gaps.contains_key(&(gap.0.clone(), *it)));
+                if !is_covered
+                    && !gaps.contains_key(&gap)
+                    && confirm(wire, task.config, table, suspect).await?
+                {
                     gaps.insert(gap, now.leaves.iter().map(|it| it.rows).sum::<u64>());
                 }
             }
         }
         task.fingerprints.lock().update(&self.by_oid, newest);
+        *task.labels.lock() = Labels::new(self.labels.values().flatten());
         let names: BTreeSet<_> = tables.iter().map(|it| it.full_name()).collect();
         task.warnings.retain_gaps(|table| names.contains(table));
         task.keys.trim(names.iter());
@@ -206,8 +307,13 @@ fn cause(suspect: &Suspect<'_>, now: &Structure) -> Cause {
         Suspect::Key => Cause::Key,
         Suspect::KeyType { .. } => Cause::KeyType,
         // A snapshot would add the new keys to the old ones.
-        Suspect::Values(column, _) if now.key.contains(&column.name) => Cause::Key,
-        Suspect::Values(..) => Cause::Values,
+        Suspect::Values(column, _) | Suspect::Label(column, _)
+            if now.key.contains(&column.name) =>
+        {
+            Cause::Key
+        }
+        Suspect::Values(..) | Suspect::Label(..) => Cause::Values,
+        Suspect::Widened(..) => Cause::Rewrite,
         Suspect::RemovedLeaf | Suspect::AttachedLeaf(..) | Suspect::RewrittenLeaf(_) => {
             Cause::Partition
         }
@@ -237,10 +343,19 @@ async fn confirm(
                 table.source()
             )
         }
-        Suspect::Values(column, xids) => {
-            if !config.common.columns.allows(&format!("{}.{}", table.full_name(), column.name)) {
-                return Ok(false);
-            }
+        Suspect::Values(column, _) | Suspect::Widened(column, _) | Suspect::Label(column, _)
+            if !config.common.columns.allows(&format!("{}.{}", table.full_name(), column.name)) =>
+        {
+            return Ok(false);
+        }
+        Suspect::Label(column, label) => {
+            // The text of an array escapes quotes and backslashes.
+            let start = quote_text(label.text.split(['"', '\\']).next().unwrap_or_default());
+            let has_label = format!("strpos({}::text, {start}) > 0", quote_name(&column.name));
+            let rows = format!("(select xmin from {} where {has_label}) labelled", table.source());
+            has_row(rows, age(&label.xid))
+        }
+        Suspect::Values(_, xids) | Suspect::Widened(_, xids) => {
             let ages: Vec<_> = xids.iter().map(age).collect();
             has_row(table.source(), format!("least({})", ages.join(", ")))
         }
@@ -259,7 +374,9 @@ async fn confirm(
     let has_met = rows.iter().any(|row| row.flag(0));
     match suspect {
         // The definition would wait for a locked table without a limit, so it comes last.
-        Suspect::Values(column, _) if has_met => {
+        Suspect::Values(column, _) | Suspect::Widened(column, _) | Suspect::Label(column, _)
+            if has_met =>
+        {
             let known = catalog::definition(wire, config, table.oid).await?.columns;
             Ok(known
                 .iter()

@@ -6,9 +6,11 @@ use crate::fields::Cell;
 use crate::fingerprint::{self, Fingerprints};
 use crate::hidden::{self, Hidden};
 use crate::history::{self, History, Stamp, Stamper};
+use crate::labels::{self, Labels};
 use crate::position::{Position, Stored};
 use crate::restore::{self, LastCommit};
 use crate::settings::{Config, SnapshotMode};
+use crate::structure::Structures;
 use crate::watch::{self, Phase};
 use crate::wire::{Wire, has_state};
 use crate::{audit, partitions, publication, rights, slot, snapshot, stream};
@@ -39,6 +41,8 @@ pub(crate) struct Task<'a> {
     pub hidden: Mutex<Hidden>,
     /// Each offset has them.
     pub fingerprints: Mutex<Fingerprints>,
+    /// Each offset has them.
+    pub labels: Mutex<Labels>,
     /// Each offset has them.
     pub keys: KeySchemas,
     /// Each offset has it, once the start of the stream is known.
@@ -87,6 +91,7 @@ impl<'a> Task<'a> {
             coverage: Mutex::new(Coverage::load(offset)?),
             hidden: Mutex::new(Hidden::load(offset)?),
             fingerprints: Mutex::new(Fingerprints::load(offset)?),
+            labels: Mutex::new(Labels::load(offset)?),
             keys: KeySchemas::default(),
             last_commit: Mutex::default(),
             stamper: tokio::sync::Mutex::default(),
@@ -112,6 +117,10 @@ impl<'a> Task<'a> {
             rights::demand(rights::to_read(&mut wire, config).await?)?;
             wire.query(snapshot::BEGIN).await?;
             let now = slot::server(&mut wire).await?.lsn;
+            let tables = catalog::tables(&mut wire, config).await?;
+            let tables: Vec<_> = tables.iter().collect();
+            let structures = Structures::read(&mut wire, config, &tables).await?;
+            self.show_audit(Some(Vec::from_iter(structures.describe(self, &tables))));
             return snapshot::run(self, &mut wire, Position::at(now)).await;
         }
         self.warnings.load_gaps(offset)?;
@@ -188,7 +197,7 @@ impl<'a> Task<'a> {
             // The OIDs may mean other tables here.
             (Some(_), _) => {
                 (*self.coverage.lock(), *self.hidden.lock()) = Default::default();
-                *self.fingerprints.lock() = Fingerprints::default();
+                (*self.fingerprints.lock(), *self.labels.lock()) = Default::default();
             }
         }
         let mut plan = slot::plan(config, stored, found.as_ref(), divergence)?;
@@ -320,6 +329,9 @@ impl<'a> Task<'a> {
             }
             if let Some(tables) = self.fingerprints.lock().text() {
                 fields.insert(fingerprint::FIELD.to_owned(), tables.into());
+            }
+            if let Some(labels) = self.labels.lock().text() {
+                fields.insert(labels::FIELD.to_owned(), labels.into());
             }
             if let Some(columns) = self.hidden.lock().text() {
                 fields.insert(hidden::FIELD.to_owned(), columns.into());

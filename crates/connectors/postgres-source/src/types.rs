@@ -69,6 +69,8 @@ pub(crate) enum Kind {
     Bits(i32),
     /// `text`, `varchar` or `char`, with its length.
     Text(Option<usize>),
+    /// `char` without its trailing spaces.
+    Trimmed(Option<usize>),
     Plain,
     /// A text with one of Debezium's names.
     Named(&'static str),
@@ -125,6 +127,7 @@ impl Types {
         let digits = usize::try_from(modifier).map_or(6, |digits| digits.min(6));
         // The modifiers of texts and decimals count a header of four bytes.
         let size = (modifier >= 4).then(|| modifier - 4);
+        let length = size.and_then(|size| size.try_into().ok());
         Some(match name {
             "bool" => Kind::Boolean,
             "int2" => Kind::Number(Type::Int16),
@@ -141,7 +144,8 @@ impl Types {
             "money" => Kind::Money { mode, digits: self.money_digits, scale: config.money_scale },
             "bit" | "varbit" if modifier == 1 => Kind::Boolean,
             "bit" | "varbit" => Kind::Bits(if modifier > 0 { modifier } else { i32::MAX }),
-            "text" | "varchar" | "bpchar" => Kind::Text(size.and_then(|size| size.try_into().ok())),
+            "bpchar" if config.trims_chars == Some(true) => Kind::Trimmed(length),
+            "text" | "varchar" | "bpchar" => Kind::Text(length),
             "json" | "jsonb" => Kind::Named("data.Json"),
             "xml" => Kind::Named("data.Xml"),
             "uuid" => Kind::Named("data.Uuid"),
@@ -172,7 +176,7 @@ impl Kind {
             Self::Bits(length) => {
                 named(Type::Bytes, "data.Bits").parameter("length", length.to_string())
             }
-            Self::Text(_) | Self::Plain => SchemaBuilder::new(Type::String),
+            Self::Text(_) | Self::Trimmed(_) | Self::Plain => SchemaBuilder::new(Type::String),
             Self::Named(name) => named(Type::String, name),
             Self::Enum(labels) => named(Type::String, "data.Enum").parameter("allowed", labels),
             Self::Bytes(mode) | Self::Unknown(mode) => mode.schema(),
@@ -208,6 +212,7 @@ impl Kind {
         let it: &str = &given;
         Some(match self {
             Self::Text(_) | Self::Plain | Self::Named(_) | Self::Enum(_) => given.into(),
+            Self::Trimmed(_) => given.slice_ref(it.trim_end_matches(' ')).into(),
             Self::Boolean => matches!(it, "t" | "1" | "true").into(),
             Self::Number(Type::Int16) => Value::Int16(it.parse().ok()?),
             Self::Number(Type::Int32) => Value::Int32(it.parse().ok()?),
@@ -263,7 +268,9 @@ impl Kind {
     /// The stand-in for a large value that the log lacks.
     pub(crate) fn placeholder(&self, text: &ByteString) -> Option<Value> {
         Some(match self {
-            Self::Text(_) | Self::Plain | Self::Named(_) | Self::Enum(_) => text.clone().into(),
+            Self::Text(_) | Self::Trimmed(_) | Self::Plain | Self::Named(_) | Self::Enum(_) => {
+                text.clone().into()
+            }
             Self::Bytes(BinaryMode::Bytes) | Self::Unknown(BinaryMode::Bytes) | Self::Bits(_) => {
                 text.as_bytes().clone().into()
             }
@@ -313,7 +320,8 @@ impl Kind {
             | Self::Number(_)
             | Self::Decimal { .. }
             | Self::Bits(_)
-            | Self::Text(_) => self.zero(),
+            | Self::Text(_)
+            | Self::Trimmed(_) => self.zero(),
             Self::Date(_) | Self::Time(_) | Self::Timestamp(_) | Self::Interval { .. } => {
                 self.zero()
             }

@@ -74,6 +74,13 @@ impl Sink for SearchSink {
         Config::new(settings).is_ok_and(|config| config.uses_keys(topics))
     }
 
+    fn copies_tables(&self, settings: &Settings) -> bool {
+        let mut topics = settings.given().get("topics").map_or("", String::as_str).split(',');
+        Config::new(settings).is_ok_and(|config| {
+            !config.is_stream() && topics.any(|topic| config.id(topic.trim()) == config::Id::Key)
+        })
+    }
+
     async fn start(
         &self,
         settings: &Settings,

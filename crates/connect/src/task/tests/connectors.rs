@@ -1,7 +1,7 @@
 //! A source and a sink in memory, with faults that a test chooses.
 
 use headwater_connector::formats::{SchemaBuilder, Type, Value};
-use headwater_connector::internal::Template;
+use headwater_connector::internal::{Needed, Template};
 use headwater_connector::{
     Batch, Connector, Data, Error, Finding, Header, Json, Kind, Record, Setting, Settings, Sink,
     SinkContext, SinkPosition, SinkStart, SinkTask, Source, SourceContext, StartReason,
@@ -26,6 +26,9 @@ const USES_KEYS: Setting = Setting::flag("uses.keys", "");
 const TOPICS: Setting = Setting::new("first.topics", Kind::Long, "").or("0");
 const TEMPLATES: Setting = Setting::new("first.templates", Kind::Boolean, "").or("false");
 const WIDENS: Setting = Setting::flag("first.widens", "");
+/// Each is `topic:last`, `topic:all` or `topic:none`. A table gets one record, unless its name ends with `quiet`.
+const TABLES: Setting = Setting::list("first.tables", "");
+const COPIES: Setting = Setting::flag("copies.tables", "");
 
 pub fn partition() -> Json {
     json!({"a": 1, "b": 2})
@@ -90,7 +93,10 @@ impl Connector for Numbers {
     }
 
     fn settings(&self) -> &'static [Setting] {
-        &[COUNT, STRIDE, KEY_BYTES, HUGE_AT, PANIC_AT, TOPIC, TOPICS, TEMPLATES, WIDENS, LOGIN]
+        &[
+            COUNT, STRIDE, KEY_BYTES, HUGE_AT, PANIC_AT, TOPIC, TOPICS, TEMPLATES, WIDENS, TABLES,
+            LOGIN,
+        ]
     }
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {
@@ -106,6 +112,21 @@ impl Source for Numbers {
             let record = |it| Record::new(format!("t{it}"), Data::NULL, Data::schemaless(it));
             context.send(Batch::new((0..settings.number(TOPICS)).map(record).collect())).await?;
             context.progress().count_dropped(2, "they are odd");
+        }
+        let mut rows = Vec::new();
+        for (topic, needed) in settings.list(TABLES).iter().filter_map(|it| it.split_once(':')) {
+            let (needed, key) = match needed {
+                "last" => (Needed::LastOfKey, Data::schemaless("k")),
+                "all" => (Needed::All, Data::NULL),
+                _ => (Needed::Nothing, Data::NULL),
+            };
+            context.note_table(&topic.into(), needed);
+            if !topic.ends_with("quiet") {
+                rows.push(Record::new(topic, key, Data::schemaless(1)));
+            }
+        }
+        if !rows.is_empty() {
+            context.send(Batch::new(rows)).await?;
         }
         if settings.flag(TEMPLATES) {
             context.send_with_templates(Batch::new(rows_with_templates())).await?;
@@ -190,7 +211,7 @@ impl Connector for Table {
     }
 
     fn settings(&self) -> &'static [Setting] {
-        &[OWN_OFFSETS, OWN_POSITIONS, USES_KEYS]
+        &[OWN_OFFSETS, OWN_POSITIONS, USES_KEYS, COPIES]
     }
 }
 
@@ -198,6 +219,10 @@ impl Connector for Table {
 impl Sink for Table {
     fn uses_keys(&self, settings: &Settings) -> bool {
         settings.flag(USES_KEYS)
+    }
+
+    fn copies_tables(&self, settings: &Settings) -> bool {
+        settings.flag(COPIES)
     }
 
     async fn start(

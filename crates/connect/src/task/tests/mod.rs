@@ -8,6 +8,7 @@ mod isolation;
 mod mirrored;
 mod offsets;
 mod positions;
+mod retention;
 mod sinks;
 mod sources;
 mod windows;

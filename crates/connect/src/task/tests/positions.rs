@@ -51,7 +51,7 @@ impl Rig {
         create(&self.broker, "in", 1, "").await;
     }
 
-    async fn expire(&self) {
+    pub async fn expire(&self) {
         let before = [(PartitionKey::new("in", 0), None)].into();
         let deleted =
             admin(&self.broker).delete_records(DeleteRecords { before, timeout_ms: 0 }).await;

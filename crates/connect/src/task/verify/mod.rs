@@ -15,6 +15,8 @@ mod spelling;
 mod topics;
 mod transforms;
 
+pub(super) use transforms::drops_deletes;
+
 use super::clients::Reader;
 use super::supervisor::guarded;
 use super::{Guard, Pipeline, Requirement, Runtime, Shared};

@@ -114,6 +114,11 @@ impl Transforms {
     }
 }
 
+/// Whether the transforms are known to leave no record of a delete.
+pub(in crate::task) fn drops_deletes(config: &Properties) -> bool {
+    Transforms::new(config).is_ok_and(|it| it.drops_deletes)
+}
+
 fn items(list: Option<&String>) -> impl Iterator<Item = &str> {
     list.into_iter().flat_map(|it| it.split(',')).map(str::trim).filter(|it| !it.is_empty())
 }

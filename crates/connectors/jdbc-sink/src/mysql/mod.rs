@@ -12,6 +12,7 @@ pub(crate) use types::members;
 
 use crate::column_type::Declaration;
 use crate::config::Config;
+use crate::constraints::{Constraint, Kind};
 use crate::database::{
     ColumnTypes, Constraints, Database, Failure, IDLE_SECONDS_MAX, TableName, fields,
 };
@@ -45,6 +46,9 @@ const NO_DATABASE: u16 = 1046;
 const TABLE_DENIED: u16 = 1142;
 /// The guard of an upsert raises it.
 const SEVERAL_ROWS: u16 = 1242;
+/// A row has no parent, or a parent has rows. The first two codes hide the foreign key from a user without permissions.
+const OF_FOREIGN_KEY: [u16; 4] = [1216, 1217, 1451, 1452];
+const DUPLICATE_ENTRY: u16 = 1062;
 /// Errors of a record that have no SQLSTATE for bad data: a field's name or count, the row's size, a cut value, a
 /// column without a default, a bad value, a view's check, no partition, a trigger's `SIGNAL` and a constraint.
 const OF_RECORD: [u16; 14] =
@@ -122,7 +126,18 @@ impl Mysql {
         let (code, class) = (of_server.code, of_server.state.get(..2));
         let of_row = |message| Failure::of_row(&self.config, message, format_args!("error {code}"));
         match code {
-            SEVERAL_ROWS => of_row("it conflicts with the row of another key in a unique index"),
+            SEVERAL_ROWS => of_row("it conflicts with the row of another key in a unique index")
+                .of_constraint(false, None),
+            DUPLICATE_ENTRY => {
+                // MySQL puts the table's name before that of the index.
+                let name = of_server.message.rsplit(['\'', '.']).nth(1);
+                of_row(&of_server.message).of_constraint(false, name)
+            }
+            _ if OF_FOREIGN_KEY.contains(&code) => {
+                let name = of_server.message.split_once(", CONSTRAINT `");
+                let name = name.and_then(|it| it.1.split('`').next());
+                of_row(&of_server.message).of_constraint(true, name)
+            }
             _ if OF_RECORD.contains(&code) || matches!(class, Some("22" | "23")) => {
                 of_row(&of_server.message)
             }
@@ -159,6 +174,23 @@ impl Mysql {
         }
     }
 
+    /// The columns of each unique index.
+    async fn unique_indexes(
+        &mut self,
+        table: &TableName,
+    ) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+        let query = format!(
+            "SELECT index_name, column_name FROM information_schema.statistics WHERE {} AND non_unique = 0",
+            is_table(table)
+        );
+        let mut indexes = BTreeMap::<_, Vec<_>>::new();
+        for row in self.query(&query).await? {
+            let [index, column] = fields(row)?;
+            indexes.entry(index).or_default().push(column);
+        }
+        Ok(indexes)
+    }
+
     /// The server checks the permissions for a statement when it prepares it.
     async fn is_denied(&mut self, statement: String) -> Result<bool, Failure> {
         match self.connection.prep(statement).await {
@@ -171,9 +203,15 @@ impl Mysql {
 
 /// The condition for a table's rows in `information_schema`.
 fn is_table(table: &TableName) -> String {
+    names_table("", table)
+}
+
+/// The same for the columns whose names have a prefix.
+fn names_table(prefix: &str, table: &TableName) -> String {
     let mut names = table.parts.iter().rev().map(|name| quote_text(name));
     let (name, schema) = (names.next().unwrap_or_default(), names.next());
-    format!("table_schema = {} AND table_name = {name}", schema.as_deref().unwrap_or("database()"))
+    let schema = schema.as_deref().unwrap_or("database()");
+    format!("{prefix}table_schema = {schema} AND {prefix}table_name = {name}")
 }
 
 #[async_trait]
@@ -262,6 +300,28 @@ impl Database for Mysql {
         Ok(Some(types).filter(|types| !types.is_empty()))
     }
 
+    async fn constraints(&mut self, table: &TableName) -> Result<Vec<Constraint>, Failure> {
+        let (own, referred) = (is_table(table), names_table("referenced_", table));
+        let mut all = Vec::new();
+        let query = format!(
+            "SELECT DISTINCT constraint_name, table_schema, table_name, {own} FROM information_schema.key_column_usage \
+             WHERE @@foreign_key_checks AND referenced_table_name IS NOT NULL AND ({own} OR {referred})"
+        );
+        for row in self.query(&query).await? {
+            let [name, schema, table, is_own] = fields(row)?;
+            let table = format!("{}.{}", quote_name(&schema), quote_name(&table));
+            let removal = format!("ALTER TABLE {table} DROP FOREIGN KEY {}", quote_name(&name));
+            let kind = if is_own == "1" { Kind::Foreign } else { Kind::Referring };
+            all.push(Constraint { name, table, kind, removal });
+        }
+        for (name, columns) in self.unique_indexes(table).await? {
+            let removal = format!("ALTER TABLE {table} DROP INDEX {}", quote_name(&name));
+            let kind = Kind::Unique { is_primary: name == "PRIMARY", columns };
+            all.push(Constraint { name, table: table.to_string(), kind, removal });
+        }
+        Ok(all)
+    }
+
     async fn check_table(&mut self, table: &TableName, upsert_key: &[&str]) -> Result<(), Failure> {
         let is_table = is_table(table);
         let query = format!(
@@ -279,17 +339,10 @@ impl Database for Mysql {
         if upsert_key.is_empty() {
             return Ok(());
         }
-        let query = format!(
-            "SELECT index_name, column_name FROM information_schema.statistics WHERE {is_table} AND non_unique = 0"
-        );
         let key: Vec<_> = upsert_key.iter().map(|name| self.config.column_key(name)).collect();
-        let mut is_within_key = BTreeMap::new();
-        for row in self.query(&query).await? {
-            let [index, column] = fields(row)?;
-            *is_within_key.entry(index).or_insert(true) &=
-                key.contains(&self.config.column_key(&column));
-        }
-        if is_within_key.into_values().any(|it| it) {
+        let indexes = self.unique_indexes(table).await?;
+        let is_in_key = |column: &String| key.contains(&self.config.column_key(column));
+        if indexes.values().any(|columns| columns.iter().all(is_in_key)) {
             return Ok(());
         }
         Err(Failure::Task(Error::fatal(format_args!(

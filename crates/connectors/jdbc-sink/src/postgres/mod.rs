@@ -10,6 +10,7 @@ pub(crate) use sql::alteration;
 
 use crate::column_type::{ColumnType, Declaration};
 use crate::config::Config;
+use crate::constraints::{Constraint, Kind};
 use crate::database::{
     ColumnTypes, Constraints, Database, Failure, IDLE_SECONDS_MAX, TableName, fields,
 };
@@ -75,10 +76,13 @@ impl Postgres {
             || state == "P0001"
             // Without a position in the statement, this is the syntax of a value, such as an hstore.
             || (state == "42601" && of_server.position().is_none());
+        let of_row =
+            || Failure::of_row(&self.config, of_server.message(), format_args!("SQLSTATE {state}"));
         match state {
-            _ if is_of_row => {
-                Failure::of_row(&self.config, of_server.message(), format_args!("SQLSTATE {state}"))
-            }
+            // PostgreSQL 18 has its own code for a foreign key with `RESTRICT`.
+            "23001" | "23503" => of_row().of_constraint(true, of_server.constraint()),
+            "23505" => of_row().of_constraint(false, of_server.constraint()),
+            _ if is_of_row => of_row(),
             "42501" => Failure::Denied(classify(error)),
             "42P10" => Failure::Task(Error::fatal(format_args!(
                 "{}: give the table a primary key of the key's fields",
@@ -210,6 +214,35 @@ impl Database for Postgres {
             types.insert(column, ColumnType { class, is_array, name, declared, declaration });
         }
         Ok(Some(types))
+    }
+
+    async fn constraints(&mut self, table: &TableName) -> Result<Vec<Constraint>, Failure> {
+        let own = format!("to_regclass({})", quote_text(&table.to_string()));
+        let query = format!(
+            "SELECT CASE conrelid WHEN {own} THEN 'foreign' ELSE 'referring' END, conname, conrelid::regclass, '',
+                format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
+            FROM pg_constraint WHERE contype = 'f' AND conparentid = 0 AND {own} IN (conrelid, confrelid)
+                AND current_setting('session_replication_role') <> 'replica'
+            UNION ALL SELECT CASE WHEN indisprimary THEN 'primary' END, relname, indrelid::regclass,
+                (SELECT string_agg(attname, E'\\n') FROM pg_attribute
+                    WHERE attrelid = indrelid AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])),
+                CASE WHEN EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid AND contype = 'u')
+                    THEN format('ALTER TABLE %s DROP CONSTRAINT %I', indrelid::regclass, relname)
+                    ELSE format('DROP INDEX %s', indexrelid::regclass) END
+            FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE indrelid = {own} AND indisunique"
+        );
+        let mut all = Vec::new();
+        for row in self.query_alone(&query).await? {
+            let [kind, name, table, columns, removal] = fields(row)?;
+            let columns = columns.lines().map(str::to_owned).collect();
+            let kind = match kind.as_str() {
+                "foreign" => Kind::Foreign,
+                "referring" => Kind::Referring,
+                kind => Kind::Unique { is_primary: kind == "primary", columns },
+            };
+            all.push(Constraint { name, table, kind, removal });
+        }
+        Ok(all)
     }
 
     fn definition(&self, column: &Column) -> Result<String, String> {

@@ -4,6 +4,7 @@
 
 #![expect(clippy::unwrap_used, reason = "these are tests")]
 
+mod constraints;
 mod debezium;
 mod evolution;
 mod login;

@@ -29,6 +29,7 @@ async fn all(kind: &str) {
     rows::changes_keep_their_order(db).await;
     rows::modes_and_keys(db).await;
     rows::a_missing_column_rejects_only_its_records(db).await;
+    constraints::each_fix_works(db).await;
     evolution::all(db).await;
     evolution::mysql_keeps_the_rest_of_a_definition(db).await;
     evolution::mysql_gives_up_no_digit(db, kind).await;

@@ -5,7 +5,8 @@ use super::settings::*;
 use crate::event::timestamp;
 use crate::reader::{Plan, Snapshot};
 use crate::stream::{Scope, Split, Watch};
-use headwater_connector::{Finding, Setting, Settings, json};
+use headwater_connector::internal::Needed;
+use headwater_connector::{Finding, Setting, Settings, SourceContext, json};
 use headwater_debezium::filter::Filter;
 use headwater_debezium::incremental::Signals;
 use headwater_debezium::settings::Common;
@@ -23,6 +24,7 @@ pub(super) struct Config {
     pub databases: Names,
     collections: Names,
     pub rules: Rules,
+    needed: Needed,
     /// The filters of the snapshot, by the collection's full name.
     filters: BTreeMap<String, Document>,
 }
@@ -50,6 +52,7 @@ impl Config {
             databases: Names::new(settings, DATABASE_INCLUDE, DATABASE_EXCLUDE)?,
             collections: Names::new(settings, COLLECTION_INCLUDE, COLLECTION_EXCLUDE)?,
             rules: Rules::new(settings)?,
+            needed: common.needed(true, settings.text(CAPTURE_MODE).contains("update_full")),
             filters: filters(settings)?,
             common,
             signals,
@@ -62,6 +65,11 @@ impl Config {
         let mut names = self.plan.watch.scope.collections(server, &allows).await?;
         names.retain(|name| self.captures(name));
         Ok(names)
+    }
+
+    /// Names the topic of a captured collection to the worker.
+    pub fn note_topic(&self, context: &dyn SourceContext, name: &Name) {
+        context.note_table(&self.common.topic(&[&name.database, &name.collection]), self.needed);
     }
 
     /// The stages through which a snapshot passes a collection.

@@ -79,6 +79,9 @@ impl<'a> Envelopes<'a> {
         let name = Name { database: database.to_owned(), collection: name.to_owned() };
         let new = self.config.captures(&name).then(|| Collection::new(self.config, &name));
         let new = new.transpose()?.map(Arc::new);
+        if new.is_some() {
+            self.config.note_topic(self.context, &name);
+        }
         self.collections.insert(self.full_name.clone(), new.clone());
         Ok(new)
     }

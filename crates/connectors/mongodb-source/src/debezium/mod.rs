@@ -64,6 +64,10 @@ impl Source for MongodbSource {
         let warnings = Warnings::new(context);
         warnings.load_gaps(offset.as_ref())?;
         warnings.retain_gaps(|name| Name::parse(name).is_some_and(|it| config.captures(&it)));
+        // A user who may not list the collections can still stream their changes.
+        for name in config.captured(&server).await.unwrap_or_default() {
+            config.note_topic(context, &name);
+        }
         let mut format = Envelopes::new(&config, context, &warnings, offset.as_ref())?;
         reader::run(&config.plan, &server, context, &warnings, &mut format, stored).await
     }

@@ -10,8 +10,11 @@ use crate::history::History;
 use crate::print::{Mode, Style};
 use crate::reader::{Format, Plan, Stored};
 use crate::stream::Scope;
+use headwater_connector::internal::Needed;
 use headwater_connector::pattern::Pattern;
-use headwater_connector::{Data, Error, Finding, Json, Record, Settings, async_trait, json};
+use headwater_connector::{
+    Data, Error, Finding, Json, Record, Settings, SourceContext, async_trait, json,
+};
 use headwater_debezium::{optional, required};
 use headwater_formats::{Type, Value};
 use headwater_mongodb::parse;
@@ -21,7 +24,9 @@ use mongodb::bson::{Document, RawDocument, RawDocumentBuf, doc};
 
 const TOKENS: Style = Style::spaced(Mode::Relaxed);
 
-pub(super) struct Events {
+pub(super) struct Events<'a> {
+    /// The worker, if the topics have the documents by their keys.
+    worker: Option<&'a dyn SourceContext>,
     records: Vec<Record>,
     topics: Topics,
     key: Output,
@@ -36,7 +41,7 @@ pub(super) struct Events {
     stages: [Vec<Document>; 2],
 }
 
-impl Events {
+impl<'a> Events<'a> {
     pub fn new(settings: &Settings, plan: &Plan) -> Result<Self, Finding> {
         let first = parse::pipeline(settings.text(COPY_PIPELINE));
         let first = first.map_err(|reason| Finding::new(COPY_PIPELINE.name, reason))?;
@@ -46,6 +51,7 @@ impl Events {
             false => Output::new(settings, VALUE_FORMAT, VALUE_SCHEMA, DEFAULT_VALUE)?,
         };
         Ok(Self {
+            worker: None,
             records: Vec::new(),
             topics: Topics::new(settings)?,
             key: Output::new(settings, KEY_FORMAT, KEY_SCHEMA, DEFAULT_KEY)?,
@@ -58,6 +64,20 @@ impl Events {
             copied: copied.map_err(|reason| Finding::new(COPY_NAMES.name, reason))?,
             stages: [first, plan.watch.pipeline.clone()],
         })
+    }
+
+    /// Names the topics to the worker from now on, if they are copies of their collections.
+    pub async fn note_topics(&mut self, server: &Server, context: &'a dyn SourceContext) {
+        let has_keys = self.has_document_keys && !self.key.has_schema();
+        if !(has_keys && self.has_only_documents && self.has_tombstones) {
+            return;
+        }
+        self.worker = Some(context);
+        // A user who may not list the collections can still stream their changes.
+        for name in self.scope.collections(server, &|_| true).await.unwrap_or_default() {
+            context
+                .note_table(&self.topics.get(&name.database, &name.collection), Needed::LastOfKey);
+        }
     }
 
     fn add(&mut self, event: &Event<'_>) -> Result<(), Error> {
@@ -88,17 +108,18 @@ impl Events {
                 self.key.data(&key)?
             }
         };
-        self.records.push(Record::new(
-            self.topics.get(event.database, event.collection),
-            key,
-            value,
-        ));
+        let topic = self.topics.get(event.database, event.collection);
+        // A drop or a rename has no document, and its key is its resume token.
+        if let Some(worker) = self.worker.filter(|_| event.key.is_some()) {
+            worker.note_table(&topic, Needed::LastOfKey);
+        }
+        self.records.push(Record::new(topic, key, value));
         Ok(())
     }
 }
 
 #[async_trait]
-impl Format for Events {
+impl Format for Events<'_> {
     fn records(&mut self) -> &mut Vec<Record> {
         &mut self.records
     }

@@ -49,6 +49,7 @@ impl Source for MongodbEventSource {
         let mut format = Events::new(settings, &plan).map_err(Error::fatal)?;
         let stored = parse_offset(context.offset(&plan.partition).await?.as_ref())?;
         let (server, warnings) = (connect(&plan.login).await?, Warnings::new(context));
+        format.note_topics(&server, context).await;
         reader::run(&plan, &server, context, &warnings, &mut format, stored).await
     }
 

@@ -2,6 +2,7 @@
 
 use crate::harness::{Database, EVENTS, Task, json, until};
 use headwater_connector::Difference;
+use headwater_connector::internal::Needed;
 use mongodb::bson::doc;
 
 pub async fn the_status_says_if_nothing_is_captured(database: &Database) {
@@ -38,6 +39,24 @@ pub async fn the_status_says_if_nothing_is_captured(database: &Database) {
             warnings(task).contains("bare.series") && !warnings(task).contains("no collection")
         );
         assert_eq!(task.take_changes().len(), 1);
+    }
+}
+
+pub async fn only_whole_documents_suit_compaction(database: &Database) {
+    database.insert("whole", "c", [1]).await;
+    let (list, only) = (("collection.include.list", "whole\\..*"), ("database", "whole"));
+    let documents = ("publish.full.document.only", "true");
+    let tombstones = ("publish.full.document.only.tombstone.on.delete", "true");
+    let cases: [(&[_], _); 4] = [
+        (&[list, ("snapshot.mode", "no_data")], Some(Needed::LastOfKey)),
+        (&[list, ("capture.mode", "change_streams")], Some(Needed::All)),
+        (&[EVENTS, only, documents, tombstones], Some(Needed::LastOfKey)),
+        (&[EVENTS, only], None),
+    ];
+    for (more, needed) in cases {
+        let task = Task::new(&database.uri, more);
+        task.drain(database).await;
+        assert_eq!(task.recorder.state.lock().tables.get("p.whole.c").copied(), needed, "{more:?}");
     }
 }
 

@@ -30,6 +30,7 @@ async fn tasks_lose_and_repeat_nothing() {
     signals::a_bad_signal_gives_a_warning(&database).await;
     signals::a_signal_comes_from_a_topic_once(&database).await;
     coverage::the_status_says_if_nothing_is_captured(&database).await;
+    coverage::only_whole_documents_suit_compaction(&database).await;
     coverage::a_scan_gives_the_records_of_a_snapshot(&database).await;
     restarts::a_killed_server_is_a_transient_error(&database).await;
 }

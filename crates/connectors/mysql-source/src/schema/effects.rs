@@ -66,10 +66,16 @@ fn find<'a>(definition: &'a Definition, name: &str) -> Option<&'a Column> {
 fn keeps_values(old: &Kind, new: &Kind) -> bool {
     use Kind::{Binary, DateTime, Decimal, Double, Enum, Float, Int, Set, Text, Time, Timestamp};
     match (old, new) {
+        // A label matches by the column's collation, so `paid` becomes `PAID`. A set lists its labels in their order.
+        (Enum(old), Enum(new) | Set(new)) => !is_renamed(old, new),
+        (Set(old), Enum(new) | Set(new)) => {
+            let kept = |it: &&String| old.contains(it) && new.contains(it);
+            !is_renamed(old, new) && old.iter().filter(kept).eq(new.iter().filter(kept))
+        }
         (Int { .. }, Int { .. } | Decimal { .. } | Float { .. } | Double)
         | (Decimal { scale: 0, .. }, Int { .. })
         | (Float { .. }, Double)
-        | (Text { .. } | Enum(_) | Set(_), Text { .. } | Enum(_) | Set(_))
+        | (Text { .. } | Enum(_) | Set(_), Text { .. })
         | (Binary { .. }, Binary { filled: 0 }) => true,
         (Decimal { scale: old, .. }, Decimal { scale: new, .. }) => old <= new,
         (Time(old), Time(new))
@@ -77,4 +83,9 @@ fn keeps_values(old: &Kind, new: &Kind) -> bool {
         | (Timestamp(old), Timestamp(new)) => old <= new,
         _ => old == new,
     }
+}
+
+/// Whether a new label may have replaced an old one.
+fn is_renamed(old: &[String], new: &[String]) -> bool {
+    old.iter().any(|it| !new.contains(it)) && new.iter().any(|it| !old.contains(it))
 }

@@ -1,8 +1,9 @@
 //! Adds the partitions for pages of table definitions to the recorder, which has only one partition.
 
+use headwater_connector::internal::Needed;
 use headwater_connector::testing::Recorder;
 use headwater_connector::{
-    Batch, Error, Json, Progress, SignalRecord, SignalTopic, SourceContext, async_trait,
+    Batch, ByteString, Error, Json, Progress, SignalRecord, SignalTopic, SourceContext, async_trait,
 };
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -37,6 +38,10 @@ impl<'a> Context<'a> {
 
 #[async_trait]
 impl SourceContext for Context<'_> {
+    fn note_table(&self, topic: &ByteString, needed: Needed) {
+        self.recorder.note_table(topic, needed);
+    }
+
     fn name(&self) -> &str {
         self.recorder.name()
     }

@@ -1,6 +1,7 @@
 //! The status names each table that has a change without a record, and no other table.
 
 use crate::harness::{BOTH, Database, Worker, until};
+use headwater_connector::internal::Needed;
 use headwater_connector::json;
 use headwater_formats::Value;
 
@@ -66,6 +67,19 @@ const MIGRATIONS: &[(&str, &str)] = &[
     ("alter table @ add c int default (1 + 2)", VALUES),
     ("alter table @ add c int as (n + 1)", VALUES),
     ("alter table @ modify n text", VALUES),
+    ("alter table @ modify note enum('A', 'B')", VALUES),
+    (
+        "alter table @ add e enum('a', 'b'); update @ set e = 'a'; alter table @ modify e enum('A', 'b')",
+        VALUES,
+    ),
+    (
+        "alter table @ add e set('a', 'b'); update @ set e = 'a,b'; alter table @ modify e set('b', 'a')",
+        VALUES,
+    ),
+    (
+        "alter table @ add e enum('a', 'b'); update @ set e = 'a'; alter table @ modify e enum('c', 'b', 'a'); alter table @ modify e enum('a')",
+        "",
+    ),
     ("alter table @ modify price decimal(6, 1)", VALUES),
     ("alter table @ drop n; alter table @ add n int", VALUES),
     ("alter table @ drop n, add n int", VALUES),
@@ -124,6 +138,11 @@ async fn only_ddl_that_changes_rows_gives_a_warning() {
             database.worker(&[BY_TOPIC, ("snapshot.after.ddl", "false"), lists[0], lists[1]]);
         worker.drain(&database).await;
         assert_eq!(warnings(&worker), [""; 0]);
+        worker.recorder.state.lock().tables.clear();
+        database.run("flush binary logs").await;
+        worker.drain(&database).await;
+        let named = worker.recorder.state.lock().tables.clone();
+        assert_eq!((named.len(), named["shop.shop.t00"]), (cases.len(), Needed::LastOfKey));
         for (table, (script, _)) in &cases {
             database.run(&script.replace('#', PARTS).replace('@', table)).await;
         }

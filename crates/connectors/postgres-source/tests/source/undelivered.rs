@@ -2,6 +2,7 @@
 
 use crate::harness::{Database, Worker, assert_says, json, until};
 use crate::signals::snapshot_by_topic;
+use headwater_connector::internal::Needed;
 use headwater_connector::json;
 use headwater_formats::Value;
 
@@ -15,6 +16,7 @@ const LARGE: &str = "(select string_agg(md5(n::text), '') from generate_series(1
 
 const KEY: &str = "former key";
 const VALUES: &str = "outdated values";
+const REWRITE: &str = "whether USING";
 const PARTITION: &str = "a partition was";
 
 /// Migrations of a table with rows, and a part of the warning if they have one. Each statement is a transaction.
@@ -32,8 +34,19 @@ const MIGRATIONS: &[(&str, &str)] = &[
     ("alter table @ rename n to m; alter table @ alter price set not null; vacuum full @", ""),
     (
         "alter table @ alter n type numeric, alter price type numeric(9, 4), alter note type text, alter at type timestamp",
+        REWRITE,
+    ),
+    ("alter table @ alter n type bigint using n * 100", REWRITE),
+    ("alter table @ alter n type bigint using n * 100; vacuum full @", REWRITE),
+    ("alter table @ alter note type text using upper(note)", REWRITE),
+    ("alter table @ alter id type bigint, alter n type int using n * 100", REWRITE),
+    ("alter table @ alter n type bigint using n * 100; update @ set n = 0", ""),
+    (
+        "alter table @ alter price type numeric(9, 2), alter note type text, alter at type timestamp; vacuum full @",
         "",
     ),
+    ("alter table @ alter note type text; cluster @ using @_pkey", ""),
+    ("alter table @ alter n type bigint; truncate @; insert into @ (id) values (1)", "TRUNCATE"),
     (
         "alter table @ add foreign key (n) references @ on delete cascade; update @ set id = 9, n = 9 where id = 3",
         "",
@@ -65,7 +78,7 @@ const MIGRATIONS: &[(&str, &str)] = &[
 const PARTITION_MIGRATIONS: &[(&str, &str)] = &[
     ("create table @_c partition of @ for values in (4); insert into @ (id) values (4)", ""),
     ("vacuum full @_a", ""),
-    ("alter table @ alter n type bigint", ""),
+    ("alter table @ alter n type bigint", REWRITE),
     ("alter table @ add c int default 1", VALUES),
     ("drop table @_a", PARTITION),
     ("alter table @ detach partition @_a", PARTITION),
@@ -320,4 +333,88 @@ async fn a_snapshot_after_ddl_needs_a_small_table_and_a_new_connector_or_the_set
         worker.during(until("a snapshot or a warning", has_ended)).await;
         assert_eq!(has_records(), sends, "{more:?}");
     }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_renamed_label_gives_a_warning_for_the_tables_that_have_it() {
+    let database = Database::start(&[]).await;
+    let script = "create type phase as enum ('new', 'paid'); create domain own as phase; \
+        create table plain (id int primary key, p phase); insert into plain values (1, 'paid'); \
+        create table nested (id int primary key, p own[]); insert into nested values (1, '{paid}'); \
+        create table keyed (p phase primary key); insert into keyed values ('paid'); \
+        create table other (id int primary key, p phase); insert into other values (1, 'new')";
+    database.run(script).await;
+    let worker = database.worker(&[BY_TOPIC, ONLY_WARNS]);
+    worker.drain().await;
+    database.run("alter type phase add value 'open' before 'new'").await;
+    restart(&database, &worker).await;
+    assert_eq!(worker.warnings(), "");
+    database.run("alter type phase rename value 'paid' to 'it''s settled'").await;
+    for _ in 0..2 {
+        restart(&database, &worker).await;
+        let parts = ["rows of public.keyed under", "values of public.nested, public.plain,"];
+        assert_says(&worker.warnings(), &parts);
+        assert!(!worker.warnings().contains("public.other"));
+    }
+    worker.during(snapshot_by_topic(&worker, "public.plain")).await;
+    assert_says(&worker.warnings(), &["values of public.nested, because"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn padded_columns_are_named_or_trimmed() {
+    let database = Database::start(&[]).await;
+    let script = "create domain code as char(3); \
+        create table t (id char(2) primary key, d code, list char(2)[], flag char, free varchar(3), secret char(2)); \
+        insert into t values ('a', E' \\t', '{b}', 'y', 'c ', 's')";
+    database.run(script).await;
+    let excluded = ("column.exclude.list", ".*secret");
+    let worker = database.worker(&[excluded]);
+    worker.drain().await;
+    let names = "pads public.t.id, public.t.d, public.t.list with";
+    assert_says(&worker.warnings(), &[names, "char.handling.mode=trimmed"]);
+    assert_eq!(worker.status()["padded_columns"], json!({"public.t": ["id", "d", "flag"]}));
+    let padded = json!({"id": "a ", "d": " \t ", "list": ["b "], "flag": "y", "free": "c "});
+    assert_eq!(worker.take_values()[0]["after"], padded);
+
+    // The server's cast to `text` trims a value.
+    let sql = "select json_build_object('id', id::text, 'd', d::text, 'list', list::text[], 'flag', flag, 'free', free) from t";
+    let trimmed: headwater_connector::Json = database.text(sql).await.parse().unwrap();
+    for (mode, row, has_new_key) in [("padded", padded, false), ("trimmed", trimmed, true)] {
+        let next = database.worker(&[excluded, ("char.handling.mode", mode)]);
+        next.state.lock().offset = worker.state.lock().offset.take();
+        database.run("update t set flag = 'y'").await;
+        next.drain().await;
+        let record = next.take().pop().unwrap();
+        assert_eq!(json(&record.value, false)["after"], row);
+        assert_eq!(json(&record.key, false)["id"], row["id"]);
+        assert_eq!(next.warnings().lines().count(), usize::from(has_new_key));
+        assert_eq!(next.warnings().contains(KEY), has_new_key);
+        worker.state.lock().offset = next.state.lock().offset.take();
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn only_a_table_whose_records_all_have_keys_suits_compaction() {
+    let database = Database::start(&[]).await;
+    let script = "create table a (id int primary key, n int); create table b (id int primary key, n int); \
+        create table c (id int primary key, n int); alter table c replica identity full; create table d (id int)";
+    database.run(script).await;
+    let needs = |worker: &Worker<'_>| Vec::from_iter(worker.state.lock().tables.values().copied());
+    let worker = database.worker(&[("message.key.columns", "public.[bc]:n")]);
+    worker.drain().await;
+    assert_eq!(
+        needs(&worker),
+        [Needed::LastOfKey, Needed::All, Needed::LastOfKey, Needed::Nothing]
+    );
+    database.run("create table e (id int primary key); insert into e values (1)").await;
+    worker.drain().await;
+    assert_eq!(worker.state.lock().tables["shop.public.e"], Needed::LastOfKey);
+
+    let worker =
+        database.worker(&[("skipped.operations", "none"), ("snapshot.mode", "initial_only")]);
+    worker.run().await.unwrap();
+    assert_eq!(needs(&worker)[0], Needed::All);
 }
