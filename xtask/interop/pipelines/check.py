@@ -173,6 +173,8 @@ class Checker:
             # Some warnings come in advance. A source counts the change itself as dropped.
             named = [it for it in texts if self.plan.loss and self.plan.loss.is_named_in(it)]
             named += [it for it in texts if named and self.loss and it.startswith("dropped")]
+            # PostgreSQL does not show whether a wider type had `USING`. That warning excuses no difference.
+            named += [it for it in texts if "whether USING has changed values" in it]
             found[source] = [it for it in texts if it not in named and not self.plan.expects_rejection(it)]
         for target in self.targets:
             query, may_overflow = status.queries.get(target.name, {}), target.report and target.report.overflows
