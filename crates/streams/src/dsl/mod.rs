@@ -4,6 +4,7 @@
 
 #![allow(clippy::indexing_slicing, reason = "a handle holds an index that its own graph gave out")]
 
+mod buffered;
 mod foreign;
 mod grouped;
 mod joins;
@@ -15,6 +16,8 @@ mod table;
 mod topology;
 mod windows;
 
+#[doc(hidden)]
+pub use buffered::Buffered;
 pub use grouped::{Cogrouped, Grouped, GroupedTable, Sessions};
 pub use processor::{Context, Processor};
 pub use raw::SourceRecord;

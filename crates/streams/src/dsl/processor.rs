@@ -159,7 +159,7 @@ impl<K: Item, V: Item> Stream<K, V> {
 }
 
 /// Takes the processor out of the task for one call, and puts it back even after a panic.
-fn lend<P: 'static, K, V>(
+pub(super) fn lend<P: 'static, K, V>(
     cx: &mut Cx<'_>,
     call: impl FnOnce(&mut P, &mut Context<'_, K, V>) -> Result<(), BoxError>,
 ) -> Flow {

@@ -61,10 +61,14 @@ pub(crate) struct Node {
     pub emit: Option<Emit>,
     pub extract: Option<Extract>,
     pub wake: Option<Wake>,
+    /// Empties the buffer of a processor.
+    pub flush: Option<Step>,
     /// The type of a source's records, if other streams may share the source.
     pub shared_as: Option<TypeId>,
     /// The sink that feeds this source through a repartition topic.
     pub fed_by: Option<usize>,
+    /// This source's repartition topic carries no watermarks.
+    pub is_unordered: bool,
     /// A later operator needs the old value of each update.
     pub sends_old: bool,
     /// A later left or outer join takes records without a key (KIP-962).

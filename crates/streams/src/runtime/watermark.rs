@@ -34,7 +34,8 @@ impl Stages {
         let all = &plan.subtopologies;
         let writer = |topic: usize| {
             plan.topics.get(topic).filter(|it| it.kind == TopicKind::Repartition)?;
-            all.iter().position(|one| one.sinks.contains(&topic))
+            let reader = plan.nodes.get((*plan.readers.get(topic)?)?)?;
+            all.iter().position(|one| one.sinks.contains(&topic) && !reader.is_unordered)
         };
         let upstream_topics = |index: usize| {
             let (mut found, mut open) = (BTreeSet::new(), vec![index]);

@@ -288,9 +288,26 @@ impl<'a> Cx<'a> {
     /// Ends a piece of work. No operator is running, so the caches can forward.
     pub(super) fn finish(&mut self) -> Flow {
         self.state.is_late = false;
-        if self.state.cache_bytes > self.state.cache_bytes_max {
+        if self.state.cache_bytes + self.state.buffered_bytes > self.state.cache_bytes_max {
+            self.flush_buffers();
             self.empty_caches();
         }
         self.outcome()
+    }
+
+    pub fn set_buffered(&mut self, bytes: usize) {
+        let before = self.state.buffered.insert(self.node, bytes).unwrap_or(0);
+        self.state.buffered_bytes = self.state.buffered_bytes + bytes - before;
+    }
+
+    /// Parents come before their children, so each processor is flushed once. The results get the stream time.
+    pub(super) fn flush_buffers(&mut self) {
+        while let Some((node, bytes)) = self.state.buffered.pop_first() {
+            self.state.buffered_bytes -= bytes;
+            if let Some(flush) = &self.plan.nodes[node].flush {
+                let time = self.state.stream_time.max(0);
+                self.at(time).guard_in(node, |cx| flush(cx, &mut Some(())));
+            }
+        }
     }
 }

@@ -125,6 +125,9 @@ pub(crate) struct State {
     /// By store.
     caches: Vec<cache::Cache>,
     cache_bytes: usize,
+    /// The bytes in the buffers of processors, by node. They count for the record cache.
+    buffered: BTreeMap<usize, usize>,
+    buffered_bytes: usize,
     cache_bytes_max: usize,
     /// The event time that the updates in the caches may cover.
     cache_span_ms: Option<i64>,
@@ -310,6 +313,7 @@ impl Task {
     /// Writes all that the task holds back. This may start calls.
     pub fn flush(&mut self, host: &mut dyn Host) -> Flow {
         let mut cx = Cx::new(&self.plan, &mut self.state, host);
+        cx.flush_buffers();
         cx.empty_caches();
         for index in 0..cx.state.stores.len() {
             cx.open(cx.state.stores[index], |open| open.save())?;
@@ -339,7 +343,7 @@ impl Task {
 
     /// The size of the record cache.
     pub fn cache_bytes(&self) -> usize {
-        self.state.cache_bytes
+        self.state.cache_bytes + self.state.buffered_bytes
     }
 
     /// The largest timestamp so far, or -1.

@@ -1,0 +1,62 @@
+//! Processors that merge their input between two commits, and a topic that brings them several streams. SQL views use them.
+
+use super::processor::lend;
+use super::topology::read;
+use super::{Context, Processor, StoreId, Stream};
+use crate::data::{Data, Item, encode};
+use crate::error::BoxError;
+use crate::graph::{Node, Role, step};
+
+/// A processor that keeps input in its fields. It reports their size with [`Context::set_buffered`].
+#[doc(hidden)]
+pub trait Buffered<K, V>: Processor<K, V> {
+    /// Processes all that is buffered. The task calls it before a commit, and when its record cache is full.
+    fn flush(&mut self, context: &mut Context<'_, Self::Key, Self::Value>) -> Result<(), BoxError>;
+}
+
+impl<K, V> Context<'_, K, V> {
+    /// Counts the processor's buffer as a part of the record cache, until its next [`Buffered::flush`].
+    #[doc(hidden)]
+    pub fn set_buffered(&mut self, bytes: usize) {
+        self.cx.set_buffered(bytes);
+    }
+}
+
+impl<K: Item, V: Item> Stream<K, V> {
+    /// As [`process`](Self::process). Earlier processors are flushed first.
+    #[doc(hidden)]
+    pub fn process_buffered<P: Buffered<K, V>>(
+        &self,
+        name: &str,
+        stores: &[StoreId],
+        make: impl Fn() -> P + Send + Sync + 'static,
+    ) -> Stream<P::Key, P::Value> {
+        let results = self.process(name, stores, make);
+        let flush = step(|cx, ()| lend(cx, P::flush));
+        results.place.graph().nodes[results.place.node].flush = Some(flush);
+        results
+    }
+}
+
+impl<K: Data, V: Data> Stream<K, V> {
+    /// Moves the records of this stream and the others to the partitions of their keys, through the one topic
+    /// `APP-NAME-repartition`. Only the records of each upstream task keep their order, so no reader waits for a
+    /// watermark. No rule skips a record that the topic rejects.
+    #[doc(hidden)]
+    pub fn shuffle(&self, others: &[Self], name: &str, partitions: i32) -> Self {
+        let name = format!("{name}-repartition");
+        let topic = self.place.repartition_topic(&name, Some(partitions));
+        let write = step(move |cx, (key, value): (K, V)| {
+            cx.send(topic, encode(&key)?.as_bytes(), encode(&value)?.as_bytes());
+            Ok(())
+        });
+        let sink = |number: usize| Node::new(format!("{name}-sink-{number}"), write.clone());
+        for (index, other) in others.iter().enumerate() {
+            self.place
+                .adopt(&other.place)
+                .child(Node { role: Role::Sink(topic), ..sink(index + 2) });
+        }
+        let source = Node::new(format!("{name}-source"), read::<K, V>(None));
+        Self::new(self.place.through(topic, sink(1), Node { is_unordered: true, ..source }))
+    }
+}
