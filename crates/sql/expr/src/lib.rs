@@ -45,10 +45,10 @@ mod types;
 
 #[doc(hidden)]
 pub use aggregate::{
-    Aggregate, BoundAggregate, LIMIT_WARNING, Multiset, NoMultiset, bind_aggregate,
+    Aggregate, BoundAggregate, LIMIT_WARNING, Multiset, NoMultiset, bind_aggregate, sort_key,
 };
 #[doc(hidden)]
-pub use bind::{Bound, Scope, bind, bind_condition};
+pub use bind::{Bound, Scope, bind, bind_condition, comparison_type};
 #[doc(hidden)]
 pub use bounds::{ITEMS_MAX, VALUE_BYTES_MAX, weight};
 pub(crate) use bounds::{check_bytes, check_items};

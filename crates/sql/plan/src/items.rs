@@ -83,7 +83,7 @@ impl Binder {
         Ok(items)
     }
 
-    fn fields(
+    pub(crate) fn fields(
         &self,
         scope: &Scope,
         base: &Expr,

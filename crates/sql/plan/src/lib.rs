@@ -34,6 +34,7 @@
 //! - Planning reads no clock and only decides, so a refused statement creates nothing.
 //! - A stored query holds its text, its settings and its sources. It gives the same stores and topics in every
 //!   release.
+//! - A `view` stores its plan too, because that planner makes choices.
 //! - A `shortcut` only saves work. The operators of its query define the results.
 //! - Each record of the catalog and each stored row has a version. Tests pin their bytes.
 
@@ -56,6 +57,7 @@ mod select;
 mod settings;
 mod shortcut;
 mod source;
+mod view;
 mod write;
 
 #[doc(hidden)]
@@ -85,3 +87,5 @@ pub use scope::{Field, FieldKind, Scope};
 pub use settings::Settings;
 #[doc(hidden)]
 pub use source::{Source, TimeColumn, Windowing};
+#[doc(hidden)]
+pub use view::{GeneratedKey, View};

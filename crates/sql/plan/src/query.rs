@@ -11,6 +11,7 @@ use crate::settings::{
     STANDARD_AGGREGATES,
 };
 use crate::source::columns_text;
+use crate::view::{self, View};
 use crate::write::write;
 use crate::{Runtime, Settings, Source, shortcut};
 use headwater_formats::Value;
@@ -42,6 +43,9 @@ pub struct Query {
     pub partitions: BTreeMap<String, i32>,
     /// Whether `PAUSE` has stopped it.
     pub paused: bool,
+    /// The plan of a view. Any other query is planned again from its text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub view: Option<View>,
 }
 
 /// The origin of a persistent query.
@@ -130,6 +134,9 @@ impl Query {
     }
 
     fn build(&self, cx: &Context<'_>, topology: &mut Topology) -> Result<Option<Stored>, SqlError> {
+        if let Some(view) = &self.view {
+            return view::build(cx, self, view, topology).map(Some);
+        }
         let query = self.select()?;
         let select = Select { query: &query, sources: &self.sources, partitions: &self.partitions };
         let projection = build_into(cx, select, &self.sink, topology)?;
@@ -147,7 +154,7 @@ impl Query {
             Statement::Query(query)
             | Statement::InsertInto { query, .. }
             | Statement::CreateAs(ast::CreateAs { query, .. })
-                if query.joins.len() + 1 == self.sources.len() =>
+                if query.joins.len() + 1 == self.sources.len() && self.view.is_none() =>
             {
                 Ok(query)
             }

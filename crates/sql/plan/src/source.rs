@@ -1,5 +1,6 @@
 //! The definition of a stream or a table. The catalog stores it, so its serde names stay.
 
+use crate::GeneratedKey;
 use crate::runtime::refusal;
 use headwater_formats::Value;
 use headwater_sql_expr::TimePattern;
@@ -38,6 +39,9 @@ pub struct Source {
     pub read_only: bool,
     /// The statement that made it.
     pub sql: String,
+    /// The meaning of the key column, if a view has generated it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generated_key: Option<GeneratedKey>,
 }
 
 /// The windows in the keys of a topic. A key's bytes end with the start of its window. In a session,

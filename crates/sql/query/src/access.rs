@@ -7,7 +7,7 @@ use crate::Row;
 use headwater_formats::Value;
 use headwater_sql_expr::{compare, compare_rows, key_as};
 use headwater_sql_formats::Part;
-use headwater_sql_plan::{Binder, Source};
+use headwater_sql_plan::{Binder, GeneratedKey, Source};
 use headwater_sql_syntax::{Column, CompareOp, Expr, ExprKind, Literal, Name, SqlError, SqlType};
 use std::cell::Cell;
 
@@ -40,12 +40,20 @@ pub(crate) fn of_table(
     binder: &Binder,
 ) -> Result<Access, SqlError> {
     let search = Search { keys: &table.part(Part::Key), binder, pairs_left: Cell::new(PAIRS_MAX) };
-    let patterns = filter.map_or_else(|| Ok(search.any()), |filter| search.patterns(filter))?;
-    let keys = patterns.into_iter().map(|pattern| pattern.into_iter().collect());
-    if let Some(mut keys) = keys.collect::<Option<Vec<Row>>>().filter(|_| !search.keys.is_empty()) {
-        keys.sort_by(|a, b| compare_rows(a, b));
-        keys.dedup_by(|a, b| compare_rows(a, b).is_eq());
+    if let Some(keys) = search.whole_keys(filter)? {
         return Ok(Access::Keys(keys));
+    }
+    if let Some(unique) = table.generated_key.as_ref().and_then(|key| key.unique.as_ref()) {
+        let keys =
+            unique.iter().filter_map(|name| table.columns.iter().find(|it| it.name == *name));
+        let keys = &Vec::from_iter(keys.cloned());
+        let search = Search { keys, binder, pairs_left: Cell::new(PAIRS_MAX) };
+        let found =
+            if keys.is_empty() { Ok(Some(vec![Row::new()])) } else { search.whole_keys(filter) };
+        // A list with NULL is no mistake here, and the scan handles it.
+        if let Ok(Some(keys)) = found {
+            return Ok(Access::Keys(keys.iter().map(|key| vec![GeneratedKey::of(key)]).collect()));
+        }
     }
     let is_on = |setting| binder.settings.flag(setting).map(|flag| flag.unwrap_or(true));
     if is_on(TABLE_SCAN)? || is_on(RANGE_SCAN)? && filter.is_some_and(|it| search.is_range(it)) {
@@ -66,6 +74,18 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// The keys that can match, if the filter gives each of their columns.
+    fn whole_keys(&self, filter: Option<&Expr>) -> Result<Option<Vec<Row>>, SqlError> {
+        let patterns = filter.map_or_else(|| Ok(self.any()), |filter| self.patterns(filter))?;
+        let keys = patterns.into_iter().map(|pattern| pattern.into_iter().collect());
+        let mut keys = keys.collect::<Option<Vec<Row>>>().filter(|_| !self.keys.is_empty());
+        if let Some(keys) = &mut keys {
+            keys.sort_by(|a, b| compare_rows(a, b));
+            keys.dedup_by(|a, b| compare_rows(a, b).is_eq());
+        }
+        Ok(keys)
+    }
+
     /// Each row for which `condition` holds has a key that fits one of the patterns.
     fn patterns(&self, condition: &Expr) -> Result<Vec<Pattern>, SqlError> {
         match &condition.kind {

@@ -132,9 +132,7 @@ pub fn explain(
                 };
                 ("PULL", pull.columns().to_vec(), steps)
             };
-            let sources =
-                std::iter::once(&query.from).chain(query.joins.iter().map(|it| &it.right));
-            let sources: Vec<&str> = sources.map(|source| source.name.text.as_str()).collect();
+            let sources = Vec::from_iter(query.tables().into_iter().map(|it| it.text.as_str()));
             description(&statement.to_string(), kind, &columns, &sources, &topology)
         }
         Statement::CreateAs(_) | Statement::InsertInto { .. } => {
@@ -284,7 +282,12 @@ impl View<'_> {
             "warnings": self.live.query_warnings(&query.id),
         });
         let columns = &query.sink.columns;
-        with(description(&query.sql, "PERSISTENT", columns, &sources, &topology), members)
+        let all =
+            with(description(&query.sql, "PERSISTENT", columns, &sources, &topology), members);
+        match &query.view {
+            Some(plan) => with(all, json!({"executionPlan": plan.to_string()})),
+            None => all,
+        }
     }
 }
 

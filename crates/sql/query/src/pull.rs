@@ -60,7 +60,10 @@ impl Plan {
         check_clauses(query, source, binder)?;
         let keeper = keeper(source, name, catalog)?.cloned();
 
-        let scope = Scope::of(source, query.from.label());
+        let mut scope = Scope::of(source, query.from.label());
+        if let Some(key) = scope.fields.first_mut().filter(|_| source.generated_key.is_some()) {
+            key.kind = FieldKind::Hidden;
+        }
         let items = binder.items(&scope, &query.select)?;
         let mut results: Vec<Expr> = items.iter().map(|item| item.expr.clone()).collect();
         let mut order = Vec::new();

@@ -80,13 +80,12 @@ fn changed_object(statement: &Statement) -> Option<String> {
     Some(format!("{prefix}{text}"))
 }
 
-/// The streams and tables after `FROM` and `JOIN`.
+/// The streams and tables after `FROM` and `JOIN`, also in subqueries.
 pub(crate) fn sources_of<'a>(
     query: &Query,
     catalog: &'a Catalog,
 ) -> Vec<Result<&'a Source, SqlError>> {
-    let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.right));
-    relations.map(|relation| catalog.source(&relation.name)).collect()
+    query.tables().into_iter().map(|name| catalog.source(name)).collect()
 }
 
 /// Checks all effects of a decision, and removes the schemas that the caller may not register.

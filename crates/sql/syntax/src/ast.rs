@@ -5,8 +5,10 @@
 
 mod expr;
 mod query;
+mod standard;
 mod statement;
 
 pub use expr::*;
 pub use query::*;
+pub use standard::*;
 pub use statement::*;

@@ -19,8 +19,11 @@ pub const DEPTH_MAX: usize = 100;
 /// The precision of a `DECIMAL`, and the digits of a number.
 pub const DECIMAL_DIGITS_MAX: u32 = 1000;
 
-/// The joins of one query.
+/// The joins of one query, with those of its subqueries.
 pub(crate) const JOINS_MAX: usize = 64;
+
+/// The levels of subqueries, and of brackets around queries and joins.
+pub(crate) const QUERY_DEPTH_MAX: usize = 16;
 
 /// The parameters of one lambda.
 pub(crate) const PARAMETERS_MAX: usize = 8;

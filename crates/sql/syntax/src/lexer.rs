@@ -61,7 +61,7 @@ pub(crate) const FIRST: Position = Position { line: 1, column: 1 };
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-const PAIRS: [&str; 8] = ["<=", ">=", "<>", "!=", "->", "=>", ":=", "||"];
+const PAIRS: [&str; 9] = ["::", "<=", ">=", "<>", "!=", "->", "=>", ":=", "||"];
 
 pub(crate) struct Lexer<'a> {
     rest: &'a str,

@@ -5,11 +5,13 @@
 
 mod definition;
 mod expr;
+mod from;
 mod interval;
 mod literal;
 mod query;
 mod statement;
 mod types;
+mod unsupported;
 
 use std::collections::BTreeSet;
 
@@ -100,6 +102,9 @@ struct Parser<'a> {
     types: &'a Types,
     named_types_bytes: usize,
     regexp_calls: usize,
+    joins: usize,
+    /// The queries and bracketed joins that are begun and not finished.
+    queries: usize,
     /// The parameters of the enclosing lambdas.
     parameters: Vec<String>,
     /// The levels of the expression that are begun and not finished.
@@ -132,6 +137,8 @@ impl<'a> Parser<'a> {
             types,
             named_types_bytes: 0,
             regexp_calls: 0,
+            joins: 0,
+            queries: 0,
             parameters: Vec::new(),
             nesting: 0,
             brackets: 0,
@@ -276,6 +283,9 @@ impl<'a> Parser<'a> {
     }
 
     fn error(&self) -> SqlError {
+        if let Some(error) = self.unsupported_construct() {
+            return error;
+        }
         let mut seen = BTreeSet::new();
         let expected: Vec<_> =
             self.expected.iter().copied().filter(|what| seen.insert(*what)).collect();

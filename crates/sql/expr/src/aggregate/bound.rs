@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use headwater_formats::Value;
-use headwater_sql_syntax::{Expr, ExprKind, SourceKind, SqlError, SqlType};
+use headwater_sql_syntax::{Expr, SourceKind, SqlError, SqlType};
 
 use super::multiset::{self, Multiset, sort_key};
 use super::{Aggregate, sums};
@@ -59,10 +59,7 @@ pub fn bind_aggregate(
     functions: &Functions,
 ) -> Result<BoundAggregate, SqlError> {
     let (plain, is_distinct, filter) = call.without_modifiers();
-    let is_volatile = call.walk().any(|node| {
-        matches!(&node.kind, ExprKind::Call { name, args }
-            if args.is_empty() && functions.get(name).is_some_and(|it| it.volatile))
-    });
+    let is_volatile = call.walk().any(|node| functions.is_volatile(node));
     let bound = bind_call(&plain, scope, functions).and_then(|mut chosen| {
         let Body::Aggregate(prepare) = chosen.body else {
             return Err(SqlError::new("Expected the call of an aggregate function."));

@@ -12,7 +12,7 @@ mod sums;
 mod tally;
 
 pub use bound::{BoundAggregate, bind_aggregate};
-pub use multiset::{Multiset, NoMultiset};
+pub use multiset::{Multiset, NoMultiset, sort_key};
 
 use headwater_formats::Value;
 

@@ -44,7 +44,7 @@ impl Multiset for NoMultiset {
 }
 
 /// Bytes that have the order of [`compare`] among the values of one type, or its reverse.
-pub(super) fn sort_key(value: &Value, is_descending: bool) -> Vec<u8> {
+pub fn sort_key(value: &Value, is_descending: bool) -> Vec<u8> {
     let mut key = Vec::with_capacity(16);
     put(&mut key, value);
     if is_descending {

@@ -16,7 +16,7 @@ use headwater_sql_syntax::{Column, Expr, ExprKind, Literal, SqlError, SqlType};
 pub use bound::Bound;
 pub(crate) use calls::bind_call;
 pub(crate) use lambda::register as register_lambdas;
-pub(crate) use operators::comparison_type;
+pub use operators::comparison_type;
 
 use crate::bounds::{FOLD_WORK_MAX, PART_BYTES, STATEMENT_PARTS_MAX, TYPE_PARTS_MAX, WORK_MAX};
 use crate::eval::Node;
@@ -192,6 +192,9 @@ impl<'a> Binder<'a> {
             | ExprKind::Unit(_)
             | ExprKind::Distinct(_)
             | ExprKind::Filter(_)
+            | ExprKind::InQuery { .. }
+            | ExprKind::Exists(_)
+            | ExprKind::Subquery(_)
             | ExprKind::Interval { .. } => Err(no_value(&expr.kind)),
             ExprKind::Array(items) => self.array(items),
             ExprKind::Map(entries) => self.map(entries),
@@ -276,7 +279,8 @@ fn no_value(kind: &ExprKind) -> SqlError {
         ExprKind::Distinct(_) => "Only an aggregate takes DISTINCT.",
         ExprKind::Filter(_) => "Only an aggregate takes FILTER (WHERE ...).",
         ExprKind::Interval { .. } => "An INTERVAL must be added to a time, or subtracted from one.",
-        _ => "Expected a value, but found a unit of time.",
+        ExprKind::Unit(_) => "Expected a value, but found a unit of time.",
+        _ => "Only a view can have a subquery.",
     })
 }
 

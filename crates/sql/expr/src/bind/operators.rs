@@ -15,7 +15,10 @@ use crate::{cast, compare, parse_timestamp};
 const CLOCK_COLUMNS: [&str; 3] = ["ROWTIME", "WINDOWSTART", "WINDOWEND"];
 
 /// The type in which `=` compares values of two types.
-pub(crate) fn comparison_type(a: &SqlType, b: &SqlType) -> Result<SqlType, SqlError> {
+///
+/// # Errors
+/// They do not compare.
+pub fn comparison_type(a: &SqlType, b: &SqlType) -> Result<SqlType, SqlError> {
     match (a, b) {
         (SqlType::String, time) | (time, SqlType::String) if is_time(time) => Some(time.clone()),
         _ => common(a, b),

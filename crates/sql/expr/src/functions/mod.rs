@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use headwater_formats::Value;
-use headwater_sql_syntax::SqlError;
+use headwater_sql_syntax::{Expr, ExprKind, SqlError};
 
 pub use call::{Args, Call, Scalar};
 pub use signature::Signature;
@@ -73,6 +73,13 @@ impl Functions {
     /// The kind of the function of this name.
     pub fn kind(&self, name: &str) -> Option<FunctionKind> {
         self.get(name).map(Function::kind)
+    }
+
+    /// Whether a node is a call that may give another value each time, as `RANDOM()` does.
+    #[doc(hidden)]
+    pub fn is_volatile(&self, node: &Expr) -> bool {
+        matches!(&node.kind, ExprKind::Call { name, args }
+            if args.is_empty() && self.get(name).is_some_and(|it| it.volatile))
     }
 
     /// All functions, in the order of their names.

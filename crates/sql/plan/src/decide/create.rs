@@ -58,6 +58,7 @@ impl Planner<'_> {
             sources: vec![source.clone()],
             sink: source,
             paused: false,
+            view: None,
         };
         self.check_free(&query.id)?;
         self.decide_partitioning(&mut query, None)?;
@@ -85,6 +86,7 @@ impl Planner<'_> {
             timestamp: properties.timestamp()?,
             read_only: create.read_only,
             sql: self.statement.to_string(),
+            generated_key: None,
         };
         for part in [Part::Key, Part::Value] {
             let (inferred, times) = self.infer(&source, part)?;

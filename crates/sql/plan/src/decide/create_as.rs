@@ -4,16 +4,18 @@ use super::create::exists;
 use super::insert::check_writable;
 use super::properties::is_legal;
 use super::replace::Origin;
-use super::{Decision, NewSchema, NewTopic, Planner, Properties, replace};
+use super::{Decision, NewSchema, NewTopic, Planner, Properties, create_view, replace};
 use crate::query::build_into;
 use crate::relation::Context;
 use crate::runtime::refusal;
 use crate::select::{Select, drops_key};
 use crate::settings::{CONVERTS_TIMES, TOPIC_PREFIX, WRAP_SINGLE_VALUES};
 use crate::source::noun;
-use crate::{Catalog, Change, Query, QueryKind, Settings, Source};
+use crate::{Catalog, Change, Query, QueryKind, Settings, Source, Windowing};
 use headwater_sql_formats::{Error, Format, FormatSpec, Part, TimesByName, infer_with_times};
-use headwater_sql_syntax::{self as ast, CreateAs, Name, Property, Role, SourceKind, SqlError};
+use headwater_sql_syntax::{
+    self as ast, Column, CreateAs, Name, Property, Role, SourceKind, SqlError,
+};
 use headwater_streams::Topology;
 
 const QUERY_ID_BYTES_MAX: usize = 100;
@@ -44,33 +46,19 @@ fn keep_times(sink: &mut Source, mut times: TimesByName, old: Option<&Source>) {
 
 impl Planner<'_> {
     pub(super) fn create_as(&self, create: &CreateAs) -> Result<Decision, SqlError> {
-        let (CreateAs { name, query: select, .. }, environment) = (create, self.environment);
-        let properties = Properties::of_source(&create.properties, &[])?;
+        let (name, environment) = (&create.name, self.environment);
+        Properties::of_source(&create.properties, &[])?;
         let old = self.catalog.find_source(name)?;
         if let Some(old) = old.filter(|_| !create.or_replace) {
             return exists(old, name, create.if_not_exists);
         }
-        let (mut sources, mut partitions) = environment.inputs(select, self.catalog)?;
-        let mut settings = environment.settings.kept();
         let running = old.and_then(|old| self.catalog.owner(&old.name));
-        if let Some(running) = running {
-            replace::keep_partitioning(running, &mut partitions, &mut settings);
-            replace::keep_units(running, &mut sources);
-        }
         let at_name = |error: SqlError| error.or_at(name.position);
-        let inputs = Select { query: select, sources: &sources, partitions: &partitions };
-        let sink = self.sink(create, inputs, properties, &settings).map_err(at_name)?;
-        let prefix = if sink.kind == SourceKind::Stream { "CSAS" } else { "CTAS" };
-        let mut query = Query {
-            id: self.new_id(prefix, &name.text),
-            kind: QueryKind::Create,
-            sql: sink.sql.clone(),
-            settings,
-            sources,
-            sink,
-            partitions,
-            paused: false,
-        };
+        let mut query = self.new_query(create, running).map_err(at_name)?;
+        let has_times = !query.sink.key_format.times.is_empty();
+        if old.is_none() && has_times && self.has_plain_keys(&query.sink).map_err(at_name)? {
+            query.sink.key_format.times.clear();
+        }
         if let Some(old) = old {
             check_writable(old)
                 .and_then(|()| replace::check_source(old, &query.sink, Origin::Query))
@@ -78,6 +66,11 @@ impl Planner<'_> {
                 .map_err(at_name)?;
         }
         match running {
+            Some(running) if running.view.is_some() || query.view.is_some() => {
+                create_view::check_replacement(running, &query).map_err(at_name)?;
+                (query.id, query.paused) = (running.id.clone(), running.paused);
+                query.sources.clone_from(&running.sources);
+            }
             Some(running) => {
                 replace::check_query(running, &query, &environment.functions).map_err(at_name)?;
                 (query.id, query.paused) = (running.id.clone(), running.paused);
@@ -111,6 +104,46 @@ impl Planner<'_> {
         self.start_writer(&query, decision).map_err(at_name)
     }
 
+    /// ksqlDB's planner comes first, so that a statement that it accepts keeps its keys, types and stores.
+    fn new_query(&self, create: &CreateAs, running: Option<&Query>) -> Result<Query, SqlError> {
+        if create_view::is_view(create) {
+            return self.view_query(create, running);
+        }
+        match self.plain_query(create, running) {
+            Err(first) if self.may_be_view(create) => {
+                self.view_query(create, running).map_err(|second| {
+                    let is_same_mistake =
+                        first.position.is_some() && first.position == second.position;
+                    if is_same_mistake { first } else { second }
+                })
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn plain_query(&self, create: &CreateAs, running: Option<&Query>) -> Result<Query, SqlError> {
+        let (mut sources, mut partitions) = self.environment.inputs(&create.query, self.catalog)?;
+        let mut settings = self.environment.settings.kept();
+        if let Some(running) = running {
+            replace::keep_partitioning(running, &mut partitions, &mut settings);
+            replace::keep_units(running, &mut sources);
+        }
+        let inputs = Select { query: &create.query, sources: &sources, partitions: &partitions };
+        let sink = self.sink(create, inputs, &settings)?;
+        let prefix = if sink.kind == SourceKind::Stream { "CSAS" } else { "CTAS" };
+        Ok(Query {
+            id: self.new_id(prefix, &create.name.text),
+            kind: QueryKind::Create,
+            sql: sink.sql.clone(),
+            settings,
+            sources,
+            sink,
+            partitions,
+            paused: false,
+            view: None,
+        })
+    }
+
     /// The topic of the results, unless it exists.
     pub(super) fn sink_to_create(
         &self,
@@ -128,10 +161,9 @@ impl Planner<'_> {
         &self,
         create: &CreateAs,
         select: Select<'_>,
-        properties: Properties<'_>,
         kept: &Settings,
     ) -> Result<Source, SqlError> {
-        let (settings, runtime) = (self.environment.settings, self.environment.runtime());
+        let runtime = self.environment.runtime();
         let cx = Context::persistent(&runtime, kept);
         let mut selected = select.build(&cx, &mut Topology::new("plan"))?;
         let kind = selected.relation.kind;
@@ -150,7 +182,7 @@ impl Planner<'_> {
         if values.is_empty() {
             return Err(SqlError::new("the result needs a column besides its key"));
         }
-        let named = properties.format(Part::Key)?;
+        let named = Properties(&create.properties).format(Part::Key)?;
         let mut key_format = selected.relation.key_format.for_sink(named);
         if drops_key(select.query) {
             if named.is_some_and(|format| format != Format::None) {
@@ -160,30 +192,44 @@ impl Planner<'_> {
             }
             key_format = FormatSpec::new(Format::None);
         } else if key_format.format == Format::None && named.is_none() && !keys.is_empty() {
-            let default = settings.default_format(Part::Key)?.filter(|it| *it != Format::None);
-            key_format = FormatSpec::new(default.unwrap_or(Format::KEY_DEFAULT));
+            key_format = FormatSpec::new(self.default_key_format()?);
         }
-        let from = &self.catalog.source(&select.query.from.name)?.value_format;
+        let from = self.catalog.source(&select.query.from.name)?.value_format.clone();
+        self.new_sink(create, [keys, values], [key_format, from], times, selected.relation.window)
+    }
+
+    pub(super) fn default_key_format(&self) -> Result<Format, SqlError> {
+        let default = self.environment.settings.default_format(Part::Key)?;
+        Ok(default.filter(|it| *it != Format::None).unwrap_or(Format::KEY_DEFAULT))
+    }
+
+    /// `from` is the format of the first source's values.
+    pub(super) fn new_sink(
+        &self,
+        create: &CreateAs,
+        [keys, values]: [Vec<Column>; 2],
+        [key_format, from]: [FormatSpec; 2],
+        times: TimesByName,
+        window: Option<Windowing>,
+    ) -> Result<Source, SqlError> {
+        let (settings, properties) = (self.environment.settings, Properties(&create.properties));
         let value_format = from.for_sink(properties.format(Part::Value)?);
         let mut value_format = properties.options(Part::Value, value_format)?;
         value_format.apply_wrap_setting(settings.flag(WRAP_SINGLE_VALUES)?, values.len());
         let mut sink = Source {
             name: create.name.text.clone(),
-            kind,
+            kind: create.kind,
             columns: [keys, values].concat(),
             topic: sink_topic(create, self.catalog, settings),
             key_format: properties.options(Part::Key, key_format)?,
             value_format,
-            window: selected.relation.window,
+            window,
             timestamp: properties.timestamp()?,
             read_only: false,
             sql: self.statement.to_string(),
+            generated_key: None,
         };
-        let old = self.catalog.find_source(&create.name)?;
-        keep_times(&mut sink, times, old);
-        if old.is_none() && !sink.key_format.times.is_empty() && self.has_plain_keys(&sink)? {
-            sink.key_format.times.clear();
-        }
+        keep_times(&mut sink, times, self.catalog.find_source(&create.name)?);
         sink.check()?;
         Ok(sink)
     }
@@ -236,6 +282,7 @@ impl Planner<'_> {
             sink: sink.clone(),
             partitions,
             paused: false,
+            view: None,
         };
         self.check_free(&query.id)?;
         // This first pass uses the user's own text, so that an error names the right place.

@@ -2,6 +2,7 @@
 
 mod create;
 mod create_as;
+mod create_view;
 mod insert;
 mod partitioning;
 mod properties;
@@ -143,9 +144,12 @@ pub fn plan(
             planner.insert_values(target, columns, values)
         }
         Statement::Alter { kind, name, added } => planner.alter(*kind, name, added),
-        Statement::Drop { kind, name, if_exists, delete_topic } => {
+        Statement::Drop { kind, name, if_exists, delete_topic, is_view } => {
             if *if_exists && catalog.find_source(name) == Ok(None) {
                 return Ok(Decision::nothing(format!("There is no stream or table {name}.")));
+            }
+            if *is_view {
+                planner.check_view(name)?;
             }
             planner.drop_source(*kind, name, *delete_topic)
         }
@@ -189,8 +193,8 @@ pub fn topics_named(statement: &Statement, catalog: &Catalog, settings: &Setting
         }
         _ => (None, None),
     };
-    let read = query.into_iter().flat_map(|query| relations(query));
-    let mut topics = Vec::from_iter(read.filter_map(|it| topic_of(&it.name)).chain(own));
+    let read = query.into_iter().flat_map(|query| query.tables());
+    let mut topics = Vec::from_iter(read.filter_map(topic_of).chain(own));
     topics.sort();
     topics.dedup();
     topics

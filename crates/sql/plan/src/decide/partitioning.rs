@@ -50,6 +50,8 @@ impl Planner<'_> {
         }
         let is_wanted = match query.settings.flag(REPARTITION_RESULTS)? {
             Some(is_wanted) => is_wanted,
+            // A view's result has no order of time to keep.
+            None if query.view.is_some() => false,
             // No query can read a table with windows.
             None if query.sink.kind == SourceKind::Table && query.sink.window.is_some() => false,
             None => {

@@ -4,7 +4,7 @@ use super::create::check_kind;
 use super::{Decision, Planner};
 use crate::catalog::{Object, unknown};
 use crate::{Change, Query, QueryKind};
-use headwater_sql_syntax::{Name, SourceKind, SqlError};
+use headwater_sql_syntax::{Name, SourceKind, SqlError, Statement, Types, parse_statement};
 
 impl Planner<'_> {
     /// The source's own query ends with it. Other queries that use the source prevent the drop.
@@ -47,6 +47,15 @@ impl Planner<'_> {
         }
         decision.changes.push(Object::Source.removal(&name.text));
         Ok(decision)
+    }
+
+    /// `DROP MATERIALIZED VIEW` deletes the topic, so it must not reach a table that holds the only copy of its rows.
+    pub(super) fn check_view(&self, name: &Name) -> Result<(), SqlError> {
+        let source = self.catalog.source(name)?;
+        if matches!(parse_statement(&source.sql, &Types::new()), Ok(Statement::CreateAs(_))) {
+            return Ok(());
+        }
+        Err(name.error(format!("{name} is no view: write DROP {}", source.kind)))
     }
 
     pub(super) fn drop_type(&self, name: &Name, if_exists: bool) -> Result<Decision, SqlError> {

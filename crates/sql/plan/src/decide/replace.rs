@@ -51,6 +51,7 @@ pub(super) fn check_source(old: &Source, new: &Source, origin: Origin) -> Result
             (old.kind == new.kind, "its kind"),
             (old.topic == new.topic, "its topic"),
             (old.part(Part::Key) == new.part(Part::Key), "its key"),
+            (old.generated_key == new.generated_key, "the columns that identify its rows"),
             columns,
             (old.key_format == new.key_format, "the format of its keys"),
             (form(old, Part::Value) == form(new, Part::Value), "the format of its values"),

@@ -14,6 +14,9 @@ impl Planner<'_> {
         for name in changed_partitioning(&query, self.environment.settings) {
             query.settings.copy(self.environment.settings, name);
         }
+        if query.view.is_some() {
+            crate::view::pin_settings(&mut query.settings);
+        }
         for source in &mut query.sources {
             self.refresh_times(source)?;
             let count = self.environment.topic_of(source, id)?.partitions;

@@ -16,7 +16,7 @@ use headwater_sql_syntax::{
 use std::cell::Cell;
 
 /// Planning compares each expression with all keys and aggregates, and a state holds them all.
-const FIELDS_MAX: usize = 1_000;
+pub(crate) const FIELDS_MAX: usize = 1_000;
 
 /// The key column that a persistent query without GROUP BY adds to its table.
 const CONSTANT_KEY: &str = "ROWKEY";

@@ -13,10 +13,13 @@ mod state;
 mod values;
 mod window;
 
+pub(crate) use self::columns::FIELDS_MAX;
+pub(crate) use self::state::{Aggregates, Call, Results};
+pub(crate) use self::values::ValueStore;
+
 use self::columns::Columns;
 use self::keys::{Grouping, stored_key};
-use self::state::Results;
-use self::values::{ValueStore, Values};
+use self::values::Values;
 use self::window::Shape;
 use crate::data::{Key, Row, Rows, encode_key};
 use crate::relation::{Context, Relation, Stored};

@@ -14,14 +14,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The aggregates of a query. If one fails, it keeps its state, and the log gets a line.
-pub(super) struct Aggregates {
+pub(crate) struct Aggregates {
     pub calls: Vec<Call>,
     pub deletes_empty_groups: bool,
     /// The fields of a row that the calls read.
     pub arguments_count: usize,
 }
 
-pub(super) struct Call {
+pub(crate) struct Call {
     pub bound: BoundAggregate,
     reporter: Reporter,
     /// A full collection would log each further row.
@@ -68,11 +68,11 @@ impl Aggregates {
     }
 
     /// Replaces a row of a table. `None` stands for a row, or a group, that does not exist.
-    pub fn update(
+    pub fn update<K, V>(
         &self,
         state: Option<Row>,
         [old, new]: [Option<Row>; 2],
-        values: Option<&mut Values<'_, '_>>,
+        values: Option<&mut Values<'_, '_, K, V>>,
     ) -> Option<Row> {
         let old = old.filter(|_| state.is_some());
         let state = state.or_else(|| new.is_some().then(|| self.init()))?;
@@ -105,15 +105,15 @@ impl Aggregates {
     /// Combines two sessions.
     pub fn merge(&self, state: Row, later: Row) -> Row {
         let mut later = later.0.into_iter();
-        self.change(state, None, |call, state, _| {
+        self.change::<(), ()>(state, None, |call, state, _| {
             call.report(&[], later.next().map_or(Ok(()), |later| call.bound.merge(state, later)));
         })
     }
 
-    fn change(
+    fn change<K, V>(
         &self,
         mut state: Row,
-        mut values: Option<&mut Values<'_, '_>>,
+        mut values: Option<&mut Values<'_, '_, K, V>>,
         mut change: impl FnMut(&Call, &mut Value, &mut dyn Multiset),
     ) -> Row {
         let mut size = RowSize::default();
@@ -131,7 +131,7 @@ impl Aggregates {
 }
 
 /// The way from a state to a result.
-pub(super) struct Results {
+pub(crate) struct Results {
     pub keys_count: usize,
     pub aggregates: Arc<Aggregates>,
     pub having: Option<Calculation>,

@@ -18,7 +18,7 @@ use std::ops::Bound::Excluded;
 const VERSION: u8 = 1;
 
 #[derive(Clone, Copy)]
-pub(super) enum ValueStore {
+pub(crate) enum ValueStore {
     Table(KeyValueStore<Vec<u8>, Row>),
     /// A stream takes no row back, so each count stays 1.
     Stream(KeyValueStore<Vec<u8>, Row>),
@@ -26,7 +26,12 @@ pub(super) enum ValueStore {
 }
 
 impl ValueStore {
-    pub fn new(topology: &mut Topology, store: Store, input: SourceKind, shape: Shape) -> Self {
+    pub(super) fn new(
+        topology: &mut Topology,
+        store: Store,
+        input: SourceKind,
+        shape: Shape,
+    ) -> Self {
         match (input, shape) {
             (SourceKind::Table, _) => Self::Table(topology.key_value_store(store)),
             (_, Shape::Windows { size, grace, .. }) => {
@@ -44,12 +49,12 @@ impl ValueStore {
     }
 
     /// The values of a group in the window with this start.
-    pub fn open<'a, 'c>(
+    pub fn open<'a, 'c, K, V>(
         self,
-        context: &'a mut Context<'c, (), ()>,
+        context: &'a mut Context<'c, K, V>,
         group: &Key,
         start: i64,
-    ) -> Values<'a, 'c> {
+    ) -> Values<'a, 'c, K, V> {
         let group = encode_key(&group.values);
         let prefix = [&[VERSION][..], &(group.len() as u32).to_be_bytes(), &group].concat();
         Values { store: self, context, prefix, start, aggregate: 0, failure: None }
@@ -57,16 +62,16 @@ impl ValueStore {
 }
 
 /// The values of one group.
-pub(super) struct Values<'a, 'c> {
+pub(crate) struct Values<'a, 'c, K = (), V = ()> {
     store: ValueStore,
-    context: &'a mut Context<'c, (), ()>,
+    context: &'a mut Context<'c, K, V>,
     prefix: Vec<u8>,
     start: i64,
     aggregate: u16,
     failure: Option<TaskError>,
 }
 
-impl Values<'_, '_> {
+impl<K, V> Values<'_, '_, K, V> {
     /// The values of the aggregate with this index.
     pub fn of(&mut self, aggregate: usize) -> &mut dyn Multiset {
         self.aggregate = aggregate as u16;
@@ -115,7 +120,7 @@ impl Values<'_, '_> {
     }
 }
 
-impl Multiset for Values<'_, '_> {
+impl<K, V> Multiset for Values<'_, '_, K, V> {
     fn insert(&mut self, key: &[u8], value: &Value) -> bool {
         let is_first = self.count(key, value, 1).map(|before| before == 0);
         self.or_default(is_first)

@@ -22,7 +22,7 @@ use headwater_streams::Topology;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The search for a name passes all columns of all sources, so their sum is bounded.
-const JOINED_COLUMNS_MAX: usize = 2 * COLUMNS_MAX;
+pub(crate) const JOINED_COLUMNS_MAX: usize = 2 * COLUMNS_MAX;
 
 /// The topic that brings all updates of a table's key to one task. Stored queries rely on the name.
 const SOURCE_ROWS: &str = "source";

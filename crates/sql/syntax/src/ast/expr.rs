@@ -3,7 +3,7 @@
 //! The parser keeps a tree within [`DEPTH_MAX`](crate::DEPTH_MAX), so a walk may be recursive. Chains of
 //! `AND` and `OR` are flat lists and may be long.
 
-use crate::{Position, SqlError, SqlType};
+use crate::{Position, Query, SqlError, SqlType};
 
 /// An expression. Equality ignores the position, and brackets leave no trace.
 #[derive(Clone, Debug)]
@@ -95,6 +95,17 @@ pub enum ExprKind {
         /// At least one candidate.
         list: Vec<Expr>,
     },
+    /// `value IN (query)`.
+    InQuery {
+        /// The tested value.
+        value: Box<Expr>,
+        /// The candidates.
+        query: Box<Query>,
+    },
+    /// `EXISTS (query)`.
+    Exists(Box<Query>),
+    /// `(query)`, which gives one value.
+    Subquery(Box<Query>),
     /// `value LIKE pattern [ESCAPE 'c']`.
     Like {
         /// The tested text.
@@ -257,6 +268,8 @@ macro_rules! operands {
             | ExprKind::Column { .. }
             | ExprKind::Variable(_)
             | ExprKind::Interval { .. }
+            | ExprKind::Exists(_)
+            | ExprKind::Subquery(_)
             | ExprKind::Unit(_) => Vec::new(),
             ExprKind::Field { base: one, .. }
             | ExprKind::Negate(one)
@@ -266,6 +279,7 @@ macro_rules! operands {
             | ExprKind::Distinct(one)
             | ExprKind::Filter(one)
             | ExprKind::Cast { value: one, .. }
+            | ExprKind::InQuery { value: one, .. }
             | ExprKind::Lambda { body: one, .. } => vec![one],
             ExprKind::Subscript { base: left, index: right }
             | ExprKind::Arithmetic { left, right, .. }

@@ -1,6 +1,6 @@
 //! `SELECT` and its clauses. All lengths of time are milliseconds and not negative.
 
-use super::Expr;
+use super::{Cte, Derived, Expr, JoinForm};
 use crate::{Position, SqlError};
 
 /// The name of a stream, table, column or other object, with its place. Equality ignores the place.
@@ -33,6 +33,10 @@ impl PartialEq for Name {
 /// A `SELECT`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Query {
+    /// `WITH`; empty if absent.
+    pub with: Vec<Cte>,
+    /// `SELECT DISTINCT`.
+    pub distinct: bool,
     /// At least one item.
     pub select: Vec<SelectItem>,
     /// The first source.
@@ -49,12 +53,14 @@ pub struct Query {
     pub partition_by: Vec<Expr>,
     /// `HAVING`.
     pub having: Option<Expr>,
-    /// `ORDER BY`; empty if absent. Only a pull query may have it, which the planner checks.
+    /// `ORDER BY`; empty if absent. Only a pull query or a view may have it, which the planner checks.
     pub order_by: Vec<OrderBy>,
     /// `EMIT`, as written. A bare `SELECT` without it is a pull query.
     pub emit: Option<Emit>,
     /// `LIMIT`.
     pub limit: Option<u64>,
+    /// `OFFSET`.
+    pub offset: Option<u64>,
 }
 
 /// An item after `SELECT`.
@@ -73,13 +79,17 @@ pub enum SelectItem {
     },
 }
 
-/// A stream or table after `FROM` or `JOIN`.
+/// A stream, a table or a subquery after `FROM` or `JOIN`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Relation {
-    /// The stream or table.
+    /// The stream or table. A derived table has an empty name.
     pub name: Name,
+    /// The content of a derived table.
+    pub derived: Option<Box<Derived>>,
     /// Its name within the query.
     pub alias: Option<String>,
+    /// New names for its first columns.
+    pub columns: Vec<Name>,
 }
 
 impl Relation {
@@ -98,8 +108,10 @@ pub struct Join {
     pub right: Relation,
     /// `WITHIN`.
     pub within: Option<Within>,
-    /// The condition.
+    /// The condition. It is `TRUE` unless the form is `On`.
     pub on: Expr,
+    /// The way in which the join names its condition.
+    pub form: JoinForm,
 }
 
 /// The kinds of join.
@@ -166,6 +178,8 @@ pub struct OrderBy {
     pub expr: Expr,
     /// `DESC`.
     pub descending: bool,
+    /// `NULLS FIRST` or `NULLS LAST`.
+    pub nulls_first: Option<bool>,
 }
 
 /// The results that a query emits.

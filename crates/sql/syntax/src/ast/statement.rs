@@ -39,7 +39,7 @@ pub enum Statement {
         /// The new columns of the value.
         added: Vec<Column>,
     },
-    /// `DROP STREAM|TABLE [IF EXISTS] name [DELETE TOPIC]`.
+    /// `DROP STREAM|TABLE [IF EXISTS] name [DELETE TOPIC]`, or `DROP MATERIALIZED VIEW [IF EXISTS] name`.
     Drop {
         /// `STREAM` or `TABLE`.
         kind: SourceKind,
@@ -47,8 +47,10 @@ pub enum Statement {
         name: Name,
         /// `IF EXISTS`.
         if_exists: bool,
-        /// `DELETE TOPIC`.
+        /// `DELETE TOPIC`. It is true for a view.
         delete_topic: bool,
+        /// `MATERIALIZED VIEW`.
+        is_view: bool,
     },
     /// `CREATE TYPE [IF NOT EXISTS] name AS type`.
     CreateType {
@@ -193,11 +195,13 @@ pub struct Create {
     pub properties: Vec<Property>,
 }
 
-/// `CREATE [OR REPLACE] STREAM|TABLE [IF NOT EXISTS] name [WITH (..)] AS query`.
+/// `CREATE [OR REPLACE] STREAM|TABLE|MATERIALIZED VIEW [IF NOT EXISTS] name [WITH (..)] AS query`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateAs {
     /// `STREAM` or `TABLE`.
     pub kind: SourceKind,
+    /// `MATERIALIZED VIEW`, which makes a table.
+    pub is_view: bool,
     /// The new stream or table.
     pub name: Name,
     /// `OR REPLACE`.

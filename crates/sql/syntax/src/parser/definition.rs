@@ -1,8 +1,12 @@
 //! The statements that create, change or remove something. Each rule starts after the first word.
 
+use super::unsupported::unsupported;
 use super::{Distinct, Parsed, Parser, types};
 use crate::lexer::Kind;
-use crate::{Column, ConnectorKind, Create, CreateAs, Name, Property, SourceKind, Statement};
+use crate::{
+    Column, ConnectorKind, Create, CreateAs, Derived, Name, Property, Query, Relation, SourceKind,
+    Statement,
+};
 
 impl Parser<'_> {
     pub(super) fn create(&mut self) -> Parsed<Statement> {
@@ -17,6 +21,9 @@ impl Parser<'_> {
                 return self.create_type();
             }
         }
+        if !read_only && self.view_words()? {
+            return self.create_view(or_replace);
+        }
         let kind = self.source_kind()?;
         let if_not_exists = self.condition("IF NOT EXISTS")?;
         let name = self.name("a name")?;
@@ -27,9 +34,10 @@ impl Parser<'_> {
         }
         let properties = self.with()?;
         if columns.is_empty() && !read_only && self.eat("AS") {
-            let query = self.query()?;
+            let query = if kind == SourceKind::Table { self.query() } else { self.plain_query() }?;
             return Ok(Statement::CreateAs(CreateAs {
                 kind,
+                is_view: false,
                 name,
                 or_replace,
                 if_not_exists,
@@ -46,6 +54,36 @@ impl Parser<'_> {
             columns,
             properties,
         }))
+    }
+
+    /// Takes `MATERIALIZED VIEW` if it is next.
+    fn view_words(&mut self) -> Parsed<bool> {
+        if self.peek().is("VIEW") {
+            let advice = "Write MATERIALIZED VIEW, or name the query with WITH.";
+            return Err(unsupported(self.peek(), "A view that is not materialized", advice));
+        }
+        Ok(self.peek().is("MATERIALIZED") && self.eat_phrase("MATERIALIZED VIEW")?)
+    }
+
+    fn create_view(&mut self, or_replace: bool) -> Parsed<Statement> {
+        let if_not_exists = self.condition("IF NOT EXISTS")?;
+        let (name, columns, properties) =
+            (self.name("a name")?, self.column_names()?, self.with()?);
+        self.expect("AS")?;
+        // The new names make it a subquery.
+        self.queries += usize::from(!columns.is_empty());
+        let mut query = self.query()?;
+        if !columns.is_empty() {
+            let from = Relation::derived(name.position, Derived::Query(query));
+            query = Box::new(Query::all_of(Relation {
+                alias: Some(name.text.clone()),
+                columns,
+                ..from
+            }));
+        }
+        let (kind, is_view) = (SourceKind::Table, true);
+        let create = CreateAs { kind, is_view, name, or_replace, if_not_exists, properties, query };
+        Ok(Statement::CreateAs(create))
     }
 
     fn create_connector(&mut self, kind: ConnectorKind) -> Parsed<Statement> {
@@ -88,11 +126,13 @@ impl Parser<'_> {
             let if_exists = self.condition("IF EXISTS")?;
             Ok(Statement::DropConnector { if_exists, name: self.name("the name of a connector")? })
         } else {
+            let is_view = self.view_words()?;
             Ok(Statement::Drop {
-                kind: self.source_kind()?,
+                kind: if is_view { SourceKind::Table } else { self.source_kind()? },
                 if_exists: self.condition("IF EXISTS")?,
                 name: self.name("a name")?,
-                delete_topic: self.eat_phrase("DELETE TOPIC")?,
+                delete_topic: self.eat_phrase("DELETE TOPIC")? || is_view,
+                is_view,
             })
         }
     }
@@ -104,16 +144,11 @@ impl Parser<'_> {
             return Ok(Statement::InsertInto {
                 target,
                 properties: self.with()?,
-                query: self.query()?,
+                query: self.plain_query()?,
             });
         }
         self.expected.extend(["WITH", "SELECT", "("]);
-        let mut columns = Vec::new();
-        if self.peek().is("(") {
-            let mut names = Distinct::default();
-            columns =
-                self.bracketed(&mut |parser| names.add(parser.name("the name of a column")?))?;
-        }
+        let columns = self.column_names()?;
         let start = self.peek();
         self.expect("VALUES (")?;
         let values = self.list_until(")", &mut Self::expr)?;

@@ -4,6 +4,7 @@
 //! which bounds the tree. The functions are small because a debug build gives each temporary its own place on
 //! the stack.
 
+use super::unsupported::unsupported;
 use super::{Distinct, Parsed, Parser, is_name, literal, types};
 use crate::bounds::{PARAMETERS_MAX, REGEXP_CALLS_MAX};
 use crate::lexer::{Kind, Token};
@@ -20,9 +21,10 @@ enum Infix {
     Test,
     Subscript,
     Field,
+    Cast,
 }
 
-const INFIX: [(&str, Level, Infix); 22] = [
+const INFIX: [(&str, Level, Infix); 23] = [
     ("OR", Level::Or, Infix::Chain(ExprKind::Or)),
     ("AND", Level::And, Infix::Chain(ExprKind::And)),
     ("=", Level::Compare, Infix::Compare(CompareOp::Equal)),
@@ -45,6 +47,7 @@ const INFIX: [(&str, Level, Infix); 22] = [
     ("%", Level::Product, Infix::Arithmetic(ArithmeticOp::Modulo)),
     ("[", Level::Atom, Infix::Subscript),
     ("->", Level::Atom, Infix::Field),
+    ("::", Level::Atom, Infix::Cast),
 ];
 
 const TIME_TYPES: [&str; 3] = ["DATE", "TIME", "TIMESTAMP"];
@@ -99,6 +102,12 @@ impl Parser<'_> {
         let operator = self.advance();
         let kind = match infix {
             Infix::Chain(make) => make(self.chain(*left, operator.text, level)?),
+            Infix::Compare(op) if self.is_at_quantifier() => return self.quantified(left, op),
+            Infix::Cast => {
+                let ty = self.ty()?;
+                self.height = self.height.max(types::levels(&ty));
+                ExprKind::Cast { value: left, ty }
+            }
             Infix::Compare(op) => {
                 ExprKind::Compare { op, left, right: self.operand(level.tighter())? }
             }
@@ -112,6 +121,26 @@ impl Parser<'_> {
             Infix::Test => return self.test(left),
         };
         self.node(operator.position, kind)
+    }
+
+    fn is_at_quantifier(&self) -> bool {
+        ["ANY", "SOME", "ALL"].iter().any(|word| self.peek().is(word))
+            && self.ahead(1).is("(")
+            && self.is_at_query(2)
+    }
+
+    /// `= ANY (query)` is `IN`, and `<> ALL (query)` is `NOT IN`.
+    fn quantified(&mut self, value: Box<Expr>, op: CompareOp) -> Parsed<Box<Expr>> {
+        let word = self.advance();
+        let is_all = word.is("ALL");
+        if op != if is_all { CompareOp::NotEqual } else { CompareOp::Equal } {
+            let construct = format!("{op} {}", word.text.to_ascii_uppercase());
+            return Err(unsupported(word, &construct, "Use EXISTS, or compare with MIN or MAX."));
+        }
+        self.advance();
+        let query = self.enclosed_query()?;
+        let is_in = self.node(word.position, ExprKind::InQuery { value, query })?;
+        if is_all { self.node(word.position, ExprKind::Not(is_in)) } else { Ok(is_in) }
     }
 
     fn chain(&mut self, first: Expr, operator: &str, level: Level) -> Parsed<Vec<Expr>> {
@@ -141,6 +170,11 @@ impl Parser<'_> {
         } else if self.eat("NULL") {
             ExprKind::IsNull(value)
         } else {
+            if self.peek().is("TRUE") || self.peek().is("FALSE") {
+                let op = if negated { CompareOp::Distinct } else { CompareOp::NotDistinct };
+                let right = self.operand(Level::Atom)?;
+                return self.node(position, ExprKind::Compare { op, left: value, right });
+            }
             self.expect("DISTINCT FROM")?;
             let op = if negated { CompareOp::NotDistinct } else { CompareOp::Distinct };
             let right = self.operand(Level::Concat)?;
@@ -156,6 +190,9 @@ impl Parser<'_> {
             self.expect("AND")?;
             Ok(ExprKind::Between { value, low, high: self.operand(Level::Concat)? })
         } else if self.eat("IN") {
+            if self.is_at_query(1) && self.eat_quietly("(") {
+                return Ok(ExprKind::InQuery { value, query: self.enclosed_query()? });
+            }
             Ok(ExprKind::In { value, list: self.bracketed(&mut Self::expr)? })
         } else {
             self.expect("LIKE")?;
@@ -176,10 +213,12 @@ impl Parser<'_> {
 
     fn prefix(&mut self, least: Level) -> Parsed<Box<Expr>> {
         let position = self.peek().position;
-        if self.eat_quietly("(") {
+        if self.peek().is("(") && !self.is_at_query(1) {
+            self.advance();
             // The content of the brackets takes their level.
             (self.nesting, self.brackets) = (self.nesting - 1, self.brackets + 1);
-            let inner = self.enclosed(")")?;
+            let inner = self.operand(Level::Or)?;
+            self.close_bracket()?;
             (self.nesting, self.brackets) = (self.nesting + 1, self.brackets - 1);
             return Ok(inner);
         }
@@ -188,6 +227,17 @@ impl Parser<'_> {
             None => self.prefix_rule(least)(self)?,
         };
         self.node(position, kind)
+    }
+
+    fn close_bracket(&mut self) -> Parsed<()> {
+        if self.peek().is(",") {
+            return Err(unsupported(
+                self.peek(),
+                "A row of several values",
+                "Compare each of them.",
+            ));
+        }
+        self.expect(")")
     }
 
     /// Takes the words that open a construct, and returns the rule for its rest.
@@ -201,6 +251,10 @@ impl Parser<'_> {
             (1, |parser| parser.operand(Level::Sign).map(ExprKind::Negate))
         } else if first.is("+") {
             (1, |parser| parser.operand(Level::Sign).map(ExprKind::Plus))
+        } else if first.is("(") {
+            (1, |parser| parser.enclosed_query().map(ExprKind::Subquery))
+        } else if first.is("EXISTS") && second.is("(") && self.is_at_query(2) {
+            (2, |parser| parser.enclosed_query().map(ExprKind::Exists))
         } else if first.is("CASE") {
             (1, Self::case)
         } else if first.is("CAST") {
@@ -308,6 +362,8 @@ impl Parser<'_> {
             && second.is("FROM")
         {
             Self::field_and_time
+        } else if name == "SUBSTRING" && !first.is(")") {
+            Self::substring_arguments
         } else if name.ends_with("ADD") || name.ends_with("SUB") {
             |parser| {
                 let mut is_first = true;
@@ -322,6 +378,18 @@ impl Parser<'_> {
         let mut args = vec![*self.modifier(ExprKind::Distinct)?];
         while self.eat(",") {
             args.push(self.argument(false)?);
+        }
+        self.expect(")")?;
+        Ok(args)
+    }
+
+    /// `text FROM start [FOR length]`, or a plain list.
+    fn substring_arguments(&mut self) -> Parsed<Vec<Expr>> {
+        let mut args = self.list(&mut |parser| parser.argument(false))?;
+        for (count, word) in [(1, "FROM"), (2, "FOR")] {
+            if args.len() == count && self.eat_quietly(word) {
+                args.push(self.expr()?);
+            }
         }
         self.expect(")")?;
         Ok(args)

@@ -8,8 +8,8 @@ type Rule<'a> = fn(&mut Parser<'a>) -> Parsed<Statement>;
 
 impl<'a> Parser<'a> {
     pub(super) fn statement(&mut self) -> Parsed<Statement> {
-        if self.peek().is("SELECT") {
-            return self.query().map(Statement::Query);
+        if self.is_at_query(0) {
+            return self.plain_query().map(Statement::Query);
         }
         self.expected.push("SELECT");
         let rules: [(&str, Rule<'a>); 19] = [

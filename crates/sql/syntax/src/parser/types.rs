@@ -19,6 +19,20 @@ const SIMPLE: [(&str, SqlType); 11] = [
     ("TIMESTAMP", SqlType::Timestamp),
 ];
 
+/// PostgreSQL's names. A type from `CREATE TYPE` hides them.
+const ALIASES: [(&str, SqlType); 10] = [
+    ("BOOL", SqlType::Boolean),
+    ("SMALLINT", SqlType::Integer),
+    ("INT4", SqlType::Integer),
+    ("INT8", SqlType::BigInt),
+    ("REAL", SqlType::Double),
+    ("FLOAT", SqlType::Double),
+    ("FLOAT8", SqlType::Double),
+    ("TEXT", SqlType::String),
+    ("BYTEA", SqlType::Bytes),
+    ("TIMESTAMPTZ", SqlType::Timestamp),
+];
+
 /// The names of the types that the language has.
 pub(super) fn built_in<'a>() -> impl Iterator<Item = &'a str> {
     SIMPLE.into_iter().map(|(word, _)| word).chain(["DECIMAL", "ARRAY", "MAP", "STRUCT"])
@@ -81,6 +95,8 @@ impl Parser<'_> {
             }
             "STRUCT" => return self.fields(below).map(SqlType::Struct),
             "DECIMAL" => return self.decimal(&name),
+            "NUMERIC" if !self.types.contains_key(&name.text) => return self.decimal(&name),
+            "DOUBLE" if self.eat_quietly("PRECISION") => return Ok(SqlType::Double),
             _ => return self.plain_type(&name, levels),
         };
         self.expect(">")?;
@@ -136,6 +152,9 @@ impl Parser<'_> {
             return Ok(ty);
         }
         let Some(ty) = self.types.get(&name.text) else {
+            if let Some((_, ty)) = ALIASES.into_iter().find(|(word, _)| *word == name.text) {
+                return Ok(ty);
+            }
             let known = built_in().chain(self.types.keys().map(String::as_str));
             return Err(name
                 .error(format!("The type {name} does not exist."))

@@ -42,12 +42,14 @@ impl Level {
             | ExprKind::IsNull(_)
             | ExprKind::Between { .. }
             | ExprKind::In { .. }
+            | ExprKind::InQuery { .. }
             | ExprKind::Like { .. } => Self::Compare,
             ExprKind::Arithmetic { op: ArithmeticOp::Add | ArithmeticOp::Subtract, .. } => {
                 Self::Sum
             }
             ExprKind::Arithmetic { .. } => Self::Product,
             ExprKind::Negate(_) | ExprKind::Plus(_) => Self::Sign,
+            _ if expr.concat_operands().is_some() => Self::Concat,
             _ => Self::Atom,
         }
     }
@@ -84,7 +86,7 @@ impl Display for Expr {
             // Without brackets, the minus could become part of a number or start a comment.
             ExprKind::Negate(operand) => match operand.kind {
                 ExprKind::Column { .. } | ExprKind::Variable(_) | ExprKind::Call { .. } => {
-                    write!(f, "-{operand}")
+                    write!(f, "-{}", Operand(operand, level))
                 }
                 _ => write!(f, "-({operand})"),
             },
@@ -108,6 +110,11 @@ impl Display for Expr {
             ExprKind::In { value: tested, list } => {
                 write!(f, "{} IN ({})", value(tested), commas(list))
             }
+            ExprKind::InQuery { value: tested, query } => {
+                write!(f, "{} IN ({query})", value(tested))
+            }
+            ExprKind::Exists(query) => write!(f, "EXISTS ({query})"),
+            ExprKind::Subquery(query) => write!(f, "({query})"),
             ExprKind::Like { value: tested, pattern, escape } => {
                 let escape = escape.map(String::from);
                 write!(
@@ -126,6 +133,7 @@ impl Display for Expr {
                 write!(f, "{} END", Clause(" ELSE", otherwise.as_ref()))
             }
             ExprKind::Cast { value, ty } => write!(f, "CAST({value} AS {ty})"),
+            ExprKind::Call { args, .. } if level == Level::Concat => chain(args, " || ", level, f),
             ExprKind::Call { name, args } => call(name, args, f),
             ExprKind::Distinct(value) => write!(f, "DISTINCT {value}"),
             ExprKind::Filter(condition) => write!(f, "FILTER (WHERE {condition})"),

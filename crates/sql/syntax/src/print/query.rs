@@ -5,13 +5,19 @@ use std::fmt::{self, Display, Formatter};
 use super::expr::value;
 use super::{Clause, Identifier, Length, commas, list, when};
 use crate::{
-    Emit, Expr, Join, JoinKind, OrderBy, Query, Relation, SelectItem, Window, WindowKind, Within,
+    Cte, Derived, Emit, Expr, Join, JoinForm, JoinKind, Name, OrderBy, Query, Relation, SelectItem,
+    SetOp, Window, WindowKind, Within,
 };
 
 impl Display for Query {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "SELECT {} FROM {}", commas(&self.select), self.from)?;
-        self.joins.iter().try_for_each(|join| write!(f, " {join}"))?;
+        if !self.with.is_empty() {
+            write!(f, "WITH {} ", commas(&self.with))?;
+        }
+        if !self.is_set() {
+            write!(f, "SELECT {}{} FROM ", when(self.distinct, "DISTINCT "), commas(&self.select))?;
+        }
+        joined(&self.from, &self.joins, f)?;
         Clause(" WINDOW", self.window).fmt(f)?;
         Clause(" WHERE", self.filter.as_ref()).fmt(f)?;
         Clause(" GROUP BY", keys(&self.group_by)).fmt(f)?;
@@ -19,7 +25,49 @@ impl Display for Query {
         Clause(" HAVING", self.having.as_ref()).fmt(f)?;
         Clause(" ORDER BY", (!self.order_by.is_empty()).then(|| commas(&self.order_by))).fmt(f)?;
         Clause(" EMIT", self.emit).fmt(f)?;
-        Clause(" LIMIT", self.limit).fmt(f)
+        Clause(" LIMIT", self.limit).fmt(f)?;
+        Clause(" OFFSET", self.offset).fmt(f)
+    }
+}
+
+impl Query {
+    fn is_set(&self) -> bool {
+        matches!(self.from.derived.as_deref(), Some(Derived::Set(..)))
+    }
+
+    /// Prints an operand of `UNION` or the like, in brackets if it needs them.
+    fn operand(&self, is_alone: bool, f: &mut Formatter<'_>) -> fmt::Result {
+        let has_end = self.emit.is_some() || self.limit.or(self.offset).is_some();
+        let has_clauses = has_end || !self.with.is_empty() || !self.order_by.is_empty();
+        if is_alone || has_clauses || self.is_set() { write!(f, "({self})") } else { self.fmt(f) }
+    }
+}
+
+fn joined(first: &Relation, joins: &[Join], f: &mut Formatter<'_>) -> fmt::Result {
+    first.fmt(f)?;
+    joins.iter().try_for_each(|it| write!(f, "{}{it}", when(it.form != JoinForm::Comma, " ")))
+}
+
+fn names(columns: &[Name], f: &mut Formatter<'_>) -> fmt::Result {
+    if columns.is_empty() { Ok(()) } else { write!(f, " ({})", commas(columns)) }
+}
+
+impl Display for Cte {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.name.fmt(f)?;
+        names(&self.columns, f)?;
+        write!(f, " AS ({})", self.query)
+    }
+}
+
+impl Display for SetOp {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Union => "UNION",
+            Self::UnionAll => "UNION ALL",
+            Self::Intersect => "INTERSECT",
+            Self::Except => "EXCEPT",
+        })
     }
 }
 
@@ -42,20 +90,40 @@ impl Display for SelectItem {
 
 impl Display for Relation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.name, Clause(" AS", self.alias.as_deref().map(Identifier)))
+        match self.derived.as_deref() {
+            None => self.name.fmt(f)?,
+            Some(Derived::Query(query)) => write!(f, "({query})")?,
+            Some(Derived::Joins(first, joins)) => {
+                f.write_str("(")?;
+                joined(first, joins, f)?;
+                f.write_str(")")?;
+            }
+            Some(Derived::Set(first, rest)) => {
+                first.operand(rest.is_empty(), f)?;
+                for (op, query) in rest {
+                    write!(f, " {op} ")?;
+                    query.operand(false, f)?;
+                }
+            }
+        }
+        Clause(" AS", self.alias.as_deref().map(Identifier)).fmt(f)?;
+        names(&self.columns, f)
     }
 }
 
 impl Display for Join {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} JOIN {}{} ON {}",
-            self.kind,
-            self.right,
-            Clause(" WITHIN", self.within),
-            self.on
-        )
+        let Self { kind, right, on, .. } = self;
+        let within = Clause(" WITHIN", self.within);
+        match &self.form {
+            JoinForm::On => write!(f, "{kind} JOIN {right}{within} ON {on}"),
+            JoinForm::Using(names) => {
+                write!(f, "{kind} JOIN {right}{within} USING ({})", commas(names))
+            }
+            JoinForm::Natural => write!(f, "NATURAL {kind} JOIN {right}"),
+            JoinForm::Cross => write!(f, "CROSS JOIN {right}"),
+            JoinForm::Comma => write!(f, ", {right}"),
+        }
     }
 }
 
@@ -97,7 +165,8 @@ impl Display for Window {
 
 impl Display for OrderBy {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.expr, when(self.descending, " DESC"))
+        let nulls = self.nulls_first.map(|is_first| if is_first { "FIRST" } else { "LAST" });
+        write!(f, "{}{}{}", self.expr, when(self.descending, " DESC"), Clause(" NULLS", nulls))
     }
 }
 

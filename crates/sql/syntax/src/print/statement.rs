@@ -35,7 +35,10 @@ impl Display for Statement {
                     list(added, |column, f| write!(f, "ADD COLUMN {column}"))
                 )
             }
-            Self::Drop { kind, name, if_exists: given, delete_topic } => {
+            Self::Drop { name, if_exists: given, is_view: true, .. } => {
+                write!(f, "DROP MATERIALIZED VIEW {}{name}", if_exists(given))
+            }
+            Self::Drop { kind, name, if_exists: given, delete_topic, .. } => {
                 write!(
                     f,
                     "DROP {kind} {}{name}{}",
@@ -128,7 +131,8 @@ fn table_column(column: &Column, f: &mut Formatter<'_>) -> fmt::Result {
 
 impl Display for CreateAs {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "CREATE {}{} ", when(self.or_replace, "OR REPLACE "), self.kind)?;
+        let kind: &dyn Display = if self.is_view { &"MATERIALIZED VIEW" } else { &self.kind };
+        write!(f, "CREATE {}{kind} ", when(self.or_replace, "OR REPLACE "))?;
         write!(f, "{}{}", when(self.if_not_exists, "IF NOT EXISTS "), self.name)?;
         write!(f, "{} AS {}", With(&self.properties), self.query)
     }

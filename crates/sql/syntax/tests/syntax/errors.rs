@@ -23,7 +23,7 @@ SELECT DECIMAL '1e3' FROM t ~ Expected digits
 SELECT a LIKE b ESCAPE 'xy' FROM t ~ exactly one character
 SELECT a IN () FROM t ~ Expected an expression, but found ')'.
 SELECT f((x, x) => 1) FROM t ~ column 14: The name X occurs twice
-SELECT a FROM t GROUP BY a AND b ~ but found AND.
+SELECT a FROM t PARTITION BY a AND b ~ but found AND.
 SELECT a FROM t LIMIT 1.5 ~ Expected a whole number
 SELECT a FROM t WINDOW SESSION (1 HUORS) ~ Did you mean HOURS?
 SELECT a FROM t WINDOW SESSION (999999999999999 DAYS) ~ The length of time is too large.

@@ -16,7 +16,7 @@ select zone from trips window session (30 seconds) emit changes;
 select case zone when 1 then 'it''s' else null end, case when a then b when c then d end, cast(a as date), a not like 'x!%' escape '!', a is not null, a is not distinct from b, a not between 1 and 2 and b in (1, 2) from trips;
 --> SELECT CASE ZONE WHEN 1 THEN 'it''s' ELSE NULL END, CASE WHEN A THEN B WHEN C THEN D END, CAST(A AS DATE), NOT A LIKE 'x!%' ESCAPE '!', A IS NOT NULL, A IS NOT DISTINCT FROM B, NOT A BETWEEN 1 AND 2 AND B IN (1, 2) FROM TRIPS
 select array[1, -2.50, 3e2][1], map('a' := .5), struct(a := decimal '7'), a || b || c, dateadd(days, days, d), reduce(xs, 0, (s, x) => s + x), filter(xs, x => x != -(1)) from trips;
---> SELECT ARRAY[1, -2.50, 3E2][1], MAP('a' := .5), STRUCT(A := 7.), CONCAT(A, B, C), DATEADD(DAYS, `DAYS`, D), REDUCE(XS, 0, (S, X) => S + X), FILTER(XS, (X) => X <> -(1)) FROM TRIPS
+--> SELECT ARRAY[1, -2.50, 3E2][1], MAP('a' := .5), STRUCT(A := 7.), A || B || C, DATEADD(DAYS, `DAYS`, D), REDUCE(XS, 0, (S, X) => S + X), FILTER(XS, (X) => X <> -(1)) FROM TRIPS
 insert into trips with (query_id='q') select * from old;
 --> INSERT INTO TRIPS WITH (QUERY_ID='q') SELECT * FROM OLD
 insert into trips (id, fare) values (1, 2 + 3);
