@@ -43,6 +43,8 @@ const RUN_VERSION: u32 = 1;
 const NEWER_RUN_VERSION: u32 = 2;
 /// It keeps a server of 0.1.2 from running a query without the planner's later settings.
 const NEWEST_RUN_VERSION: u32 = 3;
+/// It keeps a server of 0.1.3 from running a query without three-valued logic.
+const STANDARD_RUN_VERSION: u32 = 4;
 const WARNINGS_VERSION: u32 = 1;
 pub(crate) const PROGRESS_VERSION: u32 = 1;
 const CREATOR_VERSION: u32 = 1;
@@ -113,8 +115,13 @@ impl Run {
     pub fn versioned(self, query: &Query) -> Self {
         let is_newer =
             !self.replaces.is_empty() || self.creator.is_some() || query.has_added_repartitions();
-        let version = if is_newer { NEWER_RUN_VERSION } else { RUN_VERSION };
-        Self { version: if query.has_newer_plan() { NEWEST_RUN_VERSION } else { version }, ..self }
+        let version = match is_newer {
+            _ if query.needs_standard_nulls() => STANDARD_RUN_VERSION,
+            _ if query.has_newer_plan() => NEWEST_RUN_VERSION,
+            true => NEWER_RUN_VERSION,
+            false => RUN_VERSION,
+        };
+        Self { version, ..self }
     }
 
     pub fn record(&self, key: String) -> Outcome<Change> {
@@ -288,7 +295,7 @@ impl State for Follower {
                 _ => return content.put_object(key, record.value),
             };
             put(runs, name, record.value, |run| {
-                matches!(run.version, RUN_VERSION | NEWER_RUN_VERSION | NEWEST_RUN_VERSION)
+                (RUN_VERSION..=STANDARD_RUN_VERSION).contains(&run.version)
             });
         });
     }

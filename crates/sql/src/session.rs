@@ -25,7 +25,7 @@ pub(crate) const OF_STREAMS: [&str; 5] = [
 ];
 
 /// The settings that the planner, the functions and pull queries read. Any other name causes a warning.
-pub(crate) const OF_SQL: [&str; 21] = [
+pub(crate) const OF_SQL: [&str; 22] = [
     "ksql.fail.on.deserialization.error",
     "ksql.fail.on.production.error",
     "ksql.functions.collect_list.limit",
@@ -46,6 +46,7 @@ pub(crate) const OF_SQL: [&str; 21] = [
     "ksql.query.repartition.results",
     "ksql.query.repartition.sources",
     "ksql.query.standard.aggregates",
+    "ksql.query.standard.nulls",
     "ksql.timestamp.throw.on.invalid",
 ];
 

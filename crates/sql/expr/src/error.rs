@@ -11,6 +11,9 @@ pub(crate) const OVERFLOW_WRAPS: &str = "ksql.query.overflow.wraps";
 /// With this setting, a quotient of decimals is rounded. Without it, one that is not exact is an error, as in ksqlDB.
 pub(crate) const STANDARD_AGGREGATES: &str = "ksql.query.standard.aggregates";
 
+/// With this setting, a comparison with NULL is NULL. Without it, it is false, as in ksqlDB.
+pub(crate) const STANDARD_NULLS: &str = "ksql.query.standard.nulls";
+
 /// The warning about a quotient that the query must not round.
 pub(crate) const INEXACT_QUOTIENT: &str = "A DECIMAL division is not exact, so the result is NULL. \
     To round it, SET 'ksql.query.standard.aggregates'='true' and run RESET QUERY.";

@@ -5,10 +5,10 @@
 use crate::data::{Row, decode};
 use crate::key_check::Partitioner;
 use crate::relation::{Context, Stored};
-use crate::select::{Projection, Select, drops_key};
+use crate::select::{Projection, Select, drops_key, shows_unknown};
 use crate::settings::{
     CONVERTS_TIMES, REPARTITION_SOURCES, REPARTITIONED_TOPICS, RESULT_PARTITIONS,
-    STANDARD_AGGREGATES,
+    STANDARD_AGGREGATES, STANDARD_NULLS,
 };
 use crate::source::columns_text;
 use crate::view::{self, View};
@@ -115,6 +115,12 @@ impl Query {
             || self.settings.get(CONVERTS_TIMES).is_some()
             || (self.settings.flag(STANDARD_AGGREGATES) == Ok(Some(true))
                 && self.select().is_ok_and(|query| !query.group_by.is_empty()))
+    }
+
+    /// Whether release 0.1.3 would give other results, because a comparison with NULL is false there.
+    pub fn needs_standard_nulls(&self) -> bool {
+        self.settings.flag(STANDARD_NULLS) == Ok(Some(true))
+            && self.select().is_ok_and(|query| shows_unknown(&query))
     }
 
     /// Whether a schema may give a time its unit, and a key of a source or of the sink holds a time.

@@ -29,6 +29,8 @@ pub(crate) const REPARTITION_RESULTS: &str = "ksql.query.repartition.results";
 pub(crate) const RESULT_PARTITIONS: &str = "ksql.query.repartition.results.partitions";
 /// Whether aggregations and decimal divisions follow standard SQL where ksqlDB differs. A stored query without it follows ksqlDB.
 pub(crate) const STANDARD_AGGREGATES: &str = "ksql.query.standard.aggregates";
+/// Whether a comparison with NULL is NULL. In a stored query without it, such a comparison is false, as in ksqlDB.
+pub(crate) const STANDARD_NULLS: &str = "ksql.query.standard.nulls";
 /// Whether an integer overflow wraps around, as in ksqlDB. Otherwise it gives `NULL`.
 pub(crate) const OVERFLOW_WRAPS: &str = "ksql.query.overflow.wraps";
 /// The query has a time in a key, and converts the units of times. Only the planner sets it.
@@ -39,10 +41,11 @@ pub(crate) const DECISIONS: [&str; 4] =
     [REPARTITIONED_TOPICS, SINK_PARTITIONS, RESULT_PARTITIONS, CONVERTS_TIMES];
 
 /// A new query stores these, unless its session sets them. A stored query that lacks one keeps its older plan.
-pub(crate) const PLANNER_DEFAULTS: [(&str, &str); 1] = [(STANDARD_AGGREGATES, "true")];
+pub(crate) const PLANNER_DEFAULTS: [(&str, &str); 2] =
+    [(STANDARD_AGGREGATES, "true"), (STANDARD_NULLS, "true")];
 
 /// A persistent query keeps these settings, also with `ksql.streams.` before them.
-const KEPT: [&str; 14] = [
+const KEPT: [&str; 15] = [
     FAIL_ON_BAD_TIME,
     FAIL_ON_READ,
     FAIL_ON_WRITE,
@@ -51,6 +54,7 @@ const KEPT: [&str; 14] = [
     REPARTITION_RESULTS,
     REPARTITION_SOURCES,
     STANDARD_AGGREGATES,
+    STANDARD_NULLS,
     "auto.offset.reset",
     "cache.max.bytes.buffering",
     "commit.interval.ms",

@@ -6,8 +6,8 @@ use headwater_sql_syntax::{ArithmeticOp, CompareOp, Expr, ExprKind, SqlError, Sq
 use super::times::Shift;
 use super::{Binder, Bound, Scope, boolean, is_on, mismatch, untyped_null, wraps};
 use crate::decimal::Quotient;
-use crate::error::STANDARD_AGGREGATES;
-use crate::eval::Node;
+use crate::error::{STANDARD_AGGREGATES, STANDARD_NULLS};
+use crate::eval::{Node, Unknown};
 use crate::types::{self, as_decimal, common, is_time};
 use crate::{cast, compare, parse_timestamp};
 
@@ -62,7 +62,7 @@ impl Binder<'_> {
         right: &Expr,
     ) -> Result<Bound, SqlError> {
         let operands = [(left, self.operand(left, right)?), (right, self.operand(right, left)?)];
-        Ok(boolean(Node::Compare(op, comparable(op, operands)?.into())))
+        Ok(boolean(Node::Compare(op, comparable(op, operands)?.into(), self.unknown())))
     }
 
     pub(super) fn between(
@@ -76,7 +76,14 @@ impl Binder<'_> {
             (low, self.operand(low, value)?),
             (high, self.operand(high, value)?),
         ];
-        Ok(boolean(Node::Between(comparable(CompareOp::LessOrEqual, operands)?.into())))
+        Ok(boolean(Node::Between(
+            comparable(CompareOp::LessOrEqual, operands)?.into(),
+            self.unknown(),
+        )))
+    }
+
+    fn unknown(&self) -> Unknown {
+        (!is_on(self.scope, STANDARD_NULLS)).then_some(false)
     }
 
     /// Binds an expression that is compared with `other`.
@@ -130,13 +137,12 @@ impl Binder<'_> {
         let (mut sorted, mut others) = (Vec::new(), Vec::new());
         for candidate in candidates {
             match candidate {
-                Node::Constant(Value::Null) => {}
-                Node::Constant(constant) => sorted.push(constant),
+                Node::Constant(constant) if !constant.is_null() => sorted.push(constant),
                 other => others.push(other),
             }
         }
         sorted.sort_by(compare);
-        Ok(boolean(Node::In { value: value.into(), sorted, others }))
+        Ok(boolean(Node::In { value: value.into(), sorted, others, unknown: self.unknown() }))
     }
 
     pub(super) fn case(

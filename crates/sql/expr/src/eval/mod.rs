@@ -27,6 +27,9 @@ pub(crate) type Outcome<'a> = Result<Cow<'a, Value>, EvalError>;
 
 const NULL: Cow<'static, Value> = Cow::Owned(Value::Null);
 
+/// The result of a comparison with NULL: `None` in standard SQL, and `Some(false)` in ksqlDB.
+pub(crate) type Unknown = Option<bool>;
+
 #[derive(Clone, Debug)]
 pub(crate) enum Node {
     Constant(Value),
@@ -49,9 +52,9 @@ pub(crate) enum Node {
         wraps: bool,
         operands: Box<[Node; 2]>,
     },
-    Compare(CompareOp, Box<[Node; 2]>),
+    Compare(CompareOp, Box<[Node; 2]>, Unknown),
     /// The value and its two bounds.
-    Between(Box<[Node; 3]>),
+    Between(Box<[Node; 3]>, Unknown),
     /// `AND` if `decisive` is false, and `OR` if it is true.
     Logic {
         decisive: bool,
@@ -63,6 +66,7 @@ pub(crate) enum Node {
         value: Box<Node>,
         sorted: Vec<Value>,
         others: Vec<Node>,
+        unknown: Unknown,
     },
     Like(Box<[Node; 2]>, Option<char>),
     Case {
@@ -174,12 +178,16 @@ impl Node {
             Self::Arithmetic { op, quotient, wraps, operands } => {
                 operators::calculate(*op, *quotient, *wraps, operands, env)
             }
-            Self::Compare(op, operands) => operators::comparison(*op, operands, env),
-            Self::Between(operands) => operators::between(operands, env),
+            Self::Compare(op, operands, unknown) => {
+                operators::comparison(*op, operands, *unknown, env)
+            }
+            Self::Between(operands, unknown) => operators::between(operands, *unknown, env),
             Self::Logic { decisive, terms } => operators::logic(*decisive, terms, env),
             Self::Not(term) => term.eval(env).map(|v| Cow::Owned(truth(&v).map(|v| !v).into())),
             Self::IsNull(value) => value.eval(env).map(|value| Cow::Owned(value.is_null().into())),
-            Self::In { value, sorted, others } => is_in(value, sorted, others, env),
+            Self::In { value, sorted, others, unknown } => {
+                is_in(value, sorted, others, *unknown, env)
+            }
             Self::Like(operands, escape) => operators::like(operands, *escape, env),
             Self::Case { operand, branches, otherwise } => {
                 case(operand.as_deref(), branches, otherwise, env)
@@ -257,13 +265,26 @@ fn subscript<'a>([base, index]: &'a [Node; 2], env: Env<'a, '_>) -> Outcome<'a> 
     Ok(part(base, position))
 }
 
-fn is_in<'a>(value: &Node, sorted: &[Value], others: &[Node], env: Env<'a, '_>) -> Outcome<'a> {
+fn is_in<'a>(
+    value: &Node,
+    sorted: &[Value],
+    others: &[Node],
+    unknown: Unknown,
+    env: Env<'a, '_>,
+) -> Outcome<'a> {
     let value = value.eval(env)?;
-    let mut found = sorted.binary_search_by(|known| compare(known, &value)).is_ok();
-    for other in others {
-        found = found || operators::holds(CompareOp::Equal, &value, &*other.eval(env)?, env)?;
+    if sorted.binary_search_by(|known| compare(known, &value)).is_ok() {
+        return Ok(Cow::Owned(true.into()));
     }
-    Ok(Cow::Owned(found.into()))
+    let mut result = if value.is_null() { unknown } else { Some(false) };
+    for other in others {
+        match operators::holds(CompareOp::Equal, &value, &*other.eval(env)?, env)? {
+            Some(true) => return Ok(Cow::Owned(true.into())),
+            Some(false) => {}
+            None => result = unknown,
+        }
+    }
+    Ok(Cow::Owned(result.into()))
 }
 
 fn case<'a>(
@@ -274,7 +295,7 @@ fn case<'a>(
 ) -> Outcome<'a> {
     let wanted = operand.map_or(Ok(Cow::Owned(true.into())), |operand| operand.eval(env))?;
     for (when, then) in branches {
-        if operators::holds(CompareOp::Equal, &wanted, &*when.eval(env)?, env)? {
+        if operators::holds(CompareOp::Equal, &wanted, &*when.eval(env)?, env)? == Some(true) {
             return then.eval(env);
         }
     }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use headwater_formats::{Decimal, Value};
 use headwater_sql_syntax::{ArithmeticOp, CompareOp, SqlType};
 
-use super::{Env, NULL, Node, Outcome, truth};
+use super::{Env, NULL, Node, Outcome, Unknown, truth};
 use crate::decimal::Quotient;
 use crate::{EvalError, check_bytes, compare, decimal};
 
@@ -96,32 +96,43 @@ pub(crate) fn arithmetic(
 pub(super) fn comparison<'a>(
     op: CompareOp,
     [left, right]: &[Node; 2],
+    unknown: Unknown,
     env: Env<'a, '_>,
 ) -> Outcome<'a> {
-    Ok(Cow::Owned(holds(op, &*left.eval(env)?, &*right.eval(env)?, env)?.into()))
+    Ok(Cow::Owned(holds(op, &*left.eval(env)?, &*right.eval(env)?, env)?.or(unknown).into()))
 }
 
-pub(super) fn between<'a>([value, low, high]: &[Node; 3], env: Env<'a, '_>) -> Outcome<'a> {
+pub(super) fn between<'a>(
+    [value, low, high]: &[Node; 3],
+    unknown: Unknown,
+    env: Env<'a, '_>,
+) -> Outcome<'a> {
     let value = value.eval(env)?;
-    let within = holds(CompareOp::GreaterOrEqual, &value, &*low.eval(env)?, env)?
-        && holds(CompareOp::LessOrEqual, &value, &*high.eval(env)?, env)?;
+    let above = holds(CompareOp::GreaterOrEqual, &value, &*low.eval(env)?, env)?.or(unknown);
+    let within = match above {
+        Some(false) => above,
+        _ => match holds(CompareOp::LessOrEqual, &value, &*high.eval(env)?, env)?.or(unknown) {
+            Some(true) => above,
+            below => below,
+        },
+    };
     Ok(Cow::Owned(within.into()))
 }
 
-/// Whether `a op b` holds. As in ksqlDB, a comparison with NULL is false and not NULL.
+/// Whether `a op b` holds, or `None` if a NULL leaves that unknown.
 pub(super) fn holds(
     op: CompareOp,
     a: &Value,
     b: &Value,
     env: Env<'_, '_>,
-) -> Result<bool, EvalError> {
+) -> Result<Option<bool>, EvalError> {
     env.read(a)?;
     let nan = |value: &Value| matches!(value, Value::Float64(number) if number.is_nan());
     let order = compare(a, b);
-    Ok(match op {
+    Ok(Some(match op {
         CompareOp::Distinct => order.is_ne(),
         CompareOp::NotDistinct => order.is_eq(),
-        _ if a.is_null() || b.is_null() => false,
+        _ if a.is_null() || b.is_null() => return Ok(None),
         _ if nan(a) || nan(b) => op == CompareOp::NotEqual,
         CompareOp::Equal => order.is_eq(),
         CompareOp::NotEqual => order.is_ne(),
@@ -129,7 +140,7 @@ pub(super) fn holds(
         CompareOp::LessOrEqual => order.is_le(),
         CompareOp::Greater => order.is_gt(),
         CompareOp::GreaterOrEqual => order.is_ge(),
-    })
+    }))
 }
 
 pub(super) fn logic<'a>(decisive: bool, terms: &[Node], env: Env<'a, '_>) -> Outcome<'a> {

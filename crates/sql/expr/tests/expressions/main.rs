@@ -14,8 +14,8 @@ mod standard;
 use std::sync::LazyLock;
 
 use headwater_formats::Value;
-use headwater_sql_expr::{Functions, bind, constant_as, to_text};
-use headwater_sql_syntax::{Column, Expr, SqlType, Types, parse_expr, parse_type};
+use headwater_sql_expr::{Functions, Scope, bind, constant_as, to_text};
+use headwater_sql_syntax::{Column, Expr, SqlError, SqlType, Types, parse_expr, parse_type};
 
 static FUNCTIONS: LazyLock<Functions> = LazyLock::new(Functions::new);
 
@@ -64,7 +64,11 @@ fn shown(value: &Value, ty: &SqlType) -> String {
 
 /// `TYPE value`, or `refused: why` from the binder, or `failed: why` from the row.
 fn outcome(functions: &Functions, text: &str) -> String {
-    match bind(&expr(text), &ROW.0, functions) {
+    outcome_in(&ROW.0, functions, text)
+}
+
+fn outcome_in(scope: &dyn Scope, functions: &Functions, text: &str) -> String {
+    match bind(&expr(text), scope, functions) {
         Err(error) => format!("refused: {error}"),
         Ok(bound) => match bound.eval(&ROW.1) {
             Ok(value) => shown(&value, bound.ty().unwrap()),
@@ -96,4 +100,22 @@ fn check_with(table: &str, run: &dyn Fn(&str) -> String) {
 #[track_caller]
 fn check(table: &str) {
     check_with(table, &|text| outcome(&FUNCTIONS, text));
+}
+
+/// The columns, with the settings of a new query.
+struct Standard;
+
+impl Scope for Standard {
+    fn resolve(&self, expr: &Expr) -> Result<Option<(usize, SqlType)>, SqlError> {
+        ROW.0.resolve(expr)
+    }
+
+    fn setting(&self, name: &str) -> Option<String> {
+        name.starts_with("ksql.query.standard.").then(|| "true".to_owned())
+    }
+}
+
+#[track_caller]
+fn check_standard(table: &str) {
+    check_with(table, &|text| outcome_in(&Standard, &FUNCTIONS, text));
 }

@@ -1,6 +1,34 @@
 //! The standard's spellings, with the results that PostgreSQL documents.
 
-use crate::check;
+use crate::{check, check_standard};
+
+#[test]
+fn a_comparison_with_null_is_unknown() {
+    check_standard(
+        "no_int = 1 ==> BOOLEAN null
+         NOT (seats <> no_int) ==> BOOLEAN null
+         no_int IS DISTINCT FROM 1 ==> BOOLEAN true
+         no_int < 1 AND seats = 7 ==> BOOLEAN null
+         no_int < 1 AND seats = 8 ==> BOOLEAN false
+         no_int < 1 OR seats = 7 ==> BOOLEAN true
+         no_int < 1 OR seats = 8 ==> BOOLEAN null
+         no_int NOT IN (1, 2) ==> BOOLEAN null
+         seats NOT IN (1, 2) ==> BOOLEAN true
+         seats NOT IN (1, NULL) ==> BOOLEAN null
+         seats NOT IN (no_int, miles) ==> BOOLEAN null
+         seats IN (NULL, 7) ==> BOOLEAN true
+         seats IN (no_int, seats) ==> BOOLEAN true
+         no_int NOT BETWEEN 1 AND 2 ==> BOOLEAN null
+         seats BETWEEN no_int AND 8 ==> BOOLEAN null
+         seats BETWEEN no_int AND 6 ==> BOOLEAN false
+         seats BETWEEN 6 AND no_int ==> BOOLEAN null
+         seats BETWEEN 8 AND no_int ==> BOOLEAN false
+         no_text NOT LIKE 'a%' ==> BOOLEAN null
+         CASE WHEN NOT no_int = 1 THEN 1 ELSE 2 END ==> INTEGER 2
+         CASE no_int WHEN no_int THEN 1 ELSE 2 END ==> INTEGER 2
+         FILTER(gaps, x => NOT x = 1) ==> ARRAY<INTEGER> [3]",
+    );
+}
 
 #[test]
 fn functions_have_their_standard_names() {

@@ -1,7 +1,9 @@
 //! The rules of `CREATE OR REPLACE`. Old records and old state must keep their meaning.
 
 use crate::select::{calls, column_names, expressions, relations, used_fields};
-use crate::settings::{DECISIONS, REPARTITION_RESULTS, REPARTITION_SOURCES, STANDARD_AGGREGATES};
+use crate::settings::{
+    DECISIONS, REPARTITION_RESULTS, REPARTITION_SOURCES, STANDARD_AGGREGATES, STANDARD_NULLS,
+};
 use crate::{Catalog, Query, Scope, Settings, Source};
 use headwater_sql_expr::{FunctionKind, Functions};
 use headwater_sql_formats::{Format, FormatSpec, Part};
@@ -9,7 +11,8 @@ use headwater_sql_syntax::{self as ast, Column, Emit, Expr, Role, SourceKind, Sq
 use std::collections::BTreeMap;
 
 /// These settings shape a query's topics and state, so only a reset changes them.
-const PARTITIONING: [&str; 3] = [REPARTITION_SOURCES, REPARTITION_RESULTS, STANDARD_AGGREGATES];
+const PARTITIONING: [&str; 4] =
+    [REPARTITION_SOURCES, REPARTITION_RESULTS, STANDARD_AGGREGATES, STANDARD_NULLS];
 
 /// The origin of the new value columns.
 #[derive(Clone, Copy, PartialEq)]

@@ -251,6 +251,28 @@ pub(crate) fn expressions(query: &ast::Query) -> impl Iterator<Item = &Expr> {
         .chain(&query.having)
 }
 
+/// Whether the results can show that a comparison is NULL and not false. A plain condition rejects both.
+pub(crate) fn shows_unknown(query: &ast::Query) -> bool {
+    fn shows(expr: &Expr, is_condition: bool) -> bool {
+        let in_operands = |is_condition| expr.children().iter().any(|it| shows(it, is_condition));
+        match &expr.kind {
+            ExprKind::Compare { .. } | ExprKind::Between { .. } | ExprKind::In { .. } => {
+                !is_condition || in_operands(false)
+            }
+            ExprKind::And(_) | ExprKind::Or(_) => in_operands(is_condition),
+            ExprKind::Filter(_) => in_operands(true),
+            ExprKind::Case { operand: None, branches, otherwise } => {
+                branches.iter().any(|(when, then)| shows(when, true) || shows(then, is_condition))
+                    || otherwise.iter().any(|it| shows(it, is_condition))
+            }
+            _ => in_operands(false),
+        }
+    }
+    let joins = query.joins.iter().map(|join| &join.on);
+    let conditions = Vec::from_iter(joins.chain(&query.filter).chain(&query.having));
+    expressions(query).any(|expr| shows(expr, conditions.iter().any(|it| std::ptr::eq(*it, expr))))
+}
+
 /// The sources after `FROM` and `JOIN`.
 pub(crate) fn relations(query: &ast::Query) -> impl Iterator<Item = &ast::Relation> {
     [&query.from].into_iter().chain(query.joins.iter().map(|join| &join.right))

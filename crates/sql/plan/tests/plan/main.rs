@@ -5,6 +5,7 @@
 mod changes;
 mod definitions;
 mod keys;
+mod nulls;
 mod problems;
 mod queries;
 mod service;

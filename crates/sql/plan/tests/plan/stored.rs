@@ -37,7 +37,8 @@ fn the_record_of_a_query_stays_and_holds_no_secret() {
     assert_eq!([&changes[0].key, &changes[1].key], ["source/LOW", "query/CTAS_LOW_1"]);
     let planned = concat!(
         r#""earliest","ksql.query.repartition.sources.topics":"bikes","#,
-        r#""ksql.query.sink.partitions":"3","ksql.query.standard.aggregates":"true""#,
+        r#""ksql.query.sink.partitions":"3","ksql.query.standard.aggregates":"true","#,
+        r#""ksql.query.standard.nulls":"true""#,
     );
     let record = query_record().replace(r#""earliest""#, planned);
     assert_eq!(str::from_utf8(changes[1].value.as_ref().unwrap()).unwrap(), record);

@@ -51,7 +51,11 @@ fn only_the_listed_cases_fail_or_are_skipped() {
 
 /// Whether a case passes with the settings that give ksqlDB's results in place of standard SQL's.
 fn passes_as_ksqldb(case: &Json) -> bool {
-    let ours = [("ksql.query.standard.aggregates", "false"), ("ksql.query.overflow.wraps", "true")];
+    let ours = [
+        ("ksql.query.standard.aggregates", "false"),
+        ("ksql.query.standard.nulls", "false"),
+        ("ksql.query.overflow.wraps", "true"),
+    ];
     let ours = ours.map(|(name, value)| (name.to_owned(), Json::String(value.to_owned())));
     let own = case.get("properties").and_then(Json::as_object).into_iter().flatten().cloned();
     let properties = ("properties".to_owned(), Json::Object(own.chain(ours).collect()));
