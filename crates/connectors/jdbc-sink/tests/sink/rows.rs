@@ -198,5 +198,10 @@ fn only_the_mode_record_key_uses_keys() {
         let given = given.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let settings = Settings::parse(sink.settings(), &given).unwrap();
         assert_eq!(sink.uses_keys(&settings), uses_keys, "{mode}");
+        assert!(!sink.copies_tables(&settings));
+        let mut upserts = given;
+        upserts.insert("insert.mode".to_owned(), "upsert".to_owned());
+        let settings = Settings::parse(sink.settings(), &upserts).unwrap();
+        assert_eq!(sink.copies_tables(&settings), mode != "none", "{mode}");
     }
 }

@@ -1,6 +1,6 @@
 //! Configs that are rejected before a connection is opened.
 
-use crate::harness::validate;
+use crate::harness::{configure, validate};
 
 #[tokio::test]
 async fn a_setting_that_would_have_no_effect_is_rejected() {
@@ -41,4 +41,14 @@ async fn a_setting_that_would_have_no_effect_is_rejected() {
     );
     let partly = "topics=a,b topic.override.a.database=d";
     assert_eq!(validate("mongodb://127.0.0.1:21199", partly).await, ["database: it is required"]);
+}
+
+#[test]
+fn only_ids_from_records_make_a_copy() {
+    for (ids, is_copy) in [("BsonOid", false), ("FullKey", true), ("ProvidedInValue", true)] {
+        let config =
+            format!("database=d document.id.strategy=~processor.id.strategy.{ids}Strategy");
+        let (sink, settings) = configure("mongodb://127.0.0.1:21199", &config).unwrap();
+        assert_eq!(sink.copies_tables(&settings), is_copy, "{ids}");
+    }
 }

@@ -66,3 +66,11 @@ fn records(topic: &str, pairs: &[(&str, &str)]) -> Vec<Record> {
 fn rejected(written: Result<Written, Error>) -> Vec<usize> {
     written.unwrap().rejected.iter().map(|it| it.index).collect()
 }
+
+#[test]
+fn only_ids_from_keys_make_a_copy() {
+    for (pairs, is_copy) in [("key.ignore=false", true), ("key.ignore=true", false)] {
+        let settings = settings("http://127.0.0.1:1", pairs);
+        assert_eq!(SearchSink::default().copies_tables(&settings), is_copy, "{pairs}");
+    }
+}
