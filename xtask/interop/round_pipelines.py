@@ -129,9 +129,8 @@ def play_trees(batch: tuple[int, ...]) -> dict[int, Views]:
         pool = ThreadPoolExecutor(len(batch))
         platform = at_end.enter_context(Platform(folder)).serving()
         played = [Views(seed, platform, ports) for seed in batch]
-        for views in played:
-            databases.callback(views.shop.drop)
-            databases.callback(views.copy.drop)
+        # Each DROP DATABASE waits for a checkpoint, so they run together.
+        databases.callback(lambda: list(ThreadPoolExecutor(2 * len(batch)).map(lambda it: it.drop(), [it for views in played for it in (views.shop, views.copy)])))
 
         def each(*steps: Callable[[Views], None]) -> None:
             for step in steps:

@@ -209,16 +209,16 @@ class Reports:
             case 0:
                 return both(f"{{}} IS {chance.choice(['', 'NOT '])}NULL", value)
             case 1 if column.kind in NUMBERS:
-                return dialect.comparison("{} BETWEEN 0 AND 50", value)
+                return both("{} BETWEEN 0 AND 50", value)
             case 2 if column.kind in ("text", *INTEGERS):
-                return dialect.comparison("{} IN ({}, {})", value, low, high)
+                return both("{} IN ({}, {})", value, low, high)
             case 3 if text := self.column(("text",)):
                 return both("({} LIKE '%a%')", text)
             case 6 | 7:
                 return both(f"({{}} {chance.choice(['AND', 'OR', 'OR'])} {{}})", self.condition(1), self.condition(1))
             case 8:
                 return both("NOT ({})", self.condition(1))
-        return dialect.comparison(f"{{}} {chance.choice(['<', '<=', '<>', '>', '>='])} {{}}", value, low)
+        return both(f"{{}} {chance.choice(['<', '<=', '<>', '>', '>='])} {{}}", value, low)
 
     def arithmetic(self) -> Text:
         match self.chance.randrange(9):

@@ -49,10 +49,6 @@ class Dialect:
             return Text(ours, f"DATE_TRUNC('milliseconds', {name})" if self.is_postgres else in_mysql)
         return Text(ours, f"({name} COLLATE utf8mb4_bin)" if column.kind == "text" and not self.is_postgres else name)
 
-    def comparison(self, pattern: str, *parts: Text) -> Text:
-        """A comparison with NULL is false and not NULL, so its negation is true. LIKE gives NULL, as in a database."""
-        return differ(pattern, f"COALESCE({pattern}, FALSE)", *parts)
-
     def keeps_null_group(self, keys_count: int) -> bool:
         """A record's key cannot be NULL, but a part of it can. No primary key takes NULL, so such a report has no sink.
 

@@ -32,8 +32,9 @@ class SmallShop(Shop):
 
     def __init__(self, chance: random.Random, is_postgres: bool, prefix: str, declaration: str) -> None:
         self.prefix, self.declaration = prefix, declaration
-        # Only the connector knows that a text is a char(n).
-        self.has_padding = declaration == "connector" and chance.random() < 0.7
+        # Only the connector knows that a text is a char(n). For other declarations, the source must remove the padding.
+        self.has_padding = chance.random() < (0.7 if declaration == "connector" else 0.25)
+        self.char_mode = "padded" if declaration == "connector" and chance.random() < 0.8 else "trimmed"
         super().__init__(chance, is_postgres)
         self.keys = {it.name: it.columns[:1] for it in self.changing}
         if declaration != "plain" and chance.random() < 0.5:

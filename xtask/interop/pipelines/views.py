@@ -191,7 +191,7 @@ class Views:
         config |= {"topic.creation.default.partitions": 1, "topic.creation.default.replication.factor": 1, "topic.creation.groups": ",".join(self.partitions)}
         for table, count in self.partitions.items():
             config |= {f"topic.creation.{table}.include": f".*{table}", f"topic.creation.{table}.partitions": count}
-        self.put(self.name, config)
+        self.put(self.name, config | ({"char.handling.mode": self.tables.char_mode} if self.tables.is_postgres else {}))
         # A snapshot may send the first mark before other tables.
         self.await_source()
         self.await_source()
