@@ -281,10 +281,11 @@ impl TestDriver {
     fn run(&mut self, waker: &Waker) -> Result<(), DriverError> {
         self.task.set_cache_bytes(usize::MAX);
         loop {
+            self.task.resume(&mut self.world)?;
             self.task.flush(&mut self.world)?;
             let calls = self.task.calls();
             self.task.poll_calls(&mut Context::from_waker(waker), &mut self.world)?;
-            if self.task.calls() != calls || self.task.cache_bytes() > 0 {
+            if self.task.calls() != calls || self.task.cache_bytes() > 0 || self.task.is_busy() {
                 continue;
             }
             self.take_news()?;

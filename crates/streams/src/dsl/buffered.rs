@@ -20,6 +20,13 @@ impl<K, V> Context<'_, K, V> {
     pub fn set_buffered(&mut self, bytes: usize) {
         self.cx.set_buffered(bytes);
     }
+
+    /// While a processor is busy, its task takes no input, and flushes it again whenever the producer has room. The
+    /// task may commit meanwhile, so the unfinished work must be in a store.
+    #[doc(hidden)]
+    pub fn set_busy(&mut self, is_busy: bool) {
+        self.cx.set_busy(is_busy);
+    }
 }
 
 impl<K: Item, V: Item> Stream<K, V> {

@@ -300,14 +300,26 @@ impl<'a> Cx<'a> {
         self.state.buffered_bytes = self.state.buffered_bytes + bytes - before;
     }
 
-    /// Parents come before their children, so each processor is flushed once. The results get the stream time.
+    pub fn set_busy(&mut self, is_busy: bool) {
+        match is_busy {
+            true => self.state.busy.insert(self.node),
+            false => self.state.busy.remove(&self.node),
+        };
+    }
+
+    /// Parents come before their children, so each processor is flushed once.
     pub(super) fn flush_buffers(&mut self) {
-        while let Some((node, bytes)) = self.state.buffered.pop_first() {
-            self.state.buffered_bytes -= bytes;
-            if let Some(flush) = &self.plan.nodes[node].flush {
-                let time = self.state.stream_time.max(0);
-                self.at(time).guard_in(node, |cx| flush(cx, &mut Some(())));
-            }
+        while let Some((&node, _)) = self.state.buffered.first_key_value() {
+            self.flush_buffer(node);
+        }
+    }
+
+    /// The results get the stream time.
+    pub(super) fn flush_buffer(&mut self, node: usize) {
+        self.state.buffered_bytes -= self.state.buffered.remove(&node).unwrap_or(0);
+        if let Some(flush) = &self.plan.nodes[node].flush {
+            let time = self.state.stream_time.max(0);
+            self.at(time).guard_in(node, |cx| flush(cx, &mut Some(())));
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::graph::Plan;
 use crate::operators::suppress::Buffer;
 use crate::store::{ByteStore, Marks};
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -128,6 +128,8 @@ pub(crate) struct State {
     /// The bytes in the buffers of processors, by node. They count for the record cache.
     buffered: BTreeMap<usize, usize>,
     buffered_bytes: usize,
+    /// The processors with unfinished work.
+    busy: BTreeSet<usize>,
     cache_bytes_max: usize,
     /// The event time that the updates in the caches may cover.
     cache_span_ms: Option<i64>,
@@ -308,6 +310,20 @@ impl Task {
     /// The task takes no record until a call has finished.
     pub fn is_full(&self) -> bool {
         self.state.calls.values().any(calls::Calls::is_full)
+    }
+
+    /// The task takes no record until [`resume`](Self::resume) has finished the work of its processors.
+    pub fn is_busy(&self) -> bool {
+        !self.state.busy.is_empty()
+    }
+
+    /// Lets a busy processor continue. The last one comes first, because the others add to its work.
+    pub fn resume(&mut self, host: &mut dyn Host) -> Flow {
+        let mut cx = Cx::new(&self.plan, &mut self.state, host);
+        if let Some(node) = cx.state.busy.last().copied() {
+            cx.flush_buffer(node);
+        }
+        cx.finish()
     }
 
     /// Writes all that the task holds back. This may start calls.

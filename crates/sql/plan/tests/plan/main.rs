@@ -12,4 +12,5 @@ mod service;
 mod shortcut;
 mod state;
 mod stored;
+mod views;
 mod warnings;

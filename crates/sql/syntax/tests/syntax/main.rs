@@ -10,6 +10,7 @@ mod random;
 mod scripts;
 mod standard;
 mod statements;
+mod views;
 
 use headwater_sql_syntax::{Expr, Types, parse_expr};
 

@@ -211,11 +211,15 @@ impl Running {
         }
         host.state.mark_current(wall_ms);
         self.task.tick(wall_ms, host)?;
+        if self.task.is_busy() && !host.output.is_blocked() {
+            self.task.resume(host)?;
+        }
         let mut count = 0_u32;
         let (mut due_ms, blocker) = loop {
             let looks = count.is_power_of_two() || count % RECORDS_BETWEEN_LOOKS == 1;
             if host.output.is_blocked()
                 || self.task.is_full()
+                || self.task.is_busy()
                 || (looks && consumer.client().now_ms() >= now_ms + SLICE_MS)
             {
                 break (0, None);
@@ -239,7 +243,7 @@ impl Running {
             application.watermarks.wanted.notify_one();
         }
         status.waiting_for = self.stall(application, blocker.filter(|_| count == 0), now_ms);
-        status.lag = lag.saturating_sub(count.into());
+        status.lag = lag.saturating_sub(count.into()) + u64::from(self.task.is_busy());
         status.stream_time = Some(self.task.stream_time()).filter(|time| *time >= 0);
         status.processed += u64::from(count);
         status.enforced += std::mem::take(&mut self.merge.queued.enforced);

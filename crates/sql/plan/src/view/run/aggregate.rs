@@ -1,8 +1,9 @@
 //! Groups and `DISTINCT`. The store has the state of each group, and the values that its aggregates need.
 
-use super::buffer::{Delta, Operator};
+use super::delta::Delta;
+use super::operator::{Budget, Operator, STEP_BYTES};
 use super::rows::Output;
-use super::{Builder, Outcome, Relation, Route, State, copies, field, inconsistent};
+use super::{Builder, Outcome, Relation, Route, State, field, inconsistent};
 use crate::data::{Key, Row, decode, encode, encode_key};
 use crate::group::{Aggregates, Call, Results, ValueStore};
 use crate::view::graph::{ColumnId, Sql};
@@ -83,20 +84,34 @@ impl Operator for Aggregate {
         if self.results.keys_count > 0 {
             return Ok(());
         }
-        self.apply(context, &encode_key(&[]), Default::default())
+        self.change(context, &encode_key(&[]), Delta::new())
     }
 
-    fn apply(&self, context: &mut Output<'_>, key: &[u8], [mut delta, _]: [Delta; 2]) -> Outcome {
+    fn apply(
+        &self,
+        context: &mut Output<'_>,
+        key: &[u8],
+        [delta, _]: &mut [Delta; 2],
+        budget: &mut Budget,
+    ) -> Outcome {
+        // With the new rows first, a group is not deleted in between.
+        delta.sort_by_key(|(_, count)| *count < 0);
+        let taken =
+            delta.iter_mut().map(|(row, count)| (row.clone(), budget.take(count, STEP_BYTES)));
+        self.change(context, key, taken.collect())
+    }
+}
+
+impl Aggregate {
+    fn change(&self, context: &mut Output<'_>, key: &[u8], delta: Delta) -> Outcome {
         let (aggregates, group) = (&self.results.aggregates, Key::new(decode(key)?));
         let key = [&[STATE], key].concat();
         let old = self.state.get(context, &key)?;
         let mut new = old.clone().or_else(|| group.values.is_empty().then(|| aggregates.init()));
         let mut values = ValueStore::Table(self.state).open(context, &group, 0);
-        // With the new rows first, a group is not deleted in between.
-        delta.sort_by_key(|(_, count)| *count < 0);
         for (row, count) in delta {
             let row = Row(decode(&row)?);
-            for _ in 0..copies(count)? {
+            for _ in 0..count.unsigned_abs() {
                 let change = match &new {
                     _ if count > 0 => [None, Some(row.clone())],
                     Some(_) => [Some(row.clone()), None],

@@ -3,23 +3,31 @@
 //! The store has the rows of both sides. Their prefix is the join's key and the side, and on the left side of a range
 //! join also the compared value. A row that the join preserves must know whether it has a match. With further
 //! conditions its entry counts the matches. Without them it has one if the other side has any row for the key.
+//!
+//! Each step matches some changes of one side with the rows of the other. If the budget ends before that, the step
+//! waits under the key [`STEP`], and its own rows enter the store only when it has finished.
 
 #![expect(clippy::indexing_slicing, reason = "a side is 0 or 1")]
 
-use super::buffer::{Delta, Operator};
+use super::delta::{Delta, from_values, take_record, to_values};
+use super::operator::{Budget, Operator, ROW_OVERHEAD_BYTES, STEP_BYTES};
 use super::rows::{Entry, Output, Rows};
-use super::{Builder, Outcome, Relation, Route, changed, conditions, field, too_many_duplicates};
+use super::{Builder, Outcome, Relation, Route, changed, conditions, field, too_many_rows};
 use crate::data::{Row, decode};
 use crate::view::graph::{self, JoinKind};
 use crate::{Calculation, Scope};
 use headwater_formats::Value;
-use headwater_sql_expr::sort_key;
+use headwater_sql_expr::{sort_key, weight};
 use headwater_sql_syntax::{SqlError, SqlType};
 
 /// The first byte of a key. The sort keys of its values follow.
 const KEY: u8 = 1;
 /// The key of the rows that can have no match, because they have a NULL. They are not stored.
 const NO_KEY: [u8; 1] = [0];
+
+/// The key of an interrupted step. The value is a row of the join's key, the side, the key of the next row to visit,
+/// the changes, and their counts of matches so far.
+const STEP: [u8; 1] = [0xfe];
 
 const LEFT: usize = 0;
 const RIGHT: usize = 1;
@@ -94,21 +102,57 @@ struct Change {
     presence: i64,
 }
 
+/// The changes of one side for one key.
+struct Step {
+    key: Vec<u8>,
+    side: usize,
+    delta: Delta,
+    changes: Vec<Change>,
+    /// The first row of the other side that an interrupted step has not visited.
+    next: Option<Vec<u8>>,
+}
+
 impl Operator for Join {
     type Key = Row;
     type Value = i64;
 
-    fn apply(&self, context: &mut Output<'_>, key: &[u8], sides: [Delta; 2]) -> Outcome {
+    fn resume(&self, context: &mut Output<'_>, budget: &mut Budget) -> Outcome {
+        let Some(Row(stored)) = self.rows.0.get(context, &STEP.to_vec())? else { return Ok(()) };
+        let [
+            Value::Bytes(key),
+            Value::Boolean(is_right),
+            Value::Bytes(next),
+            Value::Array(delta),
+            Value::Array(matches),
+        ] = &stored[..]
+        else {
+            return Err("the stored step of a join is damaged".into());
+        };
+        let mut step = self.step(context, key, usize::from(*is_right), from_values(delta)?)?;
+        for (change, matches) in step.changes.iter_mut().zip(matches) {
+            change.entry.matches = matches.as_i64().unwrap_or(0);
+        }
+        self.rows.0.delete(context, &STEP.to_vec())?;
+        self.run(context, Step { next: Some(next.to_vec()), ..step }, budget)
+    }
+
+    fn apply(
+        &self,
+        context: &mut Output<'_>,
+        key: &[u8],
+        sides: &mut [Delta; 2],
+        budget: &mut Budget,
+    ) -> Outcome {
         // With the right side first, a new left row finds its new partner at once.
-        for (side, delta) in sides.into_iter().enumerate().rev().filter(|(_, it)| !it.is_empty()) {
+        for (side, delta) in sides.iter_mut().enumerate().rev() {
             if key == NO_KEY {
-                for (row, count) in delta {
+                for (row, count) in delta.drain(..) {
                     self.emit_alone(context, side, &decode(&row)?, false, count)?;
                 }
-            } else {
-                let changes = delta.iter().map(|change| self.change(context, key, side, change));
-                let changes = changes.collect::<Outcome<_>>()?;
-                self.apply_side(context, key, side, changes)?;
+            }
+            while !delta.is_empty() && !budget.is_spent() {
+                let step = self.step(context, key, side, take_record(delta))?;
+                self.run(context, step, budget)?;
             }
         }
         Ok(())
@@ -139,13 +183,25 @@ impl Join {
         })
     }
 
-    fn apply_side(
+    fn step(
         &self,
         context: &mut Output<'_>,
         key: &[u8],
         side: usize,
-        mut changes: Vec<Change>,
-    ) -> Outcome {
+        delta: Delta,
+    ) -> Outcome<Step> {
+        let changes = delta.iter().map(|change| self.change(context, key, side, change));
+        Ok(Step {
+            key: key.to_vec(),
+            side,
+            changes: changes.collect::<Outcome<_>>()?,
+            delta,
+            next: None,
+        })
+    }
+
+    fn run(&self, context: &mut Output<'_>, step: Step, budget: &mut Budget) -> Outcome {
+        let Step { ref key, side, delta, mut changes, next } = step;
         let (other, counts_matches) = (1 - side, !self.conditions.is_empty());
         // Whether this side has a row before and after the changes.
         let mut has_rows = [true; 2];
@@ -160,13 +216,29 @@ impl Join {
             || has_rows[0] != has_rows[1]
             || (counts_matches && changes.iter().any(affects_matches))
         {
+            let [first, last] = self.partners(key, side, &changes);
+            let (mut is_first, mut unvisited) = (true, None);
             self.rows.scan(
                 context,
-                self.partners(key, side, &changes),
+                [next.unwrap_or(first), last],
                 &mut |context, key, entry| {
-                    self.visit(context, side, &mut changes, has_rows, (key, entry)).map(|()| true)
+                    if budget.is_spent() {
+                        unvisited = Some(key.clone());
+                        return Ok(false);
+                    }
+                    let bytes = self.visit(context, side, &mut changes, has_rows, (key, entry))?;
+                    budget.spend(if std::mem::take(&mut is_first) { 0 } else { bytes });
+                    Ok(true)
                 },
             )?;
+            if let Some(next) = unvisited {
+                let [key, next] = [key.clone(), next].map(|bytes| Value::Bytes(bytes.into()));
+                let delta = Value::Array(to_values(&delta).collect());
+                let matches =
+                    Value::Array(changes.iter().map(|it| it.entry.matches.into()).collect());
+                let stored = Row(vec![key, (side == RIGHT).into(), next, delta, matches]);
+                return Ok(self.rows.0.put(context, &STEP.to_vec(), &stored)?);
+            }
         }
         let is_matched = self.preserves[side]
             && !counts_matches
@@ -198,7 +270,7 @@ impl Join {
         [all.clone(), all]
     }
 
-    /// Matches the changes with one row of the other side.
+    /// Matches the changes with one row of the other side, and gives the cost for the budget.
     fn visit(
         &self,
         context: &mut Output<'_>,
@@ -206,9 +278,10 @@ impl Join {
         changes: &mut [Change],
         has_rows: [bool; 2],
         (key, entry): (&Vec<u8>, Entry),
-    ) -> Outcome {
+    ) -> Outcome<usize> {
         let (other, counts_matches) = (1 - side, !self.conditions.is_empty());
         let (partner, mut matches) = (decode(entry.row(key))?, entry.matches);
+        let mut bytes = STEP_BYTES * changes.len();
         for change in changes.iter_mut().filter(|_| counts_matches || !self.is_mark) {
             let pair = if side == LEFT {
                 [&change.row[..], &partner]
@@ -223,25 +296,28 @@ impl Join {
             change.entry.matches +=
                 i64::from(counts_matches && self.preserves[side] && change.presence > 0);
             if !self.is_mark {
+                bytes += pair.iter().map(weight).sum::<usize>() + ROW_OVERHEAD_BYTES;
                 context.forward(
                     Row(pair),
-                    change.count.checked_mul(entry.count).ok_or_else(too_many_duplicates)?,
+                    change.count.checked_mul(entry.count).ok_or_else(too_many_rows)?,
                 )?;
             }
         }
         if !self.preserves[other] {
-            return Ok(());
+            return Ok(bytes);
         }
         let [was_matched, is_matched] =
             if counts_matches { [entry.matches > 0, matches > 0] } else { has_rows };
         if was_matched != is_matched {
+            bytes += 2 * (key.len() + ROW_OVERHEAD_BYTES);
             self.emit_alone(context, other, &partner, is_matched, entry.count)?;
             self.emit_alone(context, other, &partner, was_matched, -entry.count)?;
         }
         if counts_matches && matches != entry.matches {
+            bytes += key.len() + ROW_OVERHEAD_BYTES;
             self.rows.put(context, key, Entry { matches, ..entry })?;
         }
-        Ok(())
+        Ok(bytes)
     }
 
     /// Emits the result that a preserved row has without a partner's columns, if it has one.

@@ -1,8 +1,9 @@
 //! `ORDER BY` with `LIMIT`. One task keeps all rows in order, because any of them may move up.
 //!
-//! A row's prefix is a byte for the place of NULL and the sort key, for each column. The row's own bytes break ties.
+//! A row's prefix is [`ROW`], and then a byte for the place of NULL and the sort key, for each column. The row's own bytes break ties.
 
-use super::buffer::{Delta, Operator};
+use super::delta::Delta;
+use super::operator::{Budget, Operator};
 use super::rows::{Entry, Output, Rows};
 use super::{Builder, Outcome, Relation, Route, changed};
 use crate::data::{Row, decode};
@@ -12,6 +13,8 @@ use headwater_sql_expr::sort_key;
 use headwater_sql_syntax::SqlError;
 use std::collections::BTreeMap;
 use std::ops::Range;
+
+const ROW: u8 = 1;
 
 impl Builder<'_> {
     pub(super) fn limit(
@@ -48,11 +51,17 @@ impl Operator for Limit {
     type Key = Row;
     type Value = i64;
 
-    fn apply(&self, context: &mut Output<'_>, _: &[u8], [delta, _]: [Delta; 2]) -> Outcome {
+    fn apply(
+        &self,
+        context: &mut Output<'_>,
+        _: &[u8],
+        [delta, _]: &mut [Delta; 2],
+        _: &mut Budget,
+    ) -> Outcome {
         let mut changes = BTreeMap::new();
         self.add_result(context, &mut changes, -1)?;
-        for (bytes, count) in delta {
-            let (row, mut key) = (decode(&bytes)?, Vec::new());
+        for (bytes, count) in delta.drain(..) {
+            let (row, mut key) = (decode(&bytes)?, vec![ROW]);
             for (place, SortKey { descending, nulls_first, .. }) in &self.order {
                 let value = row.get(*place).unwrap_or(&Value::Null);
                 key.push(u8::from(value.is_null() != *nulls_first));
@@ -79,7 +88,7 @@ impl Limit {
         sign: i64,
     ) -> Outcome {
         let mut rank = 0_u64;
-        self.rows.scan(context, Default::default(), &mut |_, key, entry| {
+        self.rows.scan(context, [vec![ROW], vec![ROW]], &mut |_, key, entry| {
             let end = rank.saturating_add(entry.count.unsigned_abs());
             let taken = end.min(self.ranks.end).saturating_sub(rank.max(self.ranks.start));
             if taken > 0 {

@@ -5,16 +5,18 @@
 //! without repartition topics.
 
 mod aggregate;
-mod buffer;
+mod delta;
 mod join;
 mod limit;
+mod operator;
 mod result;
 mod rows;
 mod scan;
 
 pub(super) use aggregate::bind_call;
 
-use self::buffer::{Buffer, Operator, Part, Sender};
+use self::delta::{Part, Sender};
+use self::operator::{Operator, Runner};
 use super::graph::{ColumnId, Node, Op, Sql, VERSION, View};
 use crate::data::{Row, encode};
 use crate::relation::{Context, Stored};
@@ -25,8 +27,6 @@ use std::sync::Arc;
 
 /// The paths into one operator. Each `UNION ALL` of a shared subquery can double them.
 const BRANCHES_MAX: usize = 64;
-/// The copies of a row that one change may add to an aggregate or to the result, or take from it.
-const DUPLICATES_MAX: u64 = 100_000_000;
 
 /// Each row with the count of its copies that enter, or leave if it is negative.
 type Changes = Stream<Row, i64>;
@@ -144,7 +144,7 @@ impl Builder<'_> {
         } else {
             let send = |(index, input): (usize, &Keyed)| {
                 let (name, sender) = (format!("{name}-input-{index}"), Arc::new(Sender));
-                input.process_buffered(&name, &[], move || Buffer::new(&sender))
+                input.process_buffered(&name, &[], move || Runner::new(&sender, None))
             };
             let others = Vec::from_iter((1..).zip(others).map(send));
             send((0, first)).shuffle(
@@ -155,7 +155,7 @@ impl Builder<'_> {
         };
         let state = self.topology.key_value_store(self.cx.store(name));
         let operator = Arc::new(make(state));
-        Ok(input.process_buffered(name, &[state.id()], move || Buffer::new(&operator)))
+        Ok(input.process_buffered(name, &[state.id()], move || Runner::new(&operator, Some(state))))
     }
 }
 
@@ -262,17 +262,12 @@ fn inconsistent() -> BoxError {
     "a row leaves the view that its state lacks: compute the view again with RESET QUERY".into()
 }
 
-fn too_many_duplicates() -> BoxError {
-    format!("one change gives more than {DUPLICATES_MAX} copies of a row: check the conditions of the joins").into()
-}
-
-/// The size of a change, for a caller that handles each copy on its own.
-fn copies(count: i64) -> Outcome<u64> {
-    Some(count.unsigned_abs()).filter(|it| *it <= DUPLICATES_MAX).ok_or_else(too_many_duplicates)
+fn too_many_rows() -> BoxError {
+    format!("a row has more than {} copies: check the conditions of the joins", i64::MAX).into()
 }
 
 /// The count of a row after a change.
 fn changed(before: i64, change: i64) -> Outcome<i64> {
-    let after = before.checked_add(change).ok_or_else(too_many_duplicates)?;
+    let after = before.checked_add(change).ok_or_else(too_many_rows)?;
     if after < 0 { Err(inconsistent()) } else { Ok(after) }
 }

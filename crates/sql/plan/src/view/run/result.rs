@@ -3,8 +3,9 @@
 //! The store has each key's rows with their counts. A key has several only while the removal of its old row is on its
 //! way. The last one is current.
 
-use super::buffer::{Delta, Operator, from_values, to_values};
-use super::{Builder, Outcome, Relation, Route, State, changed, copies, damaged, inconsistent};
+use super::delta::{Delta, from_values, to_values};
+use super::operator::{Budget, Operator, PENDING, ROW_OVERHEAD_BYTES};
+use super::{Builder, Outcome, Relation, Route, State, changed, damaged, inconsistent};
 use crate::data::{Key, Row, decode, encode, encode_key};
 use crate::relation::Stored;
 use crate::view::graph::View;
@@ -45,7 +46,10 @@ impl Builder<'_> {
             name: RESULT.to_owned(),
             is_routed: false,
             key: Arc::new(encode_key),
-            row: Arc::new(|_, _, value| {
+            row: Arc::new(|key, _, value| {
+                if key.first() == Some(&PENDING) {
+                    return Ok(None);
+                }
                 decode(value)
                     .and_then(|it| current(&from_values(&it)?))
                     .map_err(|error| error.to_string())
@@ -88,14 +92,21 @@ impl Operator for Table {
     type Key = Key;
     type Value = Option<Row>;
 
-    fn apply(&self, context: &mut Updates<'_>, key: &[u8], [delta, _]: [Delta; 2]) -> Outcome {
+    fn apply(
+        &self,
+        context: &mut Updates<'_>,
+        key: &[u8],
+        [delta, _]: &mut [Delta; 2],
+        budget: &mut Budget,
+    ) -> Outcome {
         let old = from_values(&self.state.get(context, &key.to_vec())?.unwrap_or_default().0)?;
         let (key, mut new) = (decode(key)?, old.clone());
-        for (row, change) in delta {
-            match new.iter_mut().find(|(known, _)| *known == row) {
+        for (row, count) in delta {
+            let change = budget.take(count, row.len() + 2 * ROW_OVERHEAD_BYTES);
+            match new.iter_mut().find(|(known, _)| *known == *row) {
                 Some((_, count)) => *count = changed(*count, change)?,
                 None if change < 0 => return Err(inconsistent()),
-                None => new.push((row, change)),
+                None => new.push((row.clone(), change)),
             }
         }
         new.retain(|(_, count)| *count > 0);
@@ -110,7 +121,7 @@ impl Operator for Table {
                 new.last().filter(|_| after > before).map(|(row, _)| (row.clone(), 1)),
             );
             let first = before.min(after).unsigned_abs() + 1;
-            for number in first..first + copies(after - before)? {
+            for number in first..=before.max(after).unsigned_abs() {
                 self.set(context, vec![format!("{hash}-{number}").into()], &copy, true)?;
             }
         }
