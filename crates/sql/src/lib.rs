@@ -74,6 +74,9 @@ pub mod guide {
 
     #[doc = include_str!("../manual/testing.md")]
     pub mod testing {}
+
+    #[doc = include_str!("../manual/views.md")]
+    pub mod views {}
 }
 
 /// For the reference page of permissions. Any release may change it.

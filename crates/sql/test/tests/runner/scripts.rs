@@ -34,11 +34,12 @@ fn the_manuals_test_passes() {
 }
 
 #[test]
-fn the_guides_joins_give_their_results() {
-    let page = include_str!("../../../manual/joins.md");
-    let blocks = page.split("```sql\n").skip(1);
+fn the_guides_joins_and_views_give_their_results() {
+    let pages =
+        [include_str!("../../../manual/joins.md"), include_str!("../../../manual/views.md")];
+    let blocks = pages.into_iter().flat_map(|page| page.split("```sql\n").skip(1));
     let script: String = blocks.map(|block| block.split("```").next().unwrap()).collect();
-    assert_eq!(run(&script), "6 passed, 0 failed, 0 skipped\n");
+    assert_eq!(run(&script), "7 passed, 0 failed, 0 skipped\n");
 }
 
 #[test]
