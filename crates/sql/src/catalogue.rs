@@ -43,7 +43,7 @@ const RUN_VERSION: u32 = 1;
 const NEWER_RUN_VERSION: u32 = 2;
 /// It keeps a server of 0.1.2 from running a query without the planner's later settings.
 const NEWEST_RUN_VERSION: u32 = 3;
-/// It keeps a server of 0.1.3 from running a query without three-valued logic.
+/// It keeps a server of 0.1.3 from running a query without three-valued logic, exact sums or the newer joins.
 const STANDARD_RUN_VERSION: u32 = 4;
 const WARNINGS_VERSION: u32 = 1;
 pub(crate) const PROGRESS_VERSION: u32 = 1;
@@ -116,7 +116,7 @@ impl Run {
         let is_newer =
             !self.replaces.is_empty() || self.creator.is_some() || query.has_added_repartitions();
         let version = match is_newer {
-            _ if query.needs_standard_nulls() => STANDARD_RUN_VERSION,
+            _ if query.has_newer_results() => STANDARD_RUN_VERSION,
             _ if query.has_newer_plan() => NEWEST_RUN_VERSION,
             true => NEWER_RUN_VERSION,
             false => RUN_VERSION,

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use headwater_formats::Value;
 use headwater_sql_syntax::{Column, Expr, SqlError, SqlType};
 
-use crate::bind::comparison_type;
+use crate::bind::{comparison_type, keys_at};
 use crate::types::{field, is_time, rank};
 use crate::{EvalError, Functions, bind, cast, equal};
 
@@ -75,4 +75,23 @@ pub fn key_as(expr: &Expr, ty: &SqlType, functions: &Functions) -> Result<Option
     let wanted = cast(&value, &from, &shared).map_err(|error| expr.error(error.to_string()))?;
     let same = |key: &Value| cast(key, ty, &shared).is_ok_and(|back| equal(&back, &wanted));
     Ok(cast(&wanted, &shared, ty).ok().filter(|key| !key.is_null() && same(key)))
+}
+
+/// As [`key_as`], for a column whose schema may give it a [logical time](crate::Scope::logical_time).
+///
+/// # Errors
+/// As for [`key_as`].
+pub fn keys_as(
+    expr: &Expr,
+    ty: &SqlType,
+    logical: Option<(SqlType, i64)>,
+    functions: &Functions,
+) -> Result<Vec<Value>, SqlError> {
+    if let Some(logical) = logical
+        && let Some((value, from)) = evaluate(expr, functions)?
+        && let Some(keys) = keys_at((&value, &from), ty, logical)
+    {
+        return Ok(keys);
+    }
+    key_as(expr, ty, functions).map(Vec::from_iter)
 }

@@ -81,9 +81,15 @@ pub(crate) struct Quotient {
     pub(crate) scale: i32,
     /// Whether further digits are rounded half up. Otherwise they are an error, as in ksqlDB.
     pub(crate) rounds: bool,
+    /// Whether a double divided by zero is an error. Otherwise it is infinite or NaN.
+    pub(crate) checks_zero: bool,
 }
 
-pub(crate) fn divide(a: &Decimal, b: &Decimal, Quotient { scale, rounds }: Quotient) -> Outcome {
+pub(crate) fn divide(
+    a: &Decimal,
+    b: &Decimal,
+    Quotient { scale, rounds, .. }: Quotient,
+) -> Outcome {
     check_divisor(b)?;
     let shared = a.scale().max(scale.saturating_add(b.scale()));
     let (a, b) = (big_at(a, shared), big_at(b, shared - scale));

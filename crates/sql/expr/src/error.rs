@@ -11,8 +11,12 @@ pub(crate) const OVERFLOW_WRAPS: &str = "ksql.query.overflow.wraps";
 /// With this setting, a quotient of decimals is rounded. Without it, one that is not exact is an error, as in ksqlDB.
 pub(crate) const STANDARD_AGGREGATES: &str = "ksql.query.standard.aggregates";
 
-/// With this setting, a comparison with NULL is NULL. Without it, it is false, as in ksqlDB.
+/// With this setting, a comparison with NULL is NULL, and a double cannot be divided by zero. Without it, they give false
+/// and an infinity, as in ksqlDB.
 pub(crate) const STANDARD_NULLS: &str = "ksql.query.standard.nulls";
+
+/// With this setting, `ROUND`, `CAST` to an integer and `STDDEV_SAMP` follow PostgreSQL.
+pub(crate) const STANDARD_FUNCTIONS: &str = "ksql.query.standard.functions";
 
 /// The warning about a quotient that the query must not round.
 pub(crate) const INEXACT_QUOTIENT: &str = "A DECIMAL division is not exact, so the result is NULL. \

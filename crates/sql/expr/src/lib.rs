@@ -57,7 +57,7 @@ pub use cast::cast;
 #[doc(hidden)]
 pub use clock::parse_timestamp;
 #[doc(hidden)]
-pub use constant::{constant_as, key_as};
+pub use constant::{constant_as, key_as, keys_as};
 #[doc(hidden)]
 pub use error::EvalError;
 pub(crate) use error::OVERFLOW_WRAPS;

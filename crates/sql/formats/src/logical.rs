@@ -78,6 +78,13 @@ impl Times {
         Some((encoding.ty(), encoding.unit_nanos.map_or(1, |it| (MILLISECOND_NANOS / it).max(1))))
     }
 
+    /// The nanoseconds in a unit of each, if both are numbers and their times compare.
+    pub fn units_with(&self, other: &Self) -> Option<[i64; 2]> {
+        let (Self::Named(one), Self::Named(other)) = (self, other) else { return None };
+        let (one, other) = (Encoding::named(one)?.1, Encoding::named(other)?.1);
+        ((one.kind == Time) == (other.kind == Time)).then_some([one.unit_nanos?, other.unit_nanos?])
+    }
+
     /// Gives the schema of an integer or a text its logical type.
     pub(crate) fn mark(&self, builder: SchemaBuilder) -> SchemaBuilder {
         match self {
@@ -136,7 +143,12 @@ impl Encoding {
         (old != new && (to.logical().is_some() || only_scales)).then_some([old, new])
     }
 
-    fn ty(self) -> SqlType {
+    /// Whether its numbers are finer than SQL's milliseconds.
+    pub fn has_other_unit(self) -> bool {
+        self.unit_nanos.is_some() && self != Self::of_sql(self.kind)
+    }
+
+    pub fn ty(self) -> SqlType {
         match self.kind {
             Date => SqlType::Date,
             Time => SqlType::Time,

@@ -7,7 +7,7 @@ use crate::key_check::Partitioner;
 use crate::relation::{Context, Stored};
 use crate::select::{Projection, Select, drops_key, shows_unknown};
 use crate::settings::{
-    CONVERTS_TIMES, REPARTITION_SOURCES, REPARTITIONED_TOPICS, RESULT_PARTITIONS,
+    CONVERTS_TIMES, EXACT_SUMS, REPARTITION_SOURCES, REPARTITIONED_TOPICS, RESULT_PARTITIONS,
     STANDARD_AGGREGATES, STANDARD_NULLS,
 };
 use crate::source::columns_text;
@@ -117,10 +117,26 @@ impl Query {
                 && self.select().is_ok_and(|query| !query.group_by.is_empty()))
     }
 
-    /// Whether release 0.1.3 would give other results, because a comparison with NULL is false there.
-    pub fn needs_standard_nulls(&self) -> bool {
-        self.settings.flag(STANDARD_NULLS) == Ok(Some(true))
-            && self.select().is_ok_and(|query| shows_unknown(&query))
+    /// Whether release 0.1.3 could give other results, misread the state, or refuse a join.
+    pub fn has_newer_results(&self) -> bool {
+        let nulls = self.settings.flag(STANDARD_NULLS).unwrap_or_default();
+        let has_times =
+            |it: &Source| !(it.key_format.times.is_empty() && it.value_format.times.is_empty());
+        let joins_unlike = self.partitions.values().min() != self.partitions.values().max()
+            || (self.sources.len() > 1 && self.sources.iter().any(has_times));
+        self.settings.get(EXACT_SUMS).is_some()
+            || (nulls.is_some() && joins_unlike)
+            || (nulls == Some(true) && self.select().is_ok_and(|query| shows_unknown(&query)))
+    }
+
+    /// Whether an aggregate takes a table's doubles back. That of a view is always exact.
+    pub(crate) fn sums_doubles(&self, runtime: &Runtime) -> Result<bool, SqlError> {
+        if self.view.is_some() || self.sink.kind != ast::SourceKind::Table {
+            return Ok(false);
+        }
+        let cx = Context::of(self, runtime);
+        self.build(&cx, &mut Topology::new("plan"))?;
+        Ok(cx.sums_doubles.get())
     }
 
     /// Whether a schema may give a time its unit, and a key of a source or of the sink holds a time.

@@ -2,12 +2,13 @@
 
 use crate::data::{Row, Rows};
 use crate::placement::Sources;
-use crate::settings::{CONVERTS_TIMES, REPARTITION_SOURCES, STANDARD_AGGREGATES};
+use crate::settings::{CONVERTS_TIMES, REPARTITION_SOURCES, STANDARD_AGGREGATES, STANDARD_NULLS};
 use crate::{Binder, Query, Runtime, Scope, Settings, Source, Windowing};
 use headwater_formats::Value;
 use headwater_sql_formats::FormatSpec;
 use headwater_sql_syntax::{SourceKind, SqlError};
 use headwater_streams::Store;
+use std::cell::Cell;
 use std::sync::Arc;
 
 /// The records of a stream, or the updates of a table, with their meaning.
@@ -66,6 +67,8 @@ pub(crate) struct Context<'a> {
     pub sink_keys: Option<&'a FormatSpec>,
     /// The query is from an older release, and its keys would change if it converted the units of times.
     pub keeps_units: bool,
+    /// The plan has met an aggregate that would need exact sums.
+    pub sums_doubles: Cell<bool>,
 }
 
 impl<'a> Context<'a> {
@@ -80,6 +83,7 @@ impl<'a> Context<'a> {
             sources: Sources::default(),
             sink_keys: None,
             keeps_units: false,
+            sums_doubles: Cell::new(false),
         }
     }
 
@@ -106,6 +110,11 @@ impl<'a> Context<'a> {
     /// Whether aggregations follow standard SQL. Only a persistent query of an older release lacks the setting.
     pub fn has_standard_aggregates(&self) -> Result<bool, SqlError> {
         Ok(self.settings.flag(STANDARD_AGGREGATES)?.unwrap_or(!self.is_persistent))
+    }
+
+    /// Whether the query is from release 0.1.3 or older. Each later query stores the setting, with either value.
+    pub fn is_older(&self) -> bool {
+        self.settings.get(STANDARD_NULLS).is_none()
     }
 
     pub fn store(&self, name: &str) -> Store {

@@ -177,13 +177,22 @@ impl Scope {
                 self.times_of(args.first()?)
             }
             ExprKind::Call { name, args } if CHOOSING.contains(&name.as_str()) => {
-                shared(&mut args.iter())
+                shared(&mut args.iter()).or_else(|| self.finest_times(args))
             }
             ExprKind::Case { branches, otherwise, .. } => {
                 shared(&mut branches.iter().map(|(_, then)| then).chain(otherwise.as_deref()))
             }
             _ => None,
         }
+    }
+
+    /// The binder converts numbers that hold times of different units to the finest one.
+    fn finest_times(&self, choices: &[Expr]) -> Option<Times> {
+        let choices = choices.iter().filter(|it| it.kind != ExprKind::Literal(Literal::Null));
+        let all: Vec<_> = choices.map(|it| self.times_of(it)).collect::<Option<_>>()?;
+        let first = all.first()?;
+        let are_alike = all.iter().all(|it| it.units_with(first).is_some());
+        all.iter().min_by_key(|it| it.units_with(first)).filter(|_| are_alike).cloned()
     }
 
     /// The type of time that an integer or a text holds, and the count of its units in a millisecond.

@@ -29,16 +29,20 @@ pub(crate) const REPARTITION_RESULTS: &str = "ksql.query.repartition.results";
 pub(crate) const RESULT_PARTITIONS: &str = "ksql.query.repartition.results.partitions";
 /// Whether aggregations and decimal divisions follow standard SQL where ksqlDB differs. A stored query without it follows ksqlDB.
 pub(crate) const STANDARD_AGGREGATES: &str = "ksql.query.standard.aggregates";
-/// Whether a comparison with NULL is NULL. In a stored query without it, such a comparison is false, as in ksqlDB.
+/// Whether a comparison with NULL is NULL, and also a `DOUBLE` divided by zero. A stored query without it follows ksqlDB.
 pub(crate) const STANDARD_NULLS: &str = "ksql.query.standard.nulls";
 /// Whether an integer overflow wraps around, as in ksqlDB. Otherwise it gives `NULL`.
 pub(crate) const OVERFLOW_WRAPS: &str = "ksql.query.overflow.wraps";
 /// The query has a time in a key, and converts the units of times. Only the planner sets it.
 pub(crate) const CONVERTS_TIMES: &str = "ksql.query.converts.times";
+/// The query keeps exact sums of a table's doubles. Only the planner sets it.
+pub(crate) const EXACT_SUMS: &str = "ksql.query.exact.sums";
+/// `ROUND`, `CAST` and `STDDEV_SAMP` give PostgreSQL's results. Only a view has it.
+pub(crate) const STANDARD_FUNCTIONS: &str = "ksql.query.standard.functions";
 
-/// The planner's decisions about a query's partitions and keys.
-pub(crate) const DECISIONS: [&str; 4] =
-    [REPARTITIONED_TOPICS, SINK_PARTITIONS, RESULT_PARTITIONS, CONVERTS_TIMES];
+/// The planner's decisions about a query's partitions, keys and state.
+pub(crate) const DECISIONS: [&str; 5] =
+    [REPARTITIONED_TOPICS, SINK_PARTITIONS, RESULT_PARTITIONS, CONVERTS_TIMES, EXACT_SUMS];
 
 /// A new query stores these, unless its session sets them. A stored query that lacks one keeps its older plan.
 pub(crate) const PLANNER_DEFAULTS: [(&str, &str); 2] =

@@ -5,9 +5,9 @@
 
 use crate::Row;
 use headwater_formats::Value;
-use headwater_sql_expr::{compare, compare_rows, key_as};
+use headwater_sql_expr::{compare, compare_rows, keys_as};
 use headwater_sql_formats::Part;
-use headwater_sql_plan::{Binder, GeneratedKey, Source};
+use headwater_sql_plan::{Binder, GeneratedKey, Scope, Source};
 use headwater_sql_syntax::{Column, CompareOp, Expr, ExprKind, Literal, Name, SqlError, SqlType};
 use std::cell::Cell;
 
@@ -39,7 +39,9 @@ pub(crate) fn of_table(
     filter: Option<&Expr>,
     binder: &Binder,
 ) -> Result<Access, SqlError> {
-    let search = Search { keys: &table.part(Part::Key), binder, pairs_left: Cell::new(PAIRS_MAX) };
+    let scope = &Scope::of(table, "");
+    let search =
+        Search { keys: &table.part(Part::Key), scope, binder, pairs_left: Cell::new(PAIRS_MAX) };
     if let Some(keys) = search.whole_keys(filter)? {
         return Ok(Access::Keys(keys));
     }
@@ -47,7 +49,7 @@ pub(crate) fn of_table(
         let keys =
             unique.iter().filter_map(|name| table.columns.iter().find(|it| it.name == *name));
         let keys = &Vec::from_iter(keys.cloned());
-        let search = Search { keys, binder, pairs_left: Cell::new(PAIRS_MAX) };
+        let search = Search { keys, scope, binder, pairs_left: Cell::new(PAIRS_MAX) };
         let found =
             if keys.is_empty() { Ok(Some(vec![Row::new()])) } else { search.whole_keys(filter) };
         // A list with NULL is no mistake here, and the scan handles it.
@@ -69,6 +71,7 @@ pub(crate) fn of_table(
 
 struct Search<'a> {
     keys: &'a [Column],
+    scope: &'a Scope,
     binder: &'a Binder,
     pairs_left: Cell<usize>,
 }
@@ -144,7 +147,8 @@ impl Search<'_> {
             if value.kind == ExprKind::Literal(Literal::Null) {
                 return Err(value.error(format!("the key column {} cannot equal NULL", key.name)));
             }
-            if let Some(value) = key_as(value, &key.ty, &self.binder.functions)? {
+            let logical = self.scope.logical_time(&Expr::column(None, &key.name));
+            for value in keys_as(value, &key.ty, logical, &self.binder.functions)? {
                 let columns = 0..self.keys.len();
                 patterns.push(columns.map(|at| (at == index).then(|| value.clone())).collect());
             }

@@ -34,6 +34,8 @@ pub struct BoundAggregate {
     is_volatile: bool,
     /// A row whose argument overflows is only left out, as in ksqlDB.
     skips_overflows: bool,
+    /// The call takes back rows of a table, and its state can keep traces of them.
+    is_inexact: bool,
 }
 
 /// The way in which a call remembers its values.
@@ -73,7 +75,16 @@ pub fn bind_aggregate(
             _ => return Err(SqlError::new("Only COUNT, SUM, AVG, MIN and MAX take DISTINCT.")),
         };
         let filter = filter.map(|it| bind_condition(it, scope, functions)).transpose()?;
-        Ok(BoundAggregate { arguments, filter, body, values, ty, is_volatile, skips_overflows })
+        Ok(BoundAggregate {
+            arguments,
+            filter,
+            body,
+            values,
+            ty,
+            is_volatile,
+            skips_overflows,
+            is_inexact: false,
+        })
     });
     bound.map_err(|error| error.or_at(call.position))
 }
@@ -98,7 +109,20 @@ impl BoundAggregate {
             }
             (values, ..) => values,
         };
+        self.is_inexact = input == SourceKind::Table && self.body.exact().is_some();
         self
+    }
+
+    /// Whether the result for a table can depend on rows that have left.
+    pub fn is_inexact(&self) -> bool {
+        self.is_inexact
+    }
+
+    /// Sums doubles without rounding, so that a row leaves no trace. The state gets another shape.
+    #[must_use]
+    pub fn exact(self) -> Self {
+        let body = self.body.exact().map_or(self.body.clone(), Arc::from);
+        Self { body, is_inexact: false, ..self }
     }
 
     /// Whether the caller must use [`add_with`](Self::add_with) and [`undo_with`](Self::undo_with).
@@ -170,16 +194,27 @@ impl BoundAggregate {
     ) -> Result<(), EvalError> {
         self.change(state, row, -1, |state, args| {
             if !self.uses_multiset() {
-                return self.body.undo(state, args);
+                return self.undo_in_body(state, args);
             }
             let key = self.key(args.get(0));
             match (values.remove(&key), self.values) {
-                (true, Values::Distinct) => self.body.undo(state, args)?,
+                (true, Values::Distinct) => self.undo_in_body(state, args)?,
                 (true, _) if equal(state, args.get(0)) => *state = values.next(&key),
                 _ => {}
             }
             Ok(())
         })
+    }
+
+    fn undo_in_body(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        self.body.undo(state, args)?;
+        if self.is_inexact && args.iter().any(leaves_trace) {
+            return Err(EvalError::new("the state cannot take back this number").with_warning(
+                "A result can be wrong, because NaN or a huge DOUBLE has left its group. \
+                 RESET QUERY computes it again, with exact sums.",
+            ));
+        }
+        Ok(())
     }
 
     /// As [`undo_with`](Self::undo_with), for a row that may have entered while numbers wrapped around.
@@ -275,6 +310,17 @@ impl BoundAggregate {
         outcome?;
         // The caller got the same error when the row was added.
         error.filter(|_| rows > 0).map_or(Ok(()), Err)
+    }
+}
+
+/// Whether a sum of doubles loses whole numbers beside this value.
+fn leaves_trace(value: &Value) -> bool {
+    match value {
+        Value::Float64(number) => {
+            number.is_nan() || number.abs() > (1_u64 << f64::MANTISSA_DIGITS) as f64
+        }
+        Value::Array(items) => items.iter().any(leaves_trace),
+        _ => false,
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod bound;
 mod distinct;
+mod exact;
 mod lists;
 mod multiset;
 mod numbers;
@@ -54,6 +55,11 @@ pub trait Aggregate: Send + Sync {
 
     /// The body that standard SQL asks for, if ksqlDB's differs.
     fn standard(&self) -> Option<Box<dyn Aggregate>> {
+        None
+    }
+
+    /// A slower body with another state, if `undo` can leave rounding errors or NaN in this one's.
+    fn exact(&self) -> Option<Box<dyn Aggregate>> {
         None
     }
 }

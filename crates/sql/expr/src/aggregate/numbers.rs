@@ -1,11 +1,13 @@
 //! Aggregates whose state has a fixed size: extremes and statistics.
 
 use std::cmp::Ordering;
+use std::convert::identity;
 
 use headwater_formats::Value;
 use headwater_sql_syntax::SqlType;
 
-use super::{Aggregate, damaged};
+use super::exact::Exact;
+use super::{Aggregate, Prepared, damaged};
 use crate::order::as_double;
 use crate::{Args, Call, Category, EvalError, Functions, compare};
 
@@ -23,15 +25,47 @@ pub(super) fn register(functions: &mut Functions) {
     functions
         .define("STDDEV_SAMPLE", group, "Gives the standard deviation of a sample.")
         .aggregate("(number DOUBLE) -> DOUBLE", |_| Ok(Box::new(Spread(f64::sqrt))));
-    let about = "Gives the variance of a sample, as it does in ksqlDB. STDDEV_SAMPLE gives the \
-                 standard deviation.";
-    functions
-        .define("STDDEV_SAMP", group, about)
-        .aggregate("(number DOUBLE) -> DOUBLE", |_| Ok(Box::new(Spread(|variance| variance))));
+    let about = "Gives the variance of a sample, as it does in ksqlDB. In a view it is STDDEV.";
+    functions.define("STDDEV_SAMP", group, about).aggregate("(number DOUBLE) -> DOUBLE", |call| {
+        match call.has_standard_functions() {
+            true => spread(true, f64::sqrt),
+            false => Ok(Box::new(Spread(identity))),
+        }
+    });
+    for (name, is_sample, finish, about) in [
+        (
+            "STDDEV",
+            true,
+            f64::sqrt as fn(f64) -> f64,
+            "Gives the standard deviation of a sample, or NULL for one number.",
+        ),
+        ("STDDEV_POP", false, f64::sqrt, "Gives the standard deviation of a population."),
+        ("VARIANCE", true, identity, "Gives the variance of a sample, or NULL for one number."),
+        ("VAR_SAMP", true, identity, "Is the same as VARIANCE."),
+        ("VAR_POP", false, identity, "Gives the variance of a population."),
+    ] {
+        functions
+            .define(name, group, about)
+            .aggregate("(number DOUBLE) -> DOUBLE", move |_| spread(is_sample, finish))
+            .is_replaceable = true;
+    }
+    for (name, decisive, about) in [
+        ("BOOL_AND", false, "Tells whether all values that are not NULL are true."),
+        ("BOOL_OR", true, "Tells whether any value is true."),
+    ] {
+        functions
+            .define(name, group, about)
+            .aggregate("(value BOOLEAN) -> BOOLEAN", move |_| Ok(Box::new(Truth { decisive })))
+            .is_replaceable = true;
+    }
     let about = "Gives Pearson's correlation of pairs, or NaN if one side does not vary.";
     functions
         .define("CORRELATION", group, about)
         .aggregate("(x DOUBLE, y DOUBLE) -> DOUBLE", |_| Ok(Box::new(Correlation)));
+}
+
+fn spread(is_sample: bool, finish: fn(f64) -> f64) -> Prepared {
+    Ok(Box::new(Exact::Spread { is_sample, finish, of_few: Value::Null }))
 }
 
 /// Refuses a first argument whose values have no order.
@@ -61,6 +95,57 @@ impl Aggregate for Extreme {
             *state = later;
         }
         Ok(())
+    }
+}
+
+/// The state is a struct of two counts: that of all values, and that of the decisive ones.
+struct Truth {
+    decisive: bool,
+}
+
+impl Truth {
+    fn counts(state: &Value) -> Result<[i64; 2], EvalError> {
+        let Value::Struct(fields) = state else { return Err(damaged()) };
+        let [Value::Int64(all), Value::Int64(decisive)] = fields[..] else { return Err(damaged()) };
+        Ok([all, decisive])
+    }
+
+    fn change(state: &mut Value, more: [i64; 2]) -> Result<(), EvalError> {
+        let counts = Self::counts(state)?.into_iter().zip(more);
+        *state =
+            Value::Struct(counts.map(|(count, more)| count.saturating_add(more).into()).collect());
+        Ok(())
+    }
+
+    fn terms(&self, args: Args<'_>) -> [i64; 2] {
+        [1, (*args.get(0) == Value::Boolean(self.decisive)).into()]
+    }
+}
+
+impl Aggregate for Truth {
+    fn init(&self) -> Value {
+        Value::Struct(vec![Value::Int64(0); 2])
+    }
+
+    fn add(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        Self::change(state, self.terms(args))
+    }
+
+    fn merge(&self, state: &mut Value, later: Value) -> Result<(), EvalError> {
+        Self::change(state, Self::counts(&later)?)
+    }
+
+    fn result(&self, state: &Value) -> Result<Value, EvalError> {
+        let [all, decisive] = Self::counts(state)?;
+        Ok((all > 0).then_some((decisive > 0) == self.decisive).into())
+    }
+
+    fn can_undo(&self) -> bool {
+        true
+    }
+
+    fn undo(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
+        Self::change(state, self.terms(args).map(|count| -count))
     }
 }
 
@@ -118,6 +203,10 @@ impl Aggregate for Spread {
         *state = if n > 0.0 { state_of(&rest) } else { self.init() };
         Ok(())
     }
+
+    fn exact(&self) -> Option<Box<dyn Aggregate>> {
+        Some(Box::new(Exact::Spread { is_sample: true, finish: self.0, of_few: 0.0.into() }))
+    }
 }
 
 /// The state is a struct of six doubles: the count, and the sums of x, y, x², y² and xy.
@@ -161,5 +250,9 @@ impl Aggregate for Correlation {
 
     fn undo(&self, state: &mut Value, args: Args<'_>) -> Result<(), EvalError> {
         Self::change(state, -1.0, Self::terms(args)?)
+    }
+
+    fn exact(&self) -> Option<Box<dyn Aggregate>> {
+        Some(Box::new(Exact::Correlation))
     }
 }

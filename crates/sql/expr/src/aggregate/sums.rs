@@ -3,6 +3,7 @@
 use headwater_formats::{Decimal, Value};
 use headwater_sql_syntax::{ArithmeticOp, SqlType};
 
+use super::exact::Exact;
 use super::{Aggregate, Prepared, damaged};
 use crate::decimal::Quotient;
 use crate::eval::arithmetic;
@@ -163,6 +164,14 @@ impl Aggregate for Sum {
         let counted = || Counted { zero: self.init(), result: Total::Sum(self.clone()) };
         (self.terms == Terms::Argument).then(|| Box::new(counted()) as _)
     }
+
+    fn exact(&self) -> Option<Box<dyn Aggregate>> {
+        let exact = match self.terms {
+            Terms::Items => Exact::Items,
+            _ => Exact::Sum { of_none: self.init() },
+        };
+        (self.ty == SqlType::Double).then(|| Box::new(exact) as _)
+    }
 }
 
 /// Splits a state that is a struct of a sum and the count of its numbers.
@@ -270,5 +279,13 @@ impl Aggregate for Counted {
         let Total::Mean { .. } = self.result else { return None };
         let result = Total::Mean { of_none: Value::Null };
         Some(Box::new(Self { zero: self.zero.clone(), result }))
+    }
+
+    fn exact(&self) -> Option<Box<dyn Aggregate>> {
+        let exact = match &self.result {
+            Total::Sum(_) => Exact::Sum { of_none: Value::Null },
+            Total::Mean { of_none } => Exact::Mean { of_none: of_none.clone() },
+        };
+        matches!(self.zero, Value::Float64(_)).then(|| Box::new(exact) as _)
     }
 }

@@ -60,7 +60,9 @@ pub(crate) fn bind_call<'a>(
         return Err(SqlError::new("Expected the call of a function."));
     };
     let mut binder = Binder::new(scope, functions);
-    binder.choose(binder.function(name)?, args)
+    let function = binder.function(name)?;
+    let bound = binder.arguments(args)?;
+    binder.convert_arguments(function, args, bound)
 }
 
 impl<'a> Binder<'a> {
@@ -83,7 +85,8 @@ impl<'a> Binder<'a> {
             return self.lambda_call(function, args);
         }
         let varying_before = self.varying;
-        self.choose(function, args).and_then(scalar).map(|bound| {
+        let bound = self.arguments(args)?;
+        self.scalar_of(function, args, bound).map(|bound| {
             match name == "FROM_UNIXTIME" && self.varying > varying_before {
                 true => Bound { node: Node::FromMillis(bound.node.into()), ty: bound.ty },
                 false => bound,
@@ -91,7 +94,24 @@ impl<'a> Binder<'a> {
         })
     }
 
-    fn choose(&mut self, function: &'a Function, args: &[Expr]) -> Result<Chosen<'a>, SqlError> {
+    fn scalar_of(
+        &mut self,
+        function: &'a Function,
+        args: &[Expr],
+        bound: Vec<Bound>,
+    ) -> Result<Bound, SqlError> {
+        let bound = match function.name() {
+            "COALESCE" | "GREATEST" | "IFNULL" | "LEAST" => self.in_one_unit(args, bound),
+            "NULLIF" => match self.null_if_instant(args, &bound) {
+                Some(call) => return Ok(call),
+                None => bound,
+            },
+            _ => bound,
+        };
+        self.convert_arguments(function, args, bound).and_then(scalar)
+    }
+
+    fn arguments(&mut self, args: &[Expr]) -> Result<Vec<Bound>, SqlError> {
         let mut bound = Vec::with_capacity(args.len());
         for arg in args {
             bound.push(match arg.kind {
@@ -101,7 +121,7 @@ impl<'a> Binder<'a> {
                 _ => self.bind(arg)?,
             });
         }
-        self.convert_arguments(function, args, bound)
+        Ok(bound)
     }
 
     fn convert_arguments(

@@ -2,6 +2,7 @@
 
 mod bound;
 mod calls;
+mod instants;
 mod lambda;
 mod operators;
 mod times;
@@ -9,18 +10,21 @@ mod unify;
 
 use std::cell::Cell;
 
+use bigdecimal::RoundingMode;
 use headwater_formats::limits::VALUE_DEPTH_MAX;
 use headwater_formats::{Decimal, Value};
 use headwater_sql_syntax::{Column, Expr, ExprKind, Literal, SqlError, SqlType};
 
 pub use bound::Bound;
 pub(crate) use calls::bind_call;
+pub(crate) use instants::keys_at;
 pub(crate) use lambda::register as register_lambdas;
 pub use operators::comparison_type;
 
 use crate::bounds::{FOLD_WORK_MAX, PART_BYTES, STATEMENT_PARTS_MAX, TYPE_PARTS_MAX, WORK_MAX};
+use crate::error::STANDARD_FUNCTIONS;
 use crate::eval::Node;
-use crate::{Functions, OVERFLOW_WRAPS, types, weight};
+use crate::{Functions, OVERFLOW_WRAPS, decimal, types, weight};
 
 /// The meaning of the names in an expression.
 pub trait Scope {
@@ -65,6 +69,11 @@ impl Scope for Vec<Column> {
 /// Whether an integer that overflows must wrap around, as in Java.
 pub(crate) fn wraps(scope: &dyn Scope) -> bool {
     is_on(scope, OVERFLOW_WRAPS)
+}
+
+/// Whether functions follow PostgreSQL where ksqlDB differs.
+pub(crate) fn has_standard_functions(scope: &dyn Scope) -> bool {
+    is_on(scope, STANDARD_FUNCTIONS)
 }
 
 fn is_on(scope: &dyn Scope, setting: &str) -> bool {
@@ -204,7 +213,13 @@ impl<'a> Binder<'a> {
 
     fn cast(&mut self, value: &Expr, ty: &SqlType) -> Result<Bound, SqlError> {
         let bound = self.bind(value)?;
-        let bound = if types::is_time(ty) { self.as_time(value, bound) } else { bound };
+        let bound = match ty {
+            _ if types::is_time(ty) => self.as_time(value, bound),
+            SqlType::Integer | SqlType::BigInt if has_standard_functions(self.scope) => {
+                rounded(bound)
+            }
+            _ => bound,
+        };
         bound.cast_with(ty, wraps(self.scope))
     }
 
@@ -270,6 +285,17 @@ impl<'a> Binder<'a> {
         }
         Ok(Bound::new(Node::Struct(nodes), SqlType::Struct(types)))
     }
+}
+
+/// The nearest whole number. As in PostgreSQL, a decimal's half goes away from zero, and a double's to an even number.
+fn rounded(number: Bound) -> Bound {
+    let Some(ty @ (SqlType::Decimal { .. } | SqlType::Double)) = number.ty.clone() else {
+        return number;
+    };
+    times::call("CAST", vec![number.node], ty, |args| match args.get(0) {
+        Value::Decimal(number) => Ok(decimal::round(number, 0, RoundingMode::HalfUp)?.into()),
+        _ => Ok(args.double(0)?.round_ties_even().into()),
+    })
 }
 
 /// The error for a node that is valid only as a part of another.

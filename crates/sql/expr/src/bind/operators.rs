@@ -61,7 +61,9 @@ impl Binder<'_> {
         left: &Expr,
         right: &Expr,
     ) -> Result<Bound, SqlError> {
-        let operands = [(left, self.operand(left, right)?), (right, self.operand(right, left)?)];
+        let mut operands =
+            [(left, self.operand(left, right)?), (right, self.operand(right, left)?)];
+        self.as_instants(&mut operands);
         Ok(boolean(Node::Compare(op, comparable(op, operands)?.into(), self.unknown())))
     }
 
@@ -71,11 +73,12 @@ impl Binder<'_> {
         low: &Expr,
         high: &Expr,
     ) -> Result<Bound, SqlError> {
-        let operands = [
+        let mut operands = [
             (value, self.bind(value)?),
             (low, self.operand(low, value)?),
             (high, self.operand(high, value)?),
         ];
+        self.as_instants(&mut operands);
         Ok(boolean(Node::Between(
             comparable(CompareOp::LessOrEqual, operands)?.into(),
             self.unknown(),
@@ -128,6 +131,7 @@ impl Binder<'_> {
         for candidate in list {
             all.push((candidate, self.operand(candidate, value)?));
         }
+        self.as_instants(&mut all);
         let (mut nodes, _) = self.unify(all, "The comparison needs a value")?;
         Ok((nodes.remove(0), nodes))
     }
@@ -186,7 +190,11 @@ fn calculation(op: ArithmeticOp, ty: SqlType, scope: &dyn Scope, operands: [Boun
         operand.convert(own.as_ref().unwrap_or(&ty)).node
     });
     let scale = scale.and_then(|scale| scale.try_into().ok()).unwrap_or(0);
-    let quotient = Quotient { scale, rounds: is_on(scope, STANDARD_AGGREGATES) };
+    let quotient = Quotient {
+        scale,
+        rounds: is_on(scope, STANDARD_AGGREGATES),
+        checks_zero: is_on(scope, STANDARD_NULLS),
+    };
     Bound::new(
         Node::Arithmetic { op, quotient, wraps: wraps(scope), operands: operands.into() },
         ty,

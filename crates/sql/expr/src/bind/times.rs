@@ -129,7 +129,7 @@ impl Binder<'_> {
 }
 
 /// A call that gives NULL for a NULL argument.
-fn call(
+pub(super) fn call(
     name: &str,
     nodes: Vec<Node>,
     ty: SqlType,

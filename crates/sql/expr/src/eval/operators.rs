@@ -72,6 +72,9 @@ pub(crate) fn arithmetic(
             Add => a + b,
             Subtract => a - b,
             Multiply => a * b,
+            Divide | Modulo if *b == 0.0 && quotient.checks_zero => {
+                return Err("division by zero".into());
+            }
             Divide => a / b,
             Modulo => a % b,
         }),

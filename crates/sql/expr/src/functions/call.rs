@@ -57,6 +57,10 @@ impl<'a> Call<'a> {
         self.args.get(index)?.as_constant()
     }
 
+    pub(crate) fn has_standard_functions(&self) -> bool {
+        crate::bind::has_standard_functions(self.scope)
+    }
+
     /// Sets the type of the result, in place of the one in the signature.
     pub fn returns(&mut self, ty: SqlType) {
         self.result = Some(ty);

@@ -117,6 +117,7 @@ fn register_rounding(f: &mut Functions) {
     let same = |a: Args<'_>| Ok(a.get(0).clone());
     for (name, double, mode, description) in [
         ("CEIL", f64::ceil as Unary, RoundingMode::Ceiling, "Rounds up to a whole number."),
+        ("CEILING", f64::ceil, RoundingMode::Ceiling, "Is the same as CEIL."),
         ("FLOOR", f64::floor, RoundingMode::Floor, "Rounds down to a whole number."),
     ] {
         f.define(name, Category::Mathematical, description)
@@ -126,22 +127,35 @@ fn register_rounding(f: &mut Functions) {
             .scalar("(x DECIMAL) -> DECIMAL", move |a| {
                 let x = a.decimal(0)?;
                 Ok(round(x, 0, mode)?.rescale(x.scale())?.into())
-            });
+            })
+            .is_replaceable = name == "CEILING";
     }
     let nearest: Unary = |x| if x - x.floor() >= 0.5 { x.ceil() } else { x.floor() };
-    for (name, double, mode, description) in [
+    for (name, [double, standard], mode, description) in [
         (
             "ROUND",
-            nearest,
+            [nearest, f64::round_ties_even],
             RoundingMode::HalfUp,
-            "Rounds to so many places after the point; a half goes up, so -1.5 becomes -1.",
+            "Rounds to so many places after the point; a half goes up, so -1.5 becomes -1. A view rounds as PostgreSQL does.",
         ),
-        ("TRUNC", f64::trunc, RoundingMode::Down, "Cuts off after so many places after the point."),
+        (
+            "TRUNC",
+            [f64::trunc as Unary; 2],
+            RoundingMode::Down,
+            "Cuts off after so many places after the point.",
+        ),
     ] {
+        let rounding = move |call: &Call<'_>| {
+            let is_standard = call.has_standard_functions();
+            move |x: &Decimal, places| {
+                round(x, places, if is_standard { mode } else { upwards(x, mode) })
+            }
+        };
         f.define(name, Category::Mathematical, description)
             .scalar("(x BIGINT) -> BIGINT", same)
             .prepared("(x DOUBLE) -> BIGINT", move |call| {
                 let wraps = call.wraps();
+                let double = if call.has_standard_functions() { standard } else { double };
                 Ok(Scalar::new(move |a| match double(a.double(0)?) {
                     whole if wraps => Ok((whole as i64).into()),
                     whole => integer(&whole.into(), &SqlType::BigInt),
@@ -152,32 +166,42 @@ fn register_rounding(f: &mut Functions) {
                     let precision = precision.saturating_sub(scale).max(1);
                     call.returns(SqlType::Decimal { precision, scale: 0 });
                 }
-                Ok(Scalar::new(move |a| Ok(round(a.decimal(0)?, 0, mode)?.rescale(0)?.into())))
+                let round = rounding(call);
+                Ok(Scalar::new(move |a| Ok(round(a.decimal(0)?, 0)?.rescale(0)?.into())))
             })
-            .scalar("(x DOUBLE, places INT) -> DOUBLE", move |a| match a.double(0)? {
-                x if x.is_finite() => {
-                    Ok(decimal::to_f64(&round(&decimal::from_f64(x)?, a.int(1)?, mode)?).into())
-                }
-                x => Ok(x.into()),
+            .prepared("(x DOUBLE, places INT) -> DOUBLE", move |call| {
+                let round = rounding(call);
+                Ok(Scalar::new(move |a| match a.double(0)? {
+                    x if x.is_finite() => {
+                        Ok(decimal::to_f64(&round(&decimal::from_f64(x)?, a.int(1)?)?).into())
+                    }
+                    x => Ok(x.into()),
+                }))
             })
-            .scalar("(x DECIMAL, places INT) -> DECIMAL", move |a| {
-                let x = a.decimal(0)?;
-                Ok(round(x, a.int(1)?, mode)?.rescale(x.scale())?.into())
+            .prepared("(x DECIMAL, places INT) -> DECIMAL", move |call| {
+                let round = rounding(call);
+                Ok(Scalar::new(move |a| {
+                    let x = a.decimal(0)?;
+                    Ok(round(x, a.int(1)?)?.rescale(x.scale())?.into())
+                }))
             });
     }
 }
 
-/// Here `HalfUp` rounds a half towards the larger number, also below zero.
+/// Makes `HalfUp` round a half towards the larger number, also below zero.
+fn upwards(x: &Decimal, mode: RoundingMode) -> RoundingMode {
+    let is_negative =
+        || x.unscaled().map_or_else(|| BigDecimal::from(x).is_negative(), |it| it < 0);
+    match mode {
+        RoundingMode::HalfUp if is_negative() => RoundingMode::HalfDown,
+        other => other,
+    }
+}
+
 fn round(x: &Decimal, places: i32, mode: RoundingMode) -> Result<Decimal> {
     if places >= x.scale() {
         return Ok(x.clone());
     }
-    let is_negative =
-        || x.unscaled().map_or_else(|| BigDecimal::from(x).is_negative(), |it| it < 0);
-    let mode = match mode {
-        RoundingMode::HalfUp if is_negative() => RoundingMode::HalfDown,
-        other => other,
-    };
     // Further to the left all digits are zeros, so the result is the same.
     let leftmost = x.scale().saturating_sub_unsigned(x.precision() + 1).min(0);
     decimal::round(x, places.max(leftmost), mode)

@@ -15,6 +15,7 @@ mod math;
 mod md5;
 mod pattern;
 mod regex;
+mod standard;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -40,6 +41,7 @@ pub(crate) fn register(functions: &mut Functions) {
     math::register(functions);
     md5::register(functions);
     regex::register(functions);
+    standard::register(functions);
     text::register(functions);
     time::register(functions);
     url::register(functions);

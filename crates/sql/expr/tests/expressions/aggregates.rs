@@ -118,6 +118,67 @@ fn in_standard_sql_no_numbers_have_no_sum_and_no_mean() {
 }
 
 #[test]
+fn statistics_and_truths_have_their_standard_names() {
+    let table = "stddev(x) | INT | 2; 4; NULL; 4; 10 ==> DOUBLE 3.4641
+         variance(x) | INT | 2; 4; 4; 10 ==> DOUBLE 12.0000
+         var_samp(x) | INT | 2 ==> DOUBLE null
+         var_pop(x) | INT | 2; 4; 4; 10 ==> DOUBLE 9.0000
+         stddev_pop(x) | INT | 2 ==> DOUBLE 0.0000
+         bool_and(x) | BOOLEAN | true; NULL; false ==> BOOLEAN false
+         bool_and(x) | BOOLEAN | true; NULL ==> BOOLEAN true
+         bool_or(x) | BOOLEAN | false; true ==> BOOLEAN true
+         bool_or(x) | BOOLEAN | NULL ==> BOOLEAN null
+         max(x) | BOOLEAN | false; true ==> BOOLEAN true";
+    check_with(table, &run);
+}
+
+#[test]
+fn exact_sums_keep_no_trace_of_a_row_that_has_left() {
+    let odd = "3.4e38; LN(0); 1.7e308; 1.7e308; -LN(0); 4.9e-324; LN(-1)";
+    for (call, expected) in [
+        ("sum(x)", "30.0000"),
+        ("avg(x)", "15.0000"),
+        ("sum_list(ARRAY[x, NULL, x])", "60.0000"),
+        ("stddev_samp(x)", "50.0000"),
+        ("stddev_sample(x)", "7.0711"),
+        ("correlation(x, -x)", "-1.0000"),
+    ] {
+        let table = format!(
+            "{call} | DOUBLE | 10; 20 ==> DOUBLE {expected}
+             {call} | DOUBLE | 10; 20; {odd} ==> DOUBLE NaN"
+        );
+        check_with(&table, &|line| run_as(line, BoundAggregate::exact));
+        check_with(&table, &|line| run_as(line, |call| call.standard().exact()));
+    }
+}
+
+/// The processor rounds the sum of two doubles once, and also a half.
+#[test]
+fn an_exact_sum_is_rounded_to_the_nearest_double() {
+    let [sum, mean] = ["sum(x)", "avg(x)"].map(|call| bound(call, "DOUBLE").unwrap().exact());
+    let result = |call: &BoundAggregate, numbers: &[f64]| {
+        call.result(
+            &state_of(call, &Vec::from_iter(numbers.iter().map(|it| (*it).into()))).unwrap(),
+        )
+    };
+    let half = f64::EPSILON / 2.0;
+    let sizes = [0.0, 5e-324, f64::MIN_POSITIVE, half, half * (1.0 + f64::EPSILON), 0.1, 1.0];
+    let sizes = sizes.into_iter().chain([1.0 + f64::EPSILON, 3.4e38, f64::MAX, f64::INFINITY]);
+    for (a, b) in sizes.clone().flat_map(|a| sizes.clone().map(move |b| (a, b))) {
+        assert_eq!(result(&sum, &[a, b]), Ok((a + b).into()), "{a} + {b}");
+        assert!(a == b || result(&sum, &[a, -b]) == Ok((a - b).into()), "{a} - {b}");
+        assert_eq!(result(&mean, &[a, a, a]), Ok(a.into()));
+    }
+    assert_eq!(result(&mean, &[1.0, 0.0, 0.0]), Ok((1.0 / 3.0).into()));
+    assert_eq!(result(&sum, &[1e100, 1.0, -1e100]), Ok(1.0.into()));
+    // Stores hold this shape.
+    assert_eq!(
+        format!("{:?}", state_of(&sum, &[(-0.75).into()]).unwrap()),
+        r#"Struct([Int64(1), Int64(0), Int64(0), Int64(0), Bytes(b"\xff\xfe\xfd")])"#
+    );
+}
+
+#[test]
 fn a_wrapped_number_in_an_old_state_never_returns_to_the_result() {
     let (call, row) = (bound("sum(x * x)", "INT").unwrap(), [Value::Int32(100_000)]);
     let mut state = Value::Int32(100_000_i32.wrapping_pow(2));

@@ -6,6 +6,7 @@ mod aggregates;
 mod bounds;
 mod conversions;
 mod functions;
+mod instants;
 mod lambdas;
 mod operators;
 mod overflow;

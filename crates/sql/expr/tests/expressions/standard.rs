@@ -98,3 +98,33 @@ fn an_interval_moves_a_time() {
          INTERVAL '1 day' - left_on ==> refused: added to a time",
     );
 }
+
+#[test]
+fn numbers_round_and_divide_as_in_postgresql() {
+    check_standard(
+        "ROUND(-2.5) ==> DECIMAL(1, 0) -3
+         ROUND(-0.125, 2) ==> DECIMAL(4, 3) -0.130
+         ROUND(speed) ==> BIGINT 2
+         CEILING(-fare) ==> DECIMAL(5, 2) -12.00
+         FLOOR(-fare) ==> DECIMAL(5, 2) -13.00
+         CAST(-fare AS INT) ==> INTEGER -13
+         CAST(9.5 AS BIGINT) ==> BIGINT 10
+         CAST(speed AS INT) * 10 + CAST(speed + 1 AS INT) ==> INTEGER 24
+         speed / 0 ==> failed: division by zero
+         speed % 0 ==> failed: division by zero",
+    );
+}
+
+#[test]
+fn texts_have_the_functions_of_postgresql() {
+    check(
+        "CHAR_LENGTH('josé') ==> INTEGER 4
+         STRPOS('höher', 'he') * 10 + STRPOS(city, 'x') ==> INTEGER 30
+         SUBSTR('alphabet', 3) || SUBSTR('alphabet', 3, 2) ==> STRING phabetph
+         SUBSTR('äbc', -1, 3) || SUBSTR('abc', 9) ==> STRING ä
+         SUBSTR(city, 1, -1) ==> failed: negative
+         LTRIM('zzzytest', 'xyz') || RTRIM(' b  ') || BTRIM('xyxtrimyyx', 'xyz') ==> STRING test btrim
+         SPLIT_PART('abc~@~def~@~ghi', '~@~', 2) || SPLIT_PART('a,b', ',', -2) ==> STRING defa
+         SPLIT_PART('a,b', ',', 3) || SPLIT_PART('a,b', '', 1) ==> STRING a,b",
+    );
+}

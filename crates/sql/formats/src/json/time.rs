@@ -3,16 +3,15 @@
 use crate::scalar::DAY_MS;
 use headwater_formats::Value;
 use headwater_sql_syntax::SqlType;
-use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, Time};
-use jiff::tz::Offset;
+use jiff::{SignedDuration, Timestamp};
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// The text of a time. A value of another type, or beyond the year 9999, has none.
 pub(super) fn text(value: &Value) -> Option<String> {
-    let civil =
-        |ms: i64| Timestamp::from_millisecond(ms).ok().map(|it| Offset::UTC.to_datetime(it));
+    // A `Timestamp` ends a day before the year 9999 does.
+    let civil = |ms: i64| EPOCH.checked_add(SignedDuration::from_millis(ms)).ok();
     Some(match *value {
         Value::Timestamp(ms) => format!("{:.3}", civil(ms)?),
         Value::Date(days) => civil(i64::from(days) * i64::from(DAY_MS))?.date().to_string(),
@@ -41,5 +40,22 @@ pub(crate) fn parse(text: &str, ty: &SqlType) -> Option<Value> {
             since_midnight.as_millis().try_into().ok().map(Value::Time)
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_day_of_the_year_9999_has_a_text() {
+        for (value, ty, expected) in [
+            (Value::Date(2_932_896), SqlType::Date, "9999-12-31"),
+            (Value::Timestamp(253_402_300_799_999), SqlType::Timestamp, "9999-12-31T23:59:59.999"),
+        ] {
+            assert_eq!(text(&value).as_deref(), Some(expected));
+            assert_eq!(parse(expected, &ty), Some(value));
+        }
+        assert_eq!(text(&Value::Date(2_932_897)), None);
     }
 }

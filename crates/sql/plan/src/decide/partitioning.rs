@@ -11,7 +11,7 @@ use super::{NewTopic, Planner};
 use crate::relation::Context;
 use crate::select::{Select, drops_key};
 use crate::settings::{
-    CONVERTS_TIMES, REPARTITION_RESULTS, REPARTITION_SOURCES, REPARTITIONED_TOPICS,
+    CONVERTS_TIMES, EXACT_SUMS, REPARTITION_RESULTS, REPARTITION_SOURCES, REPARTITIONED_TOPICS,
     RESULT_PARTITIONS, SINK_PARTITIONS,
 };
 use crate::{Query, QueryKind, Source};
@@ -31,6 +31,9 @@ impl Planner<'_> {
         }
         if query.keys_depend_on_units() {
             query.settings.set(CONVERTS_TIMES, "true");
+        }
+        if query.sums_doubles(&self.environment.runtime())? {
+            query.settings.set(EXACT_SUMS, "true");
         }
         let is_automatic = query.settings.flag(REPARTITION_SOURCES)?.is_none();
         if is_automatic {

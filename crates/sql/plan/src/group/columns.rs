@@ -8,6 +8,7 @@ use super::keys::Grouping;
 use super::state::{Aggregates, Call};
 use crate::relation::{Context, Relation};
 use crate::scope::{BOUNDS, ROWTIME};
+use crate::settings::EXACT_SUMS;
 use crate::{Binder, Calculation, Field, FieldKind, Item, Scope};
 use headwater_sql_expr::{FunctionKind, bind_aggregate};
 use headwater_sql_syntax::{
@@ -75,6 +76,12 @@ impl Columns {
             // Sessions merge, so each keeps its distinct values in its own state.
             if !query.window.is_some_and(|it| matches!(it.kind, WindowKind::Session { .. })) {
                 bound = bound.with_multiset(input.kind);
+            }
+            if bound.is_inexact() {
+                cx.sums_doubles.set(true);
+                if !cx.is_persistent || cx.settings.get(EXACT_SUMS).is_some() {
+                    bound = bound.exact();
+                }
             }
             if is_table && !bound.can_undo() {
                 return Err(call.error(format!(

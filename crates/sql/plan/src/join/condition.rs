@@ -6,7 +6,8 @@ use crate::group::check_key_type;
 use crate::relation::Context;
 use crate::{Calculation, Scope, Windowing};
 use headwater_sql_syntax::{
-    CompareOp, Expr, ExprKind, Join, JoinKind, SourceKind, SqlError, Within,
+    ArithmeticOp, CompareOp, Expr, ExprKind, Join, JoinKind, Literal, SourceKind, SqlError,
+    SqlType, Within,
 };
 
 /// `ON left = right`, in the order of the sources.
@@ -47,7 +48,15 @@ impl Condition {
     ) -> Result<Self, SqlError> {
         let scope = Scope { fields: [left.scope.fields.as_slice(), &right.scope.fields].concat() };
         let (one, other) = operands(&scope, clause)?;
-        let (one, mut other) = (Operand::new(cx, left, one)?, Operand::new(cx, right, other)?);
+        let mut other = Operand::new(cx, right, other)?;
+        let units = scope.times_of(&one).zip(scope.times_of(&other.expr));
+        let one = match units.and_then(|(one, other)| one.units_with(&other)) {
+            Some(units @ [from, to]) if from != to && !cx.is_older() => {
+                rescaled(one, units, other.value.ty())
+            }
+            _ => one,
+        };
+        let one = Operand::new(cx, left, one)?;
         let conversion = KeyConversion::find(right, &other, one.value.ty());
         let by_keys = one.is_key && other.is_key && conversion.is_none();
         other.is_key |= conversion.is_some();
@@ -62,17 +71,6 @@ impl Condition {
         check_key_type(&one.expr, left_type)?;
         let method = method(clause, by_keys, left, (right, &other))?;
         check_windows(clause, left, right, by_keys)?;
-        if method != Method::Foreign
-            && conversion.is_none()
-            && left.partitions != right.partitions
-            && !cx.repartitions_sources()?
-        {
-            return Err(clause.right.name.error(format!(
-                "a join needs the same number of partitions on both sides, but {} has {} and {} has {}; \
-                 copy one of them with CREATE ... WITH (PARTITIONS = n) AS SELECT",
-                left.name, left.partitions, right.name, right.partitions
-            )));
-        }
         Ok(Self { left: one, right: other, method, conversion })
     }
 }
@@ -86,6 +84,23 @@ impl Operand {
     pub fn new_key(&self) -> Option<Calculation> {
         (!self.is_key).then(|| self.value.clone())
     }
+}
+
+/// A count of units of `from` nanoseconds, in units of `to`. It is NULL if it lies between two of these.
+fn rescaled(count: Expr, [from, to]: [i64; 2], ty: &SqlType) -> Expr {
+    let node = |kind| Box::new(Expr { position: count.position, kind });
+    let number = |number| node(ExprKind::Literal(Literal::BigInt(number)));
+    let with = |op, factor| {
+        node(ExprKind::Arithmetic { op, left: count.clone().into(), right: number(factor) })
+    };
+    let value = if from > to {
+        with(ArithmeticOp::Multiply, from / to)
+    } else {
+        let rest = with(ArithmeticOp::Modulo, to / from);
+        let branches = vec![(*number(0), *with(ArithmeticOp::Divide, to / from))];
+        node(ExprKind::Case { operand: Some(rest), branches, otherwise: None })
+    };
+    *node(ExprKind::Cast { value, ty: ty.clone() })
 }
 
 /// Gives the expression of an earlier source, and that of the joined source.

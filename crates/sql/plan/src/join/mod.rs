@@ -130,6 +130,14 @@ impl Step<'_> {
             let target = left.placement().cloned().unwrap_or(Placement::Internal);
             return left.move_to(self.cx, &left_name, &target, None);
         }
+        if left.partitions != right.partitions
+            && self.condition.conversion.is_none()
+            && !self.cx.repartitions_sources()?
+        {
+            // A repartition topic gets as many partitions as the other side needs.
+            left.displace();
+            left.partitions = None;
+        }
         // The stream follows the table. A table that moves could arrive after the rows that need it.
         let stays_left = left.placement().filter(|_| one.is_key && *method != Method::Lookup);
         let stays_right = right.placement().filter(|_| other.is_key);

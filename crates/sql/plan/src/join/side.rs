@@ -27,7 +27,8 @@ pub(super) struct Side {
     pub window: Option<Windowing>,
     /// The name of the first source.
     pub name: String,
-    pub partitions: i32,
+    /// `None` after a join of sides with different counts.
+    pub partitions: Option<i32>,
     /// `None` if one key can lie in several partitions, as it can when it carries the id of a schema.
     placement: Option<Placement>,
     /// The source's topic, until the first join has placed the rows.
@@ -81,7 +82,7 @@ impl Side {
             key_format: relation.key_format,
             window: relation.window,
             name: source.name.clone(),
-            partitions,
+            partitions: Some(partitions),
             topic: Some(source.topic.clone()),
             placement: is_placed.then(|| Placement::Topic(source.into())),
         })

@@ -251,7 +251,8 @@ pub(crate) fn expressions(query: &ast::Query) -> impl Iterator<Item = &Expr> {
         .chain(&query.having)
 }
 
-/// Whether the results can show that a comparison is NULL and not false. A plain condition rejects both.
+/// Whether the results can show that a comparison is NULL and not false, or that a quotient is NULL and not infinite.
+/// A plain condition rejects both NULL and false.
 pub(crate) fn shows_unknown(query: &ast::Query) -> bool {
     fn shows(expr: &Expr, is_condition: bool) -> bool {
         let in_operands = |is_condition| expr.children().iter().any(|it| shows(it, is_condition));
@@ -261,6 +262,11 @@ pub(crate) fn shows_unknown(query: &ast::Query) -> bool {
             }
             ExprKind::And(_) | ExprKind::Or(_) => in_operands(is_condition),
             ExprKind::Filter(_) => in_operands(true),
+            ExprKind::Arithmetic {
+                op: ast::ArithmeticOp::Divide | ast::ArithmeticOp::Modulo,
+                right,
+                ..
+            } => !matches!(right.kind, ExprKind::Literal(_)) || in_operands(false),
             ExprKind::Case { operand: None, branches, otherwise } => {
                 branches.iter().any(|(when, then)| shows(when, true) || shows(then, is_condition))
                     || otherwise.iter().any(|it| shows(it, is_condition))

@@ -20,7 +20,7 @@ pub(crate) use planner::{Planned, plan};
 pub(crate) use run::build;
 
 use crate::Settings;
-use crate::settings::PLANNER_DEFAULTS;
+use crate::settings::{PLANNER_DEFAULTS, STANDARD_FUNCTIONS};
 use headwater_formats::Value;
 use headwater_sql_expr::sort_key;
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,11 @@ fn hash(bytes: &[u8]) -> String {
 
 /// Overrides the settings that would make a view's result differ from that of its `SELECT`.
 pub(crate) fn pin_settings(settings: &mut Settings) {
-    let own = [("processing.guarantee", "exactly_once_v2"), ("auto.offset.reset", "earliest")];
+    let own = [
+        ("processing.guarantee", "exactly_once_v2"),
+        ("auto.offset.reset", "earliest"),
+        (STANDARD_FUNCTIONS, "true"),
+    ];
     for (name, value) in PLANNER_DEFAULTS.into_iter().chain(own) {
         settings.unset(&format!("ksql.streams.{name}"));
         settings.set(name, value);

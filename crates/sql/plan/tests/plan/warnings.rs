@@ -310,6 +310,24 @@ fn aggregates_use_the_unit_of_an_inferred_column() {
 }
 
 #[test]
+fn a_join_and_a_choice_convert_the_units_of_inferred_columns() {
+    for on in ["a.at = b.ms", "a.ms = b.at"] {
+        let mut service = Service::with(&[]);
+        let fields = ["at:io.debezium.time.MicroTimestamp", "ms:io.debezium.time.Timestamp"];
+        let id = register(&service, &fields);
+        service.run("CREATE STREAM s (k STRING KEY) WITH (kafka_topic='s', value_format='avro', partitions=1)");
+        let mut driver = service.start(&format!(
+            "CREATE STREAM o WITH (format='delimited') AS SELECT a.k, CAST(LEAST(a.ms, b.at) AS TIMESTAMP) \
+             FROM s a JOIN s b WITHIN 1 HOUR ON {on} PARTITION BY a.k"
+        ));
+        for row in [[7_001, 7], [8, 8], [9_000, 9]] {
+            send_avro(&mut driver, id, &row);
+        }
+        assert_eq!(lines(&mut driver, "O"), ["a 9"], "{on}");
+    }
+}
+
+#[test]
 fn a_result_keeps_the_logical_type_of_a_time_that_it_passes_on() {
     let (mut service, _) = with_micros("");
     for (kind, name, rest, in_key, in_value) in [

@@ -23,7 +23,7 @@ pub(in crate::view) fn bind_call(
     call: &Expr,
 ) -> Result<BoundAggregate, SqlError> {
     let bound = bind_aggregate(call, &binder.view(scope), &binder.functions)?;
-    let bound = bound.standard().with_multiset(SourceKind::Table);
+    let bound = bound.standard().with_multiset(SourceKind::Table).exact();
     if !bound.can_undo() {
         return Err(call.error(format!(
             "{call} is not supported in a view, because it cannot take back a row"

@@ -120,6 +120,23 @@ fn a_query_without_the_standard_setting_keeps_empty_groups_and_its_state() {
 }
 
 #[test]
+fn a_sum_of_doubles_is_exact_in_a_new_query_and_warns_in_a_stored_one() {
+    let sql = "CREATE TABLE meters (id STRING PRIMARY KEY, site STRING, x DOUBLE) WITH (%r); \
+               CREATE TABLE out AS SELECT site, SUM(x) FROM meters GROUP BY site";
+    let script = "r a=ulm,30 @1 -> ulm=30.0 @1
+                  r b=ulm,3.4e38 @2 -> ulm=3.4E38 @2
+                  r b=~ @3 -> ulm=30.0 @3";
+    check(sql, script);
+    let mut planned = plan_all(sql);
+    assert!(planned.query.has_newer_results());
+    planned.query.settings.unset("ksql.query.exact.sums");
+    planned.play(&mut planned.driver(), &script.replace("30.0 @3", "0.0 @3"));
+    assert!(warnings(&planned).concat().contains("RESET QUERY"));
+    let of_stream = plan_all(&table("city, SUM(CAST(n AS DOUBLE)) FROM sales GROUP BY city"));
+    assert!(!of_stream.query.has_newer_results());
+}
+
+#[test]
 fn an_alias_stands_for_its_expression_unless_a_column_has_its_name() {
     let by_alias = table("UCASE(city) AS town, COUNT(*) FROM sales GROUP BY town");
     check(&by_alias, "l a=ulm,1 @1 -> ULM=1 @1\nl b=Ulm,1 @2 -> ULM=2 @2");

@@ -259,7 +259,6 @@ fn wrong_joins_are_refused() {
     let sources = [
         source("STREAM", "s", stream, "partitions=1"),
         source("STREAM", "z", stream, "partitions=1"),
-        source("STREAM", "wide", stream, "partitions=2"),
         source("STREAM", "hours", stream, tumbling),
         source("STREAM", "hours2", stream, tumbling),
         source("STREAM", "days", stream, &tumbling.replace("hour", "day")),
@@ -285,7 +284,6 @@ fn wrong_joins_are_refused() {
         ("s JOIN t ON CAST(s.k AS STRING) = t.k", "same type"),
         ("s JOIN z WITHIN 1 HOUR ON CAST(s.k AS BIGINT) = z.k", "same type"),
         ("s JOIN z WITHIN 1 HOUR ON ARRAY[s.m] = ARRAY[z.m]", "MAP"),
-        ("s JOIN wide WITHIN 1 HOUR ON s.k = wide.k", "S has 1 and WIDE has 2"),
         ("s JOIN hours WITHIN 1 HOUR ON s.k = hours.k", "only one of them"),
         ("hours JOIN visits WITHIN 1 HOUR ON hours.k = visits.k", "sessions"),
         ("hours JOIN days WITHIN 1 HOUR ON hours.k = days.k", "must be the same"),

@@ -127,3 +127,40 @@ fn the_rows_of_a_group_meet_in_one_task() {
         assert_eq!(last_results(&plan_all(&sql)), expected.into());
     }
 }
+
+/// A repartition topic gets the count of its partners, so no task may read two sources with different counts.
+#[test]
+fn a_join_takes_sources_with_different_counts_of_partitions() {
+    for (counts, kind) in
+        [[3, 6, 3], [3, 6, 6], [6, 6, 3]].into_iter().flat_map(|it| [(it, "STREAM"), (it, "TABLE")])
+    {
+        let mut sql = String::new();
+        for ((name, kind), count) in
+            [("a", kind), ("b", "TABLE"), ("c", "TABLE")].into_iter().zip(counts)
+        {
+            let primary = if kind == "TABLE" { "PRIMARY" } else { "" };
+            sql += &format!(
+                "CREATE {kind} {name} (k INT {primary} KEY, v INT)
+                 WITH (kafka_topic='{name}', format='delimited', partitions={count});"
+            );
+        }
+        sql += &format!(
+            "CREATE {kind} out AS SELECT a.k, b.v + c.v FROM a JOIN b ON a.k = b.k JOIN c ON a.k = c.k;"
+        );
+        for (name, value) in [("b", 1), ("c", 2), ("a", 0)] {
+            sql.extend(KEYS.map(|k| format!("INSERT INTO {name} VALUES ({k}, {value});")));
+        }
+        let mut planned = plan_all(&sql);
+        assert!(planned.query.view.is_none() && planned.query.has_newer_results());
+        for _ in ["moved", "in place"] {
+            let plan = planned.query.topology("q", &planned.runtime).unwrap().plan().unwrap();
+            for part in &plan.subtopologies {
+                let count = |topic: &usize| planned.query.partitions.get(&plan.topics[*topic].name);
+                let counts = Vec::from_iter(part.sources.iter().filter_map(count));
+                assert_eq!(counts.iter().min(), counts.iter().max(), "{sql:.400}");
+            }
+            assert_eq!(Vec::from_iter(last_results(&planned).into_values()), ["3"; 8]);
+            planned.query.settings.unset(MOVED);
+        }
+    }
+}
