@@ -290,7 +290,6 @@ impl<'a> Cx<'a> {
         self.state.is_late = false;
         if self.state.cache_bytes + self.state.buffered_bytes > self.state.cache_bytes_max {
             self.flush_buffers();
-            self.empty_caches();
         }
         self.outcome()
     }
@@ -307,18 +306,24 @@ impl<'a> Cx<'a> {
         };
     }
 
-    /// Parents come before their children, so each processor is flushed once.
+    /// Empties the processors' buffers, parents first, and the caches. Each of them may refill the other.
     pub(super) fn flush_buffers(&mut self) {
-        while let Some((&node, _)) = self.state.buffered.first_key_value() {
-            self.flush_buffer(node);
+        loop {
+            while let Some((&node, _)) = self.state.buffered.first_key_value() {
+                self.flush_buffer(node);
+            }
+            self.empty_caches();
+            if self.state.buffered.is_empty() {
+                return;
+            }
         }
     }
 
-    /// The results get the stream time.
+    /// The results get the stream time, unless a record from the future has set it.
     pub(super) fn flush_buffer(&mut self, node: usize) {
         self.state.buffered_bytes -= self.state.buffered.remove(&node).unwrap_or(0);
         if let Some(flush) = &self.plan.nodes[node].flush {
-            let time = self.state.stream_time.max(0);
+            let time = self.state.stream_time.min(self.state.wall_time).max(0);
             self.at(time).guard_in(node, |cx| flush(cx, &mut Some(())));
         }
     }

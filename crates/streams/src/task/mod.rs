@@ -330,7 +330,6 @@ impl Task {
     pub fn flush(&mut self, host: &mut dyn Host) -> Flow {
         let mut cx = Cx::new(&self.plan, &mut self.state, host);
         cx.flush_buffers();
-        cx.empty_caches();
         for index in 0..cx.state.stores.len() {
             cx.open(cx.state.stores[index], |open| open.save())?;
         }

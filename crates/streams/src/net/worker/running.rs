@@ -211,7 +211,10 @@ impl Running {
         }
         host.state.mark_current(wall_ms);
         self.task.tick(wall_ms, host)?;
-        if self.task.is_busy() && !host.output.is_blocked() {
+        if self.task.is_busy()
+            && !host.output.is_blocked()
+            && !host.traffic.alignment.is_throttled()
+        {
             self.task.resume(host)?;
         }
         let mut count = 0_u32;
@@ -219,13 +222,16 @@ impl Running {
             let looks = count.is_power_of_two() || count % RECORDS_BETWEEN_LOOKS == 1;
             if host.output.is_blocked()
                 || self.task.is_full()
-                || self.task.is_busy()
                 || (looks && consumer.client().now_ms() >= now_ms + SLICE_MS)
             {
                 break (0, None);
             }
             if host.traffic.alignment.is_throttled() {
                 break (u64::MAX, host.traffic.alignment.blocker());
+            }
+            // It is due at once. With 0, the worker would read no input for its other tasks.
+            if self.task.is_busy() {
+                break (1, None);
             }
             match self.process_next(now_ms, host)? {
                 Choice::Wait(due_ms) => break (due_ms, None),

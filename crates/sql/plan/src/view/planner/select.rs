@@ -11,8 +11,8 @@ use headwater_sql_syntax::{
     Emit, Expr, ExprKind, Literal, OrderBy, Query, SelectItem, SqlError, SqlType,
 };
 
-/// `OFFSET` and `LIMIT` together. Each commit that changes the input reads so many rows twice.
-const LIMIT_ROWS_MAX: u64 = 100_000;
+/// `OFFSET` and `LIMIT` together. Each commit that changes the input reads so many rows, and may hold them in memory.
+const LIMIT_ROWS_MAX: u64 = 10_000;
 
 /// A query that may use columns of the enclosing one.
 pub(super) struct Block {

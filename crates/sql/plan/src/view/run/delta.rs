@@ -22,10 +22,10 @@ pub(super) struct Part {
     pub rows: Delta,
 }
 
-/// Takes as many changes as fit into a record, but at least one.
-pub(super) fn take_record(delta: &mut Delta) -> Delta {
+/// Takes as many changes as fit into a record, from 1 to `rows_max`.
+pub(super) fn take_record(delta: &mut Delta, rows_max: usize) -> Delta {
     let mut bytes = 0;
-    let fitting = delta.iter().rev().take_while(|(row, _)| {
+    let fitting = delta.iter().rev().take(rows_max).take_while(|(row, _)| {
         bytes += row.len() + FRAME_BYTES;
         bytes <= RECORD_BYTES_MAX
     });
@@ -49,7 +49,10 @@ impl Operator for Sender {
     ) -> Outcome {
         for (is_right, delta) in [false, true].into_iter().zip(sides) {
             while !delta.is_empty() {
-                context.forward(key.to_vec(), Part { is_right, rows: take_record(delta) })?;
+                context.forward(
+                    key.to_vec(),
+                    Part { is_right, rows: take_record(delta, usize::MAX) },
+                )?;
             }
         }
         Ok(())

@@ -29,6 +29,11 @@ const NO_KEY: [u8; 1] = [0];
 /// the changes, and their counts of matches so far.
 const STEP: [u8; 1] = [0xfe];
 
+/// A step is interrupted only between two rows of the other side, and each has a result for each of its changes.
+const STEP_ROWS_MAX: usize = 32;
+/// The budget does not count a change's first result up to this size, so a join with one partner never waits.
+const FREE_RESULT_BYTES: usize = 1 << 10;
+
 const LEFT: usize = 0;
 const RIGHT: usize = 1;
 
@@ -151,7 +156,7 @@ impl Operator for Join {
                 }
             }
             while !delta.is_empty() && !budget.is_spent() {
-                let step = self.step(context, key, side, take_record(delta))?;
+                let step = self.step(context, key, side, take_record(delta, STEP_ROWS_MAX))?;
                 self.run(context, step, budget)?;
             }
         }
@@ -217,7 +222,7 @@ impl Join {
             || (counts_matches && changes.iter().any(affects_matches))
         {
             let [first, last] = self.partners(key, side, &changes);
-            let (mut is_first, mut unvisited) = (true, None);
+            let (mut free_bytes, mut unvisited) = (changes.len() * FREE_RESULT_BYTES, None);
             self.rows.scan(
                 context,
                 [next.unwrap_or(first), last],
@@ -227,7 +232,7 @@ impl Join {
                         return Ok(false);
                     }
                     let bytes = self.visit(context, side, &mut changes, has_rows, (key, entry))?;
-                    budget.spend(if std::mem::take(&mut is_first) { 0 } else { bytes });
+                    budget.spend(bytes.saturating_sub(std::mem::take(&mut free_bytes)));
                     Ok(true)
                 },
             )?;

@@ -58,20 +58,17 @@ impl Operator for Limit {
         [delta, _]: &mut [Delta; 2],
         _: &mut Budget,
     ) -> Outcome {
-        let mut changes = BTreeMap::new();
-        self.add_result(context, &mut changes, -1)?;
-        for (bytes, count) in delta.drain(..) {
-            let (row, mut key) = (decode(&bytes)?, vec![ROW]);
-            for (place, SortKey { descending, nulls_first, .. }) in &self.order {
-                let value = row.get(*place).unwrap_or(&Value::Null);
-                key.push(u8::from(value.is_null() != *nulls_first));
-                key.extend(sort_key(value, *descending));
-            }
-            key.extend(&bytes);
-            let entry = self.rows.get(context, &key, &bytes)?;
-            self.rows.put(context, &key, Entry { count: changed(entry.count, count)?, ..entry })?;
+        let keys = delta.iter().map(|(row, _)| self.key(row)).collect::<Outcome<Vec<_>>>()?;
+        let (first, mut changes) =
+            (keys.iter().min().cloned().unwrap_or_default(), BTreeMap::new());
+        let is_affected = self.add_result(context, &first, &mut changes, -1)?;
+        for (key, (row, count)) in keys.iter().zip(delta.drain(..)) {
+            let entry = self.rows.get(context, key, &row)?;
+            self.rows.put(context, key, Entry { count: changed(entry.count, count)?, ..entry })?;
         }
-        self.add_result(context, &mut changes, 1)?;
+        if is_affected {
+            self.add_result(context, &first, &mut changes, 1)?;
+        }
         for (row, count) in changes.into_iter().filter(|(_, count)| *count != 0) {
             context.forward(Row(decode(&row)?), count)?;
         }
@@ -80,23 +77,38 @@ impl Operator for Limit {
 }
 
 impl Limit {
-    /// Adds the rows of the current result to `changes`, or subtracts them.
+    fn key(&self, bytes: &[u8]) -> Outcome<Vec<u8>> {
+        let (row, mut key) = (decode(bytes)?, vec![ROW]);
+        for (place, SortKey { descending, nulls_first, .. }) in &self.order {
+            let value = row.get(*place).unwrap_or(&Value::Null);
+            key.push(u8::from(value.is_null() != *nulls_first));
+            key.extend(sort_key(value, *descending));
+        }
+        key.extend(bytes);
+        Ok(key)
+    }
+
+    /// Adds the result's rows from the key `first` on to `changes`, or subtracts them. Gives false if the result is
+    /// complete before that key.
     fn add_result(
         &self,
         context: &mut Output<'_>,
+        first: &[u8],
         changes: &mut BTreeMap<Vec<u8>, i64>,
         sign: i64,
-    ) -> Outcome {
-        let mut rank = 0_u64;
+    ) -> Outcome<bool> {
+        let (mut rank, mut is_reached) = (0_u64, false);
         self.rows.scan(context, [vec![ROW], vec![ROW]], &mut |_, key, entry| {
             let end = rank.saturating_add(entry.count.unsigned_abs());
             let taken = end.min(self.ranks.end).saturating_sub(rank.max(self.ranks.start));
-            if taken > 0 {
+            is_reached = key.as_slice() >= first;
+            if taken > 0 && is_reached {
                 *changes.entry(entry.row(key).to_vec()).or_default() +=
                     sign * i64::try_from(taken)?;
             }
             rank = end;
             Ok(rank < self.ranks.end)
-        })
+        })?;
+        Ok(is_reached || rank < self.ranks.end)
     }
 }

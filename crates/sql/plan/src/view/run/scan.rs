@@ -5,7 +5,7 @@ use crate::data::{Key, Row, encode};
 use crate::view::graph::{ColumnId, ColumnSet, Node};
 use crate::{Scope, read};
 use headwater_sql_syntax::{SourceKind, SqlError};
-use headwater_streams::{Context, KeyValueStore, Processor};
+use headwater_streams::{Clock, Context, KeyValueStore, Processor};
 use std::sync::Arc;
 
 impl Builder<'_> {
@@ -26,11 +26,13 @@ impl Builder<'_> {
         );
         let (step, scope) = Step::new(cx, scope, &[], node)?;
         let records = read::rows(cx, source, &used, self.topology)?;
+        let is_stream = source.kind == SourceKind::Stream;
         let mut rows = records.flat_map_raw("KSTREAM-MAPVALUES", move |key, row, is_skipped| {
+            *is_skipped = is_stream && row.is_none();
             [(key, row.and_then(|row| step.apply(row, is_skipped)))]
         });
         let mut store = None;
-        if source.kind == SourceKind::Table {
+        if !is_stream {
             // A producer may have put the updates of one key into several partitions.
             if cx.repartitions_sources()? || !cx.read_in_place(&source.topic) {
                 rows = rows.repartition_into(name, self.partitions);
@@ -86,6 +88,10 @@ impl Processor<Key, Option<Row>> for Scan {
             }
         }
         let changes = new.map(|row| (row, 1)).into_iter().chain(old.map(|row| (row, -1)));
-        Ok(changes.into_iter().try_for_each(|(row, count)| context.forward(row, count))?)
+        // The brokers would reject a time in the future, and the view cannot skip a change.
+        let time = context.timestamp().min(context.now(Clock::Wall)).max(0);
+        Ok(changes
+            .into_iter()
+            .try_for_each(|(row, count)| context.forward_with(row, count, time, &[]))?)
     }
 }

@@ -216,6 +216,20 @@ fn a_new_mean_touches_only_the_rows_that_it_passes() {
     assert!(cluster.sent_count < 20, "{} records", cluster.sent_count);
 }
 
+#[test]
+fn a_row_from_the_future_does_not_date_the_results() {
+    let mut driver =
+        service([1, 1]).start("CREATE MATERIALIZED VIEW v AS SELECT * FROM shops WHERE city > 0");
+    driver.advance(std::time::Duration::from_secs(5)).unwrap();
+    driver.send("shops", "1", r#"{"city": 0}"#, i64::MAX / 2).unwrap();
+    driver.send("shops", "2", r#"{"city": 1}"#, 1_000).unwrap();
+    let results = driver.read::<String, String>("V").unwrap();
+    assert_eq!(
+        Vec::from_iter(results.iter().map(|it| (it.key.as_str(), it.timestamp))),
+        [("2", 5_000)]
+    );
+}
+
 /// Each of these has about 60,000 results for one change. The tasks commit and restart in the middle of it.
 #[test]
 fn a_change_with_many_results_is_emitted_in_parts() {

@@ -185,7 +185,7 @@ fn a_refusal_names_the_construct_or_the_limit() {
         ("SELECT DISTINCT city FROM shops ORDER BY id LIMIT 1", "only use selected columns"),
         ("SELECT id FROM shops ORDER BY 2 LIMIT 1", "no column number 2"),
         ("SELECT id FROM shops OFFSET 1", "OFFSET without LIMIT"),
-        ("SELECT id FROM shops LIMIT 100000 OFFSET 1", "at most 100000"),
+        ("SELECT id FROM shops LIMIT 10000 OFFSET 1", "at most 10000 "),
         (&chain, "at most 500 operators"),
         (&doubled, "at most 64 queries"),
     ];
