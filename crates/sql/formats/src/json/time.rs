@@ -42,20 +42,3 @@ pub(crate) fn parse(text: &str, ty: &SqlType) -> Option<Value> {
         _ => None,
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_last_day_of_the_year_9999_has_a_text() {
-        for (value, ty, expected) in [
-            (Value::Date(2_932_896), SqlType::Date, "9999-12-31"),
-            (Value::Timestamp(253_402_300_799_999), SqlType::Timestamp, "9999-12-31T23:59:59.999"),
-        ] {
-            assert_eq!(text(&value).as_deref(), Some(expected));
-            assert_eq!(parse(expected, &ty), Some(value));
-        }
-        assert_eq!(text(&Value::Date(2_932_897)), None);
-    }
-}

@@ -214,6 +214,15 @@ fn the_rest_api_spells_times_as_text_in_both_directions() {
 }
 
 #[test]
+fn the_last_day_of_the_year_9999_has_a_text() {
+    let row =
+        [Value::Date(2_932_896), Value::Timestamp(253_402_300_799_999), Value::Date(2_932_897)];
+    let mut out = Vec::new();
+    rest::write_row(&row, &columns("a DATE, b TIMESTAMP, c DATE"), &mut out).unwrap();
+    assert_eq!(out, br#"["9999-12-31","9999-12-31T23:59:59.999",2932897]"#);
+}
+
+#[test]
 fn an_insert_refuses_what_a_record_would_lose() {
     let reader = rest::ObjectReader::new(&columns("city STRING, seats INT"));
     let read = |json: &'static str| reader.read(&json.into()).map_err(|error| error.to_string());

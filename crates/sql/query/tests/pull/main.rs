@@ -80,6 +80,8 @@ fn ask(sql: &str) -> String {
 fn the_merge_sorts_groups_and_limits_the_rows_of_all_scans() {
     for (sql, rows) in [
         ("n FROM stock WHERE shelf = 1", "[5][9][null]"),
+        ("n FROM stock WHERE n NOT IN (5, 7)", "[9]"),
+        ("COUNT(*) FILTER (WHERE NOT n > 5) FROM stock", "[1]"),
         ("n / 3.0 FROM stock LIMIT 1", "[1.666667]"),
         ("n FROM stock LIMIT 3", "[5][9][7]"),
         ("n FROM stock ORDER BY n LIMIT 0", ""),
