@@ -12,7 +12,10 @@ const GENERATED_KEY: &str = "ROWKEY";
 
 /// Whether the statement can only be a view. A `WINDOW` needs ksqlDB's planner.
 pub(super) fn is_view(create: &CreateAs) -> bool {
-    (create.is_view && create.query.window.is_none()) || create.query.view_construct().is_some()
+    let CreateAs { kind, query, .. } = create;
+    let is_top_n =
+        *kind == SourceKind::Table && query.limit.is_some() && !query.order_by.is_empty();
+    ((create.is_view || is_top_n) && query.window.is_none()) || query.view_construct().is_some()
 }
 
 impl Planner<'_> {

@@ -145,6 +145,9 @@ pub(super) fn check_writable(target: &Source) -> Result<(), SqlError> {
 /// The columns that take a value.
 fn insertable(target: &Source) -> Result<Vec<Column>, SqlError> {
     check_writable(target)?;
+    if target.generated_key.is_some() {
+        return Err(SqlError::new(format!("only its query writes the keys of {}", target.title())));
+    }
     if target.window.is_some() {
         return Err(SqlError::new(format!("{} has windows, so it takes no rows", target.title())));
     }

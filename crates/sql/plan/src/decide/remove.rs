@@ -52,10 +52,11 @@ impl Planner<'_> {
     /// `DROP MATERIALIZED VIEW` deletes the topic, so it must not reach a table that holds the only copy of its rows.
     pub(super) fn check_view(&self, name: &Name) -> Result<(), SqlError> {
         let source = self.catalog.source(name)?;
-        if matches!(parse_statement(&source.sql, &Types::new()), Ok(Statement::CreateAs(_))) {
+        let statement = parse_statement(&source.sql, &Types::new());
+        if matches!(statement, Ok(Statement::CreateAs(create)) if create.is_view) {
             return Ok(());
         }
-        Err(name.error(format!("{name} is no view: write DROP {}", source.kind)))
+        Err(name.error(format!("{name} was not created as a view: write DROP {}", source.kind)))
     }
 
     pub(super) fn drop_type(&self, name: &Name, if_exists: bool) -> Result<Decision, SqlError> {

@@ -167,7 +167,7 @@ impl Parser<'_> {
         let negated = self.eat("NOT");
         let kind = if !is {
             self.membership(value)?
-        } else if self.eat("NULL") {
+        } else if self.eat("NULL") || self.eat_quietly("UNKNOWN") {
             ExprKind::IsNull(value)
         } else {
             if self.peek().is("TRUE") || self.peek().is("FALSE") {
@@ -342,6 +342,7 @@ impl Parser<'_> {
     fn call(&mut self) -> Parsed<ExprKind> {
         let name = self.function_name()?;
         self.advance();
+        self.check_arguments(&name)?;
         let mut args = self.argument_rule(&name)(self)?;
         if self.peek().is("FILTER") && self.ahead(1).is("(") && self.ahead(2).is("WHERE") {
             self.filter(&mut args)?;
@@ -386,6 +387,9 @@ impl Parser<'_> {
     /// `text FROM start [FOR length]`, or a plain list.
     fn substring_arguments(&mut self) -> Parsed<Vec<Expr>> {
         let mut args = self.list(&mut |parser| parser.argument(false))?;
+        if args.len() == 1 && self.peek().is("FOR") {
+            args.push(Expr::new(ExprKind::Literal(Literal::Integer(1))));
+        }
         for (count, word) in [(1, "FROM"), (2, "FOR")] {
             if args.len() == count && self.eat_quietly(word) {
                 args.push(self.expr()?);

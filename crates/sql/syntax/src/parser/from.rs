@@ -20,9 +20,6 @@ impl Parser<'_> {
         };
         relation.alias = self.alias()?;
         if relation.alias.is_some() {
-            if let Some(error) = self.unsupported_construct() {
-                return Err(error);
-            }
             relation.columns = self.column_names()?;
         }
         Ok(relation)
@@ -89,6 +86,10 @@ impl Parser<'_> {
         join.within = self.after("WITHIN", Self::within)?;
         if self.ahead(1).is("(") && self.eat_quietly("USING") {
             join.form = JoinForm::Using(self.column_names()?);
+        } else if ["JOIN", "INNER", "LEFT", "RIGHT", "FULL"].iter().any(|word| self.peek().is(word))
+        {
+            let advice = "Write ON first, or put the inner join in brackets.";
+            return Err(unsupported(self.peek(), "A join before the ON of another", advice));
         } else {
             self.expect("ON")?;
             join.on = self.expr()?;

@@ -173,7 +173,9 @@ impl Parser<'_> {
             self.after("ORDER BY", |parser| parser.list(&mut Self::order_by))?.unwrap_or_default();
         query.emit = self.after("EMIT", Self::emit)?;
         query.offset = self.offset()?;
-        query.limit = self.after("LIMIT", Self::count)?;
+        let limit =
+            |it: &mut Self| if it.eat_quietly("ALL") { Ok(None) } else { it.count().map(Some) };
+        query.limit = self.after("LIMIT", limit)?.flatten();
         if query.limit.is_none() && self.eat_quietly("FETCH") {
             self.choose(&[("FIRST", ()), ("NEXT", ())]).ok_or_else(|| self.error())?;
             query.limit = Some(if self.peek().kind == Kind::Number { self.count()? } else { 1 });
@@ -269,6 +271,9 @@ impl Parser<'_> {
 
     /// The list of `GROUP BY` or `PARTITION BY`. The whole list may stand in brackets.
     fn keys(&mut self, mut key: fn(&mut Self) -> Parsed<Expr>) -> Parsed<Vec<Expr>> {
+        if self.peek().is("(") && self.ahead(1).is(")") {
+            return Err(unsupported(self.peek(), "An empty list of keys", "Leave the clause out."));
+        }
         if self.is_at_bracketed_list() && !self.is_at_query(1) {
             self.bracketed(&mut key)
         } else {

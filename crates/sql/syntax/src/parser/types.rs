@@ -33,6 +33,9 @@ const ALIASES: [(&str, SqlType); 10] = [
     ("TIMESTAMPTZ", SqlType::Timestamp),
 ];
 
+/// `NUMERIC` without a precision.
+const NUMERIC: SqlType = SqlType::Decimal { precision: 58, scale: 20 };
+
 /// The names of the types that the language has.
 pub(super) fn built_in<'a>() -> impl Iterator<Item = &'a str> {
     SIMPLE.into_iter().map(|(word, _)| word).chain(["DECIMAL", "ARRAY", "MAP", "STRUCT"])
@@ -95,7 +98,9 @@ impl Parser<'_> {
             }
             "STRUCT" => return self.fields(below).map(SqlType::Struct),
             "DECIMAL" => return self.decimal(&name),
-            "NUMERIC" if !self.types.contains_key(&name.text) => return self.decimal(&name),
+            "NUMERIC" if !self.types.contains_key(&name.text) => {
+                return if self.peek().is("(") { self.decimal(&name) } else { Ok(NUMERIC) };
+            }
             "DOUBLE" if self.eat_quietly("PRECISION") => return Ok(SqlType::Double),
             _ => return self.plain_type(&name, levels),
         };

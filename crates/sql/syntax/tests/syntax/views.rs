@@ -34,6 +34,10 @@ fn each_construct_prints_in_its_plain_form() {
             "select substring(x from 1 for 2) || y::text, z::numeric(5, 2) from t group by x > 1",
             "SELECT SUBSTRING(X, 1, 2) || CAST(Y AS STRING), CAST(Z AS DECIMAL(5, 2)) FROM T GROUP BY (X > 1)",
         ),
+        (
+            "select x::numeric from t over limit all",
+            "SELECT CAST(X AS DECIMAL(58, 20)) FROM T AS OVER",
+        ),
         // The new keywords are still names.
         (
             "select x union, exists(y) offset from t using",
@@ -70,6 +74,11 @@ fn an_unsupported_construct_is_rejected_by_its_name() {
         ("select a from t group by grouping sets ((a))", "GROUPING SETS"),
         ("select a from t except all select a from u", "EXCEPT ALL"),
         ("select a from t order by a fetch first 1 row with ties", "WITH TIES"),
+        ("select trim(both 'x' from a) from t", "TRIM with FROM"),
+        ("select position('x' in a) from t", "POSITION with IN"),
+        ("select count(t.*) from t", "A whole row as an argument"),
+        ("select count(*) from t group by ()", "An empty list of keys"),
+        ("select a from t left join u join v on a = b on a = c", "A join before the ON of another"),
         ("select a from t for update", "FOR UPDATE"),
     ] {
         let error = view(select).unwrap_err();

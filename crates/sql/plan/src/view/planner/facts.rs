@@ -7,7 +7,7 @@ use super::optimize::non_null_if;
 use crate::Source;
 use crate::view::graph::{ColumnId, ColumnSet, Join, JoinKind, Node, Op, Sql};
 use headwater_sql_formats::{Format, Part};
-use headwater_sql_syntax::{CompareOp, Expr, ExprKind, SourceKind, SqlError, SqlType};
+use headwater_sql_syntax::{CompareOp, Expr, ExprKind, SourceKind, SqlType};
 
 /// Each join can multiply the count of keys, so a node keeps only so many of the shortest.
 const KEYS_MAX: usize = 8;
@@ -22,22 +22,30 @@ pub(super) struct Facts {
 }
 
 impl Planner<'_> {
-    /// Marks the aggregations that need no repartition, checks the scalar subqueries, and gives the facts of the result.
-    pub(super) fn place(&mut self) -> Result<Facts, SqlError> {
+    /// Marks the aggregations that need no repartition, and gives the facts of the result.
+    pub(super) fn place(&mut self) -> Facts {
         let mut all = self.facts();
         for node in &mut self.nodes {
             if let Op::Aggregate { input, keys, is_local, .. } = &mut node.op {
                 *is_local = all[*input].is_placed_by(keys);
             }
         }
-        for (node, position) in &self.scalars {
-            if matches!(&self.nodes[*node].op, Op::Join(join) if !self.is_unique(join, 1, &all)) {
-                let message = "a scalar subquery that may give several rows is not supported: use an \
-                    aggregate such as MAX, LIMIT 1, or an equality for each column of its primary key";
-                return Err(SqlError::at(*position, message));
-            }
+        all.pop().unwrap_or_default()
+    }
+
+    /// Whether each left row of the last node, which is a join, has at most one match. It optimizes a copy, to find the join's keys.
+    pub(super) fn has_one_match(&mut self) -> bool {
+        let is_proven = |planner: &Self| {
+            let last = planner.nodes.last().map(|node| &node.op);
+            matches!(last, Some(Op::Join(join)) if planner.is_unique(join, 1, &planner.facts()))
+        };
+        is_proven(self) || {
+            let nodes = self.nodes.clone();
+            self.optimize(nodes.len() - 1, &[]);
+            let is_proven = is_proven(self);
+            self.nodes = nodes;
+            is_proven
         }
-        Ok(all.pop().unwrap_or_default())
     }
 
     /// Whether each expression is a column that is never NULL in its node.

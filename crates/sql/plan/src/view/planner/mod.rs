@@ -54,13 +54,12 @@ pub(crate) fn plan(query: &Query, catalog: &Catalog, binder: &Binder) -> Result<
         scans: BTreeMap::new(),
         ctes: Vec::new(),
         primary_keys: BTreeMap::new(),
-        scalars: Vec::new(),
     };
     let table = planner.table(query, None)?;
     let fields = planner.result_fields(&table.columns)?;
     let outputs = Vec::from_iter(table.columns.into_iter().map(|it| it.id));
     planner.optimize(table.node, &outputs);
-    let facts = planner.place()?;
+    let facts = planner.place();
     let place = |id: &ColumnId| outputs.iter().position(|it| it == id);
     let keys = facts.keys.iter().filter_map(|key| {
         let mut places = key.iter().map(place).collect::<Option<Vec<_>>>()?;
@@ -94,8 +93,6 @@ struct Planner<'a> {
     ctes: Vec<(String, Table)>,
     /// By the label of a use of a table: the columns that determine its other columns.
     primary_keys: BTreeMap<String, Vec<ColumnId>>,
-    /// The joins whose right side is a scalar subquery, with its place.
-    scalars: Vec<(usize, Position)>,
 }
 
 /// The result of a query, or the rows of a source.
@@ -137,7 +134,7 @@ impl Planner<'_> {
 
     /// A label that no column has yet.
     fn label(&mut self, wanted: &str) -> String {
-        let numbered = (2..).map(|number| format!("{wanted}_{number}"));
+        let numbered = (self.labels.len()..).map(|number| format!("{wanted}_{number}"));
         let mut labels = [wanted.to_owned()].into_iter().chain(numbered);
         labels.find(|label| self.labels.insert(label.clone())).unwrap_or_default()
     }

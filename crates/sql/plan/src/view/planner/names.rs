@@ -9,6 +9,9 @@ use headwater_sql_syntax::{ArithmeticOp, Expr, ExprKind, Identifier, SqlError, S
 const CLOCKS: [&str; 5] =
     ["CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP", "LOCALTIMESTAMP", "NOW"];
 
+/// A longer chain of `||` is split in halves, so that it stays flat.
+const CHAIN_MAX: usize = 8;
+
 /// The columns of a `FROM` clause.
 #[derive(Clone, Copy)]
 pub(super) struct Names<'a> {
@@ -110,6 +113,8 @@ impl Planner<'_> {
             Some(_) if functions.is_volatile(call) => Err(volatile(call, name)),
             Some(_) => Ok(()),
             None if CLOCKS.contains(&name) => Err(volatile(call, name)),
+            None if ["ANY", "ALL", "SOME"].contains(&name) => Err(call
+                .error(format!("{name} of an array is not supported: use ARRAY_CONTAINS or IN"))),
             None if ["ROLLUP", "CUBE", "GROUPING"].contains(&name) => Err(call
                 .error(format!("{name} is not supported: combine the groupings with UNION ALL"))),
             None => Err(call
@@ -118,12 +123,27 @@ impl Planner<'_> {
         }
     }
 
-    /// In standard SQL `||` gives NULL for a NULL, as `+` does and `CONCAT` does not. The halves keep a long chain flat.
+    /// In standard SQL `||` gives NULL for a NULL, as `+` does and `CONCAT` does not.
     fn concat(&self, operands: &[Expr], names: Names<'_>) -> Result<Expr, SqlError> {
         if let [only] = operands {
-            return Ok(cast(&self.resolve(only, names)?, &SqlType::String));
+            let value = self.resolve(only, names)?;
+            return match self.type_of(&value) {
+                Ok((
+                    ty @ (SqlType::Bytes
+                    | SqlType::Array(_)
+                    | SqlType::Map(..)
+                    | SqlType::Struct(_)),
+                    _,
+                )) => Err(only.error(format!(
+                    "|| of {ty} is not supported in a view: use CONCAT or ARRAY_CONCAT"
+                ))),
+                Ok((SqlType::String, _)) => Ok(value),
+                _ => Ok(cast(&value, &SqlType::String)),
+            };
         }
-        let (left, right) = operands.split_at(operands.len() / 2);
+        let count = operands.len();
+        let (left, right) =
+            operands.split_at(if count > CHAIN_MAX { count / 2 } else { count - 1 });
         let (left, right) = (self.concat(left, names)?, self.concat(right, names)?);
         let (op, position) = (ArithmeticOp::Add, right.position);
         Ok(Expr {

@@ -9,6 +9,9 @@ use headwater_sql_syntax::{CompareOp, Expr, ExprKind};
 /// The terms of an `OR` are compared in pairs only up to this count of their parts.
 const COMPARED_TERMS_MAX: usize = 256;
 
+/// A larger filter stays above a `UNION`, because each input would get a copy.
+const COPIED_PARTS_MAX: usize = 256;
+
 /// Splits a condition at `AND`. A term that all branches of an `OR` share becomes a condition of its own.
 pub(super) fn conjuncts(condition: Expr) -> Vec<Expr> {
     match condition.kind {
@@ -91,8 +94,6 @@ impl Planner<'_> {
             }
         }
         let moved = |index: usize| readers[..index].iter().filter(|count| **count > 0).count();
-        self.scalars.retain(|(join, _)| readers[*join] > 0);
-        self.scalars.iter_mut().for_each(|(join, _)| *join = moved(*join));
         let mut counts = readers.iter();
         self.nodes.retain(|_| counts.next() != Some(&0));
         self.nodes
@@ -130,6 +131,8 @@ impl Planner<'_> {
                     !keys.is_empty() && ColumnId::all_in(condition).all(|id| keys.contains(&id));
                 !(is_on_keys && self.offer(*input, condition, readers))
             }),
+            Op::Union { .. }
+                if filter.iter().flat_map(|it| it.0.walk()).count() > COPIED_PARTS_MAX => {}
             // Each input is a projection of its own.
             Op::Union { inputs } => {
                 inputs

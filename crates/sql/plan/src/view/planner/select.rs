@@ -4,12 +4,13 @@ use super::names::Names;
 use super::optimize::conjuncts;
 use super::subquery::{ONLY_IN_WHERE, unsupported};
 use super::{Output, OutputKind, Planner, Table, cast};
-use crate::group::check_key_type;
+use crate::group::{FIELDS_MAX, check_key_type};
 use crate::source::{COLUMNS_MAX, too_many_columns};
 use crate::view::graph::{ColumnId, Op, SortKey};
 use headwater_sql_syntax::{
     Emit, Expr, ExprKind, Literal, OrderBy, Query, SelectItem, SqlError, SqlType,
 };
+use std::collections::BTreeSet;
 
 /// `OFFSET` and `LIMIT` together. Each commit that changes the input reads so many rows, and may hold them in memory.
 const LIMIT_ROWS_MAX: u64 = 10_000;
@@ -29,6 +30,8 @@ pub(super) enum Selected {
     AfterJoin {
         items: Vec<Expr>,
         having: Option<Expr>,
+        /// The common table expressions that their subqueries may use.
+        ctes: Vec<(String, Table)>,
     },
 }
 
@@ -105,8 +108,10 @@ impl Planner<'_> {
         }
         let items = self.expand(&query.select, names)?;
         let mut exprs = Vec::from_iter(items.iter().map(|item| item.expr.clone()));
-        let order = if limit.is_some() { query.order_by.as_slice() } else { &[] };
-        let places = self.sort_places(query, order, &items, names, &mut exprs)?;
+        let places = self.sort_places(query, &items, names, &mut exprs)?;
+        if limit.is_none() {
+            exprs.truncate(items.len());
+        }
         let mut having = query.having.as_ref().map(|it| self.resolve(it, names)).transpose()?;
         let has_calls = exprs.iter().flat_map(Expr::walk).any(|it| self.is_aggregate(it));
         if has_calls || having.is_some() || !query.group_by.is_empty() {
@@ -114,22 +119,8 @@ impl Planner<'_> {
             let results = exprs.iter_mut().chain(&mut having).collect();
             self.aggregate(&mut node, names, keys, results, &mut correlation)?;
             if query.group_by.is_empty() && !correlation.is_empty() {
-                let nested = exprs
-                    .iter()
-                    .chain(&having)
-                    .flat_map(Expr::walk)
-                    .find(|it| it.subquery().is_some());
-                if let Some(nested) = nested {
-                    return Err(unsupported(
-                        nested,
-                        "a correlated aggregate cannot select a subquery",
-                    ));
-                }
-                return Ok(Block {
-                    node,
-                    correlation,
-                    result: Selected::AfterJoin { items: exprs, having },
-                });
+                let result = Selected::AfterJoin { items: exprs, having, ctes: self.ctes.clone() };
+                return Ok(Block { node, correlation, result });
             }
         }
         for condition in having.map(conjuncts).unwrap_or_default() {
@@ -146,7 +137,7 @@ impl Planner<'_> {
             node = self.distinct(node, &ids)?;
         }
         if let Some(limit) = limit {
-            let order = order.iter().zip(places).map(|(key, place)| SortKey {
+            let order = query.order_by.iter().zip(places).map(|(key, place)| SortKey {
                 column: ids[place].clone(),
                 descending: key.descending,
                 nulls_first: key.nulls_first.unwrap_or(key.descending),
@@ -241,18 +232,20 @@ impl Planner<'_> {
         items: &[Item],
         names: Names<'_>,
     ) -> Result<Vec<Expr>, SqlError> {
-        let key = |key: &Expr| {
-            let place = if names.find_here(key)?.is_some() { None } else { place_of(key, items)? };
-            place.map_or_else(|| self.resolve(key, names), |place| Ok(items[place].expr.clone()))
-        };
-        query.group_by.iter().map(key).collect()
+        let (mut keys, mut places) = (Vec::new(), BTreeSet::new());
+        for key in &query.group_by {
+            match if names.find_here(key)?.is_some() { None } else { place_of(key, items)? } {
+                Some(place) => keys.extend(places.insert(place).then(|| items[place].expr.clone())),
+                None => keys.push(self.resolve(key, names)?),
+            }
+        }
+        Ok(keys)
     }
 
     /// The place of each sort key in `exprs`. It appends those that are not selected.
     fn sort_places(
         &self,
         query: &Query,
-        order: &[OrderBy],
         items: &[Item],
         names: Names<'_>,
         exprs: &mut Vec<Expr>,
@@ -269,9 +262,9 @@ impl Planner<'_> {
                 return Err(expr.error("with DISTINCT, ORDER BY can only use selected columns"));
             }
             exprs.push(key);
-            if exprs.len() > COLUMNS_MAX { Err(too_many_columns()) } else { Ok(exprs.len() - 1) }
+            Ok(exprs.len() - 1)
         };
-        order.iter().map(&mut place).collect()
+        query.order_by.iter().map(&mut place).collect()
     }
 }
 
@@ -286,7 +279,11 @@ fn place_of(key: &Expr, items: &[Item]) -> Result<Option<usize>, SqlError> {
         }
         ExprKind::Column { source: None, name } => {
             let Some(place) = items.iter().position(|it| it.name == *name) else { return Ok(None) };
-            if items.iter().any(|it| it.name == *name && it.expr != items[place].expr) {
+            if items
+                .iter()
+                .skip(place + 1)
+                .any(|it| it.name == *name && it.expr != items[place].expr)
+            {
                 return Err(key.error(format!("the column {key} is ambiguous: rename one with AS")));
             }
             Ok(Some(place))
@@ -315,6 +312,8 @@ fn check_clauses(query: &Query) -> Result<(), SqlError> {
         "PARTITION BY is not supported in a view: write CREATE STREAM".into()
     } else if query.offset.is_some() && query.limit.is_none() {
         "OFFSET without LIMIT is not supported".into()
+    } else if query.group_by.len().max(query.order_by.len()) > FIELDS_MAX {
+        format!("GROUP BY and ORDER BY can each have at most {FIELDS_MAX} expressions")
     } else if rows > LIMIT_ROWS_MAX {
         format!("OFFSET and LIMIT of a view may be at most {LIMIT_ROWS_MAX} together")
     } else {

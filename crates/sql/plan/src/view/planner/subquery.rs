@@ -9,7 +9,8 @@ use super::select::{Block, Selected};
 use crate::view::graph::{ColumnId, JoinKind};
 use headwater_sql_syntax::{CompareOp, Expr, ExprKind, Literal, Query, SqlError, SqlType};
 
-pub(super) const ONLY_IN_WHERE: &str = "a subquery can use only the columns of the query directly around it, and only in its own WHERE";
+pub(super) const ONLY_IN_WHERE: &str = "a subquery can use the columns of the query directly around it, \
+    only in its own WHERE and outside of a UNION. If that query has GROUP BY, they must be grouped";
 
 pub(super) fn unsupported(place: &Expr, rule: &str) -> SqlError {
     place.error(format!("this correlation is not supported: {rule}"))
@@ -88,7 +89,17 @@ impl Planner<'_> {
             Selected::Columns(columns) => {
                 (Vec::from_iter(columns.iter().map(|it| it.id.expr())), None)
             }
-            Selected::AfterJoin { items, having } => (items, Some(having.unwrap_or(boolean(true)))),
+            Selected::AfterJoin { items, having, ctes } => {
+                // Their own subqueries cannot use the grouped rows, so they join the outer query.
+                let outer_ctes = std::mem::replace(&mut self.ctes, ctes);
+                let having = self.attach(node, names, &having.unwrap_or(boolean(true)))?;
+                let items = items
+                    .iter()
+                    .map(|it| self.attach(node, names, it))
+                    .collect::<Result<_, _>>()?;
+                self.ctes = outer_ctes;
+                (items, Some(having))
+            }
         };
         let item = || match items.as_slice() {
             [only] => Ok(Expr { position: part.position, ..only.clone() }),
@@ -115,7 +126,12 @@ impl Planner<'_> {
             }
             (_, None, None) => {
                 *node = self.join(JoinKind::Left, [*node, right], correlation)?;
-                self.scalars.push((*node, part.position));
+                if !self.has_one_match() {
+                    return Err(part.error(
+                        "a scalar subquery that may give several rows is not supported: use an aggregate \
+                         such as MAX, or an equality for each column of its primary key",
+                    ));
+                }
                 item()?
             }
         };

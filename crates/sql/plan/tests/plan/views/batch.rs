@@ -123,6 +123,23 @@ fn a_correlated_count_of_no_rows_is_zero() {
 }
 
 #[test]
+fn a_subquery_can_look_up_a_key_or_hold_another_one() {
+    check(
+        "SELECT id, (SELECT city FROM shops s WHERE s.id = v.shop) AS city FROM visits v",
+        |it| {
+            let city = |shop: Cell| *it.shops.get(&shop?)?;
+            it.visits.iter().map(|(id, it)| vec![Some(*id), city(it.0)]).collect()
+        },
+    );
+    let select = "SELECT * FROM shops s WHERE EXISTS (WITH c AS (SELECT * FROM shops WHERE city = 1) \
+        SELECT 1 FROM visits WHERE shop = s.id HAVING COUNT(*) <= (SELECT COUNT(*) FROM c))";
+    check(select, |it| {
+        let most = it.shops.values().filter(|city| **city == Some(1)).count();
+        it.shops_where(|id, _| it.spent_at(id).count() <= most)
+    });
+}
+
+#[test]
 fn not_in_is_empty_if_the_subquery_has_a_null() {
     check(
         "SELECT * FROM shops WHERE city NOT IN (SELECT spent FROM visits WHERE shop < 2)",

@@ -47,6 +47,10 @@ fn a_table_is_a_view_only_if_the_older_planner_rejects_it() {
     assert!(!is_view("CREATE TABLE a AS SELECT city, SUM(id) AS n FROM shops GROUP BY city"));
     assert!(is_view("CREATE TABLE b AS SELECT city FROM shops"));
     assert!(is_view("CREATE TABLE c AS SELECT DISTINCT * FROM b"));
+    service.refuses(&[
+        ("DROP MATERIALIZED VIEW a", "not created as a view"),
+        ("INSERT INTO b VALUES ('x', 1)", "only its query writes"),
+    ]);
     assert_eq!(service.columns("A"), "CITY INTEGER KEY, N INTEGER");
     assert_eq!(service.columns("C"), "ROWKEY STRING KEY, CITY INTEGER");
 }
@@ -136,8 +140,10 @@ fn a_running_view_keeps_its_plan_and_a_drop_spares_other_tables() {
     let id = service.query(&format!("CREATE MATERIALIZED VIEW v AS {JOIN}")).id;
     let other = format!("CREATE OR REPLACE MATERIALIZED VIEW v AS {JOIN} AND spent > 1");
     assert_eq!(service.query(&format!("CREATE OR REPLACE MATERIALIZED VIEW v AS {JOIN}")).id, id);
-    service
-        .refuses(&[(&other, "must keep its plan"), ("DROP MATERIALIZED VIEW shops", "is no view")]);
+    service.refuses(&[
+        (&other, "must keep its plan"),
+        ("DROP MATERIALIZED VIEW shops", "not created as a view"),
+    ]);
     assert_eq!(service.run("DROP MATERIALIZED VIEW v").delete_topics, ["V"]);
 }
 
@@ -172,6 +178,10 @@ fn a_refusal_names_the_construct_or_the_limit() {
             "SELECT id FROM shops s WHERE EXISTS (SELECT 1 FROM visits v WHERE EXISTS (SELECT 1 FROM visits WHERE shop = s.id))",
             "directly around it",
         ),
+        ("SELECT id FROM shops WHERE id = (SELECT id FROM visits)", "may give several rows"),
+        ("SELECT ARRAY[id] || ARRAY[city] FROM shops", "|| of ARRAY<INTEGER> is not supported"),
+        ("SELECT id FROM shops ORDER BY cty", "Did you mean CITY"),
+        (&format!("SELECT id FROM shops GROUP BY 1{}", ", 1".repeat(1_000)), "at most 1000 expr"),
         ("SELECT id FROM shops WHERE id IN (SELECT * FROM visits)", "one column, not 3"),
         ("SELECT city, COUNT(*) FROM shops GROUP BY ROLLUP(city)", "ROLLUP is not supported"),
         ("SELECT id, CURRENT_DATE FROM shops", "CURRENT_DATE is not supported"),
