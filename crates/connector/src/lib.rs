@@ -58,6 +58,7 @@ pub mod internal {
         Presence, READ_ONLY, REFUSED, Request, TableSource, TakeOver, TakenOver,
     };
     pub use crate::replay::{DeadLetter, Replay, Replayed};
+    pub use crate::scan::TableSchemas;
     pub use crate::source::Needed;
     pub use crate::template::Template;
     pub use crate::warehouse::{BUILT_IN_CATALOG, TableVersion, Warehouse};

@@ -1,6 +1,7 @@
 //! The part of a source that lets the worker compare tables with their topics.
 
 use crate::{ByteString, Json, SourceContext};
+use headwater_formats::Schema;
 use std::fmt::{self, Display};
 
 /// The worker's side of [`Source::scan`](crate::Source::scan).
@@ -10,6 +11,12 @@ use std::fmt::{self, Display};
 pub trait ScanContext: SourceContext {
     /// Names a captured table, and returns whether the scan must send its rows.
     fn wants(&self, table: ScanTable) -> bool;
+
+    /// Whether the scan must give each table its schemas, and must call `note_table`.
+    #[doc(hidden)]
+    fn wants_schemas(&self) -> bool {
+        false
+    }
 }
 
 /// A captured table or collection.
@@ -30,6 +37,30 @@ pub struct ScanTable {
     pub expected: Vec<(Difference, String)>,
     /// A possible cause of differences, which the report shows beside them.
     pub hints: Vec<(Difference, String)>,
+    /// The schemas of its records, or the reason why it has none.
+    #[doc(hidden)]
+    pub schemas: Option<Result<TableSchemas, String>>,
+}
+
+/// The schemas of a table's records, before transforms.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TableSchemas {
+    /// The schema or database, and the table.
+    pub names: [String; 2],
+    /// A table without a key has none.
+    pub key: Option<Schema>,
+    /// Debezium's envelope.
+    pub envelope: Schema,
+    /// The fields that the database pads with spaces.
+    pub padded: Vec<String>,
+}
+
+impl TableSchemas {
+    /// A table without padded fields.
+    pub fn new(names: [&str; 2], key: Option<Schema>, envelope: Schema) -> Self {
+        Self { names: names.map(str::to_owned), key, envelope, padded: Vec::new() }
+    }
 }
 
 /// The ways in which a topic can differ from its table for one key.
@@ -55,6 +86,7 @@ impl ScanTable {
             unreadable: None,
             expected: Vec::new(),
             hints: Vec::new(),
+            schemas: None,
         }
     }
 

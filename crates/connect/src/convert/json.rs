@@ -28,7 +28,7 @@ pub(super) const SETTINGS: &[Setting] =
 
 pub(crate) struct JsonConverter {
     options: JsonOptions,
-    has_envelope: bool,
+    pub has_envelope: bool,
     schemaless: JsonCodec,
     writers: BySchema<JsonCodec>,
     envelopes: EnvelopeReader,

@@ -106,6 +106,12 @@ impl Class {
     }
 }
 
+/// The full name of a converter's class. It is empty for an unknown one.
+pub(crate) fn full_name(given: &str) -> &'static str {
+    let class = Class::find(given, false).ok();
+    CLASSES.iter().find(|it| Some(it.1) == class).map_or("", |it| it.0)
+}
+
 /// Each class, whether this entry is for headers, and its settings. Most classes have two entries.
 pub(crate) fn plugins() -> &'static [(&'static str, bool, &'static [Setting])] {
     static PLUGINS: std::sync::LazyLock<Vec<(&str, bool, &[Setting])>> =

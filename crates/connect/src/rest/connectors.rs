@@ -151,6 +151,16 @@ impl Api {
             Action::Stop => {
                 self.set_state(name, TargetState::Stopped, StatusCode::NO_CONTENT).await
             }
+            Action::Tables => {
+                let config = self.usable(caller, name).await?;
+                let _turn = self.descriptions.acquire().await.map_err(Refusal::failed)?;
+                let may_read = |topic: &str| caller.allows(Operation::Read, Resource::Topic(topic));
+                match self.runtime.tables(name, config, &may_read).await {
+                    Ok(tables) => ok(&tables),
+                    Err(error) if error.is_transient() => Err(Refusal::failed(error)),
+                    Err(error) => Err(Refusal::invalid(format!("The tables are unknown: {error}"))),
+                }
+            }
             Action::Verify => self.verify(caller, name, self.usable(caller, name).await?, body),
             Action::Replay => self.replay(caller, self.stored(name).await?.config, body),
             Action::TakeOver => self.take_over(self.stored(name).await?.config, body),
@@ -197,7 +207,7 @@ impl Api {
     fn connects(&self, action: Action, config: &Properties) -> bool {
         let names_brokers = || config.keys().any(|it| it.ends_with(".bootstrap.servers"));
         match action {
-            Action::Verify => true,
+            Action::Tables | Action::Verify => true,
             Action::Offsets => names_brokers(),
             // A sink also changes the offsets in its target.
             Action::AlterOffsets | Action::ResetOffsets => self.type_of(config) != "source",

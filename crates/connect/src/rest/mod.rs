@@ -51,6 +51,9 @@ const FORWARD_TIME_MAX: Duration = Duration::from_secs(80);
 /// `/health` waits so long for the end of a rebalance.
 const HEALTH_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// A worker asks so many databases for their tables at once. Further requests wait.
+const DESCRIPTIONS_MAX: usize = 4;
+
 /// A worker marks its answer to a forwarded change with this header if it does not lead.
 const NOT_MADE: &str = "x-change-not-made";
 
@@ -64,6 +67,7 @@ struct Api {
     catalog: Option<CatalogApi>,
     /// A patch reads a config and then writes it, so two at once would lose one.
     patches: tokio::sync::Mutex<()>,
+    descriptions: tokio::sync::Semaphore,
     verifications: Arc<tokio::sync::Semaphore>,
     replays: Arc<tokio::sync::Semaphore>,
     take_overs: Arc<tokio::sync::Semaphore>,
@@ -88,6 +92,7 @@ pub(crate) fn service(
         tables,
         catalog,
         patches: Default::default(),
+        descriptions: tokio::sync::Semaphore::new(DESCRIPTIONS_MAX),
         verifications: Arc::new(tokio::sync::Semaphore::new(verify::VERIFICATIONS_MAX)),
         replays: Arc::new(tokio::sync::Semaphore::new(replay::REPLAYS_MAX)),
         take_overs: Arc::new(tokio::sync::Semaphore::new(take_over::TAKE_OVERS_MAX)),

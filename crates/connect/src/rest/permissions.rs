@@ -57,6 +57,8 @@ pub const ROUTES: &[Route] = &[
         .and(OTHER_GROUP),
     Route::new("DELETE", "/connectors/{connector}/offsets", "reset a connector's offsets", CHANGE)
         .and(OTHER_GROUP),
+    Route::new("GET", "/connectors/{connector}/tables", "describe a source's tables", CONFIG)
+        .and("shows the fields of the topics with READ"),
     Route::new("POST", "/connectors/{connector}/verify", "verify a connector", CONFIG)
         .and("READ on each compared topic"),
     Route::new("POST", "/connectors/{connector}/replay", "replay a table's dead letters", CHANGE)

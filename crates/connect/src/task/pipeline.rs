@@ -169,6 +169,14 @@ impl Pipeline {
         [&mut self.key.converter, &mut self.value.converter]
     }
 
+    /// The full class of the key's converter and of the value's, and whether their records name a schema.
+    pub(super) fn formats(&mut self) -> [(&'static str, bool); 2] {
+        [&mut self.key, &mut self.value].map(|step| {
+            let is_schemaless = step.converter.as_json().is_some_and(|it| !it.has_envelope);
+            (crate::convert::full_name(&step.class), !is_schemaless)
+        })
+    }
+
     /// Lets a sink that uses no key read a windowed table.
     pub(super) fn ignore_windows(&mut self) {
         self.key.converter.ignore_trailing_bytes();

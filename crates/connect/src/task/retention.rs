@@ -105,14 +105,27 @@ impl<'a> Tables<'a> {
         self.config.creation.rule(topic)?.configs.get(name).map(|it| it.trim())
     }
 
+    fn suits_compaction(&self, topic: &str) -> bool {
+        self.needed(topic) == Needed::LastOfKey
+            && [POLICY, TIME, SIZE].iter().all(|it| self.chosen(topic, it).is_none())
+            && self.chosen(topic, TIERED).is_none_or(|it| it.eq_ignore_ascii_case("false"))
+    }
+
+    /// Gives the settings with which the source would create a topic.
+    pub async fn rules(&self) -> impl Fn(&str) -> NewTopic {
+        let history_ms = history_ms(&self.admin).await;
+        move |topic| {
+            let rule = self.config.creation.rule(topic);
+            match history_ms.filter(|_| self.suits_compaction(topic)) {
+                Some(history_ms) => compacted(rule, history_ms),
+                None => rule.cloned().unwrap_or_default(),
+            }
+        }
+    }
+
     /// Creates the missing topics that compaction suits. If the brokers refuse, the topics are created as all others.
     pub async fn create(&self, topics: &[String]) -> Result<(), Error> {
-        let suits = |topic: &&String| {
-            self.needed(topic) == Needed::LastOfKey
-                && [POLICY, TIME, SIZE].iter().all(|it| self.chosen(topic, it).is_none())
-                && self.chosen(topic, TIERED).is_none_or(|it| it.eq_ignore_ascii_case("false"))
-        };
-        let topics: Vec<_> = topics.iter().filter(suits).cloned().collect();
+        let topics = Vec::from_iter(topics.iter().filter(|it| self.suits_compaction(it)).cloned());
         if topics.is_empty() {
             return Ok(());
         }

@@ -9,6 +9,7 @@ use super::signals::Signals;
 use super::supervisor::{End, Target, Task};
 use super::tolerance::Tolerance;
 use super::transactions::{self, Transactional};
+use super::verify::drops_tombstones;
 use crate::connector_config::ConnectorConfig;
 use crate::offsets::{Offsets, Partition, Store, check_flat};
 use headwater_connector::{Batch, Error, Json, Progress, Source, SourceContext, async_trait};
@@ -161,6 +162,9 @@ async fn run_once(
         ledger: Mutex::default(),
         is_awaited: Notify::new(),
     };
+    if drops_tombstones(config.common.given()) {
+        task.status.progress.set("drops_tombstones", true);
+    }
     let share = task.shared.budget.share();
     let ((sender, mut batches), (flights, landings)) =
         (mpsc::channel(1), mpsc::unbounded_channel());

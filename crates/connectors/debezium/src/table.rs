@@ -5,6 +5,7 @@ use crate::mask::Mask;
 use crate::settings::Common;
 use crate::{optional, required, transaction};
 use bytestring::ByteString;
+use headwater_connector::internal::TableSchemas;
 use headwater_connector::{Data, Error};
 use headwater_formats::{Schema, SchemaBuilder, Type, Value};
 
@@ -90,6 +91,12 @@ impl Table {
             fields: fields.iter().any(|it| !matches!(it, Field::Plain)).then_some(fields),
             placeholder: common.placeholder.clone(),
         })
+    }
+
+    /// The schemas for a scan. `parts` are the schema or database, and the table.
+    pub fn schemas(&self, parts: [&str; 2]) -> TableSchemas {
+        let key = self.key.as_ref().map(|(schema, _)| schema.clone());
+        TableSchemas::new(parts, key, self.envelope.clone())
     }
 
     /// The key of a row, which has a value for each column.

@@ -31,13 +31,19 @@ pub(crate) async fn run(config: &Config, context: &dyn ScanContext) -> Result<Wa
     for Listed { name, has_transactions } in &listed {
         let rows = estimates.get(name).copied().unwrap_or_default();
         let mut table = scan::table(&config.common, [&name.database, &name.table], rows, initial);
+        let definition = schema.table(name).map(|it| it.resolve(&task.charsets));
+        let layout = definition.map(|it| Layout::new(&task, name, &it));
+        if context.wants_schemas() {
+            table.schemas = layout.as_ref().map(|layout| match layout {
+                Ok(layout) => Ok(layout.table.schemas([&name.database, &name.table])),
+                Err(error) => Err(error.to_string()),
+            });
+        }
         if denied.contains(&name) {
             table = table.unreadable("the user lacks the permission SELECT");
         } else if !has_transactions {
             table = table.unreadable("it has no transactions, so a scan would block its writers");
-        } else if let Some(definition) = schema.table(name).map(|it| it.resolve(&task.charsets))
-            && let Ok(layout) = Layout::new(&task, name, &definition)
-        {
+        } else if let Some(Ok(layout)) = layout {
             table = expect_two_forms(table, &layout);
         }
         names.extend(context.wants(table).then_some(name));

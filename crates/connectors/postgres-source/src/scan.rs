@@ -1,12 +1,15 @@
 //! Reads the captured tables for a comparison with their topics.
 
-use crate::catalog::{self, Definition, Listed, Streamed};
+use crate::catalog::{Definition, Listed, Streamed};
 use crate::coverage::Coverage;
 use crate::position::{Position, Stored};
 use crate::settings::{Config, SnapshotMode};
+use crate::structure::Structures;
 use crate::task::Task;
+use crate::types::Types;
 use crate::{chunks, partitions, rights, snapshot};
 use headwater_connector::Difference::{Different, Extra, Missing};
+use headwater_connector::internal::TableSchemas;
 use headwater_connector::{Batch, Error, ScanContext, ScanTable, Watermark};
 use headwater_debezium::scan::{self, Initial};
 
@@ -21,9 +24,16 @@ pub(crate) async fn run(config: &Config, context: &dyn ScanContext) -> Result<Wa
     let mut wanted = Vec::new();
     for group in partitions::streamed(&mut wire, config).await?.chunks(snapshot::GROUP_TABLES_MAX) {
         let oids: Vec<_> = group.iter().map(|table| table.oid).collect();
-        let definitions = catalog::definitions(&mut wire, config, &oids).await?;
-        for (table, definition) in group.iter().zip(&definitions) {
-            if context.wants(describe(config, &coverage, table, definition)) {
+        let (definitions, types) = snapshot::define(&task, &mut wire, &oids).await?;
+        if context.wants_schemas() {
+            let tables = Vec::from_iter(group);
+            Structures::read(&mut wire, config, &tables).await?.describe(&task, &tables);
+        }
+        for (table, definition) in group.iter().zip(definitions) {
+            let mut described = describe(config, &coverage, table, &definition);
+            described.schemas =
+                context.wants_schemas().then(|| schemas(&task, table, definition, &types));
+            if context.wants(described) {
                 wanted.push(table.clone());
             }
         }
@@ -35,6 +45,21 @@ pub(crate) async fn run(config: &Config, context: &dyn ScanContext) -> Result<Wa
         config.partition(),
         move |offset| matches!(Stored::parse(Some(offset)), Ok(Stored::At(at)) if at.commit >= end),
     ))
+}
+
+fn schemas(
+    task: &Task<'_>,
+    table: &Listed,
+    definition: Definition,
+    types: &Types,
+) -> Result<TableSchemas, String> {
+    let layout = snapshot::layout(task, table, definition, types).map_err(|it| it.to_string())?;
+    let mut schemas = layout.table.schemas([&table.schema, &table.name]);
+    let columns = layout.definition.columns.iter().map(|it| &it.attribute);
+    let padded = columns.filter(|it| types.is_padded(it.type_oid));
+    let names = &task.config.common.field_names;
+    schemas.padded.extend(padded.map(|it| String::from(names.field(&it.name))));
+    Ok(schemas)
 }
 
 fn describe(

@@ -290,7 +290,7 @@ pub(crate) async fn note_keys(task: &Task<'_>, tables: &[Listed]) -> Result<(), 
 }
 
 /// The definitions of tables, and the types of their columns.
-async fn define(
+pub(crate) async fn define(
     task: &Task<'_>,
     wire: &mut Wire,
     oids: &[u32],

@@ -103,6 +103,16 @@ impl Types {
         matches!(self.by_oid.get(&oid), Some(PgType::Domain { .. }))
     }
 
+    /// Whether the type is `char(n)`, or a domain over it.
+    pub(crate) fn is_padded(&self, oid: u32) -> bool {
+        let base = |ty: &&PgType| match ty {
+            PgType::Domain { base, .. } => self.by_oid.get(base),
+            _ => None,
+        };
+        let mut chain = std::iter::successors(self.by_oid.get(&oid), base).take(TYPE_DEPTH_MAX);
+        chain.any(|ty| matches!(ty, PgType::Base(name) if name == "bpchar"))
+    }
+
     fn kind_within(&self, config: &Config, oid: u32, modifier: i32, depth: usize) -> Kind {
         let unknown = Kind::Unknown(config.common.binaries);
         let Some(depth) = depth.checked_sub(1) else { return unknown };

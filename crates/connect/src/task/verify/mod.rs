@@ -12,10 +12,11 @@ mod report;
 mod scan;
 mod sorter;
 mod spelling;
+mod tables;
 mod topics;
 mod transforms;
 
-pub(super) use transforms::drops_deletes;
+pub(super) use transforms::{drops_deletes, drops_tombstones};
 
 use super::clients::Reader;
 use super::supervisor::guarded;

@@ -3,8 +3,10 @@
 use super::comparison::Comparison;
 use super::{Phase, show};
 use crate::offsets::{Offsets, Partition};
+use crate::task::retention::Tables;
+use headwater_connector::internal::Needed;
 use headwater_connector::{
-    Batch, Error, Json, Progress, ScanContext, ScanTable, SourceContext, async_trait,
+    Batch, ByteString, Error, Json, Progress, ScanContext, ScanTable, SourceContext, async_trait,
 };
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -20,6 +22,8 @@ pub(super) struct Scan<'a> {
     tables: Mutex<Vec<ScanTable>>,
     /// The comparison, and the number of rows so far.
     rows: tokio::sync::Mutex<(Option<&'a mut Comparison>, u64)>,
+    /// With it, the scan also asks for the schemas.
+    pub topics: Option<&'a Tables<'a>>,
 }
 
 impl<'a> Scan<'a> {
@@ -36,7 +40,7 @@ impl<'a> Scan<'a> {
         let rows_estimate = tables.iter().map(|it| it.rows_estimate).fold(0, u64::saturating_add);
         let (unused, tables, rows) =
             (Progress::default(), Mutex::default(), (comparison, 0).into());
-        Self { name, offsets, progress, unused, wanted, rows_estimate, tables, rows }
+        Self { name, offsets, progress, unused, wanted, rows_estimate, tables, rows, topics: None }
     }
 
     /// The tables that the source has named.
@@ -50,6 +54,10 @@ impl ScanContext for Scan<'_> {
         let is_wanted = table.unreadable.is_none() && self.wanted.contains(&table.name);
         self.tables.lock().push(table);
         is_wanted
+    }
+
+    fn wants_schemas(&self) -> bool {
+        self.topics.is_some()
     }
 }
 
@@ -81,6 +89,10 @@ impl SourceContext for Scan<'_> {
         show(self.progress, Phase::Scanning, *done, self.rows_estimate);
         tokio::task::yield_now().await;
         Ok(())
+    }
+
+    fn note_table(&self, topic: &ByteString, needed: Needed) {
+        self.topics.inspect(|it| it.note(topic, needed));
     }
 
     fn committed(&self, partition: &Json) -> Option<Json> {

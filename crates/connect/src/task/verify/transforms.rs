@@ -15,6 +15,8 @@ pub(super) struct Transforms {
     /// The fields that are copied from the envelope into the row.
     pub added: BTreeSet<String>,
     pub drops_deletes: bool,
+    /// No record without a value follows a delete.
+    drops_tombstones: bool,
     /// A transform replaces envelopes by their rows.
     pub unwraps: bool,
 }
@@ -37,6 +39,7 @@ impl Transforms {
         let mut unwrapped = None;
         // These say which records show a delete.
         let (mut has_deletes, mut has_tombstones) = (true, true);
+        let mut ends_with_null = sends_tombstones(config);
         for alias in items(config.get("transforms")) {
             let own = below(config, &format!("transforms.{alias}."));
             let get = |name: &str| own.get(name).map(|it| it.trim()).filter(|it| !it.is_empty());
@@ -61,8 +64,10 @@ impl Transforms {
             });
             match (name, side) {
                 ("InsertHeader" | "DropHeaders" | "SetSchemaMetadata", _) => {}
-                ("TombstoneHandler", _) => has_tombstones = false,
-                ("Filter", _) if scope == Scope::Tombstones => has_tombstones = false,
+                ("TombstoneHandler", _) => (has_tombstones, ends_with_null) = (false, false),
+                ("Filter", _) if scope == Scope::Tombstones => {
+                    (has_tombstones, ends_with_null) = (false, false);
+                }
                 ("RegexRouter" | "ByLogicalTableRouter" | "ToLogicalTopicRouter" | "Filter", _)
                     if is_by_topic =>
                 {
@@ -86,6 +91,11 @@ impl Transforms {
                     has_deletes = mode.starts_with("rewrite");
                     has_tombstones =
                         mode != "drop" || (has_tombstones && drops.as_deref() == Some("false"));
+                    ends_with_null = match mode {
+                        "drop" | "rewrite" => ends_with_null && drops.as_deref() == Some("false"),
+                        "rewrite-with-tombstone" => ends_with_null,
+                        _ => true,
+                    };
                     unwrapped = Some(condition);
                 }
                 (_, "Key") if is_by_topic => {}
@@ -104,7 +114,8 @@ impl Transforms {
         config.insert("transforms".to_owned(), routers.join(","));
         let routers = Chain::new(&config).map_err(|it| crate::config::joined(&it))?;
         let drops_deletes = !has_deletes && !has_tombstones;
-        Ok(Self { routers, added, drops_deletes, unwraps: unwrapped.is_some() })
+        let (drops_tombstones, unwraps) = (!ends_with_null, unwrapped.is_some());
+        Ok(Self { routers, added, drops_deletes, drops_tombstones, unwraps })
     }
 
     /// The topic after the transforms. It is `None` if they drop its records.
@@ -117,6 +128,16 @@ impl Transforms {
 /// Whether the transforms are known to leave no record of a delete.
 pub(in crate::task) fn drops_deletes(config: &Properties) -> bool {
     Transforms::new(config).is_ok_and(|it| it.drops_deletes)
+}
+
+/// Whether a delete is known to leave no record without a value.
+pub(in crate::task) fn drops_tombstones(config: &Properties) -> bool {
+    Transforms::new(config).is_ok_and(|it| it.drops_tombstones)
+}
+
+/// Whether the source itself sends a tombstone after a delete.
+pub(super) fn sends_tombstones(config: &Properties) -> bool {
+    config.get("tombstones.on.delete").is_none_or(|it| !it.trim().eq_ignore_ascii_case("false"))
 }
 
 fn items(list: Option<&String>) -> impl Iterator<Item = &str> {
@@ -156,6 +177,22 @@ mod tests {
         }
         let line = format!("{UNWRAP} a.add.fields=op,source.ts_ms,lsn:at b.type=Flatten$Value");
         assert_eq!(Vec::from_iter(new(&line).unwrap().added), ["__at", "__op", "__source_ts_ms"]);
+    }
+
+    #[test]
+    fn tombstones_are_dropped_unless_a_null_value_remains() {
+        for (settings, expected) in [
+            ("", false),
+            ("a.delete.tombstone.handling.mode=rewrite", true),
+            ("a.delete.tombstone.handling.mode=rewrite-with-tombstone", false),
+            ("a.delete.handling.mode=rewrite", true),
+            ("a.delete.handling.mode=rewrite a.drop.tombstones=false", false),
+            ("a.drop.tombstones=true", true),
+            ("b.type=TombstoneHandler", true),
+        ] {
+            let transforms = new(&format!("{UNWRAP} {settings}")).unwrap();
+            assert_eq!(transforms.drops_tombstones, expected, "{settings}");
+        }
     }
 
     #[test]
