@@ -82,6 +82,12 @@ pub const ASSERT_TIME_MAX: Duration = Duration::from_secs(60);
 /// A statement waits so long for the registry or for Connect.
 pub const SERVICE_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// `CREATE TABLES` waits so long for a topic that only the connector can create.
+pub const CONNECTOR_TOPICS_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// A statement waits so long for facts that only give a warning.
+pub const ADVICE_TIME_MAX: Duration = Duration::from_secs(3);
+
 /// A persistent query waits so long for the registry, because it holds up the other queries of its thread.
 pub const REGISTRY_STALL_MAX: Duration = Duration::from_secs(3);
 

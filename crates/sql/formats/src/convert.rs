@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 const FILLED_MAX: usize = 1 << 20;
 
 /// The name of Debezium's struct for a decimal whose scale differs from value to value.
-const VARIABLE_DECIMAL: &str = "io.debezium.data.VariableScaleDecimal";
+pub(crate) const VARIABLE_DECIMAL: &str = "io.debezium.data.VariableScaleDecimal";
 
 pub(crate) enum Conversion {
     /// The kind tells the narrow numbers apart, which SQL lacks.

@@ -29,6 +29,7 @@
 //! Equal keys have equal bytes. A record never counts as bad because the registry is down. The crate must not use
 //! ksqlDB's code or wording, which are not open source.
 
+mod cdc;
 mod convert;
 mod delimited;
 mod derive;
@@ -48,6 +49,8 @@ mod spec;
 mod watch;
 mod writer;
 
+#[doc(hidden)]
+pub use cdc::{CdcField, cdc_fields, infinity};
 #[doc(hidden)]
 pub use error::Error;
 #[doc(hidden)]

@@ -2,8 +2,8 @@
 //!
 //! Sparse JSON and records from before a new column are ordinary, and must cause no warning.
 
-use crate::Layout;
 use crate::layout::contains;
+use crate::{Layout, infinity};
 use headwater_formats::Value;
 use headwater_sql_syntax::{Identifier, SqlType};
 use parking_lot::Mutex;
@@ -220,7 +220,7 @@ impl Watch {
 
 fn is_far(value: &Value) -> bool {
     match value {
-        Value::Timestamp(millis) => millis.unsigned_abs() >= FAR_MS,
+        Value::Timestamp(millis) => millis.unsigned_abs() >= FAR_MS && infinity(*millis).is_none(),
         Value::Array(items) | Value::Struct(items) => items.iter().any(is_far),
         Value::Map(entries) => entries.iter().any(|(_, value)| is_far(value)),
         _ => false,

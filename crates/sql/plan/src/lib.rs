@@ -40,6 +40,7 @@
 
 mod binder;
 mod catalog;
+mod cdc;
 mod data;
 mod decide;
 mod group;
@@ -65,11 +66,13 @@ pub use binder::{Binder, Calculation, RowSize};
 #[doc(hidden)]
 pub use catalog::{Catalog, Change};
 #[doc(hidden)]
+pub use cdc::Cdc;
+#[doc(hidden)]
 pub use data::{decode as decode_row, encode as encode_row};
 #[doc(hidden)]
 pub use decide::{
-    Decision, Environment, Inserter, NewRecord, NewRow, NewSchema, NewTopic, TopicInfo, plan,
-    topics_named,
+    Captured, Decision, Environment, Inserter, NewRecord, NewRow, NewSchema, NewTopic, TopicInfo,
+    plan, plan_tables, topics_named,
 };
 #[doc(hidden)]
 pub use items::Item;

@@ -1,5 +1,6 @@
 //! Turns the records of a source's topic into rows.
 
+use crate::cdc::{AFTER, DeleteCheck, Unpacker};
 use crate::data::{Key, Row, Rows};
 use crate::key_check::KeyCheck;
 use crate::relation::Context;
@@ -29,7 +30,8 @@ pub(crate) fn rows(
     // A source table has a changelog and no sink, so the rule is set here.
     handle_rejected(cx, topology)?;
     let new = |used| -> Result<_, SqlError> {
-        let mut reader = SourceReader::new(source, cx.runtime, cx.settings)?.only(source, used);
+        let mut reader =
+            SourceReader::of(source, used, cx.runtime, cx.settings)?.only(source, used);
         if cx.keeps_units {
             reader.keys.keep_units();
             reader.values.keep_units();
@@ -37,8 +39,10 @@ pub(crate) fn rows(
         Ok(reader)
     };
     let mut reader = new(used)?;
-    reader.keys.watch(watch(cx, source, Part::Key, used));
-    reader.values.watch(watch(cx, source, Part::Value, used));
+    let (records, expected) =
+        reader.unpacker.as_ref().map_or((source, used), |it| (&it.records, &it.expected));
+    reader.keys.watch(watch(cx, records, Part::Key, expected));
+    reader.values.watch(watch(cx, records, Part::Value, expected));
     let mut time: Option<RawTime> = None;
     if reader.clock.is_some() {
         // A task asks for the time first, to choose among its partitions. It also commits that time.
@@ -48,11 +52,14 @@ pub(crate) fn rows(
             decoded.and_then(|decoded| peeker.time(&decoded, record).ok()).unwrap_or(-1)
         }));
     }
-    let check = KeyCheck::new(cx, source)?;
+    let (check, deletes) = (KeyCheck::new(cx, source)?, DeleteCheck::new(source, cx.runtime)?);
     Ok(topology.raw_source(&source.topic, time, move |record, partition, offset| {
         let found = reader.read(record, partition, offset).map_err(failure)?;
         if let Some((check, (key, ..))) = check.as_ref().zip(found.as_ref()) {
             check.check(key, record.key, partition, offset);
+        }
+        if let Some((deletes, (_, row, _))) = deletes.as_ref().zip(found.as_ref()) {
+            deletes.check(partition, record.value.filter(|_| row.is_some()));
         }
         Ok(found)
     }))
@@ -83,6 +90,7 @@ pub struct SourceReader {
     kind: SourceKind,
     keys: RowReader,
     values: RowReader,
+    unpacker: Option<Unpacker>,
     /// The names of the key's columns, and of the value's.
     names: [Vec<String>; 2],
     keys_count: usize,
@@ -112,9 +120,20 @@ impl SourceReader {
     /// # Errors
     /// The definition or a setting is not valid.
     pub fn new(source: &Source, runtime: &Runtime, settings: &Settings) -> Result<Self, SqlError> {
+        Self::of(source, &vec![true; source.columns.len()], runtime, settings)
+    }
+
+    fn of(
+        source: &Source,
+        used: &[bool],
+        runtime: &Runtime,
+        settings: &Settings,
+    ) -> Result<Self, SqlError> {
+        let unpacker = Unpacker::new(source, used, &runtime.log);
+        let records = unpacker.as_ref().map_or(source, |it| &it.records);
         let is_strict = settings.flag(STRICT_BOOLEANS)?.unwrap_or(false);
         let reader = |part| {
-            let reader = source.with_layout(part, |layout| layout.reader(&runtime.registry));
+            let reader = records.with_layout(part, |layout| layout.reader(&runtime.registry));
             reader.map(|it| if is_strict { it.with_strict_booleans() } else { it })
         };
         let headers = source.columns.iter().enumerate().filter_map(|(index, it)| match &it.role {
@@ -127,6 +146,7 @@ impl SourceReader {
             kind: source.kind,
             keys: reader(Part::Key).map_err(refusal)?,
             values: reader(Part::Value).map_err(refusal)?,
+            unpacker,
             names: [Part::Key, Part::Value]
                 .map(|part| source.part(part).into_iter().map(|it| it.name).collect()),
             keys_count: source.keys_count(),
@@ -162,7 +182,9 @@ impl SourceReader {
         let is_used = |index: usize| used.get(index) == Some(&true) || clock == Some(index);
         let values = source.columns.iter().enumerate().filter(|(_, it)| it.role == Role::Value);
         let values = Vec::from_iter(values.map(|(index, _)| is_used(index)));
-        self.values.ignore(&|index| values.get(index) == Some(&false));
+        if self.unpacker.is_none() {
+            self.values.ignore(&|index| values.get(index) == Some(&false));
+        }
         self.copies_key = (0..self.keys_count).any(is_used);
         self
     }
@@ -231,6 +253,8 @@ impl SourceReader {
     #[cold]
     fn misfit(&self, part: Part, reason: &str) -> String {
         let [keys, values] = &self.names;
+        let inner = reason.strip_prefix(AFTER).and_then(|it| it.strip_prefix('.'));
+        let reason = inner.filter(|_| self.unpacker.is_some()).unwrap_or(reason);
         let names = if part == Part::Key { keys } else { values };
         let is_at_fault = |name: &&String| {
             let rest = reason.strip_prefix(name.as_str());
@@ -244,6 +268,9 @@ impl SourceReader {
         let fix = if part == Part::Key {
             "A key cannot change: drop the stream or table and its queries, and create them again \
              with the right key format and a type that holds all keys, such as BIGINT."
+        } else if self.unpacker.is_some() {
+            "Take the current types with CREATE OR REPLACE TABLES, and raise its NUMERIC_SCALE for more \
+             digits. Then TERMINATE the query, repeat its statement with OR REPLACE, and run RESET QUERY."
         } else {
             "Declare a type that holds all values with CREATE OR REPLACE. Then TERMINATE the query, \
              repeat its statement with OR REPLACE, and run RESET QUERY."
@@ -261,6 +288,20 @@ impl SourceReader {
         }
     }
 
+    #[inline]
+    fn read_value(
+        &self,
+        partition: i32,
+        bytes: &[u8],
+        row: &mut Vec<Value>,
+    ) -> Result<bool, Error> {
+        let Some(unpacker) = &self.unpacker else {
+            return self.values.read_in(partition, bytes, row);
+        };
+        let mut fields = Vec::new();
+        Ok(self.values.read_in(partition, bytes, &mut fields)? && unpacker.unpack(fields, row)?)
+    }
+
     fn decode(&self, record: RawRecord<'_>, partition: i32) -> Result<Decoded, (Part, Error)> {
         let mut key = Key::default();
         if let Some(mut bytes) = record.key {
@@ -275,6 +316,9 @@ impl SourceReader {
                     .read_in(partition, bytes, &mut key.values)
                     .map_err(|error| (Part::Key, error))?;
             }
+            if let Some(unpacker) = &self.unpacker {
+                unpacker.clean_key(&mut key.values);
+            }
         }
         let mut row = Vec::with_capacity(self.columns_count + SPARE_FIELDS);
         if self.copies_key {
@@ -282,10 +326,9 @@ impl SourceReader {
         }
         row.resize(self.keys_count, Value::Null);
         let has_value = match record.value {
-            Some(bytes) => self
-                .values
-                .read_in(partition, bytes, &mut row)
-                .map_err(|error| (Part::Value, error))?,
+            Some(bytes) => {
+                self.read_value(partition, bytes, &mut row).map_err(|error| (Part::Value, error))?
+            }
             None => false,
         };
         if has_value {

@@ -1,7 +1,7 @@
 //! The definition of a stream or a table. The catalog stores it, so its serde names stay.
 
-use crate::GeneratedKey;
 use crate::runtime::refusal;
+use crate::{Cdc, GeneratedKey};
 use headwater_formats::Value;
 use headwater_sql_expr::TimePattern;
 use headwater_sql_formats::{FormatSpec, Layout, Part, Times, TimesByName};
@@ -42,6 +42,9 @@ pub struct Source {
     /// The meaning of the key column, if a view has generated it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generated_key: Option<GeneratedKey>,
+    /// The form of the records, if `CREATE TABLES` has made it. An older release refuses a record with this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cdc: Option<Cdc>,
 }
 
 /// The windows in the keys of a topic. A key's bytes end with the start of its window. In a session,

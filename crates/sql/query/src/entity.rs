@@ -160,8 +160,13 @@ pub fn current_status(
     let status =
         json!({"status": "SUCCESS", "message": decision.message, "queryId": decision.query_id});
     let id = command_id(statement);
-    let members =
-        json!({"commandId": id, "commandStatus": status, "commandSequenceNumber": sequence});
+    let warnings = Json::from_iter(decision.warnings.iter().map(|it| json!({"message": it})));
+    let members = json!({
+        "commandId": id,
+        "commandStatus": status,
+        "commandSequenceNumber": sequence,
+        "warnings": warnings,
+    });
     entity("currentStatus", text, members)
 }
 
@@ -176,6 +181,7 @@ pub fn command_id(statement: &Statement) -> String {
     match statement {
         Statement::Create(it) => source(it.kind, &it.name, "create"),
         Statement::CreateAs(it) => source(it.kind, &it.name, "create"),
+        Statement::CreateTables(it) => format!("tables/{}/create", Quoted(&it.connector.text)),
         Statement::InsertInto { target, .. } => source(SourceKind::Stream, target, "create"),
         Statement::Alter { kind, name, .. } => source(*kind, name, "alter"),
         Statement::Drop { kind, name, .. } => source(*kind, name, "drop"),
@@ -183,7 +189,7 @@ pub fn command_id(statement: &Statement) -> String {
         Statement::DropType { name, .. } => format!("type/{}/drop", name.text),
         Statement::Pause(id) => query("pause", id),
         Statement::Resume(id) => query("resume", id),
-        Statement::ResetQuery(id) => format!("reset/{}/execute", id.text),
+        Statement::ResetQuery { id, .. } => format!("reset/{}/execute", id.text),
         Statement::Terminate(id) => query("terminate", id),
         _ => "cluster/statement/execute".to_owned(),
     }

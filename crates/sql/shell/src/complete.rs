@@ -82,7 +82,13 @@ impl Names {
         let keywords = || keywords().map(|keyword| -> &str { keyword });
         let mut candidates: Vec<&str> = match previous.as_str() {
             "" => keywords().collect(),
-            "FROM" | "JOIN" | "INTO" | "STREAM" | "TABLE" | "DESCRIBE" => sources().collect(),
+            "CREATE" | "DROP" | "REPLACE" | "MATERIALIZED" | "TABLES" => keywords().collect(),
+            "FROM" if before.split_whitespace().any(|it| it.eq_ignore_ascii_case("TABLES")) => {
+                vec!["CONNECTOR"]
+            }
+            "FROM" | "JOIN" | "INTO" | "STREAM" | "TABLE" | "VIEW" | "DESCRIBE" => {
+                sources().collect()
+            }
             "FUNCTION" => functions().collect(),
             "PAUSE" | "RESUME" | "QUERY" | "TERMINATE" | "EXPLAIN" => {
                 self.queries.iter().map(String::as_str).collect()
@@ -148,6 +154,9 @@ mod tests {
             ("DESCRIBE FUNC|", "FUNCTION FUNCTIONS"),
             ("DESCRIBE FUNCTION |", "TRIM"),
             ("TERMINATE C|", "CTAS_1"),
+            ("CREATE MAT|", "MATERIALIZED"),
+            ("DROP MATERIALIZED VIEW T|", "TRIPS"),
+            ("create tables from c|", "connector"),
         ] {
             let (_, words) = names.complete(&line.replace('|', ""), line.find('|').unwrap());
             assert_eq!(words.join(" "), expected, "{line}");

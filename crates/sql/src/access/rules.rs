@@ -2,7 +2,7 @@
 //!
 //! The table is also an exhaustive `match`, so a new statement does not compile without an entry.
 
-use headwater_sql_syntax::{Describe, Listing, Name, SourceKind, Statement};
+use headwater_sql_syntax::{CreateAs, Describe, Listing, Name, SourceKind, Statement};
 
 /// The entry of one statement.
 pub(crate) struct Rule {
@@ -45,6 +45,12 @@ rules! {
         "READ on the topic. It decodes a record only with DESCRIBE on a subject that has its schema";
     Statement::Create(it) => "CREATE STREAM/TABLE", source(it.kind, &it.name),
         "READ on the topic; CREATE if it is new. Only with WRITE does it register a schema";
+    Statement::CreateTables(it) => "CREATE TABLES", named("tables of the connector", &it.connector),
+        "DESCRIBE_CONFIGS on the connector. It leaves out a table without READ on its topic, or without CREATE if that is new";
+    Statement::CreateAs(CreateAs { name, is_view: true, .. }) => "CREATE MATERIALIZED VIEW", named("table", name),
+        "READ on the sources, WRITE on its topic; CREATE if that is new";
+    Statement::Drop { name, is_view: true, .. } => "DROP MATERIALIZED VIEW", named("table", name),
+        "control of it and of its query, and DELETE on its topic";
     Statement::CreateAs(it) => "CREATE AS SELECT", source(it.kind, &it.name),
         "READ on the sources, WRITE on the sink; CREATE if the sink is new";
     Statement::InsertInto { target, .. } => "INSERT SELECT", named("stream", target),
@@ -64,7 +70,7 @@ rules! {
     Statement::Resume(id) => "RESUME", query(id.as_ref()), "control of each query";
     Statement::Terminate(id) => "TERMINATE", query(id.as_ref()),
         "control of each query. Only its caller can end a push query";
-    Statement::ResetQuery(id) => "RESET QUERY", query(Some(id)),
+    Statement::ResetQuery { id, .. } => "RESET QUERY", query(Some(id)),
         "control of it, READ on the sources, WRITE on the sink; CREATE if the sink was deleted";
     Statement::List(Listing::Streams { .. } | Listing::Tables { .. })
     | Statement::Describe(Describe::Sources { .. }) => "LIST STREAMS/TABLES", None,

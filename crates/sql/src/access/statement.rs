@@ -74,7 +74,7 @@ fn changed_object(statement: &Statement) -> Option<String> {
         Statement::Pause(Some(id))
         | Statement::Resume(Some(id))
         | Statement::Terminate(Some(id))
-        | Statement::ResetQuery(id) => (QUERY, id),
+        | Statement::ResetQuery { id, .. } => (QUERY, id),
         _ => return None,
     };
     Some(format!("{prefix}{text}"))

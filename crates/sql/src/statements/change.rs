@@ -2,9 +2,12 @@
 //!
 //! The server creates nothing for a statement that it refuses. It deletes a topic only after the commit.
 
+use super::completeness;
 use crate::access::{check_effects, check_names};
-use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, Run, Start, User};
-use crate::limits::{CHANGE_TIME_MAX, CLEANUP_TIME_MAX, PERSISTENT_QUERIES_MAX, RETRY_PAUSE};
+use crate::catalogue::{Content, ENDED, PROGRESS, QUERY, RUN, Run, Start, User, Warnings};
+use crate::limits::{
+    CHANGE_TIME_MAX, CLEANUP_TIME_MAX, PERSISTENT_QUERIES_MAX, QUERY_WARNINGS_MAX, RETRY_PAUSE,
+};
 use crate::persistent::{self, Queries};
 use crate::refusal::{Outcome, Refusal};
 use crate::session::{Session, starts_at_end};
@@ -16,17 +19,21 @@ use headwater_producer::Record;
 use headwater_registry_client::Deletion;
 use headwater_settings::internal::full_name;
 use headwater_sql_formats::Part;
-use headwater_sql_plan::{Catalog, Change, Decision, NewRecord, Query, QueryKind, plan};
+use headwater_sql_plan::{
+    Captured, Catalog, Change, Decision, NewRecord, Query, QueryKind, plan, plan_tables,
+};
 use headwater_sql_syntax::{Name, Statement};
 use headwater_streams::core::TopicKind;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Gives the decision, and the sequence number from which on a server has the change.
+/// Gives the decision, and the sequence number from which on a server has the change. `captured` has the tables
+/// of `CREATE TABLES`.
 pub(super) async fn apply(
     shared: &Arc<Shared>,
     session: &Session,
     statement: &Statement,
+    captured: Option<Arc<Captured>>,
 ) -> Outcome<(Decision, u64)> {
     if let Statement::Terminate(Some(id)) = statement
         && shared.pushes.close(&id.text, session.caller.principal())
@@ -35,9 +42,10 @@ pub(super) async fn apply(
         return Ok((Decision { message, ..Decision::default() }, shared.catalogue.now().sequence));
     }
     let (mut turn, began) = (shared.catalogue.turn().await, Instant::now());
-    let (before, decision) = loop {
+    let (before, mut decision) = loop {
         let before = turn.begin().await?;
-        let (decision, changes) = prepare(shared, session, statement, &before).await?;
+        let (decision, changes) =
+            prepare(shared, session, statement, captured.clone(), &before).await?;
         if changes.is_empty() || turn.commit(changes).await? {
             break (before, decision);
         }
@@ -56,6 +64,10 @@ pub(super) async fn apply(
             Refusal::failed(format_args!("the source is dropped, but its cleanup failed: {error}"))
         })?;
     }
+    if matches!(statement, Statement::Create(_) | Statement::CreateTables(_)) {
+        let warnings = completeness::of_new_tables(shared, &decision, &after.catalog).await;
+        decision.warnings.extend(warnings);
+    }
     Ok((decision, after.sequence))
 }
 
@@ -68,7 +80,8 @@ pub(super) async fn insert(
     if !shared.config.guards.allows_inserts {
         return Err(Refusal::bad_statement("ksql.insert.into.values.enabled is false"));
     }
-    let (decision, topics) = decide(shared, session, &statement, &shared.catalogue.now()).await?;
+    let (decision, topics) =
+        decide(shared, session, &statement, None, &shared.catalogue.now()).await?;
     for topic in &decision.writes {
         topics::existing(&topics, topic)?;
     }
@@ -91,16 +104,24 @@ async fn decide(
     shared: &Arc<Shared>,
     session: &Session,
     statement: &Statement,
+    captured: Option<Arc<Captured>>,
     content: &Arc<Content>,
 ) -> Outcome<(Decision, Topics)> {
-    let names = check_names(shared, session, statement, content).await?;
+    let mut names = check_names(shared, session, statement, content).await?;
+    names.extend(captured.iter().flat_map(|it| it.topics()).map(|it| it.0.clone()));
     let topics = topics::find(&shared.admin, names).await?;
     let (shared, session) = (Arc::clone(shared), session.clone());
     let (statement, content) = (statement.clone(), Arc::clone(content));
     blocking(move || {
-        let mut decision = shared.with_environment(&session, &topics, content.sequence, |it| {
-            plan(&statement, &content.catalog, it)
-        })?;
+        let mut decision =
+            shared.with_environment(&session, &topics, content.sequence, |it| {
+                match (&statement, &captured) {
+                    (Statement::CreateTables(create), Some(captured)) => {
+                        plan_tables(create, captured, &content.catalog, it)
+                    }
+                    _ => plan(&statement, &content.catalog, it),
+                }
+            })?;
         check_effects(&shared, &session.caller, &statement, &mut decision, &content)?;
         Ok((decision, topics))
     })
@@ -112,9 +133,10 @@ async fn prepare(
     shared: &Arc<Shared>,
     session: &Session,
     statement: &Statement,
+    captured: Option<Arc<Captured>>,
     before: &Arc<Content>,
 ) -> Outcome<(Decision, Vec<Change>)> {
-    let (mut decision, topics) = decide(shared, session, statement, before).await?;
+    let (mut decision, topics) = decide(shared, session, statement, captured, before).await?;
     for topic in &decision.delete_topics {
         topics::check_deletable(&shared.admin, topic).await?;
     }
@@ -128,7 +150,7 @@ async fn prepare(
         )));
     }
     // These two may lengthen the record of a query that exists.
-    if !matches!(statement, Statement::Resume(_) | Statement::ResetQuery(_)) {
+    if !matches!(statement, Statement::Resume(_) | Statement::ResetQuery { .. }) {
         check_budget(shared, before, &after, &decision.changes)?;
     }
     // A server must know a query's run before the query, and longer than the query.
@@ -137,13 +159,14 @@ async fn prepare(
     for change in &decision.changes {
         changes.extend(before.creator_record(change, caller)?);
     }
+    let mut warnings = Vec::new();
     for id in changed_queries(&decision) {
         match (after.query(&Name::new(id)), before.runs.get(id)) {
             (Ok(query), Some(run)) if matches!(statement, Statement::Resume(_)) => {
                 persistent::check_progress(shared, query, run).await?;
             }
             (Ok(_), _) if matches!(statement, Statement::Pause(_) | Statement::Resume(_)) => {}
-            (Ok(query), old) if matches!(statement, Statement::ResetQuery(_)) => {
+            (Ok(query), old) if matches!(statement, Statement::ResetQuery { .. }) => {
                 let damaged = || {
                     Refusal::bad_statement(
                         "the catalog's record of the query's run is damaged; terminate the query",
@@ -154,15 +177,22 @@ async fn prepare(
                 replaces.retain(|application| before.ended.contains_key(application));
                 replaces.push(old.application.clone());
                 persistent::check_sink(shared, query, &topics).await?;
+                let lost = completeness::of_reset(shared, query, statement, &topics).await?;
                 let run = Run { replaces, creator: old.creator.clone(), ..new_run(shared, id) };
                 let run = run_of(shared, query, Some(&run), &topics).await?;
-                changes.push(run.versioned(query).record(format!("{RUN}{id}"))?);
                 last.push(Change { key: format!("{PROGRESS}{id}"), value: None });
-                last.extend(before.warnings_removal(id));
+                last.extend(warnings_record(id, &run, &lost)?.or(before.warnings_removal(id)));
+                changes.push(run.versioned(query).record(format!("{RUN}{id}"))?);
+                warnings.extend(lost);
                 last.push(old.record(format!("{ENDED}{}", old.application))?);
             }
-            (Ok(query), run) => {
-                let mut run = run_of(shared, query, run, &topics).await?;
+            (Ok(query), old) => {
+                let mut run = run_of(shared, query, old, &topics).await?;
+                if old.is_none() {
+                    let found = completeness::of_new_query(shared, query, &topics).await?;
+                    last.extend(warnings_record(id, &run, &found)?);
+                    warnings.extend(found);
+                }
                 run.creator = caller.cloned().map(User).or(run.creator);
                 changes.push(run.versioned(query).record(format!("{RUN}{id}"))?);
             }
@@ -176,9 +206,10 @@ async fn prepare(
             }
         }
     }
+    decision.warnings.extend(warnings);
     for topic in &decision.create_topics {
         let new = NewTopic {
-            partitions: Some(topic.partitions),
+            partitions: Some(topic.partitions).filter(|count| *count > 0),
             replication_factor: topic.replicas,
             configs: topic.configs.iter().cloned().collect(),
             ..Default::default()
@@ -192,6 +223,13 @@ async fn prepare(
         decision.changes.iter().map(|it| Change { key: it.key.clone(), value: it.value.clone() });
     changes.extend(own.chain(last));
     Ok((decision, changes))
+}
+
+/// The record with the first warnings of a run.
+fn warnings_record(id: &str, run: &Run, texts: &[String]) -> Outcome<Option<Change>> {
+    let mut warnings = Warnings::new(&run.application);
+    warnings.texts.extend(texts.iter().take(QUERY_WARNINGS_MAX).cloned());
+    (!texts.is_empty()).then(|| warnings.record(id)).transpose()
 }
 
 fn check_budget(shared: &Shared, before: &Content, after: &Catalog, changes: &[Change]) -> Outcome {

@@ -93,8 +93,11 @@ impl Script<'_> {
     }
 
     /// Requires a permission on the cluster, unless Connect confirms that it applies the caller's ACLs.
-    async fn check_caller(&self, statement: &Statement) -> Outcome {
-        let is_read = matches!(statement, Statement::List(_) | Statement::Describe(_));
+    pub(super) async fn check_caller(&self, statement: &Statement) -> Outcome {
+        let is_read = !matches!(
+            statement,
+            Statement::CreateConnector { .. } | Statement::DropConnector { .. }
+        );
         let operation = if is_read { Operation::Describe } else { Operation::Alter };
         let caller = &self.session.caller;
         if caller.allows(operation, Resource::Cluster) {
@@ -163,7 +166,7 @@ impl Script<'_> {
         Ok(("connector_list", json!({"connectors": each.collect::<Json>()})))
     }
 
-    async fn call(&self, method: &str, path: &str, body: Option<Json>) -> Outcome<Json> {
+    pub(super) async fn call(&self, method: &str, path: &str, body: Option<Json>) -> Outcome<Json> {
         let missing = || {
             let setting = full_name("sql", URL.name);
             Refusal::bad_statement(format!("connectors need the setting {setting}"))
@@ -204,7 +207,7 @@ impl Script<'_> {
     }
 }
 
-fn path(connector: &Name) -> String {
+pub(super) fn path(connector: &Name) -> String {
     let encoded = connector.text.bytes().map(|byte| match byte.is_ascii_alphanumeric() {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),

@@ -1,7 +1,9 @@
 //! Runs the statements of one request to `/ksql`, in their order, until one fails.
 
+mod captured;
 mod change;
 mod cluster;
+mod completeness;
 mod connectors;
 
 pub(crate) use change::borrowed;
@@ -177,7 +179,11 @@ impl Script<'_> {
             | Statement::Explain(_)
             | Statement::ExplainQuery(_) => return self.describe(statement, text).await,
             _ => {
-                let (decision, sequence) = change::apply(shared, session, &statement).await?;
+                let (captured, warnings) = self.captured(&statement).await?.unzip();
+                let (mut decision, sequence) =
+                    change::apply(shared, session, &statement, captured).await?;
+                decision.warnings.extend(warnings.into_iter().flatten());
+                decision.warnings.extend(self.lost_deletes(&statement, &decision).await);
                 shared.commands.note(&session.caller, &statement, &decision.message);
                 return Ok(entity::current_status(text, &statement, &decision, sequence));
             }
@@ -245,7 +251,7 @@ pub(crate) async fn create_once(shared: &Arc<Shared>, text: &str) -> Outcome {
         return Ok(());
     }
     let session = Session::new(shared, Caller::server());
-    change::apply(shared, &session, &statement).await.map(drop)
+    change::apply(shared, &session, &statement, None).await.map(drop)
 }
 
 /// The text of a statement for an answer. The settings of a connector hold passwords.

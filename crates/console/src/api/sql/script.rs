@@ -120,7 +120,7 @@ impl Step {
                 Drop { name, .. }
                 | DropType { name, .. }
                 | DropConnector { name, .. }
-                | ResetQuery(name)
+                | ResetQuery { id: name, .. }
                 | Terminate(Some(name)),
             ) => Some(&name.text),
             Ok(Terminate(None)) => Some("ALL"),

@@ -152,7 +152,7 @@ fn split<'a>(json: &'a str, likely: Option<&str>) -> Option<(&'a str, &'a str)> 
 }
 
 /// Connect's reader gives a schema only with a value that fits it, and an empty array fits all items.
-fn parse_schema(text: &str) -> Option<Schema> {
+pub(crate) fn parse_schema(text: &str) -> Option<Schema> {
     let record = format!(r#"{{"schema":{{"type":"array","items":{text}}},"payload":[]}}"#);
     let (array, _) = EnvelopeReader::new(JsonOptions::default()).decode(&record.into()).ok()?;
     Some(array?.value_schema()?.into_owned())

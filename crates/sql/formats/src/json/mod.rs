@@ -7,10 +7,17 @@ mod time;
 mod write;
 
 pub use copy::{Content, JsonCopier, Places};
-pub(crate) use envelope::Envelopes;
+pub(crate) use envelope::{Envelopes, parse_schema};
 pub(crate) use read::JsonReader;
-pub(crate) use time::parse as parse_time;
 pub(crate) use write::{JsonWriter, write_value};
+
+use headwater_formats::Value;
+use headwater_sql_syntax::SqlType;
+
+/// Reads the text of a time in a record. PostgreSQL also has `infinity` and `-infinity`.
+pub(crate) fn parse_time(text: &str, ty: &SqlType) -> Option<Value> {
+    time::parse(text, ty).or_else(|| crate::cdc::parse_infinity(text, ty))
+}
 
 /// The place in which JSON stands.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -87,6 +87,7 @@ impl Planner<'_> {
             read_only: create.read_only,
             sql: self.statement.to_string(),
             generated_key: None,
+            cdc: None,
         };
         for part in [Part::Key, Part::Value] {
             let (inferred, times) = self.infer(&source, part)?;
@@ -155,6 +156,10 @@ impl Planner<'_> {
     }
 
     fn check_changeable(&self, old: &Source, name: &Name) -> Result<(), SqlError> {
+        if old.cdc.is_some() {
+            let fix = "change the database's table, and run CREATE OR REPLACE TABLES";
+            return Err(name.error(format!("{} comes from a connector: {fix}", old.title())));
+        }
         if old.read_only {
             return Err(name.error(format!("a SOURCE {} cannot be changed", old.kind)));
         }
@@ -182,7 +187,7 @@ pub(super) fn check_kind(source: &Source, kind: SourceKind, name: &Name) -> Resu
     Ok(())
 }
 
-fn check_columns(source: &Source) -> Result<(), SqlError> {
+pub(super) fn check_columns(source: &Source) -> Result<(), SqlError> {
     if source.columns.is_empty() {
         return Err(SqlError::new("the statement lists no columns, and its formats supply none"));
     }

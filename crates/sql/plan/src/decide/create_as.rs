@@ -228,6 +228,7 @@ impl Planner<'_> {
             read_only: false,
             sql: self.statement.to_string(),
             generated_key: None,
+            cdc: None,
         };
         keep_times(&mut sink, times, self.catalog.find_source(&create.name)?);
         sink.check()?;

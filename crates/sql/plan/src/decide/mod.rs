@@ -2,6 +2,7 @@
 
 mod create;
 mod create_as;
+mod create_tables;
 mod create_view;
 mod insert;
 mod partitioning;
@@ -10,6 +11,7 @@ mod remove;
 mod replace;
 mod reset;
 
+pub use create_tables::{Captured, plan_tables};
 pub use insert::{Inserter, NewRecord, NewRow};
 
 use crate::runtime::refusal;
@@ -56,6 +58,8 @@ pub struct TopicInfo {
 pub struct Decision {
     /// The answer for the user.
     pub message: String,
+    /// The reasons why a result may be wrong or incomplete, each with its fix.
+    pub warnings: Vec<String>,
     /// The persistent query that the statement makes or replaces.
     pub query_id: Option<String>,
     /// The topics that the user must be allowed to read.
@@ -83,7 +87,7 @@ pub struct Decision {
 pub struct NewTopic {
     /// The name.
     pub name: String,
-    /// The count of partitions.
+    /// The count of partitions. -1 stands for the broker's default.
     pub partitions: i32,
     /// `None` stands for the broker's default.
     pub replicas: Option<i16>,
@@ -137,6 +141,9 @@ pub fn plan(
     match statement {
         Statement::Create(create) => planner.create(create),
         Statement::CreateAs(create) => planner.create_as(create),
+        Statement::CreateTables(_) => {
+            Err(SqlError::new("CREATE TABLES needs a server with Connect"))
+        }
         Statement::InsertInto { target, properties, query } => {
             planner.insert_into(target, properties, query)
         }
@@ -166,7 +173,7 @@ pub fn plan(
         Statement::DropType { name, if_exists } => planner.drop_type(name, *if_exists),
         Statement::Pause(id) => planner.set_paused(id.as_ref(), true),
         Statement::Resume(id) => planner.set_paused(id.as_ref(), false),
-        Statement::ResetQuery(id) => planner.reset(id),
+        Statement::ResetQuery { id, .. } => planner.reset(id),
         Statement::Terminate(id) => planner.terminate(id.as_ref()),
         _ => Err(SqlError::new("the statement changes no stream, table, type or query")),
     }
@@ -177,7 +184,7 @@ pub fn topics_named(statement: &Statement, catalog: &Catalog, settings: &Setting
     let topic_of = |name: &Name| Some(catalog.source(name).ok()?.topic.clone());
     let (query, own) = match statement {
         Statement::Explain(inner) => return topics_named(inner, catalog, settings),
-        Statement::ResetQuery(id) => {
+        Statement::ResetQuery { id, .. } => {
             let Ok(query) = catalog.query(id) else { return Vec::new() };
             let topics = query.partitions.keys().chain([&query.sink.topic]);
             return BTreeSet::from_iter(topics).into_iter().cloned().collect();

@@ -12,6 +12,8 @@ pub enum Statement {
     Create(Create),
     /// `CREATE STREAM .. AS SELECT` or `CREATE TABLE .. AS SELECT`.
     CreateAs(CreateAs),
+    /// `CREATE TABLES FROM CONNECTOR`.
+    CreateTables(CreateTables),
     /// `INSERT INTO target [WITH (..)] SELECT ..`.
     InsertInto {
         /// The stream.
@@ -151,8 +153,13 @@ pub enum Statement {
     Pause(Option<Name>),
     /// `RESUME query_id`, or `RESUME ALL` with `None`.
     Resume(Option<Name>),
-    /// `RESET QUERY query_id`.
-    ResetQuery(Name),
+    /// `RESET QUERY query_id [FORCE]`.
+    ResetQuery {
+        /// The query.
+        id: Name,
+        /// `FORCE`: the query may start on a table that has lost rows.
+        is_forced: bool,
+    },
     /// `TERMINATE query_id`, or `TERMINATE ALL` with `None`.
     Terminate(Option<Name>),
 }
@@ -212,6 +219,19 @@ pub struct CreateAs {
     pub properties: Vec<Property>,
     /// The query.
     pub query: Box<Query>,
+}
+
+/// `CREATE [OR REPLACE] TABLES [IF NOT EXISTS] FROM CONNECTOR name [WITH (..)]`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateTables {
+    /// The connector.
+    pub connector: Name,
+    /// `OR REPLACE`.
+    pub or_replace: bool,
+    /// `IF NOT EXISTS`.
+    pub if_not_exists: bool,
+    /// `WITH`.
+    pub properties: Vec<Property>,
 }
 
 /// `name = value` in a `WITH` clause. The names of one clause differ from each other.

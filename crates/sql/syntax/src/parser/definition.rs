@@ -4,8 +4,8 @@ use super::unsupported::unsupported;
 use super::{Distinct, Parsed, Parser, types};
 use crate::lexer::Kind;
 use crate::{
-    Column, ConnectorKind, Create, CreateAs, Derived, Name, Property, Query, Relation, SourceKind,
-    Statement,
+    Column, ConnectorKind, Create, CreateAs, CreateTables, Derived, Name, Property, Query,
+    Relation, SourceKind, Statement,
 };
 
 impl Parser<'_> {
@@ -23,6 +23,13 @@ impl Parser<'_> {
         }
         if !read_only && self.view_words()? {
             return self.create_view(or_replace);
+        }
+        if !read_only && self.eat("TABLES") {
+            let if_not_exists = self.condition("IF NOT EXISTS")?;
+            self.expect("FROM CONNECTOR")?;
+            let (connector, properties) = (self.name("the name of a connector")?, self.with()?);
+            let create = CreateTables { connector, or_replace, if_not_exists, properties };
+            return Ok(Statement::CreateTables(create));
         }
         let kind = self.source_kind()?;
         let if_not_exists = self.condition("IF NOT EXISTS")?;

@@ -26,7 +26,8 @@ impl<'a> Parser<'a> {
             ("RESUME", |parser| parser.query_id().map(Statement::Resume)),
             ("RESET", |parser| {
                 parser.expect("QUERY")?;
-                parser.name("the id of a query").map(Statement::ResetQuery)
+                let id = parser.name("the id of a query")?;
+                Ok(Statement::ResetQuery { id, is_forced: parser.eat("FORCE") })
             }),
             ("TERMINATE", |parser| parser.query_id().map(Statement::Terminate)),
             ("SET", |parser| {

@@ -19,6 +19,11 @@ impl Display for Statement {
             Self::Query(query) => query.fmt(f),
             Self::Create(create) => create.fmt(f),
             Self::CreateAs(create) => create.fmt(f),
+            Self::CreateTables(it) => {
+                write!(f, "CREATE {}TABLES ", when(it.or_replace, "OR REPLACE "))?;
+                let (condition, with) = (if_not_exists(&it.if_not_exists), With(&it.properties));
+                write!(f, "{condition}FROM CONNECTOR {}{with}", it.connector)
+            }
             Self::InsertInto { target, properties, query } => {
                 write!(f, "INSERT INTO {target}{} {query}", With(properties))
             }
@@ -97,7 +102,9 @@ impl Display for Statement {
                 )
             }
             Self::Pause(id) => write!(f, "PAUSE {}", query_id(id)),
-            Self::ResetQuery(id) => write!(f, "RESET QUERY {id}"),
+            Self::ResetQuery { id, is_forced } => {
+                write!(f, "RESET QUERY {id}{}", when(*is_forced, " FORCE"))
+            }
             Self::Resume(id) => write!(f, "RESUME {}", query_id(id)),
             Self::Terminate(id) => write!(f, "TERMINATE {}", query_id(id)),
         }

@@ -97,5 +97,11 @@ resume `ALL`;
 --> RESUME `ALL`
 reset query ctas_1;
 --> RESET QUERY CTAS_1
+reset query ctas_1 force;
+--> RESET QUERY CTAS_1 FORCE
+create tables if not exists from connector `shop` with (prefix = 's_');
+--> CREATE TABLES IF NOT EXISTS FROM CONNECTOR `shop` WITH (PREFIX='s_')
+create or replace tables from connector shop;
+--> CREATE OR REPLACE TABLES FROM CONNECTOR SHOP
 terminate 1st;
 --> TERMINATE `1ST`
