@@ -187,7 +187,9 @@ class Views:
         self.platform.call(self.platform.connect, f"PUT /connectors/{name}/config", {key: str(value) for key, value in config.items()})
 
     def start_source(self) -> None:
-        config = self.shop.source(self.name) | UNWRAP | (AVRO if self.is_avro else {}) | (PLAIN_KEY if self.declaration == "plain" else {})
+        # A table from the connector also reads whole change events.
+        transforms = {"plain": UNWRAP | PLAIN_KEY, "connector": self.chance.choice([UNWRAP, {}])}.get(self.declaration, UNWRAP)
+        config = self.shop.source(self.name) | transforms | (AVRO if self.is_avro else {})
         config |= {"topic.creation.default.partitions": 1, "topic.creation.default.replication.factor": 1, "topic.creation.groups": ",".join(self.partitions)}
         for table, count in self.partitions.items():
             config |= {f"topic.creation.{table}.include": f".*{table}", f"topic.creation.{table}.partitions": count}
