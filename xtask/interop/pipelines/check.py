@@ -174,7 +174,9 @@ class Checker:
             named = [it for it in texts if self.plan.loss and self.plan.loss.is_named_in(it)]
             named += [it for it in texts if named and self.loss and it.startswith("dropped")]
             # PostgreSQL does not show whether a wider type had `USING`. That warning excuses no difference.
-            named += [it for it in texts if "whether USING has changed values" in it]
+            steps = [step for life in self.plan.lives for part in life for step in part]
+            widened = set(re.findall(r"ALTER TABLE (\w+) ALTER \w+ TYPE ", str([getattr(it, "statements", []) for it in steps])))
+            named += [it for it in texts if "whether USING has changed values" in it and set(re.findall(r"public\.(\w+)", it)) <= widened]
             found[source] = [it for it in texts if it not in named and not self.plan.expects_rejection(it)]
         for target in self.targets:
             query, may_overflow = status.queries.get(target.name, {}), target.report and target.report.overflows
