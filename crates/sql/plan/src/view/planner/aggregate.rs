@@ -210,6 +210,12 @@ impl Planner<'_> {
                 return Err(unsupported(condition, rule));
             }
         };
+        if self.rounds(operands.each_ref()) {
+            return Err(unsupported(
+                condition,
+                "these times differ in precision, so CAST both to TIMESTAMP",
+            ));
+        }
         self.unify(&mut operands)?;
         let [inner, outer] = operands;
         self.add_keys(groups, names, vec![inner.clone()])?;

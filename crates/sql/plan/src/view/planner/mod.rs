@@ -246,6 +246,16 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Whether [`unify`](Self::unify) may round one of two times to milliseconds.
+    fn rounds(&self, operands: [&Expr; 2]) -> bool {
+        let [one, other] = operands.map(|it| self.type_of(it).ok().filter(|it| it.1.is_some()));
+        let is_fine = |(ty, times): &(SqlType, Option<Times>)| {
+            let meaning = times.as_ref().and_then(Times::meaning);
+            meaning.is_some_and(|(_, per_ms)| per_ms > 1 || *ty == SqlType::String)
+        };
+        one != other && one.iter().chain(&other).any(is_fine)
+    }
+
     fn result_fields(&self, columns: &[Output]) -> Result<Vec<Field>, SqlError> {
         let mut names = BTreeSet::new();
         let field = |Output { name, id, position, .. }: &Output| {

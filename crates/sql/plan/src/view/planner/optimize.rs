@@ -179,6 +179,9 @@ impl Planner<'_> {
                 Some((op @ (CompareOp::Equal | CompareOp::NotDistinct), operands)) => {
                     join.keys
                         .push(JoinKey { operands, matches_nulls: op == CompareOp::NotDistinct });
+                    if self.operands(&condition, join.inputs).is_some_and(|it| self.rounds(it)) {
+                        join.conditions.push(Sql(condition));
+                    }
                 }
                 _ => join.conditions.push(Sql(condition)),
             }
