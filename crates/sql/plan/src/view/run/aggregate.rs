@@ -65,7 +65,8 @@ impl Builder<'_> {
             [] => Route::Single,
             _ => Route::ByKey,
         };
-        let changes = self.operate(name, keyed, route, |state| Aggregate { state, results })?;
+        let state = self.state(name, results.aggregates.uses_values());
+        let changes = self.operate(name, keyed, route, state, Aggregate { state, results })?;
         Ok(Relation { branches: vec![changes], scope: Scope { fields } })
     }
 }

@@ -70,9 +70,9 @@ impl Builder<'_> {
         }
         let is_mark = matches!(join.kind, JoinKind::Mark(_));
         let route = if join.keys.is_empty() { Route::Single } else { Route::ByKey };
-        let make =
-            |state| Join { rows: Rows(state), preserves, is_mark, conditions, range, widths };
-        Ok(Relation { branches: vec![self.operate(name, keyed, route, make)?], scope })
+        let state = self.state(name, true);
+        let join = Join { rows: Rows(state), preserves, is_mark, conditions, range, widths };
+        Ok(Relation { branches: vec![self.operate(name, keyed, route, state, join)?], scope })
     }
 }
 

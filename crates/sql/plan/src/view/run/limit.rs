@@ -30,11 +30,14 @@ impl Builder<'_> {
             .zip(order.to_vec())
             .collect();
         let keyed = input.keyed(0, |row| Some((vec![0], row)));
-        let changes = self.operate(name, keyed, Route::Single, |state| Limit {
-            rows: Rows(state),
-            order,
-            ranks,
-        })?;
+        let state = self.state(name, true);
+        let changes = self.operate(
+            name,
+            keyed,
+            Route::Single,
+            state,
+            Limit { rows: Rows(state), order, ranks },
+        )?;
         Ok(Relation { branches: vec![changes], scope: input.scope.clone() })
     }
 }

@@ -130,13 +130,22 @@ impl Builder<'_> {
         Ok(Relation { branches, scope })
     }
 
+    /// Only an operator that scans its store for ordinary changes needs a sorted one.
+    fn state(&mut self, name: &str, is_scanned: bool) -> State {
+        match is_scanned {
+            true => self.topology.key_value_store(self.cx.store(name)),
+            false => self.topology.lookup_store(self.cx.store(name)),
+        }
+    }
+
     /// Runs an operator on its own store, in the task of each key.
     fn operate<O: Operator>(
         &mut self,
         name: &str,
         inputs: Vec<Keyed>,
         route: Route,
-        make: impl FnOnce(State) -> O,
+        state: State,
+        operator: O,
     ) -> Result<Stream<O::Key, O::Value>, SqlError> {
         let (first, others) = inputs.split_first().ok_or_else(damaged)?;
         let input = if self.partitions == 1 || route == Route::Local {
@@ -153,8 +162,7 @@ impl Builder<'_> {
                 if route == Route::Single { 1 } else { self.partitions },
             )
         };
-        let state = self.topology.key_value_store(self.cx.store(name));
-        let operator = Arc::new(make(state));
+        let operator = Arc::new(operator);
         Ok(input.process_buffered(name, &[state.id()], move || Runner::new(&operator, Some(state))))
     }
 }

@@ -39,8 +39,8 @@ impl Builder<'_> {
             Some((encode_key(&source.take(&mut row)), Row(row)))
         });
         let route = if view.is_local { Route::Local } else { Route::ByKey };
-        let updates =
-            self.operate(RESULT, keyed, route, |state| Table { state, has_duplicates })?;
+        let state = self.state(RESULT, false);
+        let updates = self.operate(RESULT, keyed, route, state, Table { state, has_duplicates })?;
         write(self.cx, &updates, sink, false)?;
         Ok(Stored {
             name: RESULT.to_owned(),

@@ -37,7 +37,7 @@ impl Builder<'_> {
             if cx.repartitions_sources()? || !cx.read_in_place(&source.topic) {
                 rows = rows.repartition_into(name, self.partitions);
             }
-            store = Some(self.topology.key_value_store(cx.store(name)));
+            store = Some(self.topology.lookup_store(cx.store(name)));
         }
         let grown: Option<Arc<str>> = (self.partitions == 1).then(|| {
             format!(
