@@ -6,6 +6,7 @@
 
 mod alerts;
 mod backup;
+mod cdc_tables;
 #[path = "../../../cli/tests/shared/child.rs"]
 mod child;
 mod connect;

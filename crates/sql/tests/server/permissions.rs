@@ -1,7 +1,7 @@
 //! The cluster's ACLs decide on each caller, and on each query by its creator.
 
 use crate::support::*;
-use axum::routing::post;
+use axum::routing::{get, post};
 use axum::{Extension, Router};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::Security;
@@ -238,6 +238,42 @@ async fn a_caller_sees_and_changes_only_what_the_acls_allow() {
         assert!(log.lines().any(|it| it.contains(&user) && it.contains(&rest)), "{rest}: {log}");
     }
     assert!(!log.contains("hush") && !log.contains("Ulm"));
+}
+
+#[tokio::test]
+async fn create_tables_leaves_out_the_topics_that_the_caller_may_not_read() {
+    let cluster = secured(&[]);
+    let listeners = [("listeners".to_owned(), "http://127.0.0.1:0".to_owned())];
+    let connect = Server::bind(HttpSettings::from_properties(&listeners.into(), 0).unwrap());
+    let (connect, mut settings) = (connect.await.unwrap(), login(&cluster));
+    let row = json!({"type": "struct", "fields": [{"field": "id", "type": "int32"}]});
+    let tables = ["open", "secret"].map(|name| {
+        json!({"name": name, "records": {
+            "names": ["s", name], "topic": name, "new_topic": {"configs": {}}, "primary_key": ["id"], "key": row,
+            "row": row, "is_envelope": true, "has_deleted_field": false, "padded": [], "differences": [],
+        }})
+    });
+    let json = json!({"class": "org.apache.kafka.connect.json.JsonConverter", "has_schemas": true});
+    let answer = json!({"key_converter": json, "value_converter": json, "tables": tables});
+    let router = Router::new().route("/connectors/C/tables", get(async move || answer.to_string()));
+    let url = connect.urls()[0].to_string();
+    tokio::spawn(connect.serve(Service::new("connect", router), std::future::pending()));
+    settings.push(("ksql.connect.url", &url));
+    let (_server, nobody) = cluster.server("a", &settings).await;
+    let (bob, create) = (nobody.of("bob"), "CREATE TABLES FROM CONNECTOR c;");
+    bob.refused("/ksql", create, 403, "DESCRIBE on the cluster").await;
+    let on_cluster = Resource::literal(ResourceType::Cluster, "kafka-cluster");
+    let describe = Acl::allow("User:bob", Operation::Describe, on_cluster).unwrap();
+    grant(
+        &cluster,
+        &[bob_may(Operation::Read, "open"), bob_may(Operation::Create, "open"), describe],
+    )
+    .await;
+    run_once_permitted(&bob, "CREATE TABLES IF NOT EXISTS FROM CONNECTOR c;").await;
+    let answer = bob.run("CREATE OR REPLACE TABLES FROM CONNECTOR c;").await;
+    assert_eq!(answer["commandStatus"]["message"], "Replaced the table OPEN.");
+    assert!(answer["warnings"].to_string().contains("READ on the topic secret"), "{answer}");
+    assert!(cluster.topics("secret").await.is_empty());
 }
 
 #[tokio::test]
