@@ -130,9 +130,11 @@ pub trait SourceContext: Send + Sync {
 pub enum Needed {
     /// The table has no key, so its topic is only a log.
     Nothing,
-    /// Each record has a key and the whole row, so compaction suits the topic.
+    /// Each record has the whole row and its unique key of one field, so compaction suits the topic.
     LastOfKey,
-    /// A record may lack its key or a part of its row, or no record shows a delete.
+    /// The same with a key of several fields.
+    LastOfCompositeKey,
+    /// A record may lack its key or a part of its row, two rows may have one key, or no record shows a delete.
     All,
 }
 

@@ -18,6 +18,7 @@ mod registry;
 mod replay;
 mod requirements;
 mod retention;
+mod routes;
 mod secrets;
 mod signals;
 mod sink;

@@ -162,6 +162,8 @@ pub(super) struct Outlet<'a> {
     counts: BTreeMap<ByteString, (i32, Instant)>,
     /// The topics with a former key that has failed.
     moved: BTreeSet<ByteString>,
+    /// The topics that have got a record without a key.
+    keyless: BTreeSet<ByteString>,
     oversized: &'a Oversized,
     ledger: &'a Mutex<Ledger>,
     share: &'a Share<'a>,
@@ -177,7 +179,7 @@ impl<'a> Outlet<'a> {
         flights: mpsc::UnboundedSender<Flight<'a>>,
     ) -> Self {
         let (admin, usage) = (tolerance.config.clients.admin(), Usage::new());
-        let (encoded, known, counts, moved) = Default::default();
+        let (encoded, known, counts, moved, keyless) = Default::default();
         Self {
             tolerance,
             pipeline,
@@ -188,6 +190,7 @@ impl<'a> Outlet<'a> {
             known,
             counts,
             moved,
+            keyless,
             oversized,
             ledger,
             share,
@@ -222,7 +225,12 @@ impl<'a> Outlet<'a> {
                 credit = Some(self.share.take(bytes).await);
             }
             let headers = self.encoded.headers();
-            match way.send(self.encoded.record(&record, &headers)).await {
+            let outgoing = self.encoded.record(&record, &headers);
+            if outgoing.key.is_none() && !self.keyless.contains(&record.topic) {
+                Box::pin(self.tables.admit_keyless(&record.topic)).await?;
+                self.keyless.insert(record.topic.clone());
+            }
+            match way.send(outgoing).await {
                 Ok(delivery) => {
                     used += bytes;
                     deliveries.push((delivery, bytes));

@@ -1,28 +1,28 @@
 //! Keeps the rows of tables in their topics, and warns where retention removes them.
 //!
 //! A new topic of a keyed table is compacted, but only after the brokers' retention time. So it keeps each record that
-//! the default would keep. The worker never changes an existing topic.
+//! the default would keep. The worker changes an existing topic only to take that compaction back.
 
 use super::clients::admin_error;
 use super::creation::{create_missing, missing};
-use super::environment::below;
 use super::guard::Requirement;
 use super::positions::Started;
+use super::routes::{Routed, Routes};
 use super::status::{Status, now_ms};
 use super::supervisor::Task;
-use super::verify::drops_deletes;
 use crate::connector_config::{ConnectorConfig, KEEPS_ROWS};
 use headwater_client::admin::{
-    ConfigResource, DescribeConfigs, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
+    AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, ConfigSource, DescribeConfigs,
+    ListOffsets, NewTopic, OffsetSpec, PartitionKey,
 };
 use headwater_client::{AdminClient, AdminError, ErrorCode};
 use headwater_connector::internal::Needed;
-use headwater_connector::{ByteString, Data, Error, Properties, Record};
+use headwater_connector::{ByteString, Error};
 use headwater_consumer::TopicPartition;
-use headwater_transforms::Chain;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::slice;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -34,9 +34,11 @@ const TIERED: &str = "remote.storage.enable";
 const LAG: &str = "min.compaction.lag.ms";
 const TOMBSTONE_TIME: &str = "delete.retention.ms";
 
+const UNFIT: &str = "the last record of each key may not give all rows of its table";
+
 const DAY_MS: i64 = 86_400_000;
-/// Kafka's default retention. It applies if the worker may not read the brokers' configs.
-const HISTORY_MS: i64 = 7 * DAY_MS;
+/// With these configs a topic takes each record, and keeps it.
+const KEEPS_ALL: [(&str, &str); 3] = [(POLICY, "delete"), (TIME, "-1"), (SIZE, "-1")];
 
 /// A task follows so many tables. The topics of further ones get the brokers' defaults.
 const TABLES_MAX: usize = 100_000;
@@ -47,6 +49,9 @@ const TOPICS_AT_ONCE: usize = 1_000;
 /// A source checks its topics so often, and soon after it has named a new table.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
+/// The worker waits so long until a broker shows a topic's new configs.
+const ALTER_PATIENCE: Duration = Duration::from_secs(10);
+const ALTER_POLL: Duration = Duration::from_millis(50);
 
 /// The tables of one run of a source.
 pub(super) struct Tables<'a> {
@@ -55,6 +60,8 @@ pub(super) struct Tables<'a> {
     /// It is `None` if the user has turned the feature off.
     known: Option<Mutex<Known>>,
     has_changed: Notify,
+    /// The warnings about the topics whose compaction this run has ended.
+    ended: Mutex<BTreeSet<String>>,
 }
 
 struct Known {
@@ -62,7 +69,7 @@ struct Known {
     /// By the topic before the transforms.
     tables: BTreeMap<ByteString, Needed>,
     /// The tables of each topic after the transforms.
-    topics: BTreeMap<String, BTreeMap<ByteString, Needed>>,
+    topics: BTreeMap<String, BTreeMap<ByteString, Routed>>,
 }
 
 impl<'a> Tables<'a> {
@@ -70,7 +77,13 @@ impl<'a> Tables<'a> {
         let routes = Routes::new(config.common.given()).filter(|_| config.common.flag(KEEPS_ROWS));
         let known = |routes| Known { routes, tables: BTreeMap::new(), topics: BTreeMap::new() };
         let (admin, has_changed) = (config.clients.producer_admin(), Notify::new());
-        Self { config, admin, known: routes.map(known).map(Mutex::new), has_changed }
+        Self {
+            config,
+            admin,
+            known: routes.map(known).map(Mutex::new),
+            has_changed,
+            ended: Mutex::default(),
+        }
     }
 
     pub fn note(&self, table: &ByteString, needed: Needed) {
@@ -80,8 +93,8 @@ impl<'a> Tables<'a> {
         {
             return;
         }
-        if let Some((topic, needed)) = known.routes.follow(table, needed) {
-            known.topics.entry(topic).or_default().insert(table.clone(), needed);
+        if let Some((topic, routed)) = known.routes.follow(table, needed) {
+            known.topics.entry(topic).or_default().insert(table.clone(), routed);
             self.has_changed.notify_one();
         }
     }
@@ -89,11 +102,11 @@ impl<'a> Tables<'a> {
     fn needed(&self, topic: &str) -> Needed {
         let Some(known) = self.known.as_ref().map(Mutex::lock) else { return Needed::Nothing };
         let Some(tables) = known.topics.get(topic) else { return Needed::Nothing };
-        let has_only = |needed| tables.values().all(|it| *it == needed);
+        let has_only = |needed| tables.values().all(|it| it.needed == needed);
+        let marks = BTreeSet::from_iter(tables.values().map(|it| &it.marks));
         if has_only(Needed::Nothing) {
             Needed::Nothing
-        } else if has_only(Needed::LastOfKey) && (tables.len() == 1 || known.routes.separates_keys)
-        {
+        } else if has_only(Needed::LastOfKey) && marks.len() == tables.len() {
             Needed::LastOfKey
         } else {
             Needed::All
@@ -105,22 +118,56 @@ impl<'a> Tables<'a> {
         self.config.creation.rule(topic)?.configs.get(name).map(|it| it.trim())
     }
 
-    fn suits_compaction(&self, topic: &str) -> bool {
-        self.needed(topic) == Needed::LastOfKey
-            && [POLICY, TIME, SIZE].iter().all(|it| self.chosen(topic, it).is_none())
+    fn topics(&self) -> Vec<String> {
+        self.known.as_ref().map_or_else(Vec::new, |it| it.lock().topics.keys().cloned().collect())
+    }
+
+    /// Whether the user's own rule leaves a topic's cleanup to the worker.
+    fn is_left_open(&self, topic: &str) -> bool {
+        [POLICY, TIME, SIZE].iter().all(|it| self.chosen(topic, it).is_none())
             && self.chosen(topic, TIERED).is_none_or(|it| it.eq_ignore_ascii_case("false"))
     }
 
-    /// Gives the settings with which the source would create a topic.
-    pub async fn rules(&self) -> impl Fn(&str) -> NewTopic {
-        let history_ms = history_ms(&self.admin).await;
-        move |topic| {
-            let rule = self.config.creation.rule(topic);
-            match history_ms.filter(|_| self.suits_compaction(topic)) {
-                Some(history_ms) => compacted(rule, history_ms),
-                None => rule.cloned().unwrap_or_default(),
+    fn suits_compaction(&self, topic: &str) -> bool {
+        self.needed(topic) == Needed::LastOfKey && self.is_left_open(topic)
+    }
+
+    /// The settings for those of the topics that the worker would create compacted. It must be able to take that back.
+    async fn compactions(
+        &self,
+        mut topics: Vec<String>,
+    ) -> Result<BTreeMap<String, NewTopic>, Error> {
+        topics.retain(|it| self.suits_compaction(it));
+        let mut new = BTreeMap::new();
+        for topics in topics.chunks(TOPICS_AT_ONCE) {
+            // A broker checks the permission before it looks for the topic.
+            let trial = AlterConfigs { validate_only: true, ..keeping_all(topics) };
+            let (altered, described) =
+                tokio::join!(self.admin.alter_configs(trial), describe(&self.admin, topics));
+            let Some(history_ms) = history_ms(&self.admin).await? else { break };
+            for (ConfigResource { name, .. }, altered) in altered {
+                let errors =
+                    [altered.as_ref().err(), described.get(&name).and_then(|it| it.as_ref().err())];
+                let mut errors = errors.into_iter().flatten();
+                match errors.find(|it| it.error_code() != Some(ErrorCode::UnknownTopicOrPartition))
+                {
+                    Some(error) => give_up(error)?,
+                    None => {
+                        let topic = compacted(self.config.creation.rule(&name), history_ms);
+                        new.insert(name, topic);
+                    }
+                }
             }
         }
+        Ok(new)
+    }
+
+    /// Gives the settings with which the source would create a topic.
+    pub async fn rules(&self) -> Result<impl Fn(&str) -> NewTopic, Error> {
+        let new = self.compactions(self.topics()).await?;
+        Ok(move |topic: &str| {
+            new.get(topic).or_else(|| self.config.creation.rule(topic)).cloned().unwrap_or_default()
+        })
     }
 
     /// Creates the missing topics that compaction suits. If the brokers refuse, the topics are created as all others.
@@ -130,14 +177,12 @@ impl<'a> Tables<'a> {
             return Ok(());
         }
         let creating = async {
-            let topics = missing(&self.admin, topics).await?;
-            if topics.is_empty() {
+            let new = self.compactions(missing(&self.admin, topics).await?).await?;
+            if new.is_empty() {
                 return Ok(());
             }
-            let Some(history_ms) = history_ms(&self.admin).await else { return Ok(()) };
-            let rule =
-                |topic: &str, _| Some(compacted(self.config.creation.rule(topic), history_ms));
-            create_missing(&self.admin, topics, rule).await
+            let rule = |topic: &str, _| new.get(topic).cloned();
+            create_missing(&self.admin, new.keys().cloned().collect(), rule).await
         };
         match creating.await {
             Err(error) if !error.is_transient() => {
@@ -147,6 +192,63 @@ impl<'a> Tables<'a> {
             }
             outcome => outcome,
         }
+    }
+
+    /// Whether a topic has the configs that the worker gives it if the brokers' retention is the value of `history`.
+    fn has_own_configs(&self, topic: &str, configs: &Configs, history: &str) -> bool {
+        let Some(history_ms) = configs.number(history) else { return false };
+        let given = compacted(self.config.creation.rule(topic), history_ms).configs;
+        let is_given = |name: &str| {
+            configs.of_topic.contains(name)
+                && given.get(name).is_some_and(|it| it.trim() == configs.text(name))
+        };
+        self.is_left_open(topic) && [POLICY, LAG, TOMBSTONE_TIME].into_iter().all(is_given)
+    }
+
+    /// Lets a topic that the worker has compacted take a record without a key.
+    pub async fn admit_keyless(&self, topic: &str) -> Result<(), Error> {
+        if self.known.as_ref().is_none_or(|it| it.lock().tables.is_empty()) {
+            return Ok(());
+        }
+        let configs = match describe(&self.admin, &[topic.to_owned()]).await.remove(topic) {
+            Some(Err(error)) => return give_up(&error),
+            configs => configs.and_then(Result::ok).unwrap_or_default(),
+        };
+        // The brokers may have had another retention when the topic was created.
+        if [TIME, LAG].iter().any(|it| self.has_own_configs(topic, &configs, it)) {
+            self.end_compaction(topic.to_owned(), "a record has no key").await?;
+        }
+        Ok(())
+    }
+
+    /// Lets a topic keep all records. It returns false if the brokers refuse.
+    async fn end_compaction(&self, topic: String, reason: &str) -> Result<bool, Error> {
+        let topics = slice::from_ref(&topic);
+        if let Some(Err(error)) =
+            self.admin.alter_configs(keeping_all(topics)).await.values().next()
+        {
+            return give_up(error).map(|()| false);
+        }
+        let warning = format!(
+            "the worker has ended the compaction of {topic}, because {reason}, so the topic keeps all records and grows \
+             without a limit: set its {TIME} if consumers need no old rows"
+        );
+        tracing::warn!("{warning}");
+        self.ended.lock().insert(warning);
+        self.check_soon();
+        let is_compacted = |it: &Configs| it.text(POLICY) == "compact";
+        let spreading = async {
+            while describe(&self.admin, topics).await.values().flatten().any(is_compacted) {
+                sleep(ALTER_POLL).await;
+            }
+        };
+        let _ = timeout(ALTER_PATIENCE, spreading).await;
+        Ok(true)
+    }
+
+    /// Gives a run that has ended a compaction one more try, because a leader may have learnt of that too late.
+    pub fn excuse(&self, error: Error) -> Error {
+        if self.ended.lock().is_empty() { error } else { Error::transient(error) }
     }
 
     /// The task has sent its first record to a topic, which the brokers may just have created.
@@ -170,7 +272,8 @@ impl<'a> Tables<'a> {
                     continue;
                 }
             };
-            for warning in warnings.difference(&shown) {
+            for warning in warnings.difference(&shown).filter(|it| !self.ended.lock().contains(*it))
+            {
                 tracing::warn!("{warning}");
             }
             let mut first: Vec<_> = warnings.iter().take(WARNINGS_MAX).cloned().collect();
@@ -182,8 +285,7 @@ impl<'a> Tables<'a> {
     }
 
     async fn check(&self, task: &Task) -> Result<BTreeSet<String>, Error> {
-        let known = self.known.as_ref().map(|it| Vec::from_iter(it.lock().topics.keys().cloned()));
-        let mut topics = known.unwrap_or_default();
+        let mut topics = self.topics();
         topics.retain(|it| {
             self.needed(it) != Needed::Nothing
                 && self.chosen(it, POLICY).is_none_or(|policy| policy == "compact")
@@ -196,7 +298,13 @@ impl<'a> Tables<'a> {
         let (mut warnings, mut denied) = (BTreeSet::new(), Vec::new());
         for (topic, configs) in describe(&self.admin, &topics).await {
             match configs.map_err(|error| (error.error_code(), error)) {
-                Ok(configs) => warnings.extend(configs.warning(&topic, self.needed(&topic))),
+                Ok(configs) => {
+                    let needed = self.needed(&topic);
+                    let has_ended = needed == Needed::All
+                        && self.has_own_configs(&topic, &configs, TIME)
+                        && self.end_compaction(topic.clone(), UNFIT).await?;
+                    warnings.extend(configs.warning(&topic, needed).filter(|_| !has_ended));
+                }
                 Err((Some(ErrorCode::UnknownTopicOrPartition), _)) => {}
                 Err((Some(ErrorCode::TopicAuthorizationFailed), _)) => denied.push(topic),
                 Err((_, error)) => return Err(admin_error(&error)),
@@ -209,68 +317,28 @@ impl<'a> Tables<'a> {
                 KEEPS_ROWS.name
             )
         }));
+        warnings.extend(self.ended.lock().iter().cloned());
         Ok(warnings)
     }
 }
 
-/// The effect of a connector's transforms on the topics and keys of tables.
-struct Routes {
-    /// It chooses the topic, and drops the records that become events.
-    topics: Chain,
-    /// It also drops the records that get another key.
-    keys: Chain,
-    drops_deletes: bool,
-    /// Two tables in one topic have no key in common.
-    separates_keys: bool,
+/// Passes a transient error on, so that the task tries again. After any other, the worker leaves the topic as it is.
+fn give_up(error: &AdminError) -> Result<(), Error> {
+    let error = admin_error(error);
+    if error.is_transient() {
+        return Err(error);
+    }
+    tracing::info!(%error, "the worker cannot manage the compaction of a topic");
+    Ok(())
 }
 
-impl Routes {
-    fn new(config: &Properties) -> Option<Self> {
-        let (mut topics, mut keys, mut separates_keys) = (Vec::new(), Vec::new(), false);
-        let mut probing = config.clone();
-        let aliases = config.get("transforms").into_iter().flat_map(|it| it.split(','));
-        for alias in aliases.map(str::trim) {
-            let prefix = format!("transforms.{alias}.");
-            let own = below(config, &prefix);
-            let class = own.get("type").and_then(|it| it.trim().rsplit('.').next());
-            let has_route = own.get("route.by.field").is_some_and(|it| !it.trim().is_empty());
-            let is_filter = match class.unwrap_or_default() {
-                "RegexRouter" | "Filter" => false,
-                "ByLogicalTableRouter" | "ToLogicalTopicRouter" => {
-                    separates_keys = true;
-                    false
-                }
-                "EventRouter" | "MongoEventRouter" | "TimestampRouter" | "ValueToKey" => true,
-                _ if has_route => true,
-                _ => continue,
-            };
-            if is_filter {
-                for name in own.keys().filter(|it| !["predicate", "negate"].contains(&it.as_str()))
-                {
-                    probing.remove(&format!("{prefix}{name}"));
-                }
-                probing.insert(format!("{prefix}type"), "Filter".to_owned());
-            }
-            topics.extend((class != Some("ValueToKey")).then_some(alias));
-            keys.push(alias);
-        }
-        let mut chain = |aliases: Vec<&str>| {
-            probing.insert("transforms".to_owned(), aliases.join(","));
-            Chain::new(&probing).ok()
-        };
-        let (topics, keys) = (chain(topics)?, chain(keys)?);
-        Some(Self { topics, keys, drops_deletes: drops_deletes(config), separates_keys })
-    }
-
-    fn follow(&mut self, table: &ByteString, needed: Needed) -> Option<(String, Needed)> {
-        let probe = Record::new(table.clone(), Data::NULL, Data::schemaless(true));
-        let keeps_key = matches!(self.keys.apply(probe.clone()), Ok(Some(_)));
-        let needed = match needed {
-            Needed::LastOfKey if self.drops_deletes || !keeps_key => Needed::All,
-            needed => needed,
-        };
-        Some((self.topics.apply(probe).ok()??.topic.to_string(), needed))
-    }
+fn keeping_all(topics: &[String]) -> AlterConfigs {
+    let changes = KEEPS_ALL.map(|(name, value)| ConfigChange {
+        name: name.to_owned(),
+        operation: ConfigOperation::Set(value.to_owned()),
+    });
+    let resources = topics.iter().map(|it| (ConfigResource::topic(it), changes.to_vec()));
+    AlterConfigs { resources: resources.collect(), validate_only: false }
 }
 
 /// The user's own configs win.
@@ -283,8 +351,8 @@ fn compacted(rule: Option<&NewTopic>, history_ms: i64) -> NewTopic {
     topic
 }
 
-/// The brokers' default retention. It is `None` if they keep records for ever, or compact nothing.
-async fn history_ms(admin: &AdminClient) -> Option<i64> {
+/// The brokers' default retention. It is `None` if they keep records for ever, compact nothing, or do not tell.
+async fn history_ms(admin: &AdminClient) -> Result<Option<i64>, Error> {
     const CLEANER: &str = "log.cleaner.enable";
     const TIMES: [(&str, i64); 3] = [
         ("log.retention.ms", 1),
@@ -294,19 +362,26 @@ async fn history_ms(admin: &AdminClient) -> Option<i64> {
     let names = TIMES.iter().map(|it| it.0).chain([CLEANER]);
     let broker = admin.client().cluster().brokers().next().map(|it| ConfigResource::broker(it.id));
     let found = ask(admin, broker, names).await.into_values().next();
-    let Some(Ok(configs)) = found else { return Some(HISTORY_MS) };
+    let configs = match found.ok_or_else(|| Error::transient("no broker is known yet"))? {
+        Ok(configs) => configs,
+        Err(error) => return give_up(&error).map(|()| None),
+    };
     let time =
         TIMES.iter().find_map(|(name, unit)| Some(configs.number(name)?.saturating_mul(*unit)));
-    Some(time.unwrap_or(HISTORY_MS)).filter(|it| *it >= 0 && configs.text(CLEANER) != "false")
+    Ok(time.filter(|it| *it >= 0 && configs.text(CLEANER) != "false"))
 }
 
 /// Some configs of a topic or a broker.
 #[derive(Default)]
-struct Configs(BTreeMap<String, String>);
+struct Configs {
+    values: BTreeMap<String, String>,
+    /// The names of those that are set on the topic itself.
+    of_topic: BTreeSet<String>,
+}
 
 impl Configs {
     fn text(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
+        self.values.get(name).map_or("", String::as_str)
     }
 
     fn number(&self, name: &str) -> Option<i64> {
@@ -316,15 +391,25 @@ impl Configs {
     /// The text for a topic that loses the rows of its table.
     fn warning(&self, topic: &str, needed: Needed) -> Option<String> {
         let [time, size] = [TIME, SIZE].map(|it| self.number(it).filter(|limit| *limit >= 0));
+        if needed == Needed::All && self.text(POLICY).contains("compact") {
+            let changes = KEEPS_ALL.map(|(name, value)| format!("--set {name}={value}")).join(" ");
+            return Some(format!(
+                "compaction can remove rows or values from {topic}, because {UNFIT}: run `headwater config alter \
+                 --topic {topic} {changes}`; if the last records are enough, set {}=false",
+                KEEPS_ROWS.name
+            ));
+        }
         if !self.text(POLICY).contains("delete") || time.or(size).is_none() {
             return None;
         }
-        let changes = if needed == Needed::LastOfKey && self.text(TIERED) != "true" {
-            let lag = time.unwrap_or(HISTORY_MS);
-            format!("{POLICY}=compact --set {LAG}={lag} --set {TOMBSTONE_TIME}={}", lag.max(DAY_MS))
-        } else {
-            format!("{TIME}=-1 --set {SIZE}=-1")
-        };
+        let changes =
+            match time.filter(|_| needed == Needed::LastOfKey && self.text(TIERED) != "true") {
+                Some(lag) => format!(
+                    "{POLICY}=compact --set {LAG}={lag} --set {TOMBSTONE_TIME}={}",
+                    lag.max(DAY_MS)
+                ),
+                None => format!("{TIME}=-1 --set {SIZE}=-1"),
+            };
         Some(format!(
             "retention deletes the rows that do not change from {topic}, so a new query or copy lacks them: run \
              `headwater config alter --topic {topic} --set {changes}`, and send a signal for a snapshot if rows are \
@@ -357,8 +442,13 @@ async fn ask(
     for (resource, entries) in
         admin.describe_configs(DescribeConfigs { resources, ..Default::default() }).await
     {
-        let values = entries.map(|all| all.into_iter().filter_map(|it| Some((it.name, it.value?))));
-        found.insert(resource.name, values.map(|it| Configs(it.collect())));
+        let configs = entries.map(|all| {
+            let own = all.iter().filter(|it| it.source == ConfigSource::DynamicTopic);
+            let of_topic = own.map(|it| it.name.clone()).collect();
+            let values = all.into_iter().filter_map(|it| Some((it.name, it.value?))).collect();
+            Configs { values, of_topic }
+        });
+        found.insert(resource.name, configs);
     }
     found
 }
@@ -378,8 +468,9 @@ pub(super) async fn check_copy(
                 own.clone().find(|it| it.1.lacks_start)
         {
             status.warn(format!(
-                "{partition}: the copy may lack rows, because the topic has lost its records before offset {}; set \
-                 {POLICY}=compact on the topic, and let its source send a snapshot",
+                "{partition}: the copy may lack rows, because the topic has lost its records before offset {}; follow \
+                 the topic_warnings of its source, or set {TIME}=-1 and {SIZE}=-1 on the topic, and then let the source \
+                 send a snapshot",
                 start.mark.next
             ));
         } else if let Some(partition) = lacks_tombstones(admin, &configs, own).await {

@@ -181,7 +181,7 @@ async fn run_once(
     let delivering =
         async { tokio::try_join!(sending, acknowledge(tolerance, landings, books))?.0 };
     let outcome = tokio::select! {
-        outcome = run.drive(context, delivering) => outcome,
+        outcome = run.drive(context, delivering) => outcome.map_err(|it| run.tables.excuse(it)),
         error = run.store_regularly() => Err(error),
         never = Box::pin(run.tables.watch(task)) => match never {},
     };

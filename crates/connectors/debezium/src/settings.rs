@@ -357,13 +357,14 @@ impl Common {
         self.skipped.iter().any(|it| it == operation)
     }
 
-    /// The records that a table's topic must keep. With `is_whole`, each change of a row has its key and all values.
-    pub fn needed(&self, has_key: bool, is_whole: bool) -> Needed {
-        match has_key {
-            false => Needed::Nothing,
+    /// The records that a table's topic must keep. With `is_whole`, each change of a row has a unique key and all values.
+    pub fn needed(&self, key_fields: usize, is_whole: bool) -> Needed {
+        match key_fields {
+            0 => Needed::Nothing,
             // A truncate event has no key. Without deletes, compaction would keep each row for good.
-            true if is_whole && self.skips("t") && !self.skips("d") => Needed::LastOfKey,
-            true => Needed::All,
+            _ if !is_whole || !self.skips("t") || self.skips("d") => Needed::All,
+            1 => Needed::LastOfKey,
+            _ => Needed::LastOfCompositeKey,
         }
     }
 

@@ -140,6 +140,10 @@ impl<'a> Warnings<'a> {
         self.follow(snapshots);
     }
 
+    pub fn has_gap(&self, table: &str, cause: Cause) -> bool {
+        self.shown.lock().gaps.tables(cause).any(|it| it == table)
+    }
+
     /// The source calls it after each change of its snapshots.
     pub fn follow<R>(&self, snapshots: &Incremental<R>) {
         let mut shown = self.shown.lock();

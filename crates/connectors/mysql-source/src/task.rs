@@ -125,10 +125,12 @@ impl<'a> Task<'a> {
     pub(crate) fn note_topic(&self, name: &Name, definition: &Definition) {
         let common = &self.config.common;
         let columns: Vec<_> = definition.columns.iter().map(|it| it.name.as_str()).collect();
-        let has_key = !definition.key.is_empty()
-            || !common.custom_key(&name.to_string(), &columns).is_empty();
+        let custom = common.custom_key(&name.to_string(), &columns);
+        let key = if custom.is_empty() { &definition.key } else { &custom };
+        let is_unique =
+            !definition.key.is_empty() && definition.key.iter().all(|it| key.contains(it));
         let topic = common.topic(&[&name.database, &name.table]);
-        self.context.note_table(&topic, common.needed(has_key, true));
+        self.context.note_table(&topic, common.needed(key.len(), is_unique));
     }
 
     /// The log has a change that no record can show.

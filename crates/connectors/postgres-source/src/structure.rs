@@ -25,6 +25,8 @@ pub(crate) struct Structures {
     by_oid: BTreeMap<u32, Structure>,
     /// The tables whose records have a key that is unique only at the end of a statement or a transaction.
     deferrable: BTreeSet<u32>,
+    /// The tables for which `message.key.columns` may give two rows one key.
+    ambiguous: BTreeSet<u32>,
     /// By the OID of their enum.
     labels: BTreeMap<u32, Vec<Label>>,
 }
@@ -74,12 +76,16 @@ impl Structures {
             let names = now.columns.iter().map(|it| it.name.as_str());
             let names: Vec<_> = names.filter(|it| !it.is_empty()).collect();
             let custom = config.common.custom_key(&table.full_name(), &names);
+            let unique = Vec::from_iter(keys.remove(&table.oid).unwrap_or_default().into_values());
             now.key = if custom.is_empty() {
-                keys.remove(&table.oid).unwrap_or_default().into_values().collect()
+                unique.clone()
             } else {
                 own.deferrable.remove(&table.oid);
                 custom.iter().filter_map(|it| names.get(*it)).map(|it| (*it).to_owned()).collect()
             };
+            if unique.is_empty() || !unique.iter().all(|it| now.key.contains(it)) {
+                own.ambiguous.insert(table.oid);
+            }
             let is_char = |it: &Column| matches!(it.inner, Some(Inner::Char { .. }));
             now.has_trimmed_key = config.trims_chars == Some(true)
                 && now.columns.iter().any(|it| is_char(it) && now.key.contains(&it.name));
@@ -185,10 +191,13 @@ impl Structures {
         let (common, mut scalars, mut padded) = (&task.config.common, Vec::new(), Vec::new());
         for table in tables {
             let Some(now) = self.by_oid.get(&table.oid) else { continue };
-            let is_whole =
-                now.columns.iter().all(|it| it.is_in_deletes || !now.key.contains(&it.name));
+            let is_whole = now.columns.iter().all(|it| it.is_in_deletes || !now.key.contains(&it.name))
+                && !self.ambiguous.contains(&table.oid)
+                // Only an older record has the value of a placeholder.
+                && large_leaves(task.config, table, now).is_empty()
+                && !task.warnings.has_gap(&table.full_name(), Cause::Placeholder);
             let topic = common.topic(&[&table.schema, &table.name]);
-            task.context.note_table(&topic, common.needed(!now.key.is_empty(), is_whole));
+            task.context.note_table(&topic, common.needed(now.key.len(), is_whole));
             for Column { name, inner, .. } in &now.columns {
                 let Some(Inner::Char { is_array, has_one_character }) = *inner else { continue };
                 let full_name = format!("{}.{name}", table.full_name());
@@ -222,16 +231,9 @@ impl Structures {
             )
         }));
         let mut large = BTreeSet::new();
-        for table in tables.iter().filter(|_| !config.common.skips("u")) {
+        for table in tables {
             let Some(now) = self.by_oid.get(&table.oid) else { continue };
-            let leaves = now.leaves.iter().filter(|it| it.has_large_values);
-            // The catalog does not tell which column is large. With an excluded one, only a change can tell.
-            let is_sent = |it: &Column| {
-                config.common.columns.allows(&format!("{}.{}", table.full_name(), it.name))
-            };
-            let columns = now.columns.iter().filter(|it| it.may_be_large && !it.name.is_empty());
-            let leaves = leaves.filter(|_| columns.clone().all(is_sent));
-            large.extend(leaves.map(|it| format!("{}.{}", it.name.0, it.name.1)));
+            large.extend(large_leaves(config, table, now));
         }
         warnings.extend(named(large.iter()).map(|names| {
             format!(
@@ -302,6 +304,17 @@ impl Structures {
     }
 }
 
+/// The names of a table's leaves whose updates may have a placeholder.
+fn large_leaves(config: &Config, table: &Listed, now: &Structure) -> Vec<String> {
+    let leaves = now.leaves.iter().filter(|it| it.has_large_values && !config.common.skips("u"));
+    // The catalog does not tell which column is large. With an excluded one, only a change can tell.
+    let is_sent =
+        |it: &Column| config.common.columns.allows(&format!("{}.{}", table.full_name(), it.name));
+    let columns = now.columns.iter().filter(|it| it.may_be_large && !it.name.is_empty());
+    let leaves = leaves.filter(|_| columns.clone().all(is_sent));
+    leaves.map(|it| format!("{}.{}", it.name.0, it.name.1)).collect()
+}
+
 fn cause(suspect: &Suspect<'_>, now: &Structure) -> Cause {
     match suspect {
         Suspect::Key => Cause::Key,
@@ -349,10 +362,16 @@ async fn confirm(
             return Ok(false);
         }
         Suspect::Label(column, label) => {
-            // The text of an array escapes quotes and backslashes.
-            let start = quote_text(label.text.split(['"', '\\']).next().unwrap_or_default());
-            let has_label = format!("strpos({}::text, {start}) > 0", quote_name(&column.name));
-            let rows = format!("(select xmin from {} where {has_label}) labelled", table.source());
+            let (value, text) =
+                (format!("t.{}", quote_name(&column.name)), quote_text(&label.text));
+            // Domains can nest arrays to any depth, and their JSON has each label as one string.
+            let string = quote_text(r#""(?:[^"\\]|\\.)*""#);
+            let has_label = format!(
+                "case when {value}::text not like '%}}' then {value}::text = {text} else to_json({text}::text)::text in \
+                    (select (regexp_matches(to_json({value})::text, {string}, 'g'))[1]) end"
+            );
+            let rows =
+                format!("(select xmin from {} t where {has_label}) labelled", table.source());
             has_row(rows, age(&label.xid))
         }
         Suspect::Values(_, xids) | Suspect::Widened(_, xids) => {

@@ -26,7 +26,7 @@ const USES_KEYS: Setting = Setting::flag("uses.keys", "");
 const TOPICS: Setting = Setting::new("first.topics", Kind::Long, "").or("0");
 const TEMPLATES: Setting = Setting::new("first.templates", Kind::Boolean, "").or("false");
 const WIDENS: Setting = Setting::flag("first.widens", "");
-/// Each is `topic:last`, `topic:all` or `topic:none`. A table gets one record, unless its name ends with `quiet`.
+/// Each is `topic:last`, `topic:pair`, `topic:keyless`, `topic:all` or `topic:none`. A table gets one record, unless its name ends with `quiet`.
 const TABLES: Setting = Setting::list("first.tables", "");
 const COPIES: Setting = Setting::flag("copies.tables", "");
 
@@ -117,6 +117,8 @@ impl Source for Numbers {
         for (topic, needed) in settings.list(TABLES).iter().filter_map(|it| it.split_once(':')) {
             let (needed, key) = match needed {
                 "last" => (Needed::LastOfKey, Data::schemaless("k")),
+                "pair" => (Needed::LastOfCompositeKey, Data::schemaless("k")),
+                "keyless" => (Needed::LastOfKey, Data::NULL),
                 "all" => (Needed::All, Data::NULL),
                 _ => (Needed::Nothing, Data::NULL),
             };

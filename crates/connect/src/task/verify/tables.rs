@@ -43,7 +43,7 @@ impl Runtime {
         scan.topics = Some(&topics);
         let scanned = bounded(source.scan(&config.own, &scan)).await;
         scanned.map_err(|error| hide_error(&config.secrets, &error))?;
-        let rule = topics.rules().await;
+        let rule = topics.rules().await?;
         let creates_topics = shared.worker.creates_topics
             && !given.contains_key("producer.override.bootstrap.servers");
         let mut tables = Vec::new();

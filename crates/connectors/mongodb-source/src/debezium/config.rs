@@ -52,7 +52,7 @@ impl Config {
             databases: Names::new(settings, DATABASE_INCLUDE, DATABASE_EXCLUDE)?,
             collections: Names::new(settings, COLLECTION_INCLUDE, COLLECTION_EXCLUDE)?,
             rules: Rules::new(settings)?,
-            needed: common.needed(true, settings.text(CAPTURE_MODE).contains("update_full")),
+            needed: common.needed(1, settings.text(CAPTURE_MODE).contains("update_full")),
             filters: filters(settings)?,
             common,
             signals,

@@ -10,7 +10,6 @@ use crate::history::History;
 use crate::print::{Mode, Style};
 use crate::reader::{Format, Plan, Stored};
 use crate::stream::Scope;
-use headwater_connector::internal::Needed;
 use headwater_connector::pattern::Pattern;
 use headwater_connector::{
     Data, Error, Finding, Json, Record, Settings, SourceContext, async_trait, json,
@@ -75,8 +74,9 @@ impl<'a> Events<'a> {
         self.worker = Some(context);
         // A user who may not list the collections can still stream their changes.
         for name in self.scope.collections(server, &|_| true).await.unwrap_or_default() {
+            let topic = self.topics.get(&name.database, &name.collection);
             context
-                .note_table(&self.topics.get(&name.database, &name.collection), Needed::LastOfKey);
+                .note_table(&topic, self.topics.needed(&topic, &name.database, &name.collection));
         }
     }
 
@@ -111,7 +111,7 @@ impl<'a> Events<'a> {
         let topic = self.topics.get(event.database, event.collection);
         // A drop or a rename has no document, and its key is its resume token.
         if let Some(worker) = self.worker.filter(|_| event.key.is_some()) {
-            worker.note_table(&topic, Needed::LastOfKey);
+            worker.note_table(&topic, self.topics.needed(&topic, event.database, event.collection));
         }
         self.records.push(Record::new(topic, key, value));
         Ok(())

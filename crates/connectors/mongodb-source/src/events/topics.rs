@@ -1,6 +1,7 @@
 //! The topic for a database and a collection.
 
 use super::settings::{PREFIX, SEPARATOR, SUFFIX, TOPIC_MAP};
+use headwater_connector::internal::Needed;
 use headwater_connector::pattern::Pattern;
 use headwater_connector::{ByteString, Finding, Settings};
 use headwater_mongodb::parse;
@@ -9,6 +10,9 @@ use std::collections::BTreeMap;
 /// The task forgets all topics when it has so many.
 const TOPICS_MAX: usize = 10_000;
 
+/// Further topics count as shared.
+const OWNERS_MAX: usize = 100_000;
+
 pub(super) struct Topics {
     separator: String,
     ends: [Option<String>; 2],
@@ -16,6 +20,8 @@ pub(super) struct Topics {
     exact: BTreeMap<String, String>,
     templates: Vec<(Pattern, String)>,
     known: BTreeMap<String, ByteString>,
+    /// The database and the collection of each topic. It is `None` if several share the topic.
+    owners: BTreeMap<ByteString, Option<[String; 2]>>,
 }
 
 impl Topics {
@@ -27,6 +33,7 @@ impl Topics {
             exact: BTreeMap::new(),
             templates: Vec::new(),
             known: BTreeMap::new(),
+            owners: BTreeMap::new(),
         };
         for (name, topic) in
             parse::document(settings.get(TOPIC_MAP).unwrap_or("{}")).map_err(refuse)?
@@ -70,6 +77,17 @@ impl Topics {
         }
         self.known.insert(name, topic.clone());
         topic
+    }
+
+    /// Notes that a collection has this topic. An `_id` is unique only within its collection.
+    pub fn needed(&mut self, topic: &ByteString, database: &str, collection: &str) -> Needed {
+        let name = [database, collection];
+        if self.owners.len() < OWNERS_MAX {
+            self.owners.entry(topic.clone()).or_insert_with(|| Some(name.map(str::to_owned)));
+        }
+        let Some(owner) = self.owners.get_mut(topic) else { return Needed::All };
+        owner.take_if(|it| *it != name);
+        if owner.is_some() { Needed::LastOfKey } else { Needed::All }
     }
 
     fn expand(&self, template: &str, database: &str, collection: &str) -> String {

@@ -47,7 +47,10 @@ pub async fn only_whole_documents_suit_compaction(database: &Database) {
     let (list, only) = (("collection.include.list", "whole\\..*"), ("database", "whole"));
     let documents = ("publish.full.document.only", "true");
     let tombstones = ("publish.full.document.only.tombstone.on.delete", "true");
-    let cases: [(&[_], _); 4] = [
+    database.insert("whole", "d", [1]).await;
+    let shared = ("topic.namespace.map", r#"{"whole.d": "whole.c"}"#);
+    let cases: [(&[_], _); 5] = [
+        (&[EVENTS, only, documents, tombstones, shared], Some(Needed::All)),
         (&[list, ("snapshot.mode", "no_data")], Some(Needed::LastOfKey)),
         (&[list, ("capture.mode", "change_streams")], Some(Needed::All)),
         (&[EVENTS, only, documents, tombstones], Some(Needed::LastOfKey)),

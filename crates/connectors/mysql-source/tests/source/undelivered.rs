@@ -125,6 +125,25 @@ async fn snapshot(worker: &Worker, database: &Database) {
 
 #[tokio::test]
 #[ignore = "needs MySQL and MariaDB"]
+async fn only_a_unique_key_suits_compaction() {
+    for kind in BOTH {
+        let database = Database::take(kind).await;
+        let script = "create table ka (id int primary key, n int); create table kb like ka; create table kc like ka; \
+            create table kd (id int, n int)";
+        database.run(script).await;
+        let keys = ("message.key.columns", "shop.k[bd]:n;shop.kc:n,id");
+        let worker = database.worker(&[("table.include.list", "shop.k."), keys]);
+        worker.drain(&database).await;
+        let needs = Vec::from_iter(worker.recorder.state.lock().tables.values().copied());
+        assert_eq!(
+            needs,
+            [Needed::LastOfKey, Needed::All, Needed::LastOfCompositeKey, Needed::All]
+        );
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs MySQL and MariaDB"]
 async fn only_ddl_that_changes_rows_gives_a_warning() {
     for kind in BOTH {
         let database = Database::take(kind).await;

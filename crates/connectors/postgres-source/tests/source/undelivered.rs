@@ -191,12 +191,15 @@ async fn large_values_give_a_warning_until_the_log_has_them() {
     let worker = database.worker(&[BY_TOPIC]);
     worker.drain().await;
     assert_eq!(worker.warnings(), "");
+    let needed = || worker.state.lock().tables["shop.public.t"];
+    assert_eq!(needed(), Needed::LastOfKey);
     database.run(&format!("update t set body = {LARGE}")).await;
     database
         .until("pg_stat_get_live_tuples(reltoastrelid) > 0 from pg_class where relname = 't'")
         .await;
     worker.drain().await;
     assert_says(&worker.warnings(), &["an update of public.t may", "REPLICA IDENTITY FULL"]);
+    assert_eq!(needed(), Needed::All);
 
     run_each(&database, "update t set id = 2; alter table t replica identity full", "").await;
     for _ in 0..2 {
@@ -205,6 +208,7 @@ async fn large_values_give_a_warning_until_the_log_has_them() {
         assert!(warnings.starts_with("records of public.t have a placeholder"), "{warnings}");
     }
     assert_eq!(worker.status()["updates_with_placeholder"], 1);
+    assert_eq!(needed(), Needed::All);
     worker.take();
     worker.during(snapshot_by_topic(&worker, "public.t")).await;
     run_each(&database, "update t set n = 1; update t set id = 3", "").await;
@@ -213,6 +217,7 @@ async fn large_values_give_a_warning_until_the_log_has_them() {
     let bodies: Vec<_> = values.iter().filter_map(|it| it["after"]["body"].as_str()).collect();
     let body = database.text("select body from t").await;
     assert_eq!((bodies, worker.warnings()), (vec![body.as_str(); 3], String::new()));
+    assert_eq!(needed(), Needed::LastOfKey);
 }
 
 #[tokio::test]
@@ -339,11 +344,13 @@ async fn a_snapshot_after_ddl_needs_a_small_table_and_a_new_connector_or_the_set
 #[ignore = "needs PostgreSQL"]
 async fn a_renamed_label_gives_a_warning_for_the_tables_that_have_it() {
     let database = Database::start(&[]).await;
-    let script = "create type phase as enum ('new', 'paid'); create domain own as phase; \
+    let script = "create type phase as enum ('new', 'paid', 'not it''s settled', 'a\"it''s settled'); create domain own as phase; \
         create table plain (id int primary key, p phase); insert into plain values (1, 'paid'); \
         create table nested (id int primary key, p own[]); insert into nested values (1, '{paid}'); \
         create table keyed (p phase primary key); insert into keyed values ('paid'); \
-        create table other (id int primary key, p phase); insert into other values (1, 'new')";
+        create table other (id int primary key, p phase); insert into other values (1, 'not it''s settled'); \
+        create table others (id int primary key, p own[]); \
+        insert into others values (1, array['new', 'not it''s settled', 'a\"it''s settled']::own[])";
     database.run(script).await;
     let worker = database.worker(&[BY_TOPIC, ONLY_WARNS]);
     worker.drain().await;
@@ -400,14 +407,23 @@ async fn padded_columns_are_named_or_trimmed() {
 async fn only_a_table_whose_records_all_have_keys_suits_compaction() {
     let database = Database::start(&[]).await;
     let script = "create table a (id int primary key, n int); create table b (id int primary key, n int); \
-        create table c (id int primary key, n int); alter table c replica identity full; create table d (id int)";
+        create table c (id int primary key, n int); alter table c replica identity full; create table d (id int); \
+        create table d2 (id int primary key, n int); alter table d2 replica identity full; \
+        create table d3 (n int); alter table d3 replica identity full";
     database.run(script).await;
     let needs = |worker: &Worker<'_>| Vec::from_iter(worker.state.lock().tables.values().copied());
-    let worker = database.worker(&[("message.key.columns", "public.[bc]:n")]);
+    let worker = database.worker(&[("message.key.columns", "public.[bc]:n;public.d[23]:n,id")]);
     worker.drain().await;
     assert_eq!(
         needs(&worker),
-        [Needed::LastOfKey, Needed::All, Needed::LastOfKey, Needed::Nothing]
+        [
+            Needed::LastOfKey,
+            Needed::All,
+            Needed::All,
+            Needed::Nothing,
+            Needed::LastOfCompositeKey,
+            Needed::All
+        ]
     );
     database.run("create table e (id int primary key); insert into e values (1)").await;
     worker.drain().await;
