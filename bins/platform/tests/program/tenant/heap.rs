@@ -17,7 +17,7 @@ const FREE_BYTES_MIN: usize = 512;
 /// The heaps and stacks, without free chunks and without pages of zeros.
 pub fn allocated_mib(process: u32) -> usize {
     let memory = File::open(format!("/proc/{process}/mem")).unwrap();
-    let mut bytes = 0;
+    let (mut bytes, mut errors) = (0, Vec::new());
     for line in read_to_string(format!("/proc/{process}/maps")).unwrap().lines() {
         let fields: Vec<_> = line.split_whitespace().collect();
         let [range, "rw-p", _, _, "0", ..] = fields[..] else { continue };
@@ -25,9 +25,12 @@ pub fn allocated_mib(process: u32) -> usize {
         let [start, end] = [start, end].map(|hex| u64::from_str_radix(hex, 16).unwrap());
         let mut mapping = vec![0; (end - start) as usize];
         // The process may have unmapped the rest meanwhile.
-        let _ = memory.read_exact_at(&mut mapping, start);
+        if let Err(error) = memory.read_exact_at(&mut mapping, start) {
+            errors.push(format!("{range}: {error}"));
+        }
         bytes += allocated_bytes(&mapping);
     }
+    assert!(bytes >> 20 > 0, "only {bytes} bytes were measured, with the errors {errors:?}");
     bytes >> 20
 }
 

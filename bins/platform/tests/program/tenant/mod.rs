@@ -30,6 +30,9 @@ const LIMIT_MIB: usize = 256;
 const PEAK_MIB_MAX: usize = LIMIT_MIB - 32;
 /// After the cleanup, the node may hold this much more than at its start: the metadata log, caches and buffers.
 const KEPT_MIB_MAX: usize = 12;
+/// Each thread has its own stack and caches, so their number must not depend on the machine's cores.
+const THREADS: usize = 2;
+const POLL_PAUSE: Duration = Duration::from_millis(250);
 
 /// The tenant repeats a request until it has asked for this much memory, sent this many, or got this many errors.
 const ASKED_BYTES_MAX: usize = 320 << 20;
@@ -151,6 +154,7 @@ fn run(seed: u64, is_long: bool) {
     while let Some(line) = budget_in_use(metrics) {
         let left = admin.delete_empty_groups();
         assert!(start.elapsed() < PATIENCE, "seed {seed}: {line}, with the groups {left:?}");
+        std::thread::park_timeout(POLL_PAUSE);
     }
     drop(working);
     steady.join().unwrap();
@@ -162,6 +166,7 @@ fn run(seed: u64, is_long: bool) {
             break;
         }
         assert!(start.elapsed() < PATIENCE, "seed {seed}: the memory has not returned");
+        std::thread::park_timeout(POLL_PAUSE);
     }
     assert_eq!(other.create_topic("other.wide", 2_000), Ok(()), "seed {seed}");
     println!(
@@ -174,6 +179,7 @@ fn run(seed: u64, is_long: bool) {
 fn start(directory: &TempDir) -> Running {
     let options = BROKER.replace("--broker-listen 0", "--registry-listen 0");
     let mut command = program(directory, &options);
+    command.env("TOKIO_WORKER_THREADS", THREADS.to_string());
     if std::env::var("TENANT_ALLOCATOR").as_deref() != Ok("default") {
         let image = crate::packaging::packaged("Containerfile");
         let line = image.lines().find(|line| line.starts_with("ENV MALLOC_")).unwrap();
@@ -183,6 +189,7 @@ fn start(directory: &TempDir) -> Running {
                  user_team=\"team\" user_other=\"other\";";
     for setting in [
         &format!("memory.limit.bytes={}", LIMIT_MIB << 20),
+        &format!("worker.threads={THREADS}"),
         "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
         "sasl.enabled.mechanisms=PLAIN",
         &format!("listener.name.sasl_plaintext.plain.sasl.jaas.config={login}"),
