@@ -6,6 +6,7 @@ use super::{Context, Processor, StoreId, Stream};
 use crate::data::{Data, Item, encode};
 use crate::error::BoxError;
 use crate::graph::{Node, Role, step};
+use crate::task::Route;
 
 /// A processor that keeps input in its fields. It reports their size with [`Context::set_buffered`].
 #[doc(hidden)]
@@ -45,16 +46,17 @@ impl<K: Item, V: Item> Stream<K, V> {
     }
 }
 
-impl<K: Data, V: Data> Stream<K, V> {
-    /// Moves the records of this stream and the others to the partitions of their keys, through the one topic
+impl<V: Data> Stream<i32, V> {
+    /// Moves each record of this stream and the others to the partition that its key names, through the one topic
     /// `APP-NAME-repartition`. Only the records of each upstream task keep their order, so no reader waits for a
     /// watermark. No rule skips a record that the topic rejects.
     #[doc(hidden)]
     pub fn shuffle(&self, others: &[Self], name: &str, partitions: i32) -> Self {
         let name = format!("{name}-repartition");
         let topic = self.place.repartition_topic(&name, Some(partitions));
-        let write = step(move |cx, (key, value): (K, V)| {
-            cx.send(topic, encode(&key)?.as_bytes(), encode(&value)?.as_bytes());
+        let write = step(move |cx, (partition, value): (i32, V)| {
+            let (key, value) = (encode(&partition)?, encode(&value)?);
+            cx.send_change(topic, Route::Partition(partition), key.as_bytes(), value.as_bytes());
             Ok(())
         });
         let sink = |number: usize| Node::new(format!("{name}-sink-{number}"), write.clone());
@@ -63,7 +65,7 @@ impl<K: Data, V: Data> Stream<K, V> {
                 .adopt(&other.place)
                 .child(Node { role: Role::Sink(topic), ..sink(index + 2) });
         }
-        let source = Node::new(format!("{name}-source"), read::<K, V>(None));
+        let source = Node::new(format!("{name}-source"), read::<i32, V>(None));
         Self::new(self.place.through(topic, sink(1), Node { is_unordered: true, ..source }))
     }
 }

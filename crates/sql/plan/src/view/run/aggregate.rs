@@ -1,6 +1,6 @@
 //! Groups and `DISTINCT`. The store has the state of each group, and the values that its aggregates need.
 
-use super::delta::Delta;
+use super::changes::Delta;
 use super::operator::{Budget, Operator, STEP_BYTES};
 use super::rows::Output;
 use super::{Builder, Outcome, Relation, Route, State, field, inconsistent};

@@ -9,8 +9,8 @@
 
 #![expect(clippy::indexing_slicing, reason = "a side is 0 or 1")]
 
-use super::delta::{Delta, from_values, take_record, to_values};
-use super::operator::{Budget, Operator, ROW_OVERHEAD_BYTES, STEP_BYTES};
+use super::changes::{Delta, ROW_OVERHEAD_BYTES, from_values, to_values};
+use super::operator::{Budget, Operator, STEP_BYTES};
 use super::rows::{Entry, Output, Rows};
 use super::{Builder, Outcome, Relation, Route, changed, conditions, field, too_many_rows};
 use crate::data::{Row, decode};
@@ -31,6 +31,8 @@ const STEP: [u8; 1] = [0xfe];
 
 /// A step is interrupted only between two rows of the other side, and each has a result for each of its changes.
 const STEP_ROWS_MAX: usize = 32;
+/// A step takes further rows up to this size, so that it fits into a record of the changelog.
+const STEP_BYTES_MAX: usize = 64 << 10;
 /// The budget does not count a change's first result up to this size, so a join with one partner never waits.
 const FREE_RESULT_BYTES: usize = 1 << 10;
 
@@ -156,7 +158,7 @@ impl Operator for Join {
                 }
             }
             while !delta.is_empty() && !budget.is_spent() {
-                let step = self.step(context, key, side, take_record(delta, STEP_ROWS_MAX))?;
+                let step = self.step(context, key, side, take_step(delta))?;
                 self.run(context, step, budget)?;
             }
         }
@@ -238,7 +240,7 @@ impl Join {
             )?;
             if let Some(next) = unvisited {
                 let [key, next] = [key.clone(), next].map(|bytes| Value::Bytes(bytes.into()));
-                let delta = Value::Array(to_values(&delta).collect());
+                let delta = Value::Array(to_values(delta));
                 let matches =
                     Value::Array(changes.iter().map(|it| it.entry.matches.into()).collect());
                 let stored = Row(vec![key, (side == RIGHT).into(), next, delta, matches]);
@@ -343,6 +345,16 @@ impl Join {
         };
         Ok(context.forward(Row(result), count)?)
     }
+}
+
+fn take_step(delta: &mut Delta) -> Delta {
+    let mut bytes = 0;
+    let fitting = delta.iter().rev().take(STEP_ROWS_MAX).take_while(|(row, _)| {
+        bytes += row.len();
+        bytes <= STEP_BYTES_MAX
+    });
+    let count = fitting.count().max(1);
+    delta.split_off(delta.len().saturating_sub(count))
 }
 
 fn prefix(key: &[u8], side: usize) -> Vec<u8> {

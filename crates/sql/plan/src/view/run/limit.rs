@@ -2,7 +2,7 @@
 //!
 //! A row's prefix is [`ROW`], and then a byte for the place of NULL and the sort key, for each column. The row's own bytes break ties.
 
-use super::delta::Delta;
+use super::changes::Delta;
 use super::operator::{Budget, Operator};
 use super::rows::{Entry, Output, Rows};
 use super::{Builder, Outcome, Relation, Route, changed};

@@ -5,7 +5,8 @@
 //! without repartition topics.
 
 mod aggregate;
-mod delta;
+mod changes;
+mod exchange;
 mod join;
 mod limit;
 mod operator;
@@ -15,7 +16,8 @@ mod scan;
 
 pub(super) use aggregate::bind_call;
 
-use self::delta::{Part, Sender};
+use self::changes::KeyedRow;
+use self::exchange::exchange;
 use self::operator::{Operator, Runner};
 use super::graph::{ColumnId, Node, Op, Sql, VERSION, View};
 use crate::data::{Row, encode};
@@ -42,7 +44,7 @@ struct Relation {
 }
 
 /// The rows of an input, ready for an operator with state.
-type Keyed = Stream<Vec<u8>, Part>;
+type Keyed = Stream<KeyedRow, i64>;
 
 struct Builder<'a> {
     cx: &'a Context<'a>,
@@ -151,19 +153,10 @@ impl Builder<'_> {
         let input = if self.partitions == 1 || route == Route::Local {
             others.iter().fold(first.clone(), |all, other| all.merge(other))
         } else {
-            let send = |(index, input): (usize, &Keyed)| {
-                let (name, sender) = (format!("{name}-input-{index}"), Arc::new(Sender));
-                input.process_buffered(&name, &[], move || Runner::new(&sender, None))
-            };
-            let others = Vec::from_iter((1..).zip(others).map(send));
-            send((0, first)).shuffle(
-                &others,
-                name,
-                if route == Route::Single { 1 } else { self.partitions },
-            )
+            exchange(first, others, name, if route == Route::Single { 1 } else { self.partitions })
         };
         let operator = Arc::new(operator);
-        Ok(input.process_buffered(name, &[state.id()], move || Runner::new(&operator, Some(state))))
+        Ok(input.process_buffered(name, &[state.id()], move || Runner::new(&operator, state)))
     }
 }
 
@@ -179,7 +172,7 @@ impl Relation {
             let split = Arc::clone(&split);
             branch.flat_map(move |row, count| {
                 let (key, Row(row)) = split(row)?;
-                Some((key, Part { is_right: side == 1, rows: vec![(encode(&row), count)] }))
+                Some((KeyedRow { key, is_right: side == 1, row: encode(&row) }, count))
             })
         };
         self.branches.iter().map(keyed).collect()

@@ -6,21 +6,15 @@
 //! the operator's store, and the task takes no input until they are done. The key of such a change is [`PENDING`]
 //! and a row of its key, its side and its row. The value is a row of its count.
 
-use super::delta::{Delta, Part};
+use super::changes::{Buffer, Delta, KeyedRow, ROW_OVERHEAD_BYTES};
 use super::{Outcome, State, too_many_rows};
 use crate::data::{Row, decode, encode};
 use headwater_formats::Value;
 use headwater_streams::{Buffered, Context, Item, Processor};
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-/// A buffer is emptied at this size, even in the middle of a change that gives many rows.
-const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// The results of one flush, beyond one for each change.
 const BUDGET_BYTES: usize = 4 << 20;
-/// The memory of a change or a result, beside its bytes.
-pub(super) const ROW_OVERHEAD_BYTES: usize = 128;
 /// A step without a result counts as so many bytes, so that a flush also ends in time.
 pub(super) const STEP_BYTES: usize = 8;
 /// A flush reads so many pending changes at a time.
@@ -81,55 +75,25 @@ impl Budget {
     }
 }
 
-/// The key, whether the side is the right one, and the row.
-type Change = (Vec<u8>, bool, Vec<u8>);
-
 pub(super) struct Runner<O> {
     operator: Arc<O>,
-    /// An operator without a store finishes each change.
-    state: Option<State>,
-    buffer: BTreeMap<Change, i64>,
-    bytes: usize,
+    state: State,
+    buffer: Buffer,
     budget: Budget,
     /// The store may hold unfinished work, which comes before all later changes.
     is_busy: bool,
 }
 
 impl<O: Operator> Runner<O> {
-    pub fn new(operator: &Arc<O>, state: Option<State>) -> Self {
+    pub fn new(operator: &Arc<O>, state: State) -> Self {
         let (operator, budget) = (Arc::clone(operator), Budget(BUDGET_BYTES));
-        Self {
-            operator,
-            state,
-            buffer: BTreeMap::new(),
-            bytes: 0,
-            budget,
-            is_busy: state.is_some(),
-        }
-    }
-
-    fn add(&mut self, change: Change, count: i64) -> Outcome {
-        let bytes = change.0.len() + change.2.len() + ROW_OVERHEAD_BYTES;
-        match self.buffer.entry(change) {
-            Entry::Vacant(entry) => {
-                entry.insert(count);
-                self.bytes += bytes;
-            }
-            Entry::Occupied(mut entry) => {
-                *entry.get_mut() = entry.get().checked_add(count).ok_or_else(too_many_rows)?;
-                if *entry.get() == 0 {
-                    entry.remove();
-                    self.bytes -= bytes;
-                }
-            }
-        }
-        Ok(())
+        Self { operator, state, buffer: Buffer::default(), budget, is_busy: true }
     }
 
     fn empty(&mut self, context: &mut Context<'_, O::Key, O::Value>) -> Outcome {
-        let buffer = std::mem::take(&mut self.buffer);
-        let outcome = self.catch_up(context).and_then(|()| self.apply(context, buffer));
-        (self.bytes, self.is_busy) = (0, self.budget.is_spent());
+        let changes = std::mem::take(&mut self.buffer).changes;
+        let outcome = self.catch_up(context).and_then(|()| self.apply(context, changes));
+        self.is_busy = self.budget.is_spent();
         context.set_busy(self.is_busy);
         // As plain text, no rule can skip the error, which would lose the other changes.
         outcome.map_err(|error| error.to_string().into())
@@ -137,29 +101,20 @@ impl<O: Operator> Runner<O> {
 
     /// Works on the pending changes. If some are left, the budget is spent.
     fn catch_up(&mut self, context: &mut Context<'_, O::Key, O::Value>) -> Outcome {
-        let Some(state) = self.state.filter(|_| self.is_busy && !self.budget.is_spent()) else {
+        if !self.is_busy || self.budget.is_spent() {
             return Ok(());
-        };
+        }
         self.operator.resume(context, &mut self.budget)?;
         let mut from = vec![PENDING];
         while !self.budget.is_spent() {
-            let (page, mut changes) =
-                (state.range(context, from.clone().., PENDING_PAGE_ROWS)?, Vec::new());
+            let page = self.state.range(context, from.clone().., PENDING_PAGE_ROWS)?;
             if page.is_empty() {
                 break;
             }
-            let mut bytes = 0;
+            let (mut changes, mut bytes) = (Vec::new(), 0);
             for (key, Row(count)) in page {
-                state.delete(context, &key)?;
-                let change = decode(key.get(1..).unwrap_or_default())?;
-                let (
-                    [Value::Bytes(own), Value::Boolean(is_right), Value::Bytes(row)],
-                    [Value::Int64(count)],
-                ) = (&change[..], &count[..])
-                else {
-                    return Err("a pending change is damaged".into());
-                };
-                changes.push(((own.to_vec(), *is_right, row.to_vec()), *count));
+                self.state.delete(context, &key)?;
+                changes.push(pending(&key, &count).ok_or("a pending change is damaged")?);
                 (bytes, from) = (bytes + key.len() + ROW_OVERHEAD_BYTES, key);
             }
             self.apply(context, changes)?;
@@ -172,13 +127,13 @@ impl<O: Operator> Runner<O> {
     fn apply(
         &mut self,
         context: &mut Context<'_, O::Key, O::Value>,
-        changes: impl IntoIterator<Item = (Change, i64)>,
+        changes: impl IntoIterator<Item = (KeyedRow, i64)>,
     ) -> Outcome {
         let (mut changes, mut sides) = (changes.into_iter().peekable(), <[Delta; 2]>::default());
-        while let Some(((key, is_right, row), count)) = changes.next() {
+        while let Some((KeyedRow { key, is_right, row }, count)) = changes.next() {
             let [left, right] = &mut sides;
             if is_right { right } else { left }.push((row, count));
-            if changes.peek().is_some_and(|((next, ..), _)| *next == key) {
+            if changes.peek().is_some_and(|(next, _)| next.key == key) {
                 continue;
             }
             if !self.budget.is_spent() {
@@ -186,7 +141,7 @@ impl<O: Operator> Runner<O> {
             }
             for (is_right, side) in [false, true].into_iter().zip(&mut sides) {
                 for (row, count) in side.drain(..).filter(|(_, count)| *count != 0) {
-                    self.defer(context, (key.clone(), is_right, row), count)?;
+                    self.defer(context, KeyedRow { key: key.clone(), is_right, row }, count)?;
                 }
             }
         }
@@ -196,12 +151,12 @@ impl<O: Operator> Runner<O> {
     fn defer(
         &self,
         context: &mut Context<'_, O::Key, O::Value>,
-        (key, is_right, row): Change,
+        row: KeyedRow,
         count: i64,
     ) -> Outcome {
-        let state = self.state.ok_or("an operator without a store has left a change")?;
-        let change = encode(&[Value::Bytes(key.into()), is_right.into(), Value::Bytes(row.into())]);
-        let key = [&[PENDING], change.as_slice()].concat();
+        let parts =
+            [Value::Bytes(row.key.into()), row.is_right.into(), Value::Bytes(row.row.into())];
+        let (state, key) = (self.state, [vec![PENDING], encode(&parts)].concat());
         let before = state.get(context, &key)?.and_then(|row| row.0.first()?.as_i64()).unwrap_or(0);
         Ok(match before.checked_add(count).ok_or_else(too_many_rows)? {
             0 => state.delete(context, &key),
@@ -210,7 +165,18 @@ impl<O: Operator> Runner<O> {
     }
 }
 
-impl<O: Operator> Processor<Vec<u8>, Part> for Runner<O> {
+fn pending(key: &[u8], count: &[Value]) -> Option<(KeyedRow, i64)> {
+    let parts = decode(key.get(1..)?).ok()?;
+    let [Value::Bytes(key), Value::Boolean(is_right), Value::Bytes(row)] = &parts[..] else {
+        return None;
+    };
+    Some((
+        KeyedRow { key: key.to_vec(), is_right: *is_right, row: row.to_vec() },
+        count.first()?.as_i64()?,
+    ))
+}
+
+impl<O: Operator> Processor<KeyedRow, i64> for Runner<O> {
     type Key = O::Key;
     type Value = O::Value;
 
@@ -222,21 +188,19 @@ impl<O: Operator> Processor<Vec<u8>, Part> for Runner<O> {
     fn process(
         &mut self,
         context: &mut Context<'_, O::Key, O::Value>,
-        key: Vec<u8>,
-        part: Part,
+        row: KeyedRow,
+        count: i64,
     ) -> Outcome {
-        for (row, count) in part.rows {
-            self.add((key.clone(), part.is_right, row), count)?;
-        }
-        if self.bytes > BUFFER_BYTES_MAX {
+        self.buffer.add(row, count)?;
+        if self.buffer.is_full() {
             self.empty(context)?;
         }
-        context.set_buffered(self.bytes);
+        context.set_buffered(self.buffer.bytes);
         Ok(())
     }
 }
 
-impl<O: Operator> Buffered<Vec<u8>, Part> for Runner<O> {
+impl<O: Operator> Buffered<KeyedRow, i64> for Runner<O> {
     fn flush(&mut self, context: &mut Context<'_, O::Key, O::Value>) -> Outcome {
         self.budget = Budget(BUDGET_BYTES);
         self.empty(context)

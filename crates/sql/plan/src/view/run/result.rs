@@ -3,8 +3,8 @@
 //! The store has each key's rows with their counts. A key has several only while the removal of its old row is on its
 //! way. The last one is current.
 
-use super::delta::{Delta, from_values, to_values};
-use super::operator::{Budget, Operator, PENDING, ROW_OVERHEAD_BYTES};
+use super::changes::{Delta, ROW_OVERHEAD_BYTES, from_values, to_values};
+use super::operator::{Budget, Operator, PENDING};
 use super::{Builder, Outcome, Relation, Route, State, changed, damaged, inconsistent};
 use crate::data::{Key, Row, decode, encode, encode_key};
 use crate::relation::Stored;
@@ -14,7 +14,6 @@ use crate::write::write;
 use headwater_formats::Value;
 use headwater_sql_syntax::SqlError;
 use headwater_streams::Context;
-use headwater_streams::typed::FormatError;
 use std::sync::Arc;
 
 const RESULT: &str = "result";
@@ -50,9 +49,8 @@ impl Builder<'_> {
                 if key.first() == Some(&PENDING) {
                     return Ok(None);
                 }
-                decode(value)
-                    .and_then(|it| current(&from_values(&it)?))
-                    .map_err(|error| error.to_string())
+                let read = || current(&from_values(&decode(value)?)?);
+                read().map_err(|error| error.to_string())
             }),
         })
     }
@@ -140,7 +138,7 @@ impl Table {
         if rows.is_empty() {
             self.state.delete(context, &encode_key(&key))?;
         } else {
-            self.state.put(context, &encode_key(&key), &Row(to_values(rows).collect()))?;
+            self.state.put(context, &encode_key(&key), &Row(to_values(rows.clone())))?;
         }
         if is_changed {
             context.forward(Key::new(key), current(rows)?)?;
@@ -149,6 +147,6 @@ impl Table {
     }
 }
 
-fn current(rows: &Delta) -> Result<Option<Row>, FormatError> {
-    rows.last().map(|(row, _)| decode(row).map(Row)).transpose()
+fn current(rows: &Delta) -> Outcome<Option<Row>> {
+    Ok(rows.last().map(|(row, _)| decode(row).map(Row)).transpose()?)
 }

@@ -227,10 +227,10 @@ fn a_new_mean_touches_only_the_rows_that_it_passes() {
     assert!(
         cluster.query.view.as_ref().is_some_and(|it| format!("{it:?}").contains("range: Some"))
     );
-    cluster.sent_count = 0;
+    cluster.sent_bytes = 0;
     tables.set_visit(&mut cluster, 0, Some((None, Some(6_000))));
     assert_eq!(cluster.rows().len(), 998);
-    assert!(cluster.sent_count < 20, "{} records", cluster.sent_count);
+    assert!(cluster.sent_bytes < 1_000, "{} bytes", cluster.sent_bytes);
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use crate::service::Service;
 use headwater_sql_plan::Query;
-use headwater_streams::core::{ByteStore, Host, MemoryStore, Plan, RawRecord, Route, Task};
+use headwater_streams::core::{
+    ByteStore, Host, MemoryStore, Plan, RawRecord, Route, Task, TopicKind,
+};
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -22,8 +24,7 @@ impl Random {
 
 struct World {
     stores: Vec<MemoryStore>,
-    /// Each record with its topic. The changelogs are left out.
-    sent: Vec<(usize, Record)>,
+    sent: Vec<(usize, Option<i32>, Record)>,
 }
 
 impl Host for World {
@@ -32,9 +33,13 @@ impl Host for World {
     }
 
     fn send(&mut self, topic: usize, route: Route<'_>, record: RawRecord<'_>) {
-        if let Route::Key(key) = route {
-            self.sent.push((topic, (key.to_vec(), record.value.map(Vec::from))));
-        }
+        let partition =
+            if let Route::Partition(partition) = route { Some(partition) } else { None };
+        self.sent.push((
+            topic,
+            partition,
+            (record.key.unwrap().to_vec(), record.value.map(Vec::from)),
+        ));
     }
 }
 
@@ -42,10 +47,10 @@ pub struct Cluster {
     pub plan: Arc<Plan>,
     pub query: Query,
     pub random: Random,
-    /// The most records that a task has sent between two chances to commit.
+    /// The most records that a task has sent between two chances to commit, without the changelogs.
     pub burst_max: usize,
-    /// All records that the tasks have sent.
-    pub sent_count: usize,
+    /// The bytes of all values that the tasks have sent, without the changelogs.
+    pub sent_bytes: usize,
     /// By subtopology and partition.
     tasks: Vec<((usize, i32), Task, World)>,
     /// By topic and partition.
@@ -64,7 +69,7 @@ impl Cluster {
             query,
             random: Random(seed),
             burst_max: 0,
-            sent_count: 0,
+            sent_bytes: 0,
             tasks,
             queues,
             sink,
@@ -91,11 +96,11 @@ impl Cluster {
     /// Writes a row of a table, unless the query does not read it.
     pub fn write(&mut self, topic: &str, id: i64, row: Option<Json>) {
         if let Some(topic) = self.plan.topics.iter().position(|it| it.name == topic) {
-            self.append(topic, (id.to_string().into(), row.map(|it| it.to_string().into())));
+            self.append(topic, None, (id.to_string().into(), row.map(|it| it.to_string().into())));
         }
     }
 
-    fn append(&mut self, topic: usize, (key, value): Record) {
+    fn append(&mut self, topic: usize, partition: Option<i32>, (key, value): Record) {
         if self.plan.topics[topic].name == "V" {
             return match value {
                 Some(value) => drop(self.sink.insert(key, value)),
@@ -104,7 +109,8 @@ impl Cluster {
         }
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
-        let partition = (hasher.finish() % self.partitions(topic) as u64) as i32;
+        let partition =
+            partition.unwrap_or_else(|| (hasher.finish() % self.partitions(topic) as u64) as i32);
         self.queues.entry((topic, partition)).or_default().push_back((key, value));
     }
 
@@ -136,11 +142,17 @@ impl Cluster {
             task.flush(world).unwrap();
         }
         marks.push(world.sent.len());
-        self.burst_max = marks.windows(2).map(|it| it[1] - it[0]).fold(self.burst_max, usize::max);
-        let sent = std::mem::take(&mut world.sent);
-        self.sent_count += sent.len();
+        let is_data = |topic: usize| self.plan.topics[topic].kind != TopicKind::Changelog;
+        let burst =
+            |ends: &[usize]| world.sent[ends[0]..ends[1]].iter().filter(|it| is_data(it.0)).count();
+        self.burst_max = marks.windows(2).map(burst).fold(self.burst_max, usize::max);
+        let mut sent = std::mem::take(&mut world.sent);
+        sent.retain(|it| is_data(it.0));
+        self.sent_bytes +=
+            sent.iter().flat_map(|(.., (_, value))| value).map(Vec::len).sum::<usize>();
         has_worked |= !sent.is_empty();
-        sent.into_iter().for_each(|(topic, record)| self.append(topic, record));
+        sent.into_iter()
+            .for_each(|(topic, partition, record)| self.append(topic, partition, record));
         has_worked
     }
 
