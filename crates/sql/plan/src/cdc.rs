@@ -32,6 +32,20 @@ pub struct Cdc {
     pub(crate) padded: BTreeSet<String>,
     /// The text that stands for a large value that an update lacks.
     pub(crate) placeholder: Option<String>,
+    /// The place of each key column among the database's columns, because a source lists its keys first.
+    pub(crate) key_places: Vec<usize>,
+}
+
+impl Cdc {
+    /// Puts items for the source's columns into the database's order. Further items stay behind them.
+    pub(crate) fn restore_order<T>(&self, items: &mut Vec<T>) {
+        let keys = items.drain(..self.key_places.len().min(items.len()));
+        let mut keys = Vec::from_iter(self.key_places.iter().zip(keys));
+        keys.sort_by_key(|(place, _)| **place);
+        for (place, key) in keys {
+            items.insert(items.len().min(*place), key);
+        }
+    }
 }
 
 /// Turns the fields of records into the columns of a table. It reads only the columns that a query uses.

@@ -217,8 +217,8 @@ fn comparable<const N: usize>(
     }
     let ty = shared.unwrap_or(SqlType::Boolean);
     let orders = !takes_null && !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
-    if orders && !(ty.is_number() || is_time(&ty) || matches!(ty, SqlType::String | SqlType::Bytes))
-    {
+    let is_plain = matches!(ty, SqlType::Boolean | SqlType::String | SqlType::Bytes);
+    if orders && !(is_plain || ty.is_number() || is_time(&ty)) {
         return Err(SqlError::new(format!("Values of type {ty} have no order. Use = or <>.")));
     }
     for (expr, bound) in &operands {

@@ -65,6 +65,7 @@ fn comparisons_cross_types_and_are_false_for_null() {
          left_on = 'soon' ==> refused: not a date
          miles > '1970' ==> refused: not comparable
          seats = NULL ==> refused: IS [NOT] NULL
+         FALSE < TRUE ==> BOOLEAN true
          stops < stops ==> refused: no order",
     );
 }

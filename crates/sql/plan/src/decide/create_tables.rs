@@ -271,6 +271,10 @@ impl Declarer<'_> {
                 }
             }
         }
+        let row = cdc_fields(&records.row.to_string(), &self.numeric).unwrap_or_default();
+        let row = || row.iter().filter(|it| it.ty.is_ok());
+        let place = |key: &CdcField| row().position(|it| it.name == key.name).unwrap_or(usize::MAX);
+        let key_places = keys.iter().map(place).collect();
         let (is_envelope, placeholder) = (records.is_envelope, records.placeholder.clone());
         let source = Source {
             name: name.to_owned(),
@@ -284,7 +288,7 @@ impl Declarer<'_> {
             read_only: true,
             sql: self.sql.clone(),
             generated_key: None,
-            cdc: Some(Cdc { is_envelope, is_key_bare, padded, placeholder }),
+            cdc: Some(Cdc { is_envelope, is_key_bare, padded, placeholder, key_places }),
         };
         check_columns(&source).map_err(|error| error.message)?;
         Ok(source)

@@ -245,6 +245,9 @@ impl Planner<'_> {
         if let Some(first) = keys.first().filter(|_| source.kind == SourceKind::Table) {
             self.primary_keys.insert(first.label().to_owned(), keys);
         }
+        if let Some(cdc) = &source.cdc {
+            cdc.restore_order(&mut table.columns);
+        }
         Ok(table)
     }
 
