@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
+const POLL_PAUSE: Duration = Duration::from_millis(100);
 const AVRO: &str = "'key.converter'='AvroConverter', 'value.converter'='AvroConverter'";
 const UNWRAP: &str = "'transforms'='a', 'transforms.a.type'='ExtractNewRecordState'";
 
@@ -59,7 +60,7 @@ impl Site {
                 return;
             }
             assert!(began.elapsed() < PATIENCE, "{statement}: {text}");
-            std::thread::sleep(Duration::from_millis(100));
+            std::thread::park_timeout(POLL_PAUSE);
         }
     }
 

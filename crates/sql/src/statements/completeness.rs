@@ -39,7 +39,8 @@ pub(super) async fn of_new_tables(
     let warning = |Source { name, topic, .. }: &Source| {
         format!(
             "Retention will delete the rows of the table {} that do not change, so a later query lacks \
-             them. Run `headwater config alter --topic {topic} --set {POLICY}=compact`.",
+             them. Run `headwater config alter --topic {topic} --set {POLICY}=compact`. If a record may \
+             lack a key, set retention.ms=-1 instead.",
             Identifier(name)
         )
     };
