@@ -24,15 +24,17 @@ pub(super) type Delta = Vec<(Vec<u8>, i64)>;
 
 #[derive(Default)]
 pub(super) struct Buffer {
-    /// No count is 0.
-    pub changes: BTreeMap<KeyedRow, i64>,
+    /// The first bytes of the key come before each row as a number, which compares faster. No count is 0.
+    changes: BTreeMap<(u128, KeyedRow), i64>,
     pub bytes: usize,
 }
 
 impl Buffer {
     pub fn add(&mut self, row: KeyedRow, count: i64) -> Outcome {
         let bytes = row.key.len() + row.row.len() + ROW_OVERHEAD_BYTES;
-        match self.changes.entry(row) {
+        let mut start = [0; size_of::<u128>()];
+        start.iter_mut().zip(&row.key).for_each(|(place, byte)| *place = *byte);
+        match self.changes.entry((u128::from_be_bytes(start), row)) {
             Entry::Vacant(entry) => {
                 entry.insert(count);
                 self.bytes += bytes;
@@ -46,6 +48,11 @@ impl Buffer {
             }
         }
         Ok(())
+    }
+
+    /// Takes all changes, in the order of their keys.
+    pub fn take(&mut self) -> impl Iterator<Item = (KeyedRow, i64)> + use<> {
+        std::mem::take(self).changes.into_iter().map(|((_, row), count)| (row, count))
     }
 
     pub fn is_full(&self) -> bool {

@@ -57,7 +57,7 @@ impl Processor<KeyedRow, i64> for Sender {
 impl Buffered<KeyedRow, i64> for Sender {
     fn flush(&mut self, context: &mut Context<'_, i32, Vec<u8>>) -> Outcome {
         let mut records = BTreeMap::<i32, Vec<u8>>::new();
-        for (KeyedRow { key, is_right, row }, count) in std::mem::take(&mut self.buffer).changes {
+        for (KeyedRow { key, is_right, row }, count) in self.buffer.take() {
             let partition = i32::try_from(crc32fast::hash(&key) % self.partitions)?;
             let record = records.entry(partition).or_insert_with(|| vec![VERSION]);
             if record.len() > 1 && record.len() + key.len() + row.len() > RECORD_BYTES_MAX {

@@ -35,6 +35,8 @@ const STEP_ROWS_MAX: usize = 32;
 const STEP_BYTES_MAX: usize = 64 << 10;
 /// The budget does not count a change's first result up to this size, so a join with one partner never waits.
 const FREE_RESULT_BYTES: usize = 1 << 10;
+/// Room for so many bytes spares most keys a second allocation.
+const ROW_BYTES_EXPECTED: usize = 48;
 
 const LEFT: usize = 0;
 const RIGHT: usize = 1;
@@ -80,7 +82,8 @@ impl Builder<'_> {
 
 /// Each value comes with whether it may be NULL.
 fn key_of(values: &[(Calculation, bool)], row: &[Value]) -> Option<Vec<u8>> {
-    let mut key = vec![KEY];
+    let mut key = Vec::with_capacity(ROW_BYTES_EXPECTED);
+    key.push(KEY);
     for (calculation, matches_nulls) in values {
         let value =
             Some(calculation.value(row)).filter(|value| *matches_nulls || !value.is_null())?;
@@ -358,5 +361,8 @@ fn take_step(delta: &mut Delta) -> Delta {
 }
 
 fn prefix(key: &[u8], side: usize) -> Vec<u8> {
-    [key, &[u8::from(side == RIGHT)]].concat()
+    let mut prefix = Vec::with_capacity(key.len() + ROW_BYTES_EXPECTED);
+    prefix.extend_from_slice(key);
+    prefix.push((side == RIGHT).into());
+    prefix
 }

@@ -91,7 +91,7 @@ impl<O: Operator> Runner<O> {
     }
 
     fn empty(&mut self, context: &mut Context<'_, O::Key, O::Value>) -> Outcome {
-        let changes = std::mem::take(&mut self.buffer).changes;
+        let changes = self.buffer.take();
         let outcome = self.catch_up(context).and_then(|()| self.apply(context, changes));
         self.is_busy = self.budget.is_spent();
         context.set_busy(self.is_busy);

@@ -97,33 +97,25 @@ impl Operator for Table {
         [delta, _]: &mut [Delta; 2],
         budget: &mut Budget,
     ) -> Outcome {
-        let old = from_values(&self.state.get(context, &key.to_vec())?.unwrap_or_default().0)?;
-        let (key, mut new) = (decode(key)?, old.clone());
+        let key = key.to_vec();
+        let mut rows = from_values(&self.state.get(context, &key)?.unwrap_or_default().0)?;
+        let old = rows.last().cloned();
         for (row, count) in delta {
             let change = budget.take(count, row.len() + 2 * ROW_OVERHEAD_BYTES);
-            match new.iter_mut().find(|(known, _)| *known == *row) {
+            match rows.iter_mut().find(|(known, _)| *known == *row) {
                 Some((_, count)) => *count = changed(*count, change)?,
                 None if change < 0 => return Err(inconsistent()),
-                None => new.push((row.clone(), change)),
+                None => {
+                    rows.push((if *count == 0 { std::mem::take(row) } else { row.clone() }, change))
+                }
             }
         }
-        new.retain(|(_, count)| *count > 0);
-        let is_changed = old.last().map(|it| &it.0) != new.last().map(|it| &it.0);
-        self.set(context, key.clone(), &new, is_changed)?;
-        if let [Value::String(hash)] = key.as_slice()
-            && self.has_duplicates
-        {
-            let [before, after] =
-                [&old, &new].map(|rows| rows.last().map_or(1, |(_, count)| *count));
-            let copy = Vec::from_iter(
-                new.last().filter(|_| after > before).map(|(row, _)| (row.clone(), 1)),
-            );
-            let first = before.min(after).unsigned_abs() + 1;
-            for number in first..=before.max(after).unsigned_abs() {
-                self.set(context, vec![format!("{hash}-{number}").into()], &copy, true)?;
-            }
+        rows.retain(|(_, count)| *count > 0);
+        if self.has_duplicates {
+            self.set_copies(context, &key, old.as_ref().map_or(1, |it| it.1), &rows)?;
         }
-        Ok(())
+        let is_changed = old.as_ref().map(|it| &it.0) != rows.last().map(|it| &it.0);
+        self.set(context, key, rows, is_changed)
     }
 }
 
@@ -131,17 +123,33 @@ impl Table {
     fn set(
         &self,
         context: &mut Updates<'_>,
-        key: Vec<Value>,
-        rows: &Delta,
+        key: Vec<u8>,
+        rows: Delta,
         is_changed: bool,
     ) -> Outcome {
-        if rows.is_empty() {
-            self.state.delete(context, &encode_key(&key))?;
-        } else {
-            self.state.put(context, &encode_key(&key), &Row(to_values(rows.clone())))?;
-        }
         if is_changed {
-            context.forward(Key::new(key), current(rows)?)?;
+            context.forward(Key::new(decode(&key)?), current(&rows)?)?;
+        }
+        Ok(match rows.is_empty() {
+            true => self.state.delete(context, &key),
+            false => self.state.put(context, &key, &Row(to_values(rows))),
+        }?)
+    }
+
+    /// Adds or deletes the copies from number 2 on, after a change of a row that has had `before`.
+    fn set_copies(
+        &self,
+        context: &mut Updates<'_>,
+        key: &[u8],
+        before: i64,
+        rows: &Delta,
+    ) -> Outcome {
+        let after = rows.last().map_or(1, |(_, count)| *count);
+        let Some(Value::String(hash)) = decode(key)?.pop() else { return Err(inconsistent()) };
+        for number in before.min(after)..before.max(after) {
+            let copy = rows.last().filter(|_| after > before).map(|(row, _)| (row.clone(), 1));
+            let key = encode_key(&[format!("{hash}-{}", number + 1).into()]);
+            self.set(context, key, Vec::from_iter(copy), true)?;
         }
         Ok(())
     }
