@@ -177,6 +177,9 @@ class Checker:
             steps = [step for life in self.plan.lives for part in life for step in part]
             widened = set(re.findall(r"ALTER TABLE (\w+) ALTER \w+ TYPE ", str([getattr(it, "statements", []) for it in steps])))
             named += [it for it in texts if "whether USING has changed values" in it and set(re.findall(r"public\.(\w+)", it)) <= widened]
+            # A new key, or an update without a large value, needs all records of the topic.
+            needs_all = self.loss and (self.loss.column or self.loss.changes_key)
+            named += [it for it in texts if needs_all and re.search(r"ended the compaction of \S+\.orders,", it)]
             found[source] = [it for it in texts if it not in named and not self.plan.expects_rejection(it)]
         for target in self.targets:
             query, may_overflow = status.queries.get(target.name, {}), target.report and target.report.overflows
