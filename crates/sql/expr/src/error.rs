@@ -15,6 +15,9 @@ pub(crate) const STANDARD_AGGREGATES: &str = "ksql.query.standard.aggregates";
 /// and an infinity, as in ksqlDB.
 pub(crate) const STANDARD_NULLS: &str = "ksql.query.standard.nulls";
 
+/// With this setting, numbers and texts that hold times compare as times.
+pub(crate) const COMPARES_TIMES: &str = "ksql.query.compares.times";
+
 /// With this setting, `ROUND`, `CAST` to an integer and `STDDEV_SAMP` follow PostgreSQL.
 pub(crate) const STANDARD_FUNCTIONS: &str = "ksql.query.standard.functions";
 

@@ -3,7 +3,7 @@
 use crate::convert::VARIABLE_DECIMAL;
 use crate::infer::scalar_type;
 use crate::json::parse_schema;
-use crate::logical::Encoding;
+use crate::logical::{Encoding, Times};
 use crate::scalar::Outcome;
 use headwater_formats::{Logical, Schema, Type, Value};
 use headwater_sql_syntax::SqlType;
@@ -20,6 +20,8 @@ pub struct CdcField {
     pub ty: Result<SqlType, String>,
     /// JSON without a schema does not tell its unit or its scale.
     pub needs_schema: bool,
+    /// The type that keeps all digits, if `ty` rounds a time.
+    pub exact: Option<(SqlType, Times)>,
 }
 
 /// The fields of a schema in Connect's JSON. A decimal without a fixed scale gets the type `numeric`.
@@ -27,13 +29,22 @@ pub fn cdc_fields(schema: &str, numeric: &SqlType) -> Option<Vec<CdcField>> {
     let field = |name: &str, schema: &Schema| {
         let mut needs_schema = false;
         let ty = sql_type(schema, numeric, &mut needs_schema).map_err(|it| it.to_string());
-        CdcField { name: name.to_owned(), ty, needs_schema }
+        CdcField { name: name.to_owned(), ty, needs_schema, exact: exact_type(schema) }
     };
     let schema = parse_schema(schema)?;
     if schema.kind() != Type::Struct || schema.name() == Some(VARIABLE_DECIMAL) {
         return Some(vec![field("", &schema)]);
     }
     Some(schema.fields().map(|it| field(it.name(), &it.schema())).collect())
+}
+
+fn exact_type(schema: &Schema) -> Option<(SqlType, Times)> {
+    if schema.kind() == Type::Array {
+        let (item, times) = exact_type(&*schema.value_schema()?)?;
+        return Some((SqlType::array(item), times));
+    }
+    let (name, _) = Encoding::foreign(schema).filter(|it| it.1.is_finer())?;
+    Some((scalar_type(schema)?.ok()?, Times::Named(name.to_owned())))
 }
 
 /// Connect's JSON has no recursive schemas, and its reader limits their depth.

@@ -148,6 +148,11 @@ impl Encoding {
         self.unit_nanos.is_some() && self != Self::of_sql(self.kind)
     }
 
+    /// Whether its numbers or texts can have digits that SQL's milliseconds lack.
+    pub fn is_finer(self) -> bool {
+        self.kind != Date && self.unit_nanos.is_none_or(|it| it < MILLISECOND_NANOS)
+    }
+
     pub fn ty(self) -> SqlType {
         match self.kind {
             Date => SqlType::Date,

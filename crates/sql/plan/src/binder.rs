@@ -1,10 +1,11 @@
 //! Makes calculations of expressions. A calculation that fails writes to the processing log.
 
 use crate::runtime::cut;
-use crate::settings::PLANNER_DEFAULTS;
+use crate::settings::{COMPARES_TIMES, PLANNER_DEFAULTS};
 use crate::{Log, Problem, ProblemKind, Scope, Settings};
 use headwater_formats::Value;
 use headwater_sql_expr::{Bound, EvalError, Functions, bind, bind_condition, weight};
+use headwater_sql_formats::Times;
 use headwater_sql_syntax::{Expr, ExprKind, SqlError, SqlType};
 use std::cell::Cell;
 use std::fmt::Display;
@@ -89,6 +90,21 @@ impl Binder {
         self.statement_size.get()
     }
 
+    /// It is false only for a stored query of release 0.1.3 or older, until its reset.
+    pub(crate) fn compares_times(&self) -> bool {
+        self.setting(COMPARES_TIMES).is_some()
+    }
+
+    /// The times in the value of an expression, as this statement calculates it.
+    pub(crate) fn times_of(&self, scope: &Scope, expr: &Expr) -> Option<Times> {
+        scope.times_with(expr, self.compares_times())
+    }
+
+    fn setting(&self, name: &str) -> Option<&str> {
+        let default = || self.defaults.iter().find(|it| it.0 == name).map(|it| it.1);
+        self.settings.get(name).or_else(default)
+    }
+
     pub(crate) fn reporter(&self, expr: &Expr) -> Reporter {
         Reporter { text: cut(expr, EXPRESSION_CHARS_MAX).into(), log: self.log.clone() }
     }
@@ -103,12 +119,11 @@ impl headwater_sql_expr::Scope for View<'_> {
     }
 
     fn setting(&self, name: &str) -> Option<String> {
-        let default = || self.1.defaults.iter().find(|it| it.0 == name).map(|it| it.1);
-        self.1.settings.get(name).or_else(default).map(str::to_owned)
+        self.1.setting(name).map(str::to_owned)
     }
 
     fn logical_time(&self, expr: &Expr) -> Option<(SqlType, i64)> {
-        self.0.logical_time(expr)
+        self.1.times_of(self.0, expr)?.meaning()
     }
 
     fn statement_size(&self) -> Option<&Cell<usize>> {

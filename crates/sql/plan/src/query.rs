@@ -5,10 +5,10 @@
 use crate::data::{Row, decode};
 use crate::key_check::Partitioner;
 use crate::relation::{Context, Stored};
-use crate::select::{Projection, Select, drops_key, shows_unknown};
+use crate::select::{Projection, Select, compares_times, drops_key, shows_unknown};
 use crate::settings::{
-    CONVERTS_TIMES, EXACT_SUMS, REPARTITION_SOURCES, REPARTITIONED_TOPICS, RESULT_PARTITIONS,
-    STANDARD_AGGREGATES, STANDARD_NULLS,
+    COMPARES_TIMES, CONVERTS_TIMES, EXACT_SUMS, REPARTITION_SOURCES, REPARTITIONED_TOPICS,
+    RESULT_PARTITIONS, STANDARD_AGGREGATES, STANDARD_NULLS,
 };
 use crate::source::columns_text;
 use crate::view::{self, View};
@@ -120,13 +120,13 @@ impl Query {
     /// Whether release 0.1.3 could give other results, misread the state, or refuse a join.
     pub fn has_newer_results(&self) -> bool {
         let nulls = self.settings.flag(STANDARD_NULLS).unwrap_or_default();
-        let has_times =
-            |it: &Source| !(it.key_format.times.is_empty() && it.value_format.times.is_empty());
-        let joins_unlike = self.partitions.values().min() != self.partitions.values().max()
-            || (self.sources.len() > 1 && self.sources.iter().any(has_times));
+        let joins_unlike = self.partitions.values().min() != self.partitions.values().max();
+        let holds = |test: &dyn Fn(&ast::Query) -> bool| self.select().is_ok_and(|it| test(&it));
         self.settings.get(EXACT_SUMS).is_some()
             || (nulls.is_some() && joins_unlike)
-            || (nulls == Some(true) && self.select().is_ok_and(|query| shows_unknown(&query)))
+            || (nulls == Some(true) && holds(&shows_unknown))
+            || (self.settings.get(COMPARES_TIMES).is_some()
+                && holds(&|query| compares_times(query, &self.sources)))
     }
 
     /// Whether an aggregate takes a table's doubles back. That of a view is always exact.

@@ -2,7 +2,7 @@
 
 use crate::data::{Row, Rows};
 use crate::placement::Sources;
-use crate::settings::{CONVERTS_TIMES, REPARTITION_SOURCES, STANDARD_AGGREGATES, STANDARD_NULLS};
+use crate::settings::{CONVERTS_TIMES, REPARTITION_SOURCES, STANDARD_AGGREGATES};
 use crate::{Binder, Query, Runtime, Scope, Settings, Source, Windowing};
 use headwater_formats::Value;
 use headwater_sql_formats::FormatSpec;
@@ -110,11 +110,6 @@ impl<'a> Context<'a> {
     /// Whether aggregations follow standard SQL. Only a persistent query of an older release lacks the setting.
     pub fn has_standard_aggregates(&self) -> Result<bool, SqlError> {
         Ok(self.settings.flag(STANDARD_AGGREGATES)?.unwrap_or(!self.is_persistent))
-    }
-
-    /// Whether the query is from release 0.1.3 or older. Each later query stores the setting, with either value.
-    pub fn is_older(&self) -> bool {
-        self.settings.get(STANDARD_NULLS).is_none()
     }
 
     pub fn store(&self, name: &str) -> Store {

@@ -27,7 +27,7 @@ const KEEPING: [&str; 10] = [
 ];
 
 /// These functions give one of their arguments.
-const CHOOSING: [&str; 4] = ["COALESCE", "GREATEST", "IFNULL", "LEAST"];
+pub(crate) const CHOOSING: [&str; 4] = ["COALESCE", "GREATEST", "IFNULL", "LEAST"];
 
 /// Whether a pseudo column or a bound of a window has this name.
 pub(crate) fn is_reserved(name: &str) -> bool {
@@ -163,21 +163,25 @@ impl Scope {
 
     /// The times in the value of an expression that passes columns on unchanged.
     pub fn times_of(&self, expr: &Expr) -> Option<Times> {
+        self.times_with(expr, true)
+    }
+
+    /// `unifies` says whether `COALESCE` and its like give their arguments one unit.
+    pub(crate) fn times_with(&self, expr: &Expr, unifies: bool) -> Option<Times> {
+        let of = |expr: &Expr| self.times_with(expr, unifies);
         let shared = |choices: &mut dyn Iterator<Item = &Expr>| {
             let choices = choices.filter(|it| it.kind != ExprKind::Literal(Literal::Null));
-            let mut times = choices.map(|it| self.times_of(it));
+            let mut times = choices.map(of);
             let first = times.next()??;
             times.all(|other| other.as_ref() == Some(&first)).then_some(first)
         };
         match &expr.kind {
             ExprKind::Column { .. } => self.field(expr).ok()?.1.times.clone(),
-            ExprKind::Field { base, name } => self.times_of(base)?.field(name).cloned(),
-            ExprKind::Subscript { base, .. } | ExprKind::Distinct(base) => self.times_of(base),
-            ExprKind::Call { name, args } if KEEPING.contains(&name.as_str()) => {
-                self.times_of(args.first()?)
-            }
+            ExprKind::Field { base, name } => of(base)?.field(name).cloned(),
+            ExprKind::Subscript { base, .. } | ExprKind::Distinct(base) => of(base),
+            ExprKind::Call { name, args } if KEEPING.contains(&name.as_str()) => of(args.first()?),
             ExprKind::Call { name, args } if CHOOSING.contains(&name.as_str()) => {
-                shared(&mut args.iter()).or_else(|| self.finest_times(args))
+                shared(&mut args.iter()).or_else(|| self.finest_times(args).filter(|_| unifies))
             }
             ExprKind::Case { branches, otherwise, .. } => {
                 shared(&mut branches.iter().map(|(_, then)| then).chain(otherwise.as_deref()))

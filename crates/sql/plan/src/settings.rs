@@ -35,18 +35,26 @@ pub(crate) const STANDARD_NULLS: &str = "ksql.query.standard.nulls";
 pub(crate) const OVERFLOW_WRAPS: &str = "ksql.query.overflow.wraps";
 /// The query has a time in a key, and converts the units of times. Only the planner sets it.
 pub(crate) const CONVERTS_TIMES: &str = "ksql.query.converts.times";
+/// Numbers and texts that hold times compare as times. Each new or reset query has it, and no user can set it.
+pub(crate) const COMPARES_TIMES: &str = "ksql.query.compares.times";
 /// The query keeps exact sums of a table's doubles. Only the planner sets it.
 pub(crate) const EXACT_SUMS: &str = "ksql.query.exact.sums";
 /// `ROUND`, `CAST` and `STDDEV_SAMP` give PostgreSQL's results. Only a view has it.
 pub(crate) const STANDARD_FUNCTIONS: &str = "ksql.query.standard.functions";
 
 /// The planner's decisions about a query's partitions, keys and state.
-pub(crate) const DECISIONS: [&str; 5] =
-    [REPARTITIONED_TOPICS, SINK_PARTITIONS, RESULT_PARTITIONS, CONVERTS_TIMES, EXACT_SUMS];
+pub(crate) const DECISIONS: [&str; 6] = [
+    REPARTITIONED_TOPICS,
+    SINK_PARTITIONS,
+    RESULT_PARTITIONS,
+    CONVERTS_TIMES,
+    COMPARES_TIMES,
+    EXACT_SUMS,
+];
 
 /// A new query stores these, unless its session sets them. A stored query that lacks one keeps its older plan.
-pub(crate) const PLANNER_DEFAULTS: [(&str, &str); 2] =
-    [(STANDARD_AGGREGATES, "true"), (STANDARD_NULLS, "true")];
+pub(crate) const PLANNER_DEFAULTS: [(&str, &str); 3] =
+    [(STANDARD_AGGREGATES, "true"), (STANDARD_NULLS, "true"), (COMPARES_TIMES, "true")];
 
 /// A persistent query keeps these settings, also with `ksql.streams.` before them.
 const KEPT: [&str; 15] = [

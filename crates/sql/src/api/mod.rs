@@ -119,7 +119,9 @@ async fn statements(
 ) -> Outcome<Response> {
     let (script, session) = begin(&shared, caller, &body).await?;
     let authorization = head.headers.get(header::AUTHORIZATION);
-    Ok(Script { shared: &shared, session, authorization }.run(&script, &memory).await)
+    let work =
+        Script { shared: &shared, session, authorization, without_tombstones: Default::default() };
+    Ok(work.run(&script, &memory).await)
 }
 
 async fn query(

@@ -9,7 +9,7 @@ use headwater_http::internal::{Operation, Resource};
 use headwater_sql_plan::{Captured, Decision};
 use headwater_sql_syntax::{Name, Statement};
 use serde_json::Value as Json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -78,28 +78,37 @@ impl Script<'_> {
         let content = self.shared.catalogue.now();
         let source = content.catalog.source(&create.name).ok().filter(|it| it.needs_tombstones());
         let topic = &source.filter(|_| decision.create_topics.is_empty())?.topic;
-        let find = async {
-            let all = self.call("GET", "/connectors?expand=status", None).await.ok()?;
-            for (name, connector) in all.as_object()? {
-                let mut tasks = connector.get("status").into_iter().flat_map(tasks);
-                if tasks.any(|it| it.pointer("/details/drops_tombstones").is_some()) {
-                    let path = format!("{}/topics", path(&Name::new(name)));
-                    let own = self.call("GET", &path, None).await.ok()?;
-                    if own.get(name)?.get("topics")?.as_array()?.iter().any(|it| it == topic) {
-                        return Some(Name::new(name));
-                    }
-                }
-            }
-            None
+        let ask = || async {
+            let found = timeout(ADVICE_TIME_MAX, self.find_without_tombstones(statement)).await;
+            found.ok().flatten().unwrap_or_default()
         };
-        let connector = timeout(ADVICE_TIME_MAX, find).await.ok()??;
-        // The answer must not name a connector that the caller cannot see.
-        self.check_caller(statement).await.ok()?;
+        let connector = self.without_tombstones.get_or_init(ask).await.get(topic)?;
         Some(format!(
             "The table {} keeps deleted rows, because the connector {connector} sends no tombstones. Set \
              delete.tombstone.handling.mode=tombstone on its transform, and leave tombstones.on.delete true.",
             create.name
         ))
+    }
+
+    async fn find_without_tombstones(
+        &self,
+        statement: &Statement,
+    ) -> Option<BTreeMap<String, Name>> {
+        let all = self.call("GET", "/connectors?expand=status", None).await.ok()?;
+        let mut found = BTreeMap::new();
+        for (name, connector) in all.as_object()? {
+            let mut tasks = connector.get("status").into_iter().flat_map(tasks);
+            if tasks.any(|it| it.pointer("/details/drops_tombstones").is_some()) {
+                let path = format!("{}/topics", path(&Name::new(name)));
+                let own = self.call("GET", &path, None).await.unwrap_or_default();
+                let topics = own.get(name).and_then(|it| it.get("topics")?.as_array());
+                for topic in topics.into_iter().flatten().filter_map(Json::as_str) {
+                    found.insert(topic.to_owned(), Name::new(name));
+                }
+            }
+        }
+        // The answer must not name a connector that the caller cannot see.
+        (found.is_empty() || self.check_caller(statement).await.is_ok()).then_some(found)
     }
 }
 

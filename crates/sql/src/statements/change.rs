@@ -189,7 +189,7 @@ async fn prepare(
             (Ok(query), old) => {
                 let mut run = run_of(shared, query, old, &topics).await?;
                 if old.is_none() {
-                    let found = completeness::of_new_query(shared, query, &topics).await?;
+                    let found = completeness::of_new_query(shared, query, &topics).await;
                     last.extend(warnings_record(id, &run, &found)?);
                     warnings.extend(found);
                 }

@@ -17,6 +17,16 @@ use tokio::time::timeout;
 const POLICY: &str = "cleanup.policy";
 const LIMITS: [&str; 2] = ["retention.ms", "retention.bytes"];
 
+type Configs = BTreeMap<String, String>;
+
+/// A table's topic whose log does not start at 0.
+struct Loss {
+    /// The reason and the fix.
+    text: String,
+    /// Retention still deletes its records. Any other topic may have all rows.
+    is_ongoing: bool,
+}
+
 /// The warnings about the tables that a decision has declared.
 pub(super) async fn of_new_tables(
     shared: &Shared,
@@ -28,34 +38,41 @@ pub(super) async fn of_new_tables(
     let tables = Vec::from_iter(tables.filter(|it| keeps_rows(it)));
     let names = Vec::from_iter(tables.iter().map(|it| &it.topic));
     let found = timeout(ADVICE_TIME_MAX, configs(shared, &names)).await.unwrap_or_default();
-    let expires = |table: &&Source| {
-        found.get(&table.topic).is_some_and(|configs| {
-            configs.get(POLICY).is_some_and(|it| it.contains("delete"))
-                && LIMITS
-                    .iter()
-                    .any(|name| configs.get(*name).is_some_and(|it| !it.starts_with('-')))
-        })
-    };
     let warning = |Source { name, topic, .. }: &Source| {
         format!(
             "Retention will delete the rows of the table {} that do not change, so a later query lacks \
-             them. Run `headwater config alter --topic {topic} --set {POLICY}=compact`. If a record may \
-             lack a key, set retention.ms=-1 instead.",
-            Identifier(name)
+             them. {}.",
+            Identifier(name),
+            fix(topic)
         )
     };
-    tables.into_iter().filter(expires).take(WARNINGS_MAX).map(warning).collect()
+    let tables = tables.into_iter().filter(|it| found.get(&it.topic).is_some_and(expires));
+    tables.take(WARNINGS_MAX).map(warning).collect()
 }
 
-/// The warnings with which a new query starts.
-pub(super) async fn of_new_query(
-    shared: &Shared,
-    query: &Query,
-    topics: &Topics,
-) -> Outcome<Vec<String>> {
+fn expires(configs: &Configs) -> bool {
+    configs.get(POLICY).is_some_and(|it| it.contains("delete"))
+        && LIMITS.iter().any(|name| configs.get(*name).is_some_and(|it| !it.starts_with('-')))
+}
+
+/// Only a topic's source knows whether compaction would keep all rows and values.
+fn fix(topic: &str) -> String {
+    format!(
+        "Follow the topic_warnings of its source connector, or run `headwater config alter --topic {topic} \
+         --set retention.ms=-1 --set retention.bytes=-1`"
+    )
+}
+
+/// The warnings with which a new query starts. A check that fails or takes too long gives none.
+pub(super) async fn of_new_query(shared: &Shared, query: &Query, topics: &Topics) -> Vec<String> {
+    let checked = timeout(ADVICE_TIME_MAX, check_new_query(shared, query, topics)).await;
+    checked.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+async fn check_new_query(shared: &Shared, query: &Query, topics: &Topics) -> Outcome<Vec<String>> {
     let sources = query.sources.iter().filter(|it| !starts_at_end(&query.settings, it.kind));
     let lost = lost_rows(shared, sources.collect(), topics).await?;
-    let mut warnings = Vec::from_iter(lost.iter().map(|it| may_lack_rows(it)));
+    let mut warnings = Vec::from_iter(lost.iter().map(may_lack_rows));
     let name = &query.sink.topic;
     if let Some(topic) = topics.get(name).filter(|_| query.view.is_some())
         && topics::offsets(&shared.admin, name, topic, OffsetSpec::Earliest).await?
@@ -70,7 +87,7 @@ pub(super) async fn of_new_query(
     Ok(warnings)
 }
 
-/// Refuses a reset that could replace right results by wrong ones. Gives the warnings if the statement has `FORCE`.
+/// Refuses a reset that could replace right results by wrong ones. Otherwise it gives the warnings.
 pub(super) async fn of_reset(
     shared: &Shared,
     query: &Query,
@@ -78,20 +95,20 @@ pub(super) async fn of_reset(
     topics: &Topics,
 ) -> Outcome<Vec<String>> {
     let lost = lost_rows(shared, query.sources.iter().collect(), topics).await?;
-    match (lost.first(), statement) {
-        (Some(reason), Statement::ResetQuery { is_forced: false, .. }) => {
+    match (lost.iter().find(|it| it.is_ongoing), statement) {
+        (Some(Loss { text, .. }), Statement::ResetQuery { is_forced: false, .. }) => {
             Err(Refusal::bad_statement(format_args!(
-                "a reset may lose results, because {reason}. To reset it with the remaining rows, run \
+                "a reset may lose results, because {text}. To reset it with the remaining rows, run \
                  RESET QUERY {} FORCE",
                 query.id
             )))
         }
-        _ => Ok(lost.iter().map(|it| may_lack_rows(it)).collect()),
+        _ => Ok(lost.iter().map(may_lack_rows).collect()),
     }
 }
 
-fn may_lack_rows(reason: &str) -> String {
-    format!("The results may lack rows, because {reason}.")
+fn may_lack_rows(Loss { text, .. }: &Loss) -> String {
+    format!("The results may lack rows, because {text}.")
 }
 
 /// A table with windows is meant to lose its old rows.
@@ -99,12 +116,7 @@ fn keeps_rows(source: &Source) -> bool {
     source.kind == SourceKind::Table && source.window.is_none()
 }
 
-/// The reason and the fix for each table whose topic has lost records.
-async fn lost_rows(
-    shared: &Shared,
-    sources: Vec<&Source>,
-    topics: &Topics,
-) -> Outcome<Vec<String>> {
+async fn lost_rows(shared: &Shared, sources: Vec<&Source>, topics: &Topics) -> Outcome<Vec<Loss>> {
     let tables =
         BTreeSet::from_iter(sources.iter().filter(|it| keeps_rows(it)).map(|it| &it.topic));
     let mut cut = Vec::new();
@@ -114,23 +126,32 @@ async fn lost_rows(
         cut.extend(firsts.iter().any(|first| *first > 0).then_some(name));
     }
     let found = configs(shared, &cut).await;
-    cut.retain(|name| {
-        found.get(*name).and_then(|it| it.get(POLICY)).is_none_or(|it| it != "compact")
-    });
-    let reason = |topic| {
-        format!(
-            "the table's topic '{topic}' has lost its oldest records. Run `headwater config alter --topic \
-             {topic} --set {POLICY}=compact`, and let its source send all rows again"
-        )
+    let loss = |topic: &String| {
+        let configs = found.get(topic);
+        let is_ongoing = configs.is_some_and(expires);
+        let text = match configs.and_then(|it| it.get(POLICY)) {
+            Some(policy) if policy == "compact" => return None,
+            Some(_) if is_ongoing => format!(
+                "the table's topic '{topic}' has lost its oldest records. {}. After that, let the source \
+                 send all rows again",
+                fix(topic)
+            ),
+            Some(_) => format!(
+                "the table's topic '{topic}' has lost its oldest records. Let its source send all rows \
+                 again, unless it has done so since"
+            ),
+            None => format!(
+                "the table's topic '{topic}' may have lost its oldest records. The server needs \
+                 DESCRIBE_CONFIGS on it to tell"
+            ),
+        };
+        Some(Loss { text, is_ongoing })
     };
-    Ok(cut.into_iter().map(reason).collect())
+    Ok(cut.into_iter().filter_map(loss).collect())
 }
 
 /// The settings that decide on retention. It leaves out a topic whose settings the server cannot read.
-async fn configs(
-    shared: &Shared,
-    topics: &[&String],
-) -> BTreeMap<String, BTreeMap<String, String>> {
+async fn configs(shared: &Shared, topics: &[&String]) -> BTreeMap<String, Configs> {
     let mut found = BTreeMap::new();
     if topics.is_empty() {
         return found;

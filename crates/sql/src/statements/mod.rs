@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 /// The callers, the ids and the messages of the last commands on this server.
 #[derive(Default)]
@@ -68,6 +69,8 @@ pub(crate) struct Script<'a> {
     pub session: Session,
     /// The caller's credentials, for Connect.
     pub authorization: Option<&'a HeaderValue>,
+    /// The connectors that send no tombstones, by their topics. A script asks Connect only once.
+    pub without_tombstones: OnceCell<BTreeMap<String, Name>>,
 }
 
 impl Script<'_> {

@@ -1,9 +1,17 @@
 //! A table that lacks rows, or that keeps deleted ones.
 
 use crate::support::*;
-use headwater_client::admin::{CreateTopics, DeleteRecords, NewTopic, PartitionKey};
+use axum::Router;
+use axum::routing::get;
+use headwater_client::admin::{
+    AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, CreateTopics, DeleteRecords,
+    NewTopic, PartitionKey,
+};
+use headwater_http::{HttpSettings, Server, Service};
 use headwater_producer::Record;
 use serde_json::json;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 const TABLE: &str = "CREATE TABLE t (id STRING PRIMARY KEY, n INT, paid TIMESTAMP) \
                      WITH (kafka_topic='t', value_format='json');";
@@ -37,7 +45,12 @@ async fn a_query_on_a_table_that_has_lost_rows_says_so_before_it_deletes_results
     let cluster = cluster_with_topic().await;
     let (_server, client) = cluster.server("a", &[]).await;
     write(&cluster, "x", Some("{}")).await;
-    assert!(warnings(&client, TABLE).await.contains("--topic t --set cleanup.policy=compact"));
+    let advice = warnings(&client, TABLE).await;
+    assert!(
+        advice.contains("--topic t --set retention.ms=-1 --set retention.bytes=-1"),
+        "{advice}"
+    );
+    assert!(!advice.contains("compact"), "{advice}");
     let own = "CREATE TABLE own (id INT PRIMARY KEY, n INT) WITH (kafka_topic='own', format='json', partitions=1);";
     assert_eq!(warnings(&client, own).await, "[]");
     let id = client.create(COUNT).await;
@@ -60,6 +73,41 @@ async fn a_query_on_a_table_that_has_lost_rows_says_so_before_it_deletes_results
     assert!(warnings(&client, &format!("RESET QUERY {id} FORCE;")).await.contains(lost));
     client.expect("SELECT n FROM a;", json!([[1]])).await;
     assert!(status(&client, &id).await.contains(lost));
+
+    let operation = ConfigOperation::Set("-1".to_owned());
+    let change = ConfigChange { name: "retention.ms".to_owned(), operation };
+    let resources = [(ConfigResource::topic("t"), vec![change])].into();
+    let altered =
+        cluster.admin().alter_configs(AlterConfigs { resources, validate_only: false }).await;
+    assert!(altered.values().all(Result::is_ok));
+    let reset = format!("RESET QUERY {id};");
+    until(true, async || client.post("/ksql", &reset).await.0 == 200).await;
+    assert!(status(&client, &id).await.contains("unless it has done so since"));
+}
+
+#[tokio::test]
+async fn a_script_asks_connect_once_about_tombstones() {
+    let dropping = json!({"c": {"status": {"tasks": [{"details": {"drops_tombstones": true}}]}}});
+    for (answer, warnings_count) in [(dropping, 2), (json!("no list"), 0)] {
+        let (cluster, calls) = (cluster_with_topic().await, Arc::new(AtomicUsize::new(0)));
+        let listeners = [("listeners".to_owned(), "http://127.0.0.1:0".to_owned())];
+        let http = HttpSettings::from_properties(&listeners.into(), 0).unwrap();
+        let (connect, counted) = (Server::bind(http).await.unwrap(), Arc::clone(&calls));
+        let list = async move || {
+            counted.fetch_add(1, Relaxed);
+            answer.to_string()
+        };
+        let topics = get(async || r#"{"c":{"topics":["t"]}}"#);
+        let router =
+            Router::new().route("/connectors", get(list)).route("/connectors/c/topics", topics);
+        let url = connect.urls()[0].to_string();
+        tokio::spawn(connect.serve(Service::new("connect", router), std::future::pending()));
+        let (_server, client) = cluster.server("a", &[("ksql.connect.url", &url)]).await;
+        let script = format!("{TABLE} {}", TABLE.replace("TABLE t", "TABLE u"));
+        let (_, text) = client.post("/ksql", &script).await;
+        assert_eq!(text.matches("keeps deleted rows").count(), warnings_count, "{text}");
+        assert_eq!(calls.load(Relaxed), 1);
+    }
 }
 
 #[tokio::test]

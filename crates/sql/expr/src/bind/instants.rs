@@ -9,6 +9,7 @@ use super::times::call;
 use super::{Binder, Bound};
 use crate::bounds::FOLD_WORK_MAX;
 use crate::clock::{self, DAY_MS};
+use crate::error::COMPARES_TIMES;
 use crate::eval::{Arguments, Node};
 use crate::types::{common, is_time};
 use crate::{Args, EvalError, Scalar, cast, equal};
@@ -67,6 +68,7 @@ impl Unit {
 
 impl Binder<'_> {
     fn unit(&self, expr: &Expr, bound: &Bound) -> Option<Unit> {
+        self.scope.setting(COMPARES_TIMES)?;
         Unit::of(bound.ty()?, self.scope.logical_time(expr))
     }
 

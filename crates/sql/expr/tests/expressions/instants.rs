@@ -26,6 +26,10 @@ impl Scope for Inferred {
         Vec::from(COLUMNS.map(|it| Column::value(it.0, ty(it.1)))).resolve(expr)
     }
 
+    fn setting(&self, name: &str) -> Option<String> {
+        (name == "ksql.query.compares.times").then(|| "true".to_owned())
+    }
+
     fn logical_time(&self, expr: &Expr) -> Option<(SqlType, i64)> {
         let ExprKind::Column { name, .. } = &expr.kind else { return None };
         COLUMNS.iter().find(|it| it.0 == name).map(|it| (ty(it.3), it.4))

@@ -174,7 +174,7 @@ impl Planner<'_> {
             )));
         }
         let times = selected.items.iter().filter_map(|item| {
-            Some((item.name.clone(), selected.relation.scope.times_of(&item.expr)?))
+            Some((item.name.clone(), cx.binder.times_of(&selected.relation.scope, &item.expr)?))
         });
         let times = TimesByName::from_iter(times);
         let keys = selected.take_keys(&cx, select.query)?;

@@ -226,7 +226,7 @@ struct Declarer<'a> {
 }
 
 impl Declarer<'_> {
-    /// The table for the records of one topic, or the reason why there is none. `notes` gets the columns that it lacks.
+    /// The table for the records of one topic, or the reason why there is none. `notes` gets its remarkable columns.
     fn source(
         &self,
         name: &str,
@@ -237,7 +237,8 @@ impl Declarer<'_> {
         let [keys, values] = self.fields(records)?;
         let is_key_bare = records.key.as_ref().is_some_and(|it| it.get("fields").is_none());
         let shape = |fields: [&Vec<CdcField>; 2]| {
-            fields.map(|all| Vec::from_iter(all.iter().map(|it| (it.name.clone(), it.ty.clone()))))
+            let of = |it: &CdcField| (it.name.clone(), it.ty.clone(), it.exact.clone());
+            fields.map(|all| Vec::from_iter(all.iter().map(of)))
         };
         for (_, other) in group.iter().skip(1) {
             let is_same = shape(self.fields(other)?.each_ref()) == shape([&keys, &values]);
@@ -250,18 +251,28 @@ impl Declarer<'_> {
             }
         }
         let Captured { key_converter, value_converter, .. } = self.captured;
-        let key_format = key_converter.format("key", &keys, is_key_bare)?;
+        let mut key_format = FormatSpec::new(key_converter.format("key", &keys, is_key_bare)?);
         let value_format = value_converter.format("value", &values, false)?;
         let mut counts = BTreeMap::<_, usize>::new();
         keys.iter()
             .chain(&values)
             .for_each(|it| *counts.entry(it.name.to_uppercase()).or_default() += 1);
         let (mut columns, mut padded) = (Vec::new(), BTreeSet::new());
-        for (index, CdcField { name: field, ty, .. }) in keys.iter().chain(&values).enumerate() {
+        for (index, CdcField { name: field, ty, exact, .. }) in
+            keys.iter().chain(&values).enumerate()
+        {
             let upper = field.to_uppercase();
             let keeps_case = is_reserved(&upper) || counts.get(&upper) > Some(&1);
             let name = if keeps_case { field.clone() } else { upper };
             padded.extend(records.padded.contains(field).then(|| name.clone()));
+            if let Some((ty, times)) = exact {
+                key_format.times.insert(name.clone(), times.clone());
+                notes.push(format!(
+                    "has the key column {} as {ty}, because milliseconds could merge its rows; the \
+                     column compares as a time, and CAST converts it",
+                    Identifier(&name)
+                ));
+            }
             match ty.clone() {
                 Ok(ty) if index < keys.len() => columns.push(Column::key(name, ty)),
                 Ok(ty) => columns.push(Column::value(name, ty)),
@@ -281,7 +292,7 @@ impl Declarer<'_> {
             kind: SourceKind::Table,
             columns,
             topic: records.topic.clone(),
-            key_format: FormatSpec::new(key_format),
+            key_format,
             value_format: FormatSpec::new(value_format),
             window: None,
             timestamp: None,
@@ -316,6 +327,13 @@ impl Declarer<'_> {
             keys.iter().all(|key| key.name != field.name)
                 && !(records.has_deleted_field && field.name == "__deleted")
         });
+        // Only a key needs all digits of a time.
+        for key in &mut keys {
+            if let Some((ty, _)) = &key.exact {
+                key.ty = Ok(ty.clone());
+            }
+        }
+        values.iter_mut().for_each(|it| it.exact = None);
         Ok([keys, values])
     }
 }

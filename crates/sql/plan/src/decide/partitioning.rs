@@ -11,8 +11,8 @@ use super::{NewTopic, Planner};
 use crate::relation::Context;
 use crate::select::{Select, drops_key};
 use crate::settings::{
-    CONVERTS_TIMES, EXACT_SUMS, REPARTITION_RESULTS, REPARTITION_SOURCES, REPARTITIONED_TOPICS,
-    RESULT_PARTITIONS, SINK_PARTITIONS,
+    COMPARES_TIMES, CONVERTS_TIMES, EXACT_SUMS, REPARTITION_RESULTS, REPARTITION_SOURCES,
+    REPARTITIONED_TOPICS, RESULT_PARTITIONS, SINK_PARTITIONS,
 };
 use crate::{Query, QueryKind, Source};
 use headwater_sql_formats::{Format, Part};
@@ -29,6 +29,7 @@ impl Planner<'_> {
         for name in [REPARTITIONED_TOPICS, RESULT_PARTITIONS] {
             query.settings.unset(name);
         }
+        query.settings.set(COMPARES_TIMES, "true");
         if query.keys_depend_on_units() {
             query.settings.set(CONVERTS_TIMES, "true");
         }

@@ -47,6 +47,10 @@ pub(super) fn check_source(old: &Source, new: &Source, origin: Origin) -> Result
             spec.format != Format::Delimited && spec.unwraps(part, source.part(part).len());
         (FormatSpec { wrap: None, schema_id: None, ..spec.clone() }, is_bare)
     };
+    let keeps_records = old.cdc.as_ref().zip(new.cdc.as_ref()).is_none_or(|(one, other)| {
+        (one.is_envelope, one.is_key_bare) == (other.is_envelope, other.is_key_bare)
+            && old.key_format.times == new.key_format.times
+    });
     check_same(
         &old.title(),
         "drop it, and create it again",
@@ -58,6 +62,7 @@ pub(super) fn check_source(old: &Source, new: &Source, origin: Origin) -> Result
             columns,
             (old.key_format == new.key_format, "the format of its keys"),
             (form(old, Part::Value) == form(new, Part::Value), "the format of its values"),
+            (keeps_records, "the form of its records"),
             (old.window == new.window, "its windows"),
             (old.timestamp == new.timestamp, "its timestamp column"),
         ],

@@ -11,6 +11,7 @@ use crate::scope::{BOUNDS, ROWTIME};
 use crate::settings::EXACT_SUMS;
 use crate::{Binder, Calculation, Field, FieldKind, Item, Scope};
 use headwater_sql_expr::{FunctionKind, bind_aggregate};
+use headwater_sql_formats::Times;
 use headwater_sql_syntax::{
     Expr, ExprKind, Literal, Query, SourceKind, SqlError, SqlType, WindowKind,
 };
@@ -52,7 +53,7 @@ impl Columns {
         for expr in &exprs {
             let key = cx.binder.bind(&input.scope, expr)?;
             check_key_type(expr, key.ty())?;
-            result.add(expr, key.ty(), &input.scope);
+            result.add(expr, key.ty(), cx.binder.times_of(&input.scope, expr));
             keys.push((key, expr.to_string()));
         }
         if constant_key.is_some() {
@@ -88,7 +89,7 @@ impl Columns {
                     "{call} needs a stream, because it cannot take back a table's row that changes"
                 )));
             }
-            result.add(call, bound.ty(), &input.scope);
+            result.add(call, bound.ty(), cx.binder.times_of(&input.scope, call));
             aggregates.calls.push(Call::new(bound, cx.binder.reporter(call)));
         }
         if query.window.is_some() {
@@ -244,13 +245,13 @@ struct Fields {
 
 impl Fields {
     /// The field has the expression's text as its name, so that an error can quote it.
-    fn add(&mut self, expr: &Expr, ty: &SqlType, input: &Scope) {
+    fn add(&mut self, expr: &Expr, ty: &SqlType, times: Option<Times>) {
         let field = Field {
             source: None,
             name: expr.to_string(),
             ty: ty.clone(),
             kind: FieldKind::Hidden,
-            times: input.times_of(expr),
+            times,
         };
         self.known.push((expr.clone(), field.expr()));
         self.scope.fields.push(field);
@@ -322,7 +323,7 @@ impl headwater_sql_expr::Scope for Arguments<'_> {
     }
 
     fn logical_time(&self, expr: &Expr) -> Option<(SqlType, i64)> {
-        self.input.logical_time(expr)
+        self.binder.times_of(self.input, expr)?.meaning()
     }
 
     fn statement_size(&self) -> Option<&Cell<usize>> {

@@ -51,7 +51,7 @@ impl Condition {
         let mut other = Operand::new(cx, right, other)?;
         let units = scope.times_of(&one).zip(scope.times_of(&other.expr));
         let one = match units.and_then(|(one, other)| one.units_with(&other)) {
-            Some(units @ [from, to]) if from != to && !cx.is_older() => {
+            Some(units @ [from, to]) if from != to && cx.binder.compares_times() => {
                 rescaled(one, units, other.value.ty())
             }
             _ => one,

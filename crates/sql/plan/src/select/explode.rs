@@ -27,7 +27,7 @@ pub(super) fn explode(
                 return Err(too_many_columns());
             }
             let call = bind_table(node, &binder.view(scope), &binder.functions)?;
-            let field = scope.add_result(call.ty().clone(), scope.times_of(node));
+            let field = scope.add_result(call.ty().clone(), binder.times_of(scope, node));
             calls.push((call, binder.reporter(node)));
             Ok(Some(Expr { position: node.position, ..field }))
         })?;

@@ -13,6 +13,7 @@ pub(crate) use project::{Output, Outputs, Projection, Selected};
 use crate::data::Row;
 use crate::items::Shape;
 use crate::relation::{Context, Input, Relation};
+use crate::scope::CHOOSING;
 use crate::source::COLUMNS_MAX;
 use crate::{FieldKind, Scope, Source, group, join, read};
 use headwater_formats::Value;
@@ -266,7 +267,7 @@ pub(crate) fn shows_unknown(query: &ast::Query) -> bool {
                 op: ast::ArithmeticOp::Divide | ast::ArithmeticOp::Modulo,
                 right,
                 ..
-            } => !matches!(right.kind, ExprKind::Literal(_)) || in_operands(false),
+            } => !is_nonzero(right) || in_operands(false),
             ExprKind::Case { operand: None, branches, otherwise } => {
                 branches.iter().any(|(when, then)| shows(when, true) || shows(then, is_condition))
                     || otherwise.iter().any(|it| shows(it, is_condition))
@@ -277,6 +278,28 @@ pub(crate) fn shows_unknown(query: &ast::Query) -> bool {
     let joins = query.joins.iter().map(|join| &join.on);
     let conditions = Vec::from_iter(joins.chain(&query.filter).chain(&query.having));
     expressions(query).any(|expr| shows(expr, conditions.iter().any(|it| std::ptr::eq(*it, expr))))
+}
+
+fn is_nonzero(expr: &Expr) -> bool {
+    let ExprKind::Literal(literal) = &expr.kind else { return false };
+    literal.text().parse::<f64>().is_ok_and(|number| number != 0.0)
+}
+
+/// Whether a comparison or a choice may have an operand that holds a time in a number or a text.
+pub(crate) fn compares_times(query: &ast::Query, sources: &[Source]) -> bool {
+    let times = || sources.iter().flat_map(|it| [&it.key_format.times, &it.value_format.times]);
+    let may_be_time = |node: &Expr| {
+        let ExprKind::Column { name, .. } = &node.kind else { return false };
+        let is_alias = || sources.iter().flat_map(|it| &it.columns).all(|it| it.name != *name);
+        times().any(|it| it.contains_key(name) || (!it.is_empty() && is_alias()))
+    };
+    let compares = |node: &&Expr| match &node.kind {
+        ExprKind::Compare { .. } | ExprKind::Between { .. } | ExprKind::In { .. } => true,
+        ExprKind::Case { operand, .. } => operand.is_some(),
+        ExprKind::Call { name, .. } => name == "NULLIF" || CHOOSING.contains(&name.as_str()),
+        _ => false,
+    };
+    expressions(query).flat_map(Expr::walk).filter(compares).flat_map(Expr::walk).any(may_be_time)
 }
 
 /// The sources after `FROM` and `JOIN`.

@@ -55,7 +55,7 @@ pub(super) fn partition(
         let calculation = cx.binder.bind(scope, key)?;
         let mut columns = key.walk().filter(|node| matches!(node.kind, ExprKind::Column { .. }));
         let needs_value = columns.any(|it| !scope.find(it).is_ok_and(|it| old_keys.contains(&it)));
-        let field = scope.add_result(calculation.ty().clone(), scope.times_of(key));
+        let field = scope.add_result(calculation.ty().clone(), cx.binder.times_of(scope, key));
         for item in items.iter_mut().filter(|item| item.expr == *key) {
             item.expr.kind = field.kind.clone();
         }

@@ -52,6 +52,7 @@ fn an_older_server_may_run_a_query_whose_results_do_not_depend_on_the_logic() {
         ("km FROM trips WHERE km > 1 AND (town = 'Ulm' OR km IN (7, 8))", false),
         ("CASE WHEN km BETWEEN 1 AND 2 THEN 1 END AS near FROM trips", false),
         ("km / 2e0 AS half FROM trips", false),
+        ("km / 0e0 AS none FROM trips", true),
         ("2e0 / km AS share FROM trips", true),
         ("km > 1 AS far FROM trips WHERE km > 1", true),
         ("km FROM trips WHERE km > 1 OR NOT town = 'Ulm'", true),

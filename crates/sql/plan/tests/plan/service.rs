@@ -61,6 +61,11 @@ impl Service {
 
     pub fn run(&mut self, text: &str) -> Decision {
         let decision = self.plan(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+        self.carry_out(&decision);
+        decision
+    }
+
+    pub fn carry_out(&mut self, decision: &Decision) {
         for NewTopic { name, partitions, .. } in &decision.create_topics {
             self.topics.insert(name.clone(), TopicInfo { partitions: *partitions, replicas: 1 });
         }
@@ -71,7 +76,6 @@ impl Service {
             self.catalog.apply(&change.key, change.value.as_deref());
         }
         self.sequence += 1;
-        decision
     }
 
     /// Each statement is refused, and its error holds the given words.

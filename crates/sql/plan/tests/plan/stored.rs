@@ -36,7 +36,8 @@ fn the_record_of_a_query_stays_and_holds_no_secret() {
     let changes = service.run(SQL).changes;
     assert_eq!([&changes[0].key, &changes[1].key], ["source/LOW", "query/CTAS_LOW_1"]);
     let planned = concat!(
-        r#""earliest","ksql.query.repartition.sources.topics":"bikes","#,
+        r#""earliest","ksql.query.compares.times":"true","#,
+        r#""ksql.query.repartition.sources.topics":"bikes","#,
         r#""ksql.query.sink.partitions":"3","ksql.query.standard.aggregates":"true","#,
         r#""ksql.query.standard.nulls":"true""#,
     );

@@ -310,6 +310,55 @@ fn aggregates_use_the_unit_of_an_inferred_column() {
 }
 
 #[test]
+fn a_stored_query_compares_bare_numbers_until_a_reset() {
+    for (kind, select, before, after) in [
+        ("STREAM", "k, ms FROM s WHERE at > ms", "a 7", ""),
+        (
+            "TABLE",
+            "COALESCE(ms, at) AS t, COUNT(*) FROM s GROUP BY COALESCE(ms, at)",
+            "7 1",
+            "7000 1",
+        ),
+        ("STREAM", "k, CAST(GREATEST(at, at) AS TIMESTAMP) AS t FROM s", "a 7", "a 7"),
+        (
+            "STREAM",
+            "a.k, b.ms FROM s a JOIN s b WITHIN 1 HOUR ON a.ms = b.at PARTITION BY a.k",
+            "",
+            "a 7",
+        ),
+    ] {
+        let mut service = Service::with(&[]);
+        let fields = ["at:io.debezium.time.MicroTimestamp", "ms:io.debezium.time.Timestamp"];
+        let id = register(&service, &fields);
+        service.run("CREATE STREAM s (k STRING KEY) WITH (kafka_topic='s', value_format='avro', partitions=1)");
+        let plain = service.query("CREATE STREAM p AS SELECT k, at FROM s WHERE k = 'a'");
+        assert!(!plain.has_newer_results());
+        let outcome = |service: &Service, query: &Query| {
+            let mut driver =
+                TestDriver::new(&query.topology("app", &service.runtime).unwrap()).unwrap();
+            send_avro(&mut driver, id, &[7_000, 7]);
+            (lines(&mut driver, "O").concat(), query.has_newer_results())
+        };
+        let sql =
+            format!("CREATE OR REPLACE {kind} o WITH (format='delimited') AS SELECT {select}");
+        let mut old = service.query(&sql);
+        assert_eq!(outcome(&service, &old), (after.to_owned(), true), "{select}");
+
+        old.settings.unset("ksql.query.compares.times");
+        old.settings.unset("ksql.query.standard.nulls");
+        let record = json!({"version": 1, "object": old}).to_string();
+        service.catalog.apply(&format!("query/{}", old.id), Some(record.as_bytes()));
+        assert_eq!(outcome(&service, &old), (before.to_owned(), false), "{select}");
+        if !select.contains("JOIN") {
+            let replaced = service.query(&sql);
+            assert_eq!(outcome(&service, &replaced), (before.to_owned(), false), "{select}");
+        }
+        let reset = service.query(&format!("RESET QUERY {}", old.id));
+        assert_eq!(outcome(&service, &reset), (after.to_owned(), true), "{select}");
+    }
+}
+
+#[test]
 fn a_join_and_a_choice_convert_the_units_of_inferred_columns() {
     for on in ["a.at = b.ms", "a.ms = b.at"] {
         let mut service = Service::with(&[]);
