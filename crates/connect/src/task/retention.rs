@@ -202,12 +202,14 @@ impl<'a> Tables<'a> {
             configs.of_topic.contains(name)
                 && given.get(name).is_some_and(|it| it.trim() == configs.text(name))
         };
-        self.is_left_open(topic) && [POLICY, LAG, TOMBSTONE_TIME].into_iter().all(is_given)
+        self.is_left_open(topic)
+            && [TIME, SIZE].iter().all(|it| !configs.of_topic.contains(*it))
+            && [POLICY, LAG, TOMBSTONE_TIME].into_iter().all(is_given)
     }
 
-    /// Lets a topic that the worker has compacted take a record without a key.
+    /// Lets a table's topic that the worker has compacted take a record without a key.
     pub async fn admit_keyless(&self, topic: &str) -> Result<(), Error> {
-        if self.known.as_ref().is_none_or(|it| it.lock().tables.is_empty()) {
+        if self.known.as_ref().is_none_or(|it| !it.lock().topics.contains_key(topic)) {
             return Ok(());
         }
         let configs = match describe(&self.admin, &[topic.to_owned()]).await.remove(topic) {

@@ -253,6 +253,22 @@ async fn a_record_without_a_key_stops_the_task_with_the_fix() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_record_without_a_key_changes_no_topic_that_the_worker_has_not_compacted() {
+    let like_ours =
+        "cleanup.policy=compact min.compaction.lag.ms=604800000 delete.retention.ms=604800000";
+    for (own, config) in [
+        ("", "first.tables=aquiet:last first.templates=true"),
+        ("retention.ms=604800000", "first.tables=rows:keyless"),
+        ("retention.bytes=9000000", "first.tables=rows:keyless"),
+    ] {
+        let rig = Rig::new("").await;
+        create(&rig.broker, "rows", 1, format!("{like_ours} {own}").trim()).await;
+        rig.spawn(0, &format!("connector.class=Numbers {config}")).failure().await;
+        assert_eq!(rig.cleanup("rows").await, WEEK, "{own}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_copy_of_a_topic_that_has_lost_rows_gets_a_warning() {
     let rig = Rig::with_input("", 1).await;
     let warnings = async |group: &str, more: &str| {
