@@ -76,6 +76,8 @@ impl Select<'_> {
             relation = group::group(cx, topology, relation, self.sources, query, &mut items)?;
         } else if query.emit == Some(Emit::Final) {
             return Err(SqlError::new("EMIT FINAL needs an aggregation with a WINDOW"));
+        } else if let Some(key) = partition::converted_key(cx, &relation, query, &items) {
+            partition::partition(cx, &mut relation, &[key], &mut items)?;
         }
         let is_filtered = query.filter.is_some() && !is_grouped;
         Ok(Selected { relation, items, is_filtered })

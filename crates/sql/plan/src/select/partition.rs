@@ -35,6 +35,31 @@ pub(super) fn keys(relation: &Relation, query: &ast::Query) -> Result<Option<Vec
     Ok(Some(keys))
 }
 
+/// The left column of the last `ON`, if the join has converted its unit, and it must still be the key of the results.
+pub(super) fn converted_key(
+    cx: &Context<'_>,
+    relation: &Relation,
+    query: &ast::Query,
+    items: &[Item],
+) -> Option<Expr> {
+    let (scope, join) = (&relation.scope, query.joins.last()?);
+    let ExprKind::Compare { left, right, .. } = &join.on.kind else { return None };
+    let [one, other] = [left, right].map(|it| scope.resolve(it).ok());
+    let (one, other) = (one?, other?);
+    let [from, to] = scope.times_of(&one)?.units_with(&scope.times_of(&other)?)?;
+    let is_converted = from != to
+        && cx.is_persistent
+        && cx.binder.compares_times()
+        && relation.kind == SourceKind::Stream
+        && query.partition_by.is_empty()
+        && matches!(join.kind, ast::JoinKind::Inner | ast::JoinKind::Left);
+    let is_left = |it: &Expr| {
+        scope.field(it).is_ok_and(|(_, field)| field.source.as_deref() != Some(join.right.label()))
+    };
+    let key = [one, other].into_iter().find(is_left)?;
+    (is_converted && items.iter().any(|it| it.expr == key)).then_some(key)
+}
+
 /// Appends the new key to each row, and points the items that repeat its expressions there.
 pub(super) fn partition(
     cx: &Context<'_>,

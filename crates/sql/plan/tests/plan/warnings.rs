@@ -326,6 +326,9 @@ fn a_stored_query_compares_bare_numbers_until_a_reset() {
             "",
             "a 7",
         ),
+        ("STREAM", "a.ms, b.k FROM s a JOIN s b WITHIN 1 HOUR ON a.ms = b.at", "", "7 a"),
+        ("STREAM", "b.at, a.ms FROM s a JOIN s b WITHIN 1 HOUR ON b.at = a.ms", "", "7 7000"),
+        ("STREAM", "b.at, a.k FROM s a JOIN s b WITHIN 1 HOUR ON a.ms = b.at", "", "7000 a"),
     ] {
         let mut service = Service::with(&[]);
         let fields = ["at:io.debezium.time.MicroTimestamp", "ms:io.debezium.time.Timestamp"];
