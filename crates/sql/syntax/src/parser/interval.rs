@@ -30,6 +30,12 @@ impl Parser<'_> {
             && unit(next.text).is_some()
         {
             text = format!("{text} {}", self.advance().text);
+            // The standard lets the unit name the digits of its count.
+            if self.ahead(1).kind == Kind::Number && self.ahead(2).is(")") && self.eat_quietly("(")
+            {
+                self.advance();
+                self.advance();
+            }
         }
         let (months, millis) = sum(&text).ok_or_else(|| {
             token.error(

@@ -38,6 +38,7 @@ fn each_construct_prints_in_its_plain_form() {
             "select x::numeric from t over limit all",
             "SELECT CAST(X AS DECIMAL(58, 20)) FROM T AS OVER",
         ),
+        ("select d - interval '90' day (3) from t", "SELECT D - INTERVAL '90 DAYS' FROM T"),
         // The new keywords are still names.
         (
             "select x union, exists(y) offset from t using",
