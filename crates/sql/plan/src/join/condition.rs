@@ -104,7 +104,7 @@ fn rescaled(count: Expr, [from, to]: [i64; 2], ty: &SqlType) -> Expr {
 }
 
 /// Gives the expression of an earlier source, and that of the joined source.
-fn operands(scope: &Scope, clause: &Join) -> Result<(Expr, Expr), SqlError> {
+pub(crate) fn operands(scope: &Scope, clause: &Join) -> Result<(Expr, Expr), SqlError> {
     let ExprKind::Compare { op: CompareOp::Equal, left, right } = &clause.on.kind else {
         return Err(clause.on.error(
             "ON takes one comparison with =; put other conditions in WHERE, or compare two STRUCTs",

@@ -10,6 +10,7 @@ mod condition;
 mod key;
 mod side;
 
+pub(crate) use self::condition::operands;
 use self::condition::{Condition, Method};
 use self::side::{Content, Placement, Side};
 use crate::data::{Key, Row};

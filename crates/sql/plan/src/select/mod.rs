@@ -15,7 +15,7 @@ use crate::items::Shape;
 use crate::relation::{Context, Input, Relation};
 use crate::scope::CHOOSING;
 use crate::source::COLUMNS_MAX;
-use crate::{FieldKind, Scope, Source, group, join, read};
+use crate::{Field, FieldKind, Scope, Source, group, join, read};
 use headwater_formats::Value;
 use headwater_sql_expr::{FunctionKind, Functions};
 use headwater_sql_syntax::{self as ast, Emit, Expr, ExprKind, SelectItem, SourceKind, SqlError};
@@ -77,6 +77,9 @@ impl Select<'_> {
         } else if query.emit == Some(Emit::Final) {
             return Err(SqlError::new("EMIT FINAL needs an aggregation with a WINDOW"));
         } else if let Some(key) = partition::converted_key(cx, &relation, query, &items) {
+            // The join may have added a column for its converted key, which `*` must not show.
+            let is_added = |it: &Field| it.source.is_none() && it.kind == FieldKind::Key;
+            items.retain(|it| !relation.scope.field(&it.expr).is_ok_and(|it| is_added(it.1)));
             partition::partition(cx, &mut relation, &[key], &mut items)?;
         }
         let is_filtered = query.filter.is_some() && !is_grouped;

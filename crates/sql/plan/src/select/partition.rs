@@ -1,6 +1,7 @@
 //! `PARTITION BY` gives the rows of a stream a new key. The sink moves them to its partition.
 
 use crate::data::{Key, Row};
+use crate::join::operands;
 use crate::relation::{Context, Relation};
 use crate::source::{COLUMNS_MAX, too_many_columns};
 use crate::{Calculation, Item, RowSize};
@@ -35,29 +36,35 @@ pub(super) fn keys(relation: &Relation, query: &ast::Query) -> Result<Option<Vec
     Ok(Some(keys))
 }
 
-/// The left column of the last `ON`, if the join has converted its unit, and it must still be the key of the results.
+/// The key of a joined stream, if a join has converted the unit of its key: the first selected column that `ON` has made equal to it.
 pub(super) fn converted_key(
     cx: &Context<'_>,
     relation: &Relation,
     query: &ast::Query,
     items: &[Item],
 ) -> Option<Expr> {
-    let (scope, join) = (&relation.scope, query.joins.last()?);
-    let ExprKind::Compare { left, right, .. } = &join.on.kind else { return None };
-    let [one, other] = [left, right].map(|it| scope.resolve(it).ok());
-    let (one, other) = (one?, other?);
-    let [from, to] = scope.times_of(&one)?.units_with(&scope.times_of(&other)?)?;
-    let is_converted = from != to
+    let (scope, mut equals, mut is_converted) = (&relation.scope, Vec::new(), false);
+    for join in &query.joins {
+        let (one, other) = operands(scope, join).ok()?;
+        if !equals.contains(&one) {
+            (equals, is_converted) = (Vec::new(), false);
+        }
+        let units = scope.times_of(&one).zip(scope.times_of(&other));
+        let units = units.and_then(|(one, other)| one.units_with(&other));
+        is_converted |= units.is_some_and(|[from, to]| from != to);
+        equals.extend([one, other]);
+        if join.kind == ast::JoinKind::Full {
+            equals.clear();
+        }
+    }
+    let is_needed = is_converted
         && cx.is_persistent
         && cx.binder.compares_times()
         && relation.kind == SourceKind::Stream
-        && query.partition_by.is_empty()
-        && matches!(join.kind, ast::JoinKind::Inner | ast::JoinKind::Left);
-    let is_left = |it: &Expr| {
-        scope.field(it).is_ok_and(|(_, field)| field.source.as_deref() != Some(join.right.label()))
-    };
-    let key = [one, other].into_iter().find(is_left)?;
-    (is_converted && items.iter().any(|it| it.expr == key)).then_some(key)
+        && query.partition_by.is_empty();
+    let is_selected =
+        |key: &Expr| scope.find_if_column(key).is_some() && items.iter().any(|it| it.expr == *key);
+    equals.into_iter().find(is_selected).filter(|_| is_needed)
 }
 
 /// Appends the new key to each row, and points the items that repeat its expressions there.

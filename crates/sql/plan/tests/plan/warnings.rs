@@ -329,6 +329,24 @@ fn a_stored_query_compares_bare_numbers_until_a_reset() {
         ("STREAM", "a.ms, b.k FROM s a JOIN s b WITHIN 1 HOUR ON a.ms = b.at", "", "7 a"),
         ("STREAM", "b.at, a.ms FROM s a JOIN s b WITHIN 1 HOUR ON b.at = a.ms", "", "7 7000"),
         ("STREAM", "b.at, a.k FROM s a JOIN s b WITHIN 1 HOUR ON a.ms = b.at", "", "7000 a"),
+        (
+            "STREAM",
+            "a.ms, b.k FROM s a RIGHT JOIN s b WITHIN 1 HOUR GRACE PERIOD 1 HOUR ON a.ms = b.at",
+            "",
+            "7 a",
+        ),
+        (
+            "STREAM",
+            "a.ms, c.k FROM s a JOIN s b WITHIN 1 HOUR ON a.ms = b.at JOIN s c WITHIN 1 HOUR ON b.at = c.at",
+            "",
+            "7 a",
+        ),
+        (
+            "STREAM",
+            "b.ms AS y, c.k, a.ms AS x FROM s a JOIN s b WITHIN 1 HOUR ON a.ms = b.ms JOIN s c WITHIN 1 HOUR ON b.ms = c.at",
+            "",
+            "7 7,a",
+        ),
     ] {
         let mut service = Service::with(&[]);
         let fields = ["at:io.debezium.time.MicroTimestamp", "ms:io.debezium.time.Timestamp"];
