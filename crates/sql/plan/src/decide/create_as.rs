@@ -11,7 +11,7 @@ use crate::runtime::refusal;
 use crate::select::{Select, drops_key};
 use crate::settings::{CONVERTS_TIMES, TOPIC_PREFIX, WRAP_SINGLE_VALUES};
 use crate::source::noun;
-use crate::{Catalog, Change, Query, QueryKind, Settings, Source, Windowing};
+use crate::{Catalog, Change, Query, QueryKind, Settings, Source, View, Windowing};
 use headwater_sql_formats::{Error, Format, FormatSpec, Part, TimesByName, infer_with_times};
 use headwater_sql_syntax::{
     self as ast, Column, CreateAs, Name, Property, Role, SourceKind, SqlError,
@@ -19,6 +19,7 @@ use headwater_sql_syntax::{
 use headwater_streams::Topology;
 
 const QUERY_ID_BYTES_MAX: usize = 100;
+const CROSS_JOIN_NOTE: &str = " One of its joins has no condition, so it gives each pair of rows.";
 
 /// The topic of the results. A replaced source keeps its topic, unless the statement names another.
 pub(super) fn sink_topic(create: &CreateAs, catalog: &Catalog, settings: &Settings) -> String {
@@ -90,6 +91,8 @@ impl Planner<'_> {
         }
         let verb = if old.is_some() { "Replaced" } else { "Created" };
         let note = running.map(|it| replace::note_on_partitioning(it, environment.settings));
+        let has_cross_join = query.view.as_ref().is_some_and(View::has_cross_join);
+        let note = note.or(has_cross_join.then(|| CROSS_JOIN_NOTE.to_owned()));
         let decision = Decision {
             create_topics: Vec::from_iter(topic),
             changes: vec![Change::source(&query.sink)?],

@@ -167,6 +167,7 @@ pub fn plan_tables(
                 continue;
             }
         };
+        notes.extend(old.and_then(|old| note_on_rename(old, &source)));
         notes.extend(
             is_ambiguous.then(|| format!("is {tables}, because several tables are called {short}")),
         );
@@ -200,6 +201,20 @@ pub fn plan_tables(
     let message = sentences.into_iter().flatten().reduce(|all, it| format!("{all} {it}"));
     let message = message.unwrap_or_else(|| "Nothing changed, because the tables exist.".into());
     Ok(Decision { message, warnings, ..decision })
+}
+
+/// A column that has gone and one that has come may be the same, and older records have only its old name.
+fn note_on_rename(old: &Source, new: &Source) -> Option<String> {
+    let only_in = |one: &Source, other: &Source| {
+        let mut names = one.columns.iter().map(|it| &it.name);
+        let name = names.find(|name| other.columns.iter().all(|it| it.name != **name))?;
+        Some(Identifier(name).to_string())
+    };
+    let (gone, added) = (only_in(old, new)?, only_in(new, old)?);
+    Some(format!(
+        "has lost the column {gone} and gained {added}. If that was a rename, {added} is NULL in \
+         older rows until the connector takes a new snapshot of the table"
+    ))
 }
 
 /// The table's name. Several tables in one topic get the last part of the topic's name.

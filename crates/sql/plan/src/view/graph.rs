@@ -122,6 +122,32 @@ pub(super) type ColumnSet = BTreeSet<ColumnId>;
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Sql(pub Expr);
 
+impl View {
+    /// Whether a join pairs all rows of two inputs that may each have several.
+    pub(crate) fn has_cross_join(&self) -> bool {
+        let mut has_one_row = Vec::new();
+        for Node { op, .. } in &self.nodes {
+            let is_single = |input: &usize| has_one_row.get(*input) == Some(&true);
+            let is_single = match op {
+                Op::Join(Join { kind: JoinKind::Inner, inputs, keys, conditions, .. })
+                    if keys.is_empty() && conditions.is_empty() =>
+                {
+                    if !inputs.iter().any(is_single) {
+                        return true;
+                    }
+                    inputs.iter().all(is_single)
+                }
+                Op::Map { input, .. } => is_single(input),
+                Op::Aggregate { keys, .. } => keys.is_empty(),
+                Op::Limit { limit, .. } => *limit <= 1,
+                Op::Scan { .. } | Op::Join(_) | Op::Union { .. } => false,
+            };
+            has_one_row.push(is_single);
+        }
+        false
+    }
+}
+
 impl Op {
     pub fn inputs_mut(&mut self) -> &mut [usize] {
         match self {

@@ -56,9 +56,11 @@ fn keys_within_one_millisecond_stay_apart() {
             columns.starts_with(&format!("TS {ty}")) && columns.contains("SEEN TIME"),
             "{columns}"
         );
+        // Each row's `seen` has only milliseconds, so it is the partner of both keys.
         let mut driver = service.start(&format!(
             "CREATE MATERIALIZED VIEW o WITH (format='json') AS \
-             SELECT COUNT(*) AS n, SUM(CASE WHEN ts > '{first}' THEN 1 ELSE 0 END) AS later FROM t"
+             SELECT COUNT(*) AS n, SUM(CASE WHEN ts > '{first}' THEN 1 ELSE 0 END) AS later, \
+             (SELECT COUNT(*) FROM t a JOIN t b ON a.seen = b.ts) AS pairs FROM t"
         ));
         for time in times {
             let key = json!({"schema": key, "payload": {"ts": time}}).to_string();
@@ -66,7 +68,7 @@ fn keys_within_one_millisecond_stay_apart() {
             driver.send("t", key.as_str(), value.as_str(), 1).unwrap();
         }
         let last = lines(&mut driver, "O").pop().unwrap();
-        assert!(last.ends_with(r#"{"N":2,"LATER":1}"#), "{name}: {last}");
+        assert!(last.ends_with(r#"{"N":2,"LATER":1,"PAIRS":4}"#), "{name}: {last}");
     }
 }
 
@@ -85,4 +87,16 @@ fn a_replacement_keeps_the_form_of_the_records() {
         let error = declare(&mut service, key, &row, is_envelope).err().unwrap().to_string();
         assert!(error.contains("the form of its records"), "{error}");
     }
+}
+
+#[test]
+fn a_replacement_warns_of_a_column_that_may_have_a_new_name() {
+    let [ts, old, new] = ["ts", "old", "new"].map(|it| json!({"field": it, "type": "int32"}));
+    let mut service = Service::with(&[]);
+    let mut warnings = |row: &[&Json]| {
+        declare(&mut service, &structure(&[&ts]), &structure(row), true).unwrap().warnings.concat()
+    };
+    assert_eq!(warnings(&[&ts, &old]), "");
+    assert!(warnings(&[&ts, &new]).contains("has lost the column OLD and gained NEW"));
+    assert_eq!(warnings(&[&ts, &new, &old]), "");
 }

@@ -246,14 +246,16 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Whether [`unify`](Self::unify) may round one of two times to milliseconds.
+    /// Whether [`unify`](Self::unify) may round one of two times to milliseconds. A `TIMESTAMP` has lost
+    /// its further digits already, so it matches each time within its millisecond.
     fn rounds(&self, operands: [&Expr; 2]) -> bool {
         let [one, other] = operands.map(|it| self.type_of(it).ok().filter(|it| it.1.is_some()));
         let is_fine = |(ty, times): &(SqlType, Option<Times>)| {
             let meaning = times.as_ref().and_then(Times::meaning);
             meaning.is_some_and(|(_, per_ms)| per_ms > 1 || *ty == SqlType::String)
         };
-        one != other && one.iter().chain(&other).any(is_fine)
+        one.zip(other)
+            .is_some_and(|(one, other)| one != other && (is_fine(&one) || is_fine(&other)))
     }
 
     fn result_fields(&self, columns: &[Output]) -> Result<Vec<Field>, SqlError> {

@@ -14,6 +14,8 @@ const PAGE_ROWS_FIRST: usize = 8;
 
 pub(super) type Output<'a> = Context<'a, Row, i64>;
 
+type Visit<'a> = dyn FnMut(&mut Output<'_>, &Vec<u8>, Entry) -> Outcome<bool> + 'a;
+
 #[derive(Clone, Copy)]
 pub(super) struct Rows(pub State);
 
@@ -66,7 +68,7 @@ impl Rows {
         self,
         context: &mut Output<'_>,
         [first, last]: [Vec<u8>; 2],
-        visit: &mut dyn FnMut(&mut Output<'_>, &Vec<u8>, Entry) -> Outcome<bool>,
+        visit: &mut Visit<'_>,
     ) -> Outcome {
         let (mut from, to, mut rows_max) = (Bound::Included(first), end_of(last), PAGE_ROWS_FIRST);
         loop {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Cell = Option<i64>;
 type Rows = Vec<Vec<Cell>>;
+type Batch = fn(&Tables) -> Rows;
 
 #[derive(Default, Debug)]
 struct Tables {
@@ -63,7 +64,7 @@ fn as_json(rows: Rows) -> Vec<Vec<Json>> {
 
 /// Changes few rows often, so that their join keys change and their removals swap with their insertions.
 #[track_caller]
-fn check(select: &str, batch: fn(&Tables) -> Rows) {
+fn check(select: &str, batch: Batch) {
     for seed in 0..12 {
         let mut service = service([[1, 1], [3, 3], [1, 4], [2, 3]][seed % 4]);
         let (mut cluster, mut tables) =
@@ -250,7 +251,7 @@ fn a_row_from_the_future_does_not_date_the_results() {
 /// Each of these has about 60,000 results for one change. The tasks commit and restart in the middle of it.
 #[test]
 fn a_change_with_many_results_is_emitted_in_parts() {
-    let cases: [(_, fn(&Tables) -> Rows); 2] = [
+    let cases: [(_, Batch); 2] = [
         (
             "SELECT s.id AS a, v.id AS b FROM shops s FULL JOIN visits v ON v.shop = s.id AND v.spent > s.city",
             Tables::full_join,

@@ -148,6 +148,19 @@ fn a_running_view_keeps_its_plan_and_a_drop_spares_other_tables() {
 }
 
 #[test]
+fn the_answer_points_out_a_join_without_a_condition() {
+    for (select, is_noted) in [
+        ("SELECT city, spent FROM shops, visits", true),
+        ("SELECT city, most FROM shops, (SELECT MAX(spent) AS most FROM visits) m", false),
+        (JOIN, false),
+    ] {
+        let message =
+            service([1, 1]).run(&format!("CREATE MATERIALIZED VIEW v AS {select}")).message;
+        assert_eq!(message.contains("has no condition"), is_noted, "{message}");
+    }
+}
+
+#[test]
 fn a_refusal_names_the_construct_or_the_limit() {
     let chain = (0..300).map(|it| format!("t{} AS (SELECT id + 1 AS id FROM t{it})", it + 1));
     let chain = format!(
