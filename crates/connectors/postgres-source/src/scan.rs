@@ -58,7 +58,7 @@ fn schemas(
     let columns = layout.definition.columns.iter().map(|it| &it.attribute);
     let padded = columns.filter(|it| types.is_padded(it.type_oid));
     let names = &task.config.common.field_names;
-    schemas.padded.extend(padded.map(|it| String::from(names.field(&it.name))));
+    schemas.padded.extend(padded.map(|it| names.field(&it.name)));
     Ok(schemas)
 }
 

@@ -37,7 +37,7 @@ pub async fn each_fix_works<S>(db: &Database<S>) {
     ] {
         let more = format!("{UPSERT} table.name.format={table}");
         assert_eq!(db.findings(&more).await, "");
-        let [warning] = &warnings(&more).await[..] else { panic!("{table}") };
+        let [warning] = <[_; 1]>::try_from(warnings(&more).await).unwrap();
         assert!(warning.message.starts_with(constraint), "{warning}");
         let reason = rejection(&mut db.task(&more).await, record.clone()).await;
         assert!(reason.ends_with(&format!("); {}", warning.message)), "{reason}");
