@@ -285,6 +285,12 @@ pub const ROUNDS: &[Round] = &[
         limit_s: 2_400,
         ..BASE
     },
+    Round {
+        name: "view-costs",
+        bounded: false,
+        program: Program::Connectors { script: "round_view_costs.py" },
+        ..PIPELINES
+    },
     Round { name: "rest", program: Program::Registry { script: "round_rest.py" }, ..BASE },
     Round {
         name: "rest-costs",
