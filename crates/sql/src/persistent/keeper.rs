@@ -17,6 +17,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, timeout};
 
+/// A row waits for a commit at each repartition, and a view's join has one before it and one after it.
+const VIEW_COMMIT_INTERVAL_MS: u32 = 50;
+
 /// A fetch that waits delays joins and repartitions, which pause and resume partitions. Other queries lose nothing by it.
 const FETCH_WAIT_MS: u32 = 1_000;
 
@@ -61,8 +64,13 @@ pub(super) async fn keep(shared: Arc<Shared>, id: String, slot: Arc<Slot>) {
 
 /// The settings of a query's application, apart from its start and its folder.
 pub(crate) fn streams_config(shared: &Shared, query: &Query) -> StreamsConfig {
+    let mut config = shared.config.streams.clone();
+    let has_repartitions = query.view.is_some() && query.partitions.values().any(|it| *it > 1);
+    if has_repartitions && shared.config.query_defaults.get("commit.interval.ms").is_none() {
+        config = config.set("commit.interval.ms", VIEW_COMMIT_INTERVAL_MS);
+    }
     let own = OF_STREAMS.iter().filter_map(|name| Some((name, query.settings.get(name)?)));
-    let config = own.fold(shared.config.streams.clone(), |it, (name, value)| it.set(name, value));
+    let config = own.fold(config, |it, (name, value)| it.set(name, value));
     config
         .set("main.consumer.auto.offset.reset", "earliest")
         .set("application.server", &shared.address)
