@@ -1,7 +1,9 @@
 //! `headwater iceberg`: the topics that are kept as Iceberg tables.
 
+mod answer;
 mod replay;
 mod take_over;
+mod verify;
 
 use super::connector::worker::{Address, Worker, items, text};
 use crate::connect::with_admin;
@@ -34,6 +36,8 @@ enum Command {
         /// The topics [default: all that have headwater.iceberg.mode]
         topics: Vec<String>,
     },
+    /// Compare a table with its topic, and fill or accept its gaps; the exit code is 1 while it has gaps or damaged files
+    Verify(verify::Verify),
     /// Write a table's dead letters to it, and delete them; the exit code is 1 if one fails again
     Replay(replay::Replay),
     /// Make this cluster the owner of tables; the exit code is 1 while the owner still runs
@@ -70,13 +74,14 @@ impl Iceberg {
     /// Carries it out.
     ///
     /// # Errors
-    /// The cluster or the worker cannot be asked, a table is not being written, a dead letter fails again, or a take-over
-    /// is refused.
+    /// The cluster or the worker cannot be asked, a table is not being written or has gaps, a dead letter fails again, or
+    /// a take-over is refused.
     pub fn run(self, global: &Global) -> Result<(), Failures> {
         let (worker, command) = (&Worker::new(self.address, global)?, self.command);
         with_admin(global, |admin| async move {
             match command {
                 Command::Status { topics } => status(global, &admin, worker, topics).await,
+                Command::Verify(verify) => verify.run(global, worker).await,
                 Command::Replay(replay) => replay.run(global, &admin, worker).await,
                 Command::TakeOver(it) => it.run(global, &admin, worker).await,
             }

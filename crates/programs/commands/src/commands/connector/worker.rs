@@ -172,6 +172,9 @@ fn remedy(status: u16, path: &str) -> Option<&'static str> {
         404 if path.ends_with("/verify") => {
             Some("`headwater connector list` shows the connectors; Java's workers cannot verify")
         }
+        404 if path.ends_with("/verify-table") => {
+            Some("`headwater iceberg status` shows the tables; older workers cannot verify one")
+        }
         404 if path.ends_with("/replay") => {
             Some("`headwater iceberg status` shows the tables; older workers cannot replay")
         }

@@ -1,19 +1,16 @@
 //! `headwater iceberg replay`: a worker writes the dead letters to the table, and then the command deletes them.
 
+use super::answer::Request;
 use super::cell;
-use crate::commands::connector::worker::{Worker, path_of, text};
+use crate::commands::connector::worker::Worker;
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
 use crate::output::{Table, conclude};
-use crate::progress::Progress;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::admin::{DeleteRecords, PartitionKey};
-use headwater_operations::internal::iceberg::{
-    ReplayOptions, ReplayReport, connector_name, dead_letter_topic,
-};
+use headwater_operations::internal::iceberg::{ReplayOptions, ReplayReport, dead_letter_topic};
 use headwater_types::EndOffset;
-use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
 pub(super) struct Replay {
@@ -40,7 +37,9 @@ impl Replay {
             let problem =
                 format!("the table still lacks {} of the dead letters in {dead}", report.failed);
             failures.push(Failure::failed(problem).with_remedy(format!(
-                "fix the cause and replay again, or dismiss them with `headwater topic delete-records {dead}`"
+                "fix the cause and replay again. To dismiss them, run `headwater topic delete-records {dead} \
+                 --execute`, and then `headwater iceberg verify {} --accept --execute`",
+                self.topic
             )));
         }
         if !self.keep && !report.done_before.is_empty() {
@@ -81,22 +80,10 @@ impl Replay {
     async fn ask(&self, worker: &Worker<'_>) -> Result<ReplayReport, Failure> {
         let mut options = ReplayOptions::default();
         options.trust_dead_letters = self.trust_dead_letters;
-        let path = format!("{}/replay", path_of(&connector_name(&self.topic)));
-        let mut lines = worker.post_for_lines(&path, &json!(options)).await?;
-        let (mut bar, mut shown) = (None, 0);
-        loop {
-            let mut line = lines.next().await?;
-            if let Some(report) = line.get_mut("report") {
-                return serde_json::from_value(report.take()).map_err(Failure::failed);
-            } else if line.get("error").is_some() {
-                let remedy = "fix it and replay again; no record is written twice";
-                return Err(Failure::failed(text(&line, "/error")).with_remedy(remedy));
-            }
-            let number = |pointer| line.pointer(pointer).and_then(Value::as_u64);
-            if let Some((done, total)) = number("/progress/done").zip(number("/progress/total")) {
-                let bar = bar.get_or_insert_with(|| Progress::records("replaying", total));
-                bar.add(done.saturating_sub(std::mem::replace(&mut shown, done)));
-            }
-        }
+        let request = Request { topic: &self.topic, action: "replay", label: "replaying" };
+        request.send(worker, options).await?.map_err(|error| {
+            Failure::failed(error)
+                .with_remedy("fix it and replay again; no record is written twice")
+        })
     }
 }

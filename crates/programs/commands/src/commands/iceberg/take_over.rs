@@ -1,6 +1,7 @@
 //! `headwater iceberg take-over`: a worker makes this cluster the owner of tables, and finds their offsets.
 
-use crate::commands::connector::worker::{Worker, path_of, text};
+use super::answer::Request;
+use crate::commands::connector::worker::Worker;
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
 use crate::output::{NOT_EXECUTED, Table, conclude, joined};
@@ -8,11 +9,8 @@ use crate::progress::Progress;
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use headwater_client::AdminClient;
-use headwater_operations::internal::iceberg::{
-    self, Hold, TakeOverOptions, TakeOverReport, connector_name,
-};
+use headwater_operations::internal::iceberg::{self, Hold, TakeOverOptions, TakeOverReport};
 use serde::Serialize;
-use serde_json::json;
 use std::collections::BTreeMap;
 
 /// The worker watches the owners of so many tables at once.
@@ -127,18 +125,9 @@ impl TakeOver {
         }
         let mut options = TakeOverOptions::default();
         (options.force, options.execute) = (self.force, self.execute);
-        let path = format!("{}/take-over", path_of(&connector_name(topic)));
-        let mut lines = worker.post_for_lines(&path, &json!(options)).await?;
-        loop {
-            let mut line = lines.next().await?;
-            if let Some(report) = line.get_mut("report") {
-                return serde_json::from_value(report.take()).map_err(Failure::failed);
-            } else if line.get("error").is_some() {
-                return Err(
-                    failed(&text(&line, "/error")).with_remedy("fix it and repeat the command")
-                );
-            }
-        }
+        let request = Request { topic, action: "take-over", label: "comparing" };
+        let outcome = request.send(worker, options).await?;
+        outcome.map_err(|error| failed(&error).with_remedy("fix it and repeat the command"))
     }
 }
 
