@@ -1,16 +1,15 @@
 //! One task: it routes records to their tables, and decides when those commit.
 
 mod replay;
+mod rows;
 
 use crate::catalog::Catalog;
 use crate::commit::Positions;
-use crate::config::check_name;
-use crate::item::Item;
 use crate::maintenance::{Maintenance, Work};
 use crate::now_ms;
 use crate::offsets::Position;
 use crate::settings::AUTO_CREATE;
-use crate::table::{Fit, Shared, Table};
+use crate::table::{Shared, Table};
 use crate::warehouse::Claim;
 use headwater_connector::internal::{Replay, Replayed};
 use headwater_connector::{
@@ -115,6 +114,11 @@ impl Task {
         Ok(())
     }
 
+    /// The value of `_kafka.generation` for the record at this offset. Only a topic's table has that column.
+    fn generation(&self, _partition: i32, _offset: i64) -> Option<i64> {
+        self.shared.config.topic_id.as_ref().map(|_| 0)
+    }
+
     /// The position from which each table gets all its records.
     ///
     /// A routed table commits only when it has rows, so its position may be very old. Then the group's offset counts.
@@ -129,102 +133,6 @@ impl Task {
         // A position of another log comes first, so that the worker sees the change.
         let least = stored.min_by_key(|it| it.map(|(floor, it)| (floor, it.next)))?;
         Some(least.map_or_else(SinkPosition::missing, |it| it.1.for_worker()))
-    }
-
-    fn route(&mut self, record: &Record) -> Result<(), String> {
-        let config = &self.shared.config;
-        // The last record's list serves again, unless it has lost a table.
-        if !config.is_routed() && self.targets.len() == config.tables.len() {
-            return Ok(());
-        }
-        self.targets.clear();
-        if !config.is_routed() {
-            self.targets.extend(config.tables.iter().map(|it| Arc::clone(&it.0)));
-            return Ok(());
-        }
-        let value = Item::row(record, config.rules).text_at(&config.route, config.rules);
-        let Some(value) = value.map_err(|it| it.to_string())? else { return Ok(()) };
-        if config.tables.is_empty() {
-            let name = value.to_lowercase();
-            check_name(&name)?;
-            self.targets.push(name.into());
-        }
-        let chosen =
-            config.tables.iter().filter(|it| it.1.as_ref().is_some_and(|it| it.matches(&value)));
-        self.targets.extend(chosen.map(|it| Arc::clone(&it.0)));
-        Ok(())
-    }
-
-    /// Loads or creates a table that the task does not have.
-    async fn provide(&mut self, name: &Arc<str>, item: Item<'_>) -> Fit {
-        if !self.tables.contains_key(name) {
-            self.load(name).await?;
-        }
-        let is_missing = |task: &Self| !matches!(task.tables.get(name), Some(Some(_)));
-        if is_missing(self) && self.shared.config.creates {
-            let created = Table::create(&self.shared, name, item).await;
-            // Another task may have created it from a better record.
-            self.load(name).await?;
-            if is_missing(self) {
-                let lost = || Error::transient(format_args!("the new table {name} is missing"));
-                return created?.err().map(Err).ok_or_else(lost);
-            }
-        }
-        Ok(Ok(()))
-    }
-
-    /// Writes a record to all its tables, or to none.
-    async fn write(&mut self, record: &Record, key: &TopicPartition, offset: i64) -> Fit {
-        let rules = self.shared.config.rules;
-        if record.value.value.is_null() && !rules.has_envelope {
-            self.context.progress.count_dropped(1, "a tombstone is ignored");
-            return Ok(Ok(()));
-        } else if let Err(reason) = self.route(record) {
-            return Ok(Err(reason));
-        } else if self.targets.is_empty() {
-            self.context.progress.count_dropped(1, "the route field chooses no table");
-        }
-        let (item, mut index) = (Item::row(record, rules), 0);
-        let rejected = |name: &str, reason: String| Ok(Err(format!("table {name}: {reason}")));
-        while let Some(name) = self.targets.get(index) {
-            let Some(Some(table)) = self.tables.get_mut(name) else {
-                let name = Arc::clone(name);
-                if let Err(reason) = Box::pin(self.provide(&name, item)).await? {
-                    return rejected(&name, reason);
-                } else if !matches!(self.tables.get(&name), Some(Some(_))) {
-                    self.context.progress.count_dropped(1, "the route field names a missing table");
-                    self.targets.remove(index);
-                }
-                continue;
-            };
-            if table.floors.get(key).is_some_and(|floor| offset < *floor) {
-                self.targets.remove(index);
-                continue;
-            }
-            let mut outcome = table.encode(item, rules);
-            if outcome.is_err() && rules.evolves {
-                outcome = Box::pin(table.evolve(&self.shared, item)).await?;
-            }
-            if let Err(reason) = outcome {
-                return rejected(name, reason);
-            }
-            // The last table takes the row at once, which saves a second lookup.
-            if index + 1 == self.targets.len() {
-                if table.push() {
-                    Box::pin(table.settle(&self.shared)).await?;
-                }
-                break;
-            }
-            index += 1;
-        }
-        for name in self.targets.iter().take(index) {
-            if let Some(Some(table)) = self.tables.get_mut(name)
-                && table.push()
-            {
-                Box::pin(table.settle(&self.shared)).await?;
-            }
-        }
-        Ok(Ok(()))
     }
 
     /// Moves the partition's cursor past consecutive records, which `passed` gives by their first offset and last origin.
@@ -543,7 +451,10 @@ impl SinkTask for Task {
                 self.advance(&key, passed.take())?;
                 key = (origin.topic.clone(), origin.partition);
             }
-            if let Err(reason) = self.write(record, &key, origin.offset).await? {
+            if let Err(reason) = self
+                .write(record, &key, origin.offset, records.get(index + 1..).unwrap_or_default())
+                .await?
+            {
                 written.reject(index, reason);
                 if !self.context.tolerates_errors {
                     self.advance(&key, passed)?;
@@ -587,6 +498,7 @@ impl SinkTask for Task {
             Box::pin(self.renew_owner()).await?;
             Box::pin(self.maintain()).await;
         }
+        self.show_columns();
         self.context.progress.set("buffered_bytes", self.share.bytes());
         Ok(())
     }

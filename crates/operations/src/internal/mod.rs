@@ -9,6 +9,7 @@ pub mod iceberg;
 mod offsets;
 pub mod removal;
 pub mod rules;
+pub mod table_gaps;
 mod topics;
 pub mod trim;
 

@@ -11,7 +11,7 @@ use crate::item::Item;
 use crate::lookup::{self, RowId, find_rows};
 use crate::offsets::{Position, TOKEN_TOPIC};
 use crate::random;
-use crate::table::{Fit, Table};
+use crate::table::Table;
 use headwater_connector::internal::{DeadLetter, Replay, Replayed};
 use headwater_connector::{Error, Record, SinkContext, SinkTask, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,7 +54,7 @@ impl Task {
         for letter in &replay.letters {
             outcomes.push(match missing_record(letter, &rows, &floors) {
                 Err(outcome) => outcome,
-                Ok(record) => match self.add_row(&name, record).await? {
+                Ok(record) => match self.add_row(&name, record, &[]).await? {
                     Err(reason) => Replayed::Failed(reason),
                     Ok(()) => {
                         rows.insert(row_id(letter));
@@ -122,23 +122,6 @@ impl Task {
         table.commit(&self.shared, changes, &mut 0).await?;
         Ok(token)
     }
-
-    async fn add_row(&mut self, name: &str, record: &Record) -> Fit {
-        let (table, rules) = (loaded(&mut self.tables, name)?, self.shared.config.rules);
-        let item = Item::row(record, rules);
-        let mut outcome = table.encode(item, rules);
-        if outcome.is_err() && rules.evolves {
-            outcome = table.evolve(&self.shared, item).await?;
-        }
-        if outcome.is_ok() && table.push() {
-            table.settle(&self.shared).await?;
-        }
-        self.share.set(table.memory_bytes);
-        while self.share.is_over() && table.shed(&self.shared).await? {
-            self.share.set(table.memory_bytes);
-        }
-        Ok(outcome)
-    }
 }
 
 /// Replayed rows lie below the table's offsets, so a task may not write them again after a rollback.
@@ -154,7 +137,7 @@ pub(super) fn shows_rollback(context: &SinkContext) -> bool {
     context.progress.all().get("warning").is_some_and(|it| it == ROLLED_BACK)
 }
 
-fn loaded<'a>(
+pub(super) fn loaded<'a>(
     tables: &'a mut BTreeMap<Arc<str>, Option<Table>>,
     name: &str,
 ) -> Result<&'a mut Table, Error> {
