@@ -2,7 +2,7 @@
 
 use crate::schema::Kind;
 use bytes::Bytes;
-use headwater_connector::{Data, Header, Record};
+use headwater_connector::{ByteString, Data, Header, Record};
 use headwater_formats::internal::time::unit_nanos;
 use headwater_formats::json::{JsonCodec, JsonOptions};
 use headwater_formats::{FormatError, Schema, SchemaBuilder, Type, Value};
@@ -10,6 +10,9 @@ use std::borrow::Cow;
 use std::sync::LazyLock;
 
 pub(crate) const KAFKA_COLUMN: &str = "_kafka";
+/// The fields of `_kafka` that only a topic's table has.
+pub(crate) const GENERATION: &str = "generation";
+pub(crate) const KIND: &str = "kind";
 
 /// The settings that turn records into rows.
 #[derive(Clone, Copy, Default)]
@@ -47,9 +50,15 @@ pub(crate) fn is_same_in_any_case(left: &str, right: &str) -> bool {
 pub(crate) enum Item<'a> {
     Value(Option<&'a Schema>, &'a Value),
     /// A whole row of the layout `envelope`.
-    Envelope(&'a Record),
+    Envelope(&'a Record, Option<TopicRow>),
     /// The column `_kafka`.
-    Kafka(&'a Record),
+    Kafka(&'a Record, Option<TopicRow>),
+}
+
+/// The further parts of a row in a topic's table. A user's connector writes none of them.
+#[derive(Clone, Copy)]
+pub(crate) struct TopicRow {
+    pub generation: i64,
 }
 
 /// The schemas of `partition`, `timestamp` and `headers`.
@@ -63,7 +72,7 @@ static KAFKA: LazyLock<Result<[Schema; 3], FormatError>> = LazyLock::new(|| {
 
 impl<'a> Item<'a> {
     pub fn row(record: &'a Record, rules: Rules) -> Self {
-        if rules.has_envelope { Self::Envelope(record) } else { Self::of(&record.value) }
+        if rules.has_envelope { Self::Envelope(record, None) } else { Self::of(&record.value) }
     }
 
     pub fn of(data: &'a Data) -> Self {
@@ -73,8 +82,8 @@ impl<'a> Item<'a> {
     pub fn schema(self) -> Option<&'a Schema> {
         match self {
             Self::Value(schema, _) => schema,
-            Self::Envelope(record) => record.value.schema.as_ref(),
-            Self::Kafka(_) => None,
+            Self::Envelope(record, _) => record.value.schema.as_ref(),
+            Self::Kafka(..) => None,
         }
     }
 
@@ -150,15 +159,15 @@ impl<'a> Item<'a> {
                 "a struct or a map is needed, but the value is of the type {}",
                 value.type_name()
             ))),
-            Self::Envelope(record) => {
+            Self::Envelope(record, topic) => {
                 match Item::of(&record.value) {
                     value if value.has_fields() => value.each_field(rules, visit)?,
                     value if value.is_null() => {}
                     value => visit("value", value)?,
                 }
-                visit(KAFKA_COLUMN, Item::Kafka(record))
+                visit(KAFKA_COLUMN, Item::Kafka(record, topic))
             }
-            Self::Kafka(record) => {
+            Self::Kafka(record, topic) => {
                 let [int, time, list] = KAFKA.as_ref().map_err(Clone::clone)?;
                 let origin = record.origin.as_ref();
                 visit("partition", Item::Value(Some(int), &origin.map(|it| it.partition).into()))?;
@@ -167,7 +176,11 @@ impl<'a> Item<'a> {
                 visit("timestamp", Item::Value(Some(time), &timestamp))?;
                 visit("key", Item::of(&record.key))?;
                 let headers = record.headers.iter().map(header).collect::<Result<_, _>>()?;
-                visit("headers", Item::Value(Some(list), &Value::Array(headers)))
+                visit("headers", Item::Value(Some(list), &Value::Array(headers)))?;
+                let Some(topic) = topic else { return Ok(()) };
+                visit(GENERATION, Item::Value(None, &topic.generation.into()))?;
+                let kind = if record.value.value.is_null() { "tombstone" } else { "value" };
+                visit(KIND, Item::Value(None, &ByteString::from_static(kind).into()))
             }
         }
     }

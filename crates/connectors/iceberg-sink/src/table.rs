@@ -155,7 +155,7 @@ impl Table {
             Err(reason) => return Ok(Err(reason)),
         };
         // A tombstone tells nothing about the columns of the other records.
-        let is_tombstone = matches!(item, Item::Envelope(it) if it.value.value.is_null());
+        let is_tombstone = matches!(item, Item::Envelope(it, _) if it.value.value.is_null());
         let layout = match partitioned(config, name, plain).map(fits) {
             Ok(Ok(layout)) => layout,
             Ok(Err(reason)) => return Ok(Err(reason)),

@@ -111,7 +111,7 @@ impl Growth {
             match scope.place(parent, usual, name, item) {
                 Ok(place) => return Ok(place),
                 Err(missing) => {
-                    if matches!(item, Item::Kafka(_))
+                    if matches!(item, Item::Kafka(..))
                         && parent.children.iter().all(|it| it.name != name)
                     {
                         self.taken.remove(KAFKA_COLUMN);

@@ -111,7 +111,7 @@ impl<'s> Scope<'s> {
         Self {
             depth: self.depth + 1,
             path_bytes: self.path_bytes + column.name.len() + 1,
-            is_kafka: self.is_kafka || matches!(item, Item::Kafka(_)),
+            is_kafka: self.is_kafka || matches!(item, Item::Kafka(..)),
             shape: item.schema().map(Schema::shape_id),
             outer: Some(self),
             ..*self
@@ -135,11 +135,11 @@ impl<'s> Scope<'s> {
             Item::Value(Some(schema), Value::Null) => schema
                 .fields()
                 .try_for_each(|it| visit(it.name(), Item::Value(Some(&it.schema()), &Value::Null))),
-            Item::Envelope(record) => {
+            Item::Envelope(record, topic) => {
                 if !record.value.value.is_null() {
                     self.each_field(parent, Item::of(&record.value), visit)?;
                 }
-                visit(KAFKA_COLUMN, Item::Kafka(record))
+                visit(KAFKA_COLUMN, Item::Kafka(record, topic))
             }
             _ if self.depth > 0 => item.checked().each_field(self.rules, visit),
             _ if !item.has_named_fields() => visit("value", item),
@@ -156,7 +156,7 @@ impl<'s> Scope<'s> {
     pub(super) fn is_first_column(&self, column: &Field, name: &str, item: Item<'_>) -> bool {
         self.rules.is_same(&column.name, name)
             && (column.doc.is_none() || Role::of(column) == Role::Values(&column.name))
-            && self.is_reserved(&column.name) == matches!(item, Item::Kafka(_))
+            && self.is_reserved(&column.name) == matches!(item, Item::Kafka(..))
     }
 
     fn is_reserved(&self, name: &str) -> bool {
@@ -187,7 +187,7 @@ impl<'s> Scope<'s> {
                     && it.strip_suffix("__double") == Some(name)
             };
             match Role::of(column) {
-                _ if self.is_reserved(&column.name) != matches!(item, Item::Kafka(_)) => {}
+                _ if self.is_reserved(&column.name) != matches!(item, Item::Kafka(..)) => {}
                 Role::Values(it)
                     if place.column.is_none() && (rules.is_same(it, name) || is_old(it)) =>
                 {
@@ -245,7 +245,9 @@ impl<'s> Scope<'s> {
             _ => parent.children.len() >= STRUCT_COLUMNS_MAX,
         };
         let fields_max = match item {
-            _ if self.is_kafka || matches!(item, Item::Kafka(_)) => FIELDS_MAX + 2 * FIELDS_RESERVE,
+            _ if self.is_kafka || matches!(item, Item::Kafka(..)) => {
+                FIELDS_MAX + 2 * FIELDS_RESERVE
+            }
             Item::Value(None, _) if is_crowded => 0,
             Item::Value(None, _) => FIELDS_MAX,
             _ => FIELDS_MAX + FIELDS_RESERVE,

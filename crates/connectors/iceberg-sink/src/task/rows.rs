@@ -3,7 +3,7 @@
 use super::Task;
 use super::replay::loaded;
 use crate::config::check_name;
-use crate::item::Item;
+use crate::item::{Item, TopicRow};
 use crate::table::{Fit, Table};
 use headwater_connector::{Error, Record, TopicPartition};
 use std::sync::Arc;
@@ -33,6 +33,14 @@ impl Task {
         Ok(())
     }
 
+    /// Adds the parts that only a topic's table has.
+    fn completed<'a>(&self, item: Item<'a>) -> Item<'a> {
+        let Item::Envelope(record, _) = item else { return item };
+        let origin = record.origin.as_ref();
+        let generation = origin.and_then(|it| self.generation(it.partition, it.offset));
+        Item::Envelope(record, generation.map(|generation| TopicRow { generation }))
+    }
+
     /// Loads or creates a table that the task does not have.
     pub(super) async fn provide(&mut self, name: &Arc<str>, item: Item<'_>) -> Fit {
         if !self.tables.contains_key(name) {
@@ -40,7 +48,7 @@ impl Task {
         }
         let is_missing = |task: &Self| !matches!(task.tables.get(name), Some(Some(_)));
         if is_missing(self) && self.shared.config.creates {
-            let created = Table::create(&self.shared, name, item).await;
+            let created = Table::create(&self.shared, name, self.completed(item)).await;
             // Another task may have created it from a better record.
             self.load(name).await?;
             if is_missing(self) {
@@ -70,7 +78,7 @@ impl Task {
         } else if self.targets.is_empty() {
             self.context.progress.count_dropped(1, "the route field chooses no table");
         }
-        let (item, mut index) = (Item::row(record, rules), 0);
+        let (item, mut index) = (self.completed(Item::row(record, rules)), 0);
         let rejected = |name: &str, reason: String| Ok(Err(format!("table {name}: {reason}")));
         while let Some(name) = self.targets.get(index) {
             let Some(Some(table)) = self.tables.get_mut(name) else {
@@ -115,8 +123,9 @@ impl Task {
 
     /// Adds a record that the task has passed earlier. `_later` has the rest of the batch.
     pub(super) async fn add_row(&mut self, name: &str, record: &Record, _later: &[&Record]) -> Fit {
-        let (table, rules) = (loaded(&mut self.tables, name)?, self.shared.config.rules);
-        let item = Item::row(record, rules);
+        let rules = self.shared.config.rules;
+        let item = self.completed(Item::row(record, rules));
+        let table = loaded(&mut self.tables, name)?;
         let mut outcome = table.encode(item, rules);
         if outcome.is_err() && rules.evolves {
             outcome = table.evolve(&self.shared, item).await?;
