@@ -54,7 +54,7 @@ const PARTS: &[(&str, &str)] = &[
     ),
     (
         "install-wheel",
-        "xtask/interop/install && rm -rf target/wheel && cargo xtask dist --out target/wheel && FAULT_SEEDS=20 packaging/check/wheel/run target/wheel/*.whl",
+        "xtask/interop/install && rm -rf target/wheel && cargo xtask dist --out target/wheel && FAULT_SEEDS=50 FAULT_TESTS=40 packaging/check/wheel/run target/wheel/*.whl",
     ),
     ("install-package", "xtask/tools/installed package release target/installed"),
     ("install-git", "xtask/tools/installed git release target/installed"),
