@@ -4,6 +4,7 @@ use super::audit::{self, TARGET};
 use super::authorizer::{ENABLED, Rules};
 use axum::http::StatusCode;
 use headwater_security::Principal;
+use headwater_security::acl::derived::topic_of_dead_letters;
 use headwater_security::acl::{Access, CLUSTER, Operation, ResourceType};
 use headwater_settings::internal::full_name;
 use std::borrow::Cow;
@@ -188,6 +189,13 @@ impl Permissions {
             return Ok(());
         }
         let name = resource.in_acls().1;
+        if let (Operation::Read, Resource::Topic(_), Some(topic)) =
+            (operation, resource, topic_of_dead_letters(&name))
+            && topic_of_dead_letters(topic).is_none()
+        {
+            // The denial names the ACL that is missing.
+            self.check(operation, Resource::Topic(topic))?;
+        }
         let place = match resource {
             Resource::Subject(_) => format!("{}, which {resource} follows", Resource::Topic(&name)),
             Resource::Connector(_) => {

@@ -16,6 +16,7 @@ use crate::command::{
 use crate::image::{Image, PartitionImage, TopicImage};
 use crate::limits;
 use crate::record::{Kind, RemoveTopicRecord};
+use headwater_security::acl::derived::dead_letters_of;
 use headwater_types::{ErrorCode, PartitionIndex, TopicId};
 use std::sync::Arc;
 
@@ -168,11 +169,9 @@ pub(super) fn delete(
     check_item_count(command.topics.len())?;
     let duplicates = duplicates(command.topics.iter());
     // Compare ids to find a topic that is listed once by name and once by id.
-    let twice = {
-        let image = out.image();
-        let ids = command.topics.iter().filter_map(|topic| find(image, topic).ok());
-        self::duplicates(ids.map(|topic| topic.id))
-    };
+    let listed = command.topics.iter().filter_map(|topic| find(out.image(), topic).ok());
+    let listed = Vec::from_iter(listed.map(|topic| topic.id));
+    let twice = self::duplicates(listed.iter().copied());
     let admission = Admission::new(out.image(), context);
     let mut results = Vec::with_capacity(command.topics.len());
     for topic in &command.topics {
@@ -207,16 +206,28 @@ pub(super) fn delete(
             (_, Ok(found)) => {
                 result.id = found.id;
                 result.name = Some(Arc::clone(&found.name));
-                let record = RemoveTopicRecord { topic_id: Some(found.id.into()) };
-                check_not_mirrored(out.image(), &found.name)
-                    .and_then(|()| admission.check_deletion(&found))
-                    .and_then(|()| tiers::delete_data(out, &found))
-                    .and_then(|()| out.emit(Kind::RemoveTopic(record)))
+                // The readers of a new topic with this name could read the dead letters of the table.
+                let letters = out.image().topic_named(&dead_letters_of(&found.name)).cloned();
+                let letters = letters.filter(|_| !out.image().acls().is_empty());
+                let check = |it: &Arc<TopicImage>| {
+                    check_not_mirrored(out.image(), &it.name)
+                        .and_then(|()| admission.check_deletion(it))
+                };
+                let checked = [&found].into_iter().chain(&letters).try_for_each(check);
+                checked.and_then(|()| {
+                    let letters = letters.filter(|it| !listed.contains(&it.id));
+                    [found].into_iter().chain(letters).try_for_each(|it| remove(out, &it))
+                })
             }
         };
         results.push(result);
     }
     Ok(CommandReply::TopicsDeleted(results))
+}
+
+fn remove(out: &mut Emitter, topic: &TopicImage) -> ItemResult<()> {
+    tiers::delete_data(out, topic)?;
+    out.emit(Kind::RemoveTopic(RemoveTopicRecord { topic_id: Some(topic.id.into()) }))
 }
 
 fn find<'a>(image: &'a Image, topic: &TopicRef) -> ItemResult<&'a Arc<TopicImage>> {

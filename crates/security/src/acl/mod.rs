@@ -13,6 +13,8 @@
 //! ```
 
 mod codes;
+#[doc(hidden)]
+pub mod derived;
 mod entry;
 mod filter;
 mod index;

@@ -1,5 +1,6 @@
 //! The authorizer's settings, and the order in which it decides.
 
+use super::derived::{topic_of_dead_letters, topic_of_deleted_rows};
 use super::{Acl, Acls, Operation, Permission, Resource, ResourceType};
 use std::fmt;
 use std::net::IpAddr;
@@ -45,6 +46,8 @@ pub enum Decision<'a> {
     Open,
     /// Denied: the resource has no ACL.
     Closed,
+    /// Denied: the topic holds the dead letters of an Iceberg table, and the principal may not read the table's topic.
+    SecretDeadLetters,
 }
 
 impl Policy {
@@ -88,13 +91,36 @@ impl Policy {
     }
 
     /// Decides on an access, and allocates nothing. `acls` is `None` until the node has loaded its metadata.
+    ///
+    /// READ on the topic `TOPIC.iceberg-dlq` also needs READ on `TOPIC`, because it holds that topic's records.
     pub fn decide<'a>(&self, acls: Option<&'a Acls>, access: &Access<'_>) -> Decision<'a> {
         if self.is_super_user(access.principal) {
             return Decision::SuperUser;
         }
         let Some(acls) = acls else { return Decision::NotLoaded };
-        let default = if self.allows_without_acls { Decision::Open } else { Decision::Closed };
-        acls.decide(access, Resource::literal(access.resource_type, access.name)).unwrap_or(default)
+        let decision = self.decide_by_acls(acls, access, access.name);
+        if (access.operation, access.resource_type) != (Operation::Read, ResourceType::Topic) {
+            return decision;
+        }
+        let mut name = access.name;
+        while let Some(topic) = topic_of_dead_letters(name).filter(|_| decision.is_allowed()) {
+            if !self.decide_by_acls(acls, access, topic).is_allowed() {
+                return Decision::SecretDeadLetters;
+            }
+            name = topic;
+        }
+        decision
+    }
+
+    fn decide_by_acls<'a>(&self, acls: &'a Acls, access: &Access<'_>, name: &str) -> Decision<'a> {
+        let of = |name| acls.decide(access, Resource::literal(access.resource_type, name));
+        of(name).unwrap_or_else(|| {
+            // The rows of a deleted topic are open only if its name is.
+            let topic =
+                topic_of_deleted_rows(name).filter(|_| access.resource_type == ResourceType::Topic);
+            let is_open = self.allows_without_acls && topic.and_then(of).is_none();
+            if is_open { Decision::Open } else { Decision::Closed }
+        })
     }
 
     /// Decides whether the access is allowed on at least one resource of its type, ignoring the name in `access`. Kafka
@@ -137,7 +163,10 @@ impl Decision<'_> {
         match self {
             Decision::SuperUser | Decision::Open => true,
             Decision::Acl(acl) => acl.permission() == Permission::Allow,
-            Decision::NotLoaded | Decision::NotAllowed | Decision::Closed => false,
+            Decision::NotLoaded
+            | Decision::NotAllowed
+            | Decision::Closed
+            | Decision::SecretDeadLetters => false,
         }
     }
 }
@@ -153,6 +182,9 @@ impl fmt::Display for Decision<'_> {
             Decision::NotAllowed => "no ACL of the resource allows it",
             Decision::Open => "the resource has no ACL, and allow.everyone.if.no.acl.found is true",
             Decision::Closed => "the resource has no ACL",
+            Decision::SecretDeadLetters => {
+                "the dead letters of a table also need READ on the table's topic"
+            }
         })
     }
 }

@@ -56,6 +56,31 @@ fn cve_2026_118952_a_prefix_hides_no_broader_rule_and_serves_no_other_principal_
 }
 
 #[test]
+fn dead_letters_are_as_secret_as_their_topic() {
+    let acls =
+        acls(&["allow User:x all s-", "deny User:x read sb", "allow User:x read t.iceberg-dlq"]);
+    let topics =
+        ["sa.iceberg-dlq", "sb.iceberg-dlq", "sb.iceberg-dlq.iceberg-dlq", "t.iceberg-dlq"];
+    assert_eq!(
+        topics.map(|it| allows(&acls, access("User:x", Read, it))),
+        [true, false, false, false]
+    );
+    assert!(allows(&acls, access("User:x", Write, "sb.iceberg-dlq")));
+}
+
+#[test]
+fn a_name_without_acls_does_not_open_the_records_of_one_that_has_some() {
+    let acls = acls(&["allow User:x read s", "allow User:x read d-"]);
+    let open = policy("allow.everyone.if.no.acl.found", "true").unwrap().unwrap();
+    let readable = |principal| {
+        ["s.iceberg-dlq", "@deleted:s", "t.iceberg-dlq", "@deleted:t"]
+            .map(|name| open.decide(Some(&acls), &access(principal, Read, name)).is_allowed())
+    };
+    assert_eq!(readable("User:x"), [true, false, true, true]);
+    assert_eq!(readable("User:y"), [false, false, true, true]);
+}
+
+#[test]
 fn only_an_acl_that_allows_implies_other_operations() {
     for (given, implied) in [
         (Read, Describe),

@@ -14,6 +14,7 @@ use crate::context::RequestContext;
 use crate::node::{Node, View};
 use headwater_metadata::config::ServerConfig;
 use headwater_metadata::image::Image;
+use headwater_security::acl::derived::topic_of_dead_letters;
 use headwater_security::acl::{self, Access, Acls, CLUSTER, Policy, ResourceType, WILDCARD};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -41,12 +42,34 @@ impl Authorization {
         let policy = policy.unwrap_or(Some(Policy::default()));
         let denied = Audit::default();
         denied.enable(true);
+        let embedded =
+            if embedded.allows_all() { embedded } else { Arc::new(WithDeadLetters(embedded)) };
         Self { embedded, policy, denied, allowed: Audit::default() }
     }
 
     /// Whether ACLs are in force.
     pub fn has_acls(&self) -> bool {
         self.policy.is_some()
+    }
+}
+
+/// Gives an embedding program's rules the one that [`Policy`] has: a table's dead letters need READ on its topic.
+struct WithDeadLetters(Arc<dyn Authorizer>);
+
+impl Authorizer for WithDeadLetters {
+    fn authorize(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Verdict {
+        let (Operation::Read, Resource::Topic(name)) = (operation, resource) else {
+            return self.0.authorize(context, operation, resource);
+        };
+        let mut topics = std::iter::successors(Some(name), |it| topic_of_dead_letters(it));
+        let allows =
+            |it| self.0.authorize(context, operation, Resource::Topic(it)) == Verdict::Allowed;
+        if topics.all(allows) { Verdict::Allowed } else { Verdict::Denied }
     }
 }
 
@@ -238,5 +261,28 @@ fn acl_operation(operation: Operation) -> acl::Operation {
         Operation::DescribeConfigs => acl::Operation::DescribeConfigs,
         Operation::AlterConfigs => acl::Operation::AlterConfigs,
         Operation::IdempotentWrite => acl::Operation::IdempotentWrite,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Closing(&'static str);
+
+    impl Authorizer for Closing {
+        fn authorize(&self, _: &RequestContext, _: Operation, resource: Resource<'_>) -> Verdict {
+            if resource == Resource::Topic(self.0) { Verdict::Denied } else { Verdict::Allowed }
+        }
+    }
+
+    #[test]
+    fn an_embedded_denial_of_a_topic_covers_its_dead_letters() {
+        let (rules, context) =
+            (WithDeadLetters(Arc::new(Closing("a"))), RequestContext::for_tests());
+        let verdict = |operation, name| rules.authorize(&context, operation, Resource::Topic(name));
+        assert_eq!(verdict(Operation::Read, "a.iceberg-dlq"), Verdict::Denied);
+        assert_eq!(verdict(Operation::Write, "a.iceberg-dlq"), Verdict::Allowed);
+        assert_eq!(verdict(Operation::Read, "b.iceberg-dlq"), Verdict::Allowed);
     }
 }

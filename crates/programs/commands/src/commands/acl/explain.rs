@@ -6,6 +6,7 @@ use crate::exit::{FAILED, Failure, Failures};
 use crate::options::Format;
 use crate::output::print;
 use clap::Args;
+use headwater_client::acl::derived::topic_of_dead_letters;
 use headwater_client::acl::{Access, AclFilter, Acls, Decision, Operation, Policy, ResourceType};
 use headwater_client::core::admin::{ConfigResource, DescribeConfigs};
 use headwater_client::{AdminClient, ErrorCode};
@@ -53,7 +54,12 @@ impl Explain {
         if self.operation == Operation::All {
             return Err(Failure::usage("ask about one operation at a time").into());
         }
-        let report = match admin.describe_acls(AclFilter::applying_to(self.kind, name)).await {
+        // The ACLs of a table's topic decide on its dead letters too.
+        let filter = match topic_of_dead_letters(name) {
+            Some(_) => AclFilter::default(),
+            None => AclFilter::applying_to(self.kind, name),
+        };
+        let report = match admin.describe_acls(filter).await {
             Err(error) if error.error_code() == Some(ErrorCode::SecurityDisabled) => Report {
                 allowed: true,
                 reason: "the cluster has no authorizer".to_owned(),

@@ -1,0 +1,26 @@
+//! The resources that hold a topic's records under another name.
+
+const DEAD_LETTERS: &str = ".iceberg-dlq";
+/// No topic's name has the first character, so no ACL for a prefix of topics matches by accident.
+const DELETED: &str = "@deleted:";
+
+/// The topic of the records that do not fit the Iceberg table of `topic`.
+pub fn dead_letters_of(topic: &str) -> String {
+    format!("{topic}{DEAD_LETTERS}")
+}
+
+/// The inverse of [`dead_letters_of`].
+#[inline]
+pub fn topic_of_dead_letters(name: &str) -> Option<&str> {
+    name.strip_suffix(DEAD_LETTERS).filter(|topic| !topic.is_empty())
+}
+
+/// The topic resource that stands for the rows of earlier topics of this name.
+pub fn deleted_rows_of(topic: &str) -> String {
+    format!("{DELETED}{topic}")
+}
+
+/// The inverse of [`deleted_rows_of`].
+pub(super) fn topic_of_deleted_rows(name: &str) -> Option<&str> {
+    name.strip_prefix(DELETED)
+}
