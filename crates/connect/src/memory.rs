@@ -22,6 +22,9 @@ const PREFETCH_BYTES_MIN: usize = 128 << 10;
 pub(crate) const TABLES_FRACTION: usize = 4;
 /// A replay, a verification and the schemas of a converter each get this fraction of the budget.
 const BUFFER_FRACTION: usize = 16;
+/// The tables that the built-in catalog is loading or sending get so many bytes, or this fraction of the budget.
+const CATALOG_BYTES: usize = 256 << 20;
+const CATALOG_FRACTION: usize = 8;
 
 /// The copies of a config that the worker keeps for the connector, and again for each task.
 const CONFIG_COPIES: usize = 4;
@@ -66,6 +69,10 @@ pub(crate) fn fit_largest_record(producer: &mut ProducerConfig) {
 
 pub(crate) fn buffer_bytes(usual: usize) -> usize {
     Memory::of_process().cap_count(Budget::Connectors, BUFFER_FRACTION, usual)
+}
+
+pub(crate) fn catalog_bytes() -> usize {
+    Memory::of_process().cap_count(Budget::Connectors, CATALOG_FRACTION, CATALOG_BYTES)
 }
 
 #[cfg(test)]

@@ -58,6 +58,7 @@ mod service;
 mod settings;
 mod shape;
 mod socket;
+mod spelling;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod testing;
@@ -92,6 +93,7 @@ pub mod internal {
     pub use crate::quote::shortened;
     pub use crate::settings::{idle_time, parse as http_settings, table as http_table};
     pub use crate::shape::{Shape, TOKEN_WEIGHT, text_cost};
+    pub use crate::spelling::spell_etag;
     pub use crate::start_error;
     pub use crate::throttle::LoginThrottle;
     pub use crate::waiting::Receipt;

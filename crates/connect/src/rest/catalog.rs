@@ -2,31 +2,33 @@
 //!
 //! A table has the ACLs of its topic's name, also after the topic is deleted. The store gets only the worker's own
 //! namespace and names that belong to a valid topic, so no request leaves the warehouse.
+//!
+//! `load` answers the request for one table, `document` writes the body, and `in_flight` bounds the memory.
+
+mod document;
+mod in_flight;
+mod load;
 
 use super::answer::json_answer;
 use crate::config::WorkerConfig;
 use crate::herder::Herder;
-use crate::iceberg::{TableRules, is_managed};
+use crate::iceberg::TableRules;
 use crate::task::Secrets;
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode, header};
+use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use headwater_connector::internal::{TableVersion, Warehouse};
+use headwater_client::AdminClient;
+use headwater_connector::internal::Warehouse;
 use headwater_connector::{Error, Json, json};
 use headwater_http::internal::{Operation, Permissions, Resource};
-use headwater_operations::internal::iceberg::{connector_name, table_name};
+use headwater_operations::internal::iceberg::table_name;
 use headwater_settings::internal::full_name;
+use in_flight::InFlight;
 use percent_encoding::percent_decode_str;
-use serde::Deserialize;
 use std::fmt::Display;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) const PREFIX: &str = "/iceberg/";
-
-/// The worker holds the metadata of so many tables in memory. Further requests wait.
-const LOADS_MAX: usize = 8;
 
 /// Kafka's limit.
 const TOPIC_BYTES_MAX: usize = 249;
@@ -49,7 +51,8 @@ pub(crate) struct CatalogApi {
     warehouse: Arc<dyn Warehouse>,
     herder: Herder,
     secrets: Secrets,
-    loads: Arc<Semaphore>,
+    admin: AdminClient,
+    in_flight: InFlight,
 }
 
 pub(super) async fn answer(
@@ -63,7 +66,9 @@ pub(super) async fn answer(
         return error_answer(StatusCode::NOT_FOUND, &reason);
     };
     match api.route(caller, request).await {
-        Ok(_) if request.method == Method::HEAD => StatusCode::NO_CONTENT.into_response(),
+        Ok(response) if request.method == Method::HEAD && response.status().is_success() => {
+            StatusCode::NO_CONTENT.into_response()
+        }
         Ok(response) => response,
         Err(failure) => failure.into_response(),
     }
@@ -79,8 +84,10 @@ impl CatalogApi {
         warehouse: Arc<dyn Warehouse>,
         herder: Herder,
     ) -> Option<Self> {
-        let (rules, loads) = (config.tables.clone()?, Arc::new(Semaphore::new(LOADS_MAX)));
-        Some(Self { rules, warehouse, herder, secrets: config.all_secrets(), loads })
+        let (rules, secrets) = (config.tables.clone()?, config.all_secrets());
+        let admin = AdminClient::on(config.connect.client().with_own_connections());
+        let in_flight = InFlight::new(crate::memory::catalog_bytes());
+        Some(Self { rules, warehouse, herder, secrets, admin, in_flight })
     }
 
     async fn route(&self, caller: &Permissions, request: &Parts) -> Result<Response, Failure> {
@@ -100,7 +107,7 @@ impl CatalogApi {
                 self.tables(caller, namespace).await?
             }
             ("GET", ["v1", "namespaces", namespace, "tables", table]) => {
-                return self.load(caller, namespace, table).await;
+                return self.load(caller, request, namespace, table).await;
             }
             ("POST", ["v1", "namespaces", namespace, "tables", table, "metrics"]) => {
                 self.authorize(caller, namespace, table)?;
@@ -182,62 +189,12 @@ impl CatalogApi {
         allowed.map(|()| topic).map_err(|denial| Failure::new(denial.status(), denial))
     }
 
-    async fn load(
-        &self,
-        caller: &Permissions,
-        namespace: &str,
-        table: &str,
-    ) -> Result<Response, Failure> {
-        let topic = self.authorize(caller, namespace, table)?;
-        let connector = self.herder.connector(&connector_name(&topic));
-        if let Some(config) = connector.map(|it| it.config).filter(is_managed) {
-            // This worker has at most an outdated copy of a table in another warehouse.
-            self.rules.catalog.check_warehouse(&config).map_err(Failure::internal)?;
-        }
-        let permit = Arc::clone(&self.loads).acquire_owned().await.map_err(Failure::internal)?;
-        let version = self.warehouse.load(&self.rules.namespace, table).await;
-        let version = version.map_err(|it| self.store_failure(&it))?;
-        let TableVersion { location, metadata: mut bytes, .. } =
-            version.ok_or_else(|| Failure::no_table(namespace, table))?;
-        let stored: Metadata = serde_json::from_slice(&bytes).map_err(|it| {
-            self.store_failure(&Error::fatal(format_args!("{location} is damaged: {it}")))
-        })?;
-        // A file system that ignores case gives the table of another topic.
-        if stored.location.trim_end_matches('/').rsplit('/').next() != Some(table) {
-            return Err(Failure::no_table(namespace, table));
-        }
-        let start =
-            format!(r#"{{"metadata-location":{},"config":{{}},"metadata":"#, json!(location));
-        bytes.reserve_exact(start.len() + 1);
-        bytes.splice(..0, start.into_bytes());
-        bytes.push(b'}');
-        let body = Bytes::from_owner(Loaded { bytes, _permit: permit });
-        Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
-    }
-
     fn store_failure(&self, error: &Error) -> Failure {
         let message = self.secrets.hide(&error.to_string());
         match error.is_transient() {
             true => Failure::new(StatusCode::SERVICE_UNAVAILABLE, message),
             false => Failure::internal(message),
         }
-    }
-}
-
-#[derive(Deserialize)]
-struct Metadata {
-    location: String,
-}
-
-/// A response's body. It counts against [`LOADS_MAX`] until it is sent.
-struct Loaded {
-    bytes: Vec<u8>,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Loaded {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 

@@ -1,16 +1,21 @@
 //! The cluster's ACLs decide on requests, and limit a connector to the permissions of its author.
 #![cfg(test)]
 
+use crate::catalog::{Head, SHOP};
 use crate::support::{PATIENCE, call_with, properties, until, worker_settings};
 use crate::verify::database::{Database, write};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::AdminClient;
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
+use headwater_client::admin::{
+    AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, DeleteTopics, TopicKey,
+};
 use headwater_connect::internal::ROUTES;
 use headwater_connect::{
     Connector, Error, Finding, Json, Record, RunningWorker, Setting, Settings, Sink, SinkContext,
     SinkTask, Worker, WorkerConfig, Written, async_trait, json,
 };
+use headwater_consumer::{Consumer, StartAt, TopicPartition};
 use headwater_http::testing::{basic, check_routes, route_users};
 use headwater_producer::Producer;
 use headwater_registry_client::{Definition, Deleted, RegistryClient, SchemaType};
@@ -71,6 +76,11 @@ struct Site {
     login: Vec<(String, String)>,
     collector: Collector,
     broker: TestBroker,
+}
+
+async fn delete(admin: &AdminClient, name: &str) -> bool {
+    let call = DeleteTopics { topics: vec![TopicKey::Name(name.to_owned())], timeout_ms: 0 };
+    admin.delete_topics(call).await.values().all(Result::is_ok)
 }
 
 fn topic(name: &str) -> Resource<'_> {
@@ -135,6 +145,18 @@ impl Site {
 
     async fn put(&self, user: &str, name: &str, config: &str) {
         self.ok(user, &format!("PUT /connectors/{name}/config"), config).await;
+    }
+
+    /// Creates a topic without a table, and gives its id.
+    async fn create(&self, name: &str) -> String {
+        crate::iceberg::create(&self.admin, name, "disabled").await;
+        until(async || self.id(name).await.is_some(), true).await;
+        self.id(name).await.unwrap()
+    }
+
+    async fn id(&self, name: &str) -> Option<String> {
+        let described = self.admin.describe_topics([name.to_owned()]).await;
+        described[name].as_ref().ok().map(|it| it.id.to_string())
     }
 
     async fn restart(&self, name: &str) {
@@ -360,6 +382,102 @@ async fn a_table_needs_read_on_its_topic_and_nothing_else() {
     let (_, answer) = site.call("stranger", "GET /iceberg/v1/config", "").await;
     assert_eq!(answer["error"]["type"], "NotAuthorizedException");
     site.worker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_readers_of_a_new_topic_do_not_get_the_rows_of_a_deleted_one() {
+    const LOAD: &str = "GET /iceberg/v1/namespaces/headwater/tables/shop";
+    let site = Site::start(crate::catalog::IN_S3).await;
+    site.allow("bob", &[Operation::Read], Resource::prefixed(ResourceType::Topic, "sh")).await;
+    *SHOP.lock() = (Some(site.create("shop").await), false);
+    site.ok("bob", LOAD, "").await;
+    let login = format!("Authorization: {}\r\n", basic("bob", "bob"));
+    let known =
+        format!("{login}If-None-Match: {}\r\n", Head::of(&site.worker, "shop", &login).await.etag);
+    assert_eq!(Head::of(&site.worker, "shop", &known).await.status, 304);
+    assert!(delete(&site.admin, "shop").await);
+    until(async || site.id("shop").await, None).await;
+    site.ok("bob", LOAD, "").await;
+
+    // First no sink has noticed the new topic, and then one has.
+    let id = site.create("shop").await;
+    for _ in 0..2 {
+        let (status, answer) = site.call("bob", LOAD, "").await;
+        assert!(
+            status == 403 && answer.to_string().contains("READ on the topic @deleted:shop"),
+            "{answer}"
+        );
+        assert_eq!(Head::of(&site.worker, "shop", &known).await.status, 403);
+        site.ok(ADMIN, LOAD, "").await;
+        *SHOP.lock() = (Some(id.clone()), true);
+    }
+    for user in ["alice", "bob"] {
+        site.allow(user, &[Operation::Read], topic("@deleted:shop")).await;
+    }
+    site.ok("bob", LOAD, "").await;
+    assert_eq!(site.call("alice", LOAD, "").await.0, 403);
+    site.worker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_need_read_on_their_topic() {
+    const LETTERS: &str = "shop_pay.iceberg-dlq";
+    let site = Site::start("").await;
+    site.create(LETTERS).await;
+    site.allow("alice", &[Operation::Read], Resource::prefixed(ResourceType::Topic, "shop_")).await;
+    let sink =
+        format!("connector.class=Collector value.converter=StringConverter topics={LETTERS}");
+    site.put("alice", "a", &sink).await;
+    let producer = Producer::from_properties(site.login.clone()).unwrap();
+    producer
+        .send(headwater_producer::Record::to(LETTERS).key("k").value("1"))
+        .await
+        .unwrap()
+        .await
+        .unwrap();
+    let as_alice = |(name, value): &(String, String)| (name.clone(), value.replace(ADMIN, "alice"));
+    let fetch = async || {
+        let mut consumer = Consumer::from_properties(site.login.iter().map(as_alice)).unwrap();
+        consumer.assign([(TopicPartition::new(LETTERS, 0), StartAt::Offset(0))]);
+        consumer.poll_batch().await.is_ok()
+    };
+    assert!(fetch().await);
+
+    let denial = Acl::deny("User:alice", Operation::Read, topic("shop_pay")).unwrap();
+    assert!(site.admin.create_acls(vec![denial]).await.iter().all(Result::is_ok));
+    until(&fetch, false).await;
+    site.until_denied("a", "READ on the topic shop_pay. ").await;
+    site.worker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_acls_a_topic_takes_its_dead_letters_along() {
+    const LETTERS: &str = "shop.iceberg-dlq";
+    let site = Site::start("").await;
+    let protect = async |value: &str| {
+        let (name, operation) = ("deletion.protection".into(), ConfigOperation::Set(value.into()));
+        let resources =
+            [(ConfigResource::topic(LETTERS), vec![ConfigChange { name, operation }])].into();
+        let altered =
+            site.admin.alter_configs(AlterConfigs { resources, validate_only: false }).await;
+        assert!(altered.values().all(Result::is_ok));
+    };
+    site.create("shop").await;
+    site.create(LETTERS).await;
+    protect("true").await;
+    assert!(!delete(&site.admin, "shop").await);
+    protect("false").await;
+    assert!(delete(&site.admin, "shop").await);
+    site.create("shop").await;
+    assert_eq!(site.id(LETTERS).await, None);
+    site.worker.shutdown().await;
+
+    let open = crate::support::broker();
+    let admin = crate::iceberg::admin(&open);
+    for name in ["shop", LETTERS] {
+        crate::iceberg::create(&admin, name, "disabled").await;
+    }
+    assert!(delete(&admin, "shop").await && delete(&admin, LETTERS).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,10 +6,19 @@ use crate::support::*;
 use headwater_broker::testing::TestBroker;
 use headwater_connect::{Error, Json, RunningWorker, Worker, WorkerConfig, async_trait, json};
 use headwater_connector::internal::{TableVersion, Warehouse};
+use parking_lot::Mutex;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 
 pub const IN_S3: &str = "iceberg.warehouse=s3://lake/tables/ iceberg.refresh.interval.ms=20
     iceberg.catalog.s3.endpoint=http://127.0.0.1:1 iceberg.catalog.s3.access-key-id=hunter1
     iceberg.catalog.s3.secret-access-key=hunter2";
+
+/// The topic id of the table `shop`, and whether it has rows of a deleted topic.
+pub static SHOP: Mutex<(Option<String>, bool)> = Mutex::new((None, false));
+/// The tag of the table `history`.
+static TAG: Mutex<&str> = Mutex::new("first");
+const LARGE_BYTES: usize = 9 << 20;
 
 /// It ignores case, as some file systems do.
 pub struct Stored;
@@ -24,12 +33,33 @@ impl Warehouse for Stored {
         let table = table.to_lowercase();
         let location = format!("s3://lake/tables/{namespace}/{table}");
         let metadata = match table.as_str() {
-            "orders" | "web_clicks__h" => json!({"location": location}).to_string(),
+            "orders" | "web_clicks__h" | "shop" => json!({"location": location}).to_string(),
+            "large" => {
+                format!(r#"{{"location": "{location}", "a": "{}"}}"#, "a".repeat(LARGE_BYTES))
+            }
+            "history" => {
+                let [a, b, c] = [1, 2, 3].map(|id| json!({"snapshot-id": id}));
+                let (all, refs) = (json!([a, b, c]), json!({"main": c, "tag": a}));
+                json!({"location": location, "snapshots": all, "snapshot-log": all, "refs": refs})
+                    .to_string()
+            }
             "torn" => "{".to_owned(),
             "missing" => return Ok(None),
             _ => return Err(Error::transient(format_args!("{location} rejects hunter2"))),
         };
-        Ok(Some(TableVersion::new(format!("{location}/v1.json"), metadata.into())))
+        let mut version = TableVersion::new(format!("{location}/v1.json"), metadata.into());
+        if table == "shop" {
+            (version.topic_id, version.has_deleted_topic) = SHOP.lock().clone();
+        }
+        Ok(Some(version))
+    }
+
+    async fn peek(&self, namespace: &str, table: &str) -> Result<Option<TableVersion>, Error> {
+        Ok(self.load(namespace, table).await?.map(|mut version| {
+            version.file_bytes = std::mem::take(&mut version.metadata).len();
+            version.tag = if table == "history" { TAG.lock().to_string() } else { String::new() };
+            version
+        }))
     }
 }
 
@@ -119,6 +149,85 @@ async fn the_catalog_answers_reads_and_refuses_writes() {
     let own = json!({"connector.class": "IcebergSink", "topics": "a", "iceberg.catalog.type": " Headwater"});
     let (status, answer) = call(&worker, "PUT /connectors/own/config", own).await;
     assert!(status == 400 && answer.to_string().contains("only topics use"), "{answer}");
+    worker.shutdown().await;
+}
+
+/// A response whose body is still unread.
+pub struct Head {
+    pub status: u16,
+    /// Java's client looks for this very spelling.
+    pub etag: String,
+    length: usize,
+    rest: BufReader<TcpStream>,
+}
+
+impl Head {
+    /// Each line of `headers` ends with CRLF.
+    pub async fn of(worker: &RunningWorker, table: &str, headers: &str) -> Self {
+        let host = worker.url().replace("http://", "");
+        let mut rest = BufReader::new(TcpStream::connect(&host).await.unwrap());
+        let request = format!(
+            "GET /iceberg/v1/namespaces/headwater/tables/{table} HTTP/1.1\r\nHost: {host}\r\n{headers}\r\n"
+        );
+        rest.write_all(request.as_bytes()).await.unwrap();
+        let mut head = String::new();
+        while rest.read_line(&mut head).await.unwrap() > 2 {}
+        let value = |name| head.lines().find_map(|it| it.strip_prefix(name)).unwrap_or_default();
+        let (status, etag) = (head[9..12].parse().unwrap(), value("ETag: ").to_owned());
+        Self { status, etag, length: value("content-length: ").parse().unwrap_or(0), rest }
+    }
+
+    async fn json(mut self) -> std::io::Result<Json> {
+        let mut body = vec![0; self.length];
+        self.rest.read_exact(&mut body).await?;
+        Ok(serde_json::from_slice(&body)?)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_gets_only_the_snapshots_and_the_versions_that_it_lacks() {
+    let broker = broker();
+    let (worker, _) = start(&broker, IN_S3).await;
+    let load = async |query: &str, known: &str| {
+        Head::of(&worker, &format!("history?{query}"), &format!("If-None-Match: {known}\r\n")).await
+    };
+    let (all, refs) = (load("", "\"0\"").await, load("snapshots=refs", "\"0\"").await);
+    let (of_all, of_refs) = (all.etag.clone(), refs.etag.clone());
+    let mut expected = all.json().await.unwrap();
+    assert_eq!(
+        expected["metadata"]["snapshots"].as_array_mut().unwrap().remove(1)["snapshot-id"],
+        2
+    );
+    assert_eq!(refs.json().await.unwrap(), expected);
+
+    let unchanged = load("snapshots=all", &of_all).await;
+    assert_eq!((unchanged.status, &unchanged.etag), (304, &of_all));
+    assert_eq!(load("snapshots=refs", &format!("\"0\", W/{of_refs}")).await.status, 304);
+    assert_eq!(load("snapshots=all", &of_refs).await.status, 200);
+    assert_eq!(load("snapshots=some", &of_all).await.status, 400);
+    // A rebuilt table has a new file under the old name.
+    *TAG.lock() = "second";
+    assert_eq!(load("", &of_all).await.status, 200);
+    worker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readers_that_do_not_read_stall_nobody() {
+    let broker = broker();
+    let (worker, _) = start(&broker, IN_S3).await;
+    // They exceed the share of one caller.
+    let mut unread = Vec::new();
+    for _ in 0..12 {
+        unread.push(Head::of(&worker, "large", "").await);
+    }
+    assert_eq!(Head::of(&worker, "orders", "").await.status, 200);
+    let last = unread.pop().unwrap().json().await.unwrap();
+    assert_eq!(last["metadata"]["a"].as_str().unwrap().len(), LARGE_BYTES);
+    assert_eq!(
+        unread.remove(0).json().await.unwrap_err().kind(),
+        std::io::ErrorKind::UnexpectedEof
+    );
+    drop(unread);
     worker.shutdown().await;
 }
 

@@ -19,10 +19,11 @@ pub(crate) use versions::Objects;
 use crate::config::check_name;
 use crate::metadata::Metadata;
 use crate::settings::{WAREHOUSE, catalog_properties};
-use crate::store::{Store, TEMPORARY};
+use crate::store::{Listed, Store, TEMPORARY};
 use headwater_connector::internal::{self, Folders, Presence, TableVersion};
 use headwater_connector::{Error, Json, Settings, async_trait};
 use object_store::path::Path;
+use owner::Owner;
 use tokio::sync::Mutex;
 use versions::{Current, Version, Versions};
 
@@ -138,9 +139,12 @@ impl Warehouse {
 #[async_trait]
 impl internal::Warehouse for Warehouse {
     async fn tables(&self, namespace: &str) -> Result<Vec<String>, Error> {
-        let mut tables = Vec::new();
+        // A bucket has no empty directories, so one listing is enough there.
+        let (mut tables, is_bucket) = (Vec::new(), self.root.starts_with("s3://"));
         for name in self.store.directories(&format!("{}/{namespace}", self.root)).await? {
-            if !name.contains('.') && self.versions(&format!("{namespace}.{name}")).exist().await? {
+            if !name.contains('.')
+                && (is_bucket || self.versions(&format!("{namespace}.{name}")).exist().await?)
+            {
                 tables.push(name);
             }
         }
@@ -153,8 +157,29 @@ impl internal::Warehouse for Warehouse {
         check_name(&table).map_err(Error::fatal)?;
         let Some(current) = self.current(&table, None).await? else { return Ok(None) };
         let (number, bytes) = (current.version.number, current.bytes.unwrap_or_default());
-        self.decode(&table, number, &bytes)?;
-        Ok(Some(TableVersion::new(self.versions(&table).location(number), bytes)))
+        let owner = Owner::of(&self.decode(&table, number, &bytes)?);
+        let mut version = TableVersion::new(self.versions(&table).location(number), bytes);
+        // An owner that cannot be read may have had any topic.
+        version.has_deleted_topic =
+            owner.as_ref().map_or(true, |it| it.iter().any(Owner::has_deleted_topic));
+        version.topic_id = owner.ok().flatten().and_then(|it| Some(it.source?.topic_id));
+        Ok(Some(version))
+    }
+
+    async fn peek(&self, namespace: &str, table: &str) -> Result<Option<TableVersion>, Error> {
+        let table = format!("{namespace}.{table}");
+        check_name(&table).map_err(Error::fatal)?;
+        let versions = self.versions(&table);
+        let numbered = |(file, bytes): (Listed, u64)| {
+            let number = file.name.strip_prefix('v')?.strip_suffix(".metadata.json")?;
+            Some((number.parse::<u64>().ok()?, file.tag, bytes))
+        };
+        let files = self.store.sizes(&versions.directory, "v").await?;
+        Ok(files.into_iter().filter_map(numbered).max().map(|(number, tag, bytes)| {
+            let mut version = TableVersion::new(versions.location(number), Vec::new());
+            (version.tag, version.file_bytes) = (tag, usize::try_from(bytes).unwrap_or(usize::MAX));
+            version
+        }))
     }
 
     async fn show_life(&self, own: &Presence, tables: &[String]) -> Result<(), Error> {

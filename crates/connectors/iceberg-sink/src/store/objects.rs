@@ -59,6 +59,38 @@ impl Store {
         }
     }
 
+    /// The files in a directory whose names begin with `prefix`, and their sizes in bytes.
+    pub async fn sizes(
+        &self,
+        directory: &str,
+        prefix: &'static str,
+    ) -> Result<Vec<(Listed, u64)>, Error> {
+        match self.place(directory).await? {
+            Place::Object(client, key) => {
+                let mut files = Vec::new();
+                let visit = |page: ListResult| {
+                    files.extend(page.objects.into_iter().map(|it| {
+                        (
+                            Listed {
+                                name: it.location.filename().unwrap_or_default().to_owned(),
+                                modified_ms: it.last_modified.timestamp_millis(),
+                                tag: it
+                                    .e_tag
+                                    .unwrap_or_else(|| format!("{} {}", it.size, it.last_modified)),
+                            },
+                            it.size,
+                        )
+                    }));
+                };
+                pages(&client, &format!("{key}/{prefix}"), directory, visit).await?;
+                Ok(files)
+            }
+            Place::File(folders, path) => {
+                blocking(move || describe_files(&folders, &path, prefix)).await
+            }
+        }
+    }
+
     /// The names of the directories in a directory.
     pub async fn directories(&self, directory: &str) -> Result<Vec<String>, Error> {
         match self.place(directory).await? {
@@ -89,24 +121,7 @@ impl Store {
 #[async_trait]
 impl Objects for Store {
     async fn describe(&self, directory: &str, prefix: &'static str) -> Result<Vec<Listed>, Error> {
-        match self.place(directory).await? {
-            Place::Object(client, key) => {
-                let mut files = Vec::new();
-                let visit = |page: ListResult| {
-                    files.extend(page.objects.into_iter().map(|it| Listed {
-                        name: it.location.filename().unwrap_or_default().to_owned(),
-                        modified_ms: it.last_modified.timestamp_millis(),
-                        tag:
-                            it.e_tag.unwrap_or_else(|| format!("{} {}", it.size, it.last_modified)),
-                    }));
-                };
-                pages(&client, &format!("{key}/{prefix}"), directory, visit).await?;
-                Ok(files)
-            }
-            Place::File(folders, path) => {
-                blocking(move || describe_files(&folders, &path, prefix)).await
-            }
-        }
+        Ok(self.sizes(directory, prefix).await?.into_iter().map(|it| it.0).collect())
     }
 
     async fn read(&self, location: &str) -> Result<Option<Vec<u8>>, Error> {
@@ -156,17 +171,24 @@ async fn pages(
     }
 }
 
-fn describe_files(folders: &Folders, directory: &Path, prefix: &str) -> Result<Vec<Listed>, Error> {
+fn describe_files(
+    folders: &Folders,
+    directory: &Path,
+    prefix: &str,
+) -> Result<Vec<(Listed, u64)>, Error> {
     let mut files = Vec::new();
     for name in folders.names(directory)? {
         let Some(name) = Some(name?).filter(|it| it.starts_with(prefix)) else { continue };
         let path = directory.join(&name);
         match path.symlink_metadata() {
-            Ok(it) => files.push(Listed {
-                name,
-                modified_ms: it.mtime().saturating_mul(1000),
-                tag: format!("{} {} {} {}", it.ino(), it.len(), it.mtime(), it.mtime_nsec()),
-            }),
+            Ok(it) => files.push((
+                Listed {
+                    name,
+                    modified_ms: it.mtime().saturating_mul(1000),
+                    tag: format!("{} {} {} {}", it.ino(), it.len(), it.mtime(), it.mtime_nsec()),
+                },
+                it.len(),
+            )),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(super::cannot_read(&path, &error)),
         }

@@ -89,6 +89,10 @@ pub(super) struct Owner {
     /// this token is admitted, and that commit removes it.
     #[serde(default)]
     pub token: u64,
+    /// Whether a topic has continued the table without its predecessor's records. It is `None` after a commit of
+    /// release 0.1.3.
+    #[serde(default)]
+    is_recreated: Option<bool>,
 }
 
 /// A writer's relation to the owner.
@@ -112,6 +116,16 @@ impl Owner {
 
     pub fn encode(&self) -> String {
         json!(self).to_string()
+    }
+
+    /// Whether the table has rows of a topic that was deleted before `source` was created.
+    pub fn has_deleted_topic(&self) -> bool {
+        self.is_recreated.unwrap_or_else(|| {
+            let mut changes =
+                self.former.iter().zip(self.former.iter().skip(1).chain(&self.source));
+            changes
+                .any(|(old, new)| old.cluster_id == new.cluster_id && old.topic_id != new.topic_id)
+        })
     }
 
     pub fn describe(&self) -> String {
@@ -168,6 +182,11 @@ impl Writer {
     /// The property that makes this writer the owner. A `token` other than 0 says that the offsets must be found first.
     pub(super) fn claim(&self, owner: &Owner, token: u64) -> Owner {
         let mut next = Owner { version: VERSION, reader: self.reader.clone(), ..owner.clone() };
+        // A mirror or a restore may give the same records another id, but it leaves a request.
+        let sources = owner.source.as_ref().zip(self.source.as_ref());
+        let is_new_topic = sources.is_some_and(|(old, new)| old.topic_id != new.topic_id)
+            && self.open_requests(owner).is_empty();
+        next.is_recreated = Some(owner.has_deleted_topic() || is_new_topic);
         if owner.source != self.source {
             next.former.retain(|it| Some(it) != self.source.as_ref());
             owner.source.iter().for_each(|it| remember(&mut next.former, it.clone()));

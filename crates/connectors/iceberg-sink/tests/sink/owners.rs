@@ -283,6 +283,27 @@ async fn a_task_completes_a_take_over_that_was_interrupted() {
 }
 
 #[tokio::test]
+async fn the_catalog_knows_whether_a_table_has_rows_of_a_deleted_topic() {
+    let (_lake, settings, primary) = filled(0..3).await;
+    let of_topic = |id| with(&settings, &[("headwater.iceberg.topic.id", id)]);
+    let catalog = primary.worker.open_warehouse(&settings).unwrap();
+    let load = async || {
+        let newest = catalog.peek("db", "t").await.unwrap().unwrap();
+        let table = catalog.load("db", "t").await.unwrap().unwrap();
+        assert_eq!((newest.location, newest.file_bytes), (table.location, table.metadata.len()));
+        (table.topic_id.unwrap(), table.has_deleted_topic)
+    };
+    let standby = Cluster::new("standby", "s", 0..4).with_request("1");
+    standby.run(&of_topic("copy")).await.unwrap();
+    assert_eq!(load().await, ("copy".to_owned(), false));
+    Cluster { log: Vec::new(), requests: Vec::new(), ..standby }
+        .run(&of_topic("new"))
+        .await
+        .unwrap();
+    assert_eq!(load().await, ("new".to_owned(), true));
+}
+
+#[tokio::test]
 async fn a_drill_changes_no_file() {
     let (lake, settings, primary) = filled(0..3).await;
     std::fs::write(lake.path().join("db/t/metadata/version-hint.text"), "1").unwrap();

@@ -63,6 +63,30 @@ fn the_ids_and_the_addresses_name_the_owner() {
 }
 
 #[test]
+fn only_a_topic_that_is_created_again_leaves_rows_of_a_deleted_one() {
+    let copy =
+        |cluster, id| Writer { requests: vec![request(id, None)], ..writer(cluster, id, "y") };
+    for (later, expected) in [
+        (vec![writer("a", "u", "x")], true),
+        (vec![writer("a", "u", "x"), copy("b", "u")], true),
+        (vec![copy("b", "t"), writer("b", "u", "y")], true),
+        (vec![writer("b", "t", "y")], false),
+        (vec![copy("b", "t"), copy("a", "u")], false),
+    ] {
+        let first = writer("a", "t", "x").claim(&Owner::default(), 0);
+        let last = later.iter().fold(first, |owner, it| it.claim(&owner, 0));
+        let old: Released = serde_json::from_str(&last.encode()).unwrap();
+        let old: Owner = serde_json::from_value(json!(old)).unwrap();
+        let renewed = later.last().unwrap().claim(&old, 0);
+        assert_eq!(
+            [&last, &old, &renewed].map(Owner::has_deleted_topic),
+            [expected; 3],
+            "{last:?}"
+        );
+    }
+}
+
+#[test]
 fn addresses_may_change_one_by_one() {
     let stored = addresses(&["a", "b", "c"]);
     let now = [&["a", "", ""][..], &["x", "b", "c"], &["a", "b", "c", "d"], &["x", "y", "c"], &[]];
