@@ -169,6 +169,21 @@ impl Fetched {
         Ok(Self::new(source, 0, 0, batch, None)?.map(|(fetched, _)| fetched))
     }
 
+    /// The end of the last range of offsets from which compaction has removed something, or 0. No batch may be read yet.
+    pub(super) fn compacted_end(&self) -> i64 {
+        let (mut next, mut compacted_end) = (self.next, 0);
+        for header in self.batches.iter().filter_map(|batch| batch.header().ok()) {
+            let (base, end) = (header.base_offset.0, header.end_offset().0);
+            if i64::from(header.records_count) < end.saturating_sub(base) {
+                compacted_end = end;
+            } else if next < base {
+                compacted_end = base;
+            }
+            next = end;
+        }
+        compacted_end
+    }
+
     /// The records' partition.
     pub fn source(&self) -> &TopicPartition {
         &self.source
@@ -458,6 +473,16 @@ mod tests {
         let records = fetched.take(usize::MAX).unwrap();
         assert!(fetched.is_exhausted());
         records.iter().map(|record| (record.offset(), text(record.value()))).collect()
+    }
+
+    #[test]
+    fn only_offsets_that_the_log_lacks_count_as_compacted() {
+        let (two, plain) =
+            (|base| batch(base, &["a", "b"], by_producer(7)), BatchOptions::default());
+        let whole = [two(0), marker(2, 7, false), batch(3, &["c"], plain)];
+        assert_eq!([0, 1].map(|from| fetched(from, &whole, None).compacted_end()), [0, 0]);
+        assert_eq!(fetched(0, &[two(0), two(5), marker(7, 7, true)], None).compacted_end(), 5);
+        assert_eq!(fetched(1, &[two(4), two(6)], None).compacted_end(), 4);
     }
 
     #[test]

@@ -511,6 +511,7 @@ impl Fetcher {
             Ok(None) => {}
             Ok(Some((mut fetched, end))) => {
                 fetched.finished = assigned.finished.list_for_fetch(params.topic_id, params.offset);
+                assigned.compacted_end = assigned.compacted_end.max(fetched.compacted_end());
                 let position = Position { offset: end.offset.max(params.offset), epoch: end.epoch };
                 assigned.fetch_state = FetchState::At(position);
                 self.buffered.push_back((broker, Box::new(fetched)));

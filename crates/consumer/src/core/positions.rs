@@ -89,6 +89,8 @@ pub(super) struct PartitionState {
     pub may_diverge: bool,
     /// The high watermark or last stable offset from the last response.
     pub end: Option<i64>,
+    /// The end of the last range in which the fetches since the last seek have lacked an offset.
+    pub compacted_end: i64,
     /// The error with which the broker rejected the last fetch, if any.
     pub refused: Option<Refusal>,
     /// The last position that was reported to the application as the partition's end.
@@ -183,6 +185,7 @@ impl Positions {
             preferred_replica: None,
             may_diverge: false,
             end: None,
+            compacted_end: 0,
             refused: None,
             reported_end: None,
             in_progress: InProgress::default(),
@@ -236,7 +239,7 @@ impl Positions {
         let generation = self.next_number();
         let Some(assigned) = self.partitions.get_mut(source) else { return };
         assigned.generation = generation;
-        assigned.resume_ms = 0;
+        (assigned.resume_ms, assigned.compacted_end) = (0, 0);
         assigned.fallback = None;
         match start {
             StartAt::Offset(offset) => assigned.start_at(Position::at(offset.max(0))),

@@ -143,6 +143,12 @@ impl ConsumerHandle {
         self.shared.state.lock().core.lag(partition)
     }
 
+    /// From this offset on, the consumer has skipped only transaction markers and aborted records since its last seek.
+    #[doc(hidden)]
+    pub fn compacted_end(&self, partition: &TopicPartition) -> i64 {
+        self.shared.state.lock().core.compacted_end(partition)
+    }
+
     /// The partitions that cannot be read now, each with its broker's last error. The consumer keeps retrying; a
     /// waiting program can use this to tell its user why. Most of these errors are brief and come from a leader change.
     pub fn refused_partitions(&self) -> BTreeMap<TopicPartition, Refusal> {

@@ -386,6 +386,12 @@ impl Consumer {
         Some(assigned.end?.saturating_sub(assigned.next?.offset).max(0))
     }
 
+    /// The fetches since the last seek have shown no compaction from this offset on.
+    #[cfg(feature = "net")]
+    pub(crate) fn compacted_end(&self, partition: &TopicPartition) -> i64 {
+        self.positions.get(partition).map_or(0, |assigned| assigned.compacted_end)
+    }
+
     /// The partitions that cannot be read now, each with its broker's last error.
     pub fn refused_partitions(&self) -> BTreeMap<TopicPartition, Refusal> {
         let refused = |(at, assigned): (&TopicPartition, &PartitionState)| {
