@@ -51,9 +51,11 @@ mod connector;
 mod definition;
 mod error;
 mod folders;
+mod gaps;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::folders::Folders;
+    pub use crate::gaps::{Loss, Notice, Verify};
     pub use crate::ownership::{
         Presence, READ_ONLY, REFUSED, Request, TableSource, TakeOver, TakenOver,
     };

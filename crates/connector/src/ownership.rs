@@ -78,6 +78,11 @@ pub trait TableSource: Debug + Send + Sync {
         offsets: Range<i64>,
     ) -> Result<Vec<(i64, Option<i64>)>, Error>;
 
+    /// Compaction may have removed records of the last call of [`records`](Self::records) below this offset.
+    async fn compacted_end(&self, _partition: i32) -> i64 {
+        0
+    }
+
     /// Whether the position's checkpoint proves that it belongs to this log.
     async fn has_position(&self, partition: i32, position: &SinkPosition) -> Result<bool, Error>;
 

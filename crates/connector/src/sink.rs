@@ -2,6 +2,7 @@
 //!
 //! [`SinkTask::positions`] describes how a sink keeps its own offsets.
 
+use crate::gaps::{Notice, Verify};
 use crate::ownership::{TableSource, TakeOver, TakenOver};
 use crate::replay::{Replay, Replayed};
 use crate::warehouse::Warehouse;
@@ -242,6 +243,16 @@ pub trait SinkTask: Send {
     #[doc(hidden)]
     async fn replay(&mut self, _replay: &Replay) -> Result<Vec<Replayed>, Error> {
         Err(Error::fatal("this connector cannot replay dead letters"))
+    }
+
+    /// Tells the connector of a topic's table about offsets that have no record.
+    #[doc(hidden)]
+    fn notice(&mut self, _partition: &TopicPartition, _notice: Notice) {}
+
+    /// Compares a topic's table with the topic, and returns the report. The worker starts a task for this call alone.
+    #[doc(hidden)]
+    async fn verify_table(&mut self, _options: Verify) -> Result<serde_json::Value, Error> {
+        Err(Error::fatal("this connector has no table to verify"))
     }
 
     /// The task loses these partitions.

@@ -163,6 +163,7 @@ impl Api {
             }
             Action::Verify => self.verify(caller, name, self.usable(caller, name).await?, body),
             Action::Replay => self.replay(caller, self.stored(name).await?.config, body),
+            Action::VerifyTable => self.verify_table(caller, self.stored(name).await?.config, body),
             Action::TakeOver => self.take_over(self.stored(name).await?.config, body),
             Action::Topics => {
                 let mut topics = herder.topics(name);

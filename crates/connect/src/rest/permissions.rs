@@ -62,7 +62,9 @@ pub const ROUTES: &[Route] = &[
     Route::new("POST", "/connectors/{connector}/verify", "verify a connector", CONFIG)
         .and("READ on each compared topic"),
     Route::new("POST", "/connectors/{connector}/replay", "replay a table's dead letters", CHANGE)
-        .and("READ on the table's topic, and WRITE to trust the dead letters"),
+        .and("READ on the table's topic; to trust the dead letters also WRITE, and READ on their topic"),
+    Route::new("POST", "/connectors/{connector}/verify-table", "verify a table, and fill or accept its gaps", CHANGE)
+        .and("READ on the table's topic"),
     Route::new("POST", "/connectors/{connector}/take-over", "take a table over", CHANGE),
     Route::new("GET", "/connector-plugins", "list plugins", Login),
     Route::new("GET", "/connector-plugins/{class}/config", "get a plugin's settings", Login),
@@ -88,7 +90,7 @@ pub const ROUTES: &[Route] = &[
         "GET",
         "/iceberg/v1/namespaces/{namespace}/tables/{table}",
         "load an Iceberg table",
-        TABLE,
+        Handler("READ on the table's topic, and on `@deleted:TOPIC` if that topic was created again"),
     ),
     Route::new(
         "POST",

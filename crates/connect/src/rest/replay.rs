@@ -1,4 +1,4 @@
-//! `POST /connectors/NAME/replay`, for the connector of a topic's table.
+//! `POST /connectors/NAME/replay` and `verify-table`, for the connector of a topic's table.
 
 use super::answer::{Outcome, Refusal};
 use super::{Api, lines};
@@ -7,9 +7,11 @@ use crate::task::Requirement;
 use axum::http::StatusCode;
 use headwater_connector::Properties;
 use headwater_http::internal::Permissions;
-use headwater_operations::internal::iceberg::ReplayOptions;
+use headwater_operations::internal::iceberg::{ReplayOptions, dead_letter_topic};
+use headwater_operations::internal::table_gaps::VerifyOptions;
+use tokio::sync::OwnedSemaphorePermit;
 
-/// A worker runs so many replays at once.
+/// A worker runs so many replays and verifications of tables at once.
 pub(super) const REPLAYS_MAX: usize = 2;
 
 impl Api {
@@ -28,15 +30,43 @@ impl Api {
         if options.trust_dead_letters {
             // Such rows need not have been in the topic.
             Requirement::WriteTopic(topic.clone()).check(caller).map_err(Refusal::forbidden)?;
+            Requirement::ReadTopic(dead_letter_topic(topic))
+                .check(caller)
+                .map_err(Refusal::forbidden)?;
         }
-        let permit = self.replays.clone().try_acquire_owned().map_err(|_| {
-            let message =
-                format!("This worker already runs {REPLAYS_MAX} replays. Try again later.");
-            Refusal::Answer(StatusCode::TOO_MANY_REQUESTS, message)
-        })?;
+        let permit = self.permit()?;
         let runtime = self.runtime.clone();
         Ok(lines::answer(permit, |progress| async move {
             runtime.replay(&config, options, &progress).await
         }))
+    }
+
+    pub(super) fn verify_table(
+        &self,
+        caller: &Permissions,
+        config: Properties,
+        body: &str,
+    ) -> Outcome {
+        let options = match body.trim() {
+            "" => VerifyOptions::default(),
+            body => serde_json::from_str(body).map_err(Refusal::invalid_options)?,
+        };
+        let topic = config.get("topics").filter(|_| is_managed(&config));
+        let topic = topic.ok_or_else(|| {
+            Refusal::invalid("Only the connector of a topic's Iceberg table has a table to verify")
+        })?;
+        Requirement::ReadTopic(topic.clone()).check(caller).map_err(Refusal::forbidden)?;
+        let runtime = self.runtime.clone();
+        Ok(lines::answer(self.permit()?, |progress| async move {
+            runtime.verify_table(&config, options, progress).await
+        }))
+    }
+
+    fn permit(&self) -> Result<OwnedSemaphorePermit, Refusal> {
+        self.replays.clone().try_acquire_owned().map_err(|_| {
+            let message =
+                format!("This worker already runs {REPLAYS_MAX} replays or verifications of tables. Try again later.");
+            Refusal::Answer(StatusCode::TOO_MANY_REQUESTS, message)
+        })
     }
 }

@@ -42,6 +42,7 @@ pub(super) enum Action {
     Tables,
     Verify,
     Replay,
+    VerifyTable,
     TakeOver,
 }
 
@@ -132,6 +133,7 @@ impl Action {
             ("GET", ["tables"]) => Self::Tables,
             ("POST", ["verify"]) => Self::Verify,
             ("POST", ["replay"]) => Self::Replay,
+            ("POST", ["verify-table"]) => Self::VerifyTable,
             ("POST", ["take-over"]) => Self::TakeOver,
             _ => return None,
         })

@@ -5,6 +5,7 @@ mod clients;
 mod creation;
 mod environment;
 mod feed;
+mod gaps;
 mod guard;
 mod inherited;
 mod ledger;

@@ -155,6 +155,7 @@ impl Memory {
 pub(super) struct Started {
     pub start: Start,
     pub identity: TopicIdentity,
+    pub log: std::ops::Range<i64>,
     /// The record before the start, if the log has confirmed it. The consumer then validates its leader epoch.
     pub after: Option<Checkpoint>,
     /// The sink begins at the start of a log that has lost records, and has not read those.
@@ -335,7 +336,10 @@ impl Positions {
         let lacks_start = (is_new && is_at_start) || !start.expired.is_empty();
         let times = [facts.own, facts.group].into_iter().filter_map(|it| Some(it?.mark?.time_ms));
         let read_ms = times.max().filter(|_| start.mark.record.is_some());
-        Ok((partition.clone(), Started { start, identity, after, lacks_start, read_ms }))
+        Ok((
+            partition.clone(),
+            Started { start, identity, log: facts.log, after, lacks_start, read_ms },
+        ))
     }
 
     async fn verify(&self, at: &TopicPartition, record: &Checkpoint) -> Result<Verdict, Error> {

@@ -3,6 +3,7 @@
 //! Each partition starts where `positions` says. If its log changes while it is open, it is closed and starts again.
 
 use super::feed::{Feed, Next, Partitions};
+use super::gaps::Gaps;
 use super::guard::Requirement;
 use super::inherited::Inherited;
 use super::mark::Mark;
@@ -17,7 +18,8 @@ use super::tolerance::{DeadLetters, Tolerance};
 use super::writer::{Open, Reports, Writer};
 use crate::connector_config::{ConnectorConfig, TOPICS};
 use futures_util::FutureExt;
-use headwater_connector::internal::REFUSED;
+use headwater_client::ErrorCode;
+use headwater_connector::internal::{Notice, REFUSED};
 use headwater_connector::{Error, Sink, SinkContext, SinkPosition, SinkStart};
 use headwater_consumer::{Record as Raw, StartAt, TopicPartition};
 use headwater_operations::internal::iceberg::MARKER;
@@ -33,6 +35,9 @@ const TICK_EVERY: Duration = Duration::from_secs(1);
 
 /// After Kafka has failed to answer, the task waits so long before it tries to start those partitions again.
 const START_PAUSE: Duration = Duration::from_secs(3);
+
+/// A table's task waits so long for the brokers to say whether its topic exists.
+const EXISTENCE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Says whether a commit may leave records in the sink's buffer.
 #[derive(Clone, Copy)]
@@ -99,8 +104,9 @@ pub(super) async fn run(
     feed.positions.inherited = inherited;
     feed.positions.only_topic = config.common.given().get(MARKER).cloned();
     let (usage, positions, next_start) = (Usage::new(), feed.positions.clone(), Instant::now());
+    let gaps = positions.only_topic.is_some().then(|| Gaps::new(feed.consumer.handle()));
     let writer =
-        Writer { tolerance, sink, pipeline, letters, reports, usage, open: BTreeMap::new() };
+        Writer { tolerance, sink, pipeline, letters, reports, usage, open: BTreeMap::new(), gaps };
     let (open, unflushed) = Default::default();
     let mut run =
         Run { task, feed, positions, reader, writer, open, unflushed, next_start, copies_tables };
@@ -142,7 +148,12 @@ impl Run<'_> {
                 self.commit(Buffer::Flush).await?;
                 return self.close(self.open.clone()).await;
             }
+            if let Some(gaps) = self.writer.gaps.as_mut().filter(|_| target != Target::Run) {
+                gaps.confirm(false);
+            }
             if tick <= Instant::now() {
+                self.note_positions();
+                self.confirm_topic(target).await;
                 self.feed.during(self.writer.sink.tick()).await?;
                 self.follow_group().await?;
                 tick = Instant::now() + TICK_EVERY;
@@ -172,6 +183,39 @@ impl Run<'_> {
             }
             // A sink that never waits must not starve the other tasks of its thread.
             tokio::task::yield_now().await;
+        }
+    }
+
+    /// Lets a table's sink pass the offsets that had no record for it.
+    fn note_positions(&mut self) {
+        let Some(mut gaps) = self.writer.gaps.take() else { return };
+        gaps.read_lags();
+        for partition in Vec::from_iter(self.open.iter().filter(|it| !self.is_stale(it))) {
+            let Some(open) = self.writer.open.get(partition) else { continue };
+            let mark = Mark { time_ms: now_ms(), ..open.mark };
+            if let Some(first) = gaps.pass(&mut *self.writer.sink, partition, mark) {
+                self.unflushed.entry(partition.clone()).or_insert(first);
+            }
+        }
+        self.writer.gaps = Some(gaps);
+    }
+
+    async fn confirm_topic(&mut self, target: Target) {
+        if target == Target::Run && self.writer.gaps.as_ref().is_some_and(Gaps::needs_confirmation)
+        {
+            let exists = self.topic_exists(self.open.first().cloned()).await == Some(true);
+            self.writer.gaps.iter_mut().for_each(|it| it.confirm(exists));
+        }
+    }
+
+    /// Whether the brokers still have the topic of a table. It gives `None` if they do not say.
+    async fn topic_exists(&mut self, partition: Option<TopicPartition>) -> Option<bool> {
+        let asking = self.positions.admin.describe_topics([partition?.topic.to_string()]);
+        match timeout(EXISTENCE_TIME_MAX, asking).await.ok()?.into_values().next()? {
+            Ok(topic) => Some(self.positions.only_topic == Some(topic.id.to_string())),
+            Err(it) => {
+                (it.error_code() == Some(ErrorCode::UnknownTopicOrPartition)).then_some(false)
+            }
         }
     }
 
@@ -211,7 +255,7 @@ impl Run<'_> {
             self.ask(checking.map(Ok)).await?;
         }
         let mut starts = BTreeMap::new();
-        for (partition, Started { start, identity, after, .. }) in started {
+        for (partition, Started { start, identity, log, after, .. }) in started {
             positions::report(&self.task.status, &partition, &start);
             let mark = start.mark;
             // An error says that the partition has gone, and the news follows.
@@ -219,6 +263,15 @@ impl Run<'_> {
                 Some(record) => self.positions.consumer.seek_after(&partition, &record),
                 None => self.feed.consumer.seek(&partition, StartAt::Offset(mark.next)),
             });
+            if let Some(gaps) = &mut self.writer.gaps {
+                gaps.open(partition.clone(), mark.next);
+                let cluster = self.positions.admin.client().cluster();
+                let count = cluster.topic(&partition.topic).map_or(0, |it| it.partitions.len());
+                let (expired, partitions) = (start.expired, count.try_into().unwrap_or(i32::MAX));
+                self.writer
+                    .sink
+                    .notice(&named(&partition), Notice::Starting { log, expired, partitions });
+            }
             let position = SinkPosition::new(mark.next, Some(mark.encode()));
             starts.insert(named(&partition), SinkStart::new(position, start.reason));
             self.feed.memory.truncated.remove(&partition);
@@ -275,6 +328,13 @@ impl Run<'_> {
         self.unflushed.retain(|it, _| !partitions.contains(it));
         // A partition that starts again must not flow before its seek.
         self.feed.flow(&Partitions::new());
+        let gaps = &mut self.writer.gaps;
+        let caught_up =
+            partitions.iter().filter(|it| gaps.as_mut().is_some_and(|gaps| gaps.close(it)));
+        let caught_up = Vec::from_iter(caught_up);
+        if self.topic_exists(caught_up.first().copied().cloned()).await == Some(false) {
+            caught_up.iter().for_each(|it| self.writer.sink.notice(&named(it), Notice::Deleted));
+        }
         let names: Vec<_> = partitions.iter().map(named).collect();
         self.feed.during(self.writer.sink.close(&names)).await
     }
@@ -326,6 +386,7 @@ impl Run<'_> {
                 "the task has lost its partitions, because its group did not hear from it in time",
             ));
         }
+        self.note_positions();
         let nexts = self.feed.consumer.assignment();
         if !self.unflushed.is_empty() {
             let sink = &mut self.writer.sink;

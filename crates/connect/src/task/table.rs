@@ -258,6 +258,10 @@ impl TableSource for Topic {
         Ok(records)
     }
 
+    async fn compacted_end(&self, partition: i32) -> i64 {
+        self.log.lock().await.as_ref().map_or(0, |it| it.compacted_end(partition))
+    }
+
     async fn has_position(&self, partition: i32, position: &SinkPosition) -> Result<bool, Error> {
         let mark = position.checkpoint.as_ref().and_then(|it| Mark::decode(it, position.next));
         // Another log may have records in place of those that the sink has skipped after this one.

@@ -1,5 +1,6 @@
 //! Converts a sink's records, hands them to the sink, and sends the rejected ones to the dead letter topic.
 
+use super::gaps::Gaps;
 use super::mark::Mark;
 use super::pipeline::{Fault, Pipeline};
 use super::status::now_ms;
@@ -63,6 +64,8 @@ pub(super) struct Writer<'a> {
     pub reports: mpsc::UnboundedReceiver<Report>,
     pub usage: Usage,
     pub open: BTreeMap<TopicPartition, Open>,
+    /// Only the connector of a topic's table has it.
+    pub gaps: Option<Gaps>,
 }
 
 impl Writer<'_> {
@@ -77,6 +80,9 @@ impl Writer<'_> {
         let mut series = self.series(raws).into_iter();
         let (mut source, mut checkpoints) = (None, None);
         self.usage.age();
+        if let Some(gaps) = &mut self.gaps {
+            gaps.note_records(&mut *self.sink, raws);
+        }
         self.tolerance.task.status.read.fetch_add(raws.len() as u64, Ordering::Relaxed);
         for (index, raw) in raws.iter().enumerate() {
             if *topic != *raw.topic() {
@@ -106,6 +112,8 @@ impl Writer<'_> {
                     if let Err(error) = self.letters.reject(raw, &fault).await? {
                         failure = Some((raws.get(index..).unwrap_or_default(), error));
                         break;
+                    } else if self.gaps.is_some() {
+                        Gaps::note_dead_letter(&mut *self.sink, raw);
                     }
                 }
             }

@@ -5,6 +5,7 @@
 //! from below, and the highest offset that the table ever had bounds it from above.
 
 use crate::commit::{Commit, Positions};
+use crate::gaps::Change;
 use crate::lookup::{find_rows, row_id};
 use crate::offsets::{Offsets, Position};
 use crate::table::{Shared, Table};
@@ -23,7 +24,7 @@ fn source(context: &SinkContext) -> Result<&dyn TableSource, Error> {
     context.table_source.as_deref().ok_or_else(|| Error::fatal("the table belongs to no topic"))
 }
 
-fn key_of(shared: &Shared, partition: i32) -> TopicPartition {
+pub(crate) fn key_of(shared: &Shared, partition: i32) -> TopicPartition {
     (shared.config.topic.as_str().into(), partition)
 }
 
@@ -71,8 +72,11 @@ async fn last_row(
         let start = left.end.saturating_sub(step).max(left.start);
         let records = source(context)?.records(partition, start..left.end).await?;
         let wanted = BTreeSet::from_iter(records.iter().map(|it| (it.0, partition)));
-        let rows =
-            if wanted.is_empty() { BTreeSet::new() } else { find_rows(table, &wanted).await? };
+        let rows = if wanted.is_empty() {
+            BTreeSet::new()
+        } else {
+            find_rows(table, &wanted, &BTreeSet::new()).await?
+        };
         let is_row = |it: &&(i64, Option<i64>)| rows.contains(&row_id((it.0, partition), it.1));
         if let Some((offset, _)) = records.iter().rfind(is_row) {
             return Ok(Some(*offset));
@@ -95,14 +99,21 @@ pub(crate) async fn store(
     // The positions of partitions that this topic lacks are removed, but only a single owner can know that.
     let others = before.keys().filter(|_| table.is_built_in);
     let mut changes = Positions::from_iter(others.map(|key| (key.clone(), None)));
+    let mut gaps = Vec::new();
     for (partition, it) in source(context)?.restart_at(offsets).await? {
         let key = key_of(shared, partition);
         let first = before.get(&key).map_or(it.next, |old| old.first.min(it.next));
         let (topic_id, next, checkpoint) = (shared.config.topic_id.clone(), it.next, it.checkpoint);
+        gaps.extend(topic_id.clone().map(|topic_id| Change::TakeOver {
+            partition,
+            topic_id,
+            next,
+        }));
         changes.insert(key, Some(Position { topic_id, first, next, checkpoint }));
     }
     let base = changes.keys().map(|key| (key.clone(), before.get(key).cloned())).collect();
-    let commit = Commit::new(table.scope.clone(), &table.metadata.table_uuid, base, changes);
+    let mut commit = Commit::new(table.scope.clone(), &table.metadata.table_uuid, base, changes);
+    commit.gaps = gaps;
     table.append(shared, commit, &[], &mut 0).await
 }
 

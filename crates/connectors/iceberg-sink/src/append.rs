@@ -3,6 +3,7 @@
 use crate::catalog::Answer;
 use crate::commit::{Added, Commit, Step, next_snapshot};
 use crate::data_file::DataFile;
+use crate::gaps::Coverage;
 use crate::layout::Layout;
 use crate::manifest_list::{self, Manifest};
 use crate::metadata::Snapshot;
@@ -41,6 +42,12 @@ impl Uploads {
 }
 
 impl Table {
+    /// The gaps and generations of a topic's table. Any other table has none.
+    pub fn coverage(&self, shared: &Shared) -> Result<Coverage, Error> {
+        let Some(topic_id) = &shared.config.topic_id else { return Ok(Coverage::default()) };
+        Coverage::of(&self.metadata, &self.scope, topic_id).map_err(|it| self.unusable(it))
+    }
+
     /// Returns when the table has the files and the offsets. It counts the attempts that did not succeed.
     pub async fn append(
         &mut self,
@@ -101,6 +108,10 @@ impl Table {
             };
             let (id, list) = (snapshot.snapshot_id, snapshot.manifest_list.clone());
             let mut body = commit.request(&self.metadata, offsets, snapshot, added);
+            if let Some(topic_id) = &shared.config.topic_id {
+                let added = commit.add_gaps(&self.metadata, topic_id, &mut body);
+                added.map_err(|it| self.unusable(it))?;
+            }
             let manifests = uploads.added.iter().chain(&uploads.merged).map(|it| &*it.path);
             let new = files.iter().map(|it| &*it.location).chain(manifests).chain([&*list]);
             self.check_fence(new, &mut body)?;

@@ -7,6 +7,7 @@
 #[cfg(test)]
 mod tests;
 
+use crate::gaps::{self, Change, Coverage};
 use crate::metadata::{Metadata, Snapshot};
 use crate::offsets::{Offsets, Position, Scope};
 use headwater_connector::{Json, Properties, TopicPartition, json};
@@ -20,6 +21,8 @@ pub(crate) struct Commit {
     /// The positions that the table must still have. A person's change has none.
     base: Option<Positions>,
     changes: Positions,
+    /// The changes of the gaps, in a topic's table.
+    pub gaps: Vec<Change>,
     /// A person resets all offsets.
     clears: bool,
     /// The snapshots that were sent, and whether the catalog has refused them.
@@ -45,7 +48,15 @@ pub(crate) struct Added {
 impl Commit {
     pub fn new(scope: Scope, table_uuid: &str, base: Positions, changes: Positions) -> Self {
         let (table_uuid, base) = (table_uuid.to_owned(), Some(base));
-        Self { scope, table_uuid, base, changes, clears: false, attempts: BTreeMap::new() }
+        Self {
+            scope,
+            table_uuid,
+            base,
+            changes,
+            gaps: Vec::new(),
+            clears: false,
+            attempts: BTreeMap::new(),
+        }
     }
 
     /// Sets these offsets whatever the table has. Without any it removes all.
@@ -115,6 +126,29 @@ impl Commit {
                 {"action": "set-properties", "updates": {key: property}},
             ],
         })
+    }
+
+    /// Adds the gaps of a topic's table to the body of an attempt.
+    pub fn add_gaps(
+        &self,
+        table: &Metadata,
+        topic_id: &str,
+        body: &mut Json,
+    ) -> Result<(), String> {
+        let mut coverage = match Coverage::of(table, &self.scope, topic_id) {
+            // A person repairs damaged offsets.
+            Err(_) if self.base.is_none() => return Ok(()),
+            coverage => coverage?,
+        };
+        self.gaps.iter().for_each(|it| coverage.apply(it));
+        coverage.gaps.shrink();
+        let update =
+            json!({"action": "set-properties", "updates": {gaps::PROPERTY: coverage.encode()}});
+        body.get_mut("updates")
+            .and_then(Json::as_array_mut)
+            .ok_or("a commit has no updates")?
+            .push(update);
+        Ok(())
     }
 
     pub fn note_refusal(&mut self, snapshot_id: i64) {

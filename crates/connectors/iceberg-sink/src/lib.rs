@@ -32,6 +32,7 @@ mod evolve;
 mod exact;
 mod expiry;
 mod fence;
+mod gaps;
 mod history;
 mod item;
 mod layout;
@@ -50,6 +51,7 @@ mod settings;
 mod store;
 mod table;
 mod task;
+mod verify;
 mod warehouse;
 
 use catalog::Catalog;
@@ -237,7 +239,7 @@ impl Sink for IcebergSink {
 }
 
 fn now_ms() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
+    headwater_client::environment::wall_time().as_millis().try_into().unwrap_or(i64::MAX)
 }
 
 fn random() -> Result<u128, Error> {

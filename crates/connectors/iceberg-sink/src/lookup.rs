@@ -15,9 +15,14 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use parquet::file::statistics::Statistics;
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-const COLUMNS: [&str; 3] = ["_kafka.offset", "_kafka.partition", "_kafka.timestamp"];
+const OFFSET: &str = "_kafka.offset";
+const PARTITION: &str = "_kafka.partition";
+const TIMESTAMP: &str = "_kafka.timestamp";
+const COLUMNS: [&str; 3] = [OFFSET, PARTITION, TIMESTAMP];
+const DAMAGED_FOOTER: &str = "its footer is damaged";
 /// The status of a manifest entry whose file has left the table.
 const DELETED: i32 = 2;
 /// A Parquet file ends with the length of its footer and a magic number.
@@ -34,111 +39,173 @@ pub(crate) fn row_id(place: Place, timestamp: Option<i64>) -> RowId {
     (place, timestamp.filter(|it| it.checked_mul(1_000).is_some()))
 }
 
-/// The rows of the loaded snapshot that have one of these places.
+/// The rows of the loaded snapshot that have one of these places. It does not read the files in `ignored`.
 pub(crate) async fn find_rows(
     table: &Table,
     wanted: &BTreeSet<Place>,
+    ignored: &BTreeSet<String>,
 ) -> Result<BTreeSet<RowId>, Error> {
-    let Some(head) = table.metadata.head(&table.scope.branch) else { return Ok(BTreeSet::new()) };
-    let id = |path| Some(table.layout.leaves.iter().find(|it| it.path == path)?.id);
-    let [Some(offset), Some(partition), Some(timestamp)] = COLUMNS.map(id) else {
-        return Err(table.unusable(format_args!(
-            "a replay or a take-over needs the columns {}",
-            COLUMNS.join(", ")
-        )));
+    let overlaps = |offsets: &RangeInclusive<i64>| {
+        let first = wanted.range((*offsets.start(), i32::MIN)..).next();
+        first.is_some_and(|it| it.0 <= *offsets.end())
     };
-    let mut search =
-        Search { table, wanted, ids: [offset, partition, timestamp], found: BTreeSet::new() };
-    for manifest in table.read_list(&head.manifest_list).await? {
-        if manifest.content == 0 && manifest.live_files() > 0 {
-            let files =
-                search.files(&table.store.get(&manifest.path).await?, manifest.live_files());
-            for (location, size) in
-                files.ok_or_else(|| unreadable(&manifest.path, "it is damaged"))?
-            {
-                search.read_file(&location, size).await?;
-            }
-        }
+    let mut found = BTreeSet::new();
+    for file in files(table, overlaps).await?.iter().filter(|it| !ignored.contains(&it.location)) {
+        let reader = Reader { table, file, content: None };
+        let visit = |place, time_us: Option<i64>| {
+            found.extend(wanted.get(&place).map(|it| (*it, time_us.map(|it| it / 1_000))));
+        };
+        reader.read(TIMESTAMP, overlaps, visit).await.map_err(|it| match it {
+            Failure::Damaged(reason) => unreadable(&file.location, reason),
+            Failure::Other(error) => error,
+        })?;
     }
-    Ok(search.found)
+    Ok(found)
 }
 
 fn unreadable(location: &str, reason: impl Display) -> Error {
     Error::fatal(format_args!("the table's file {location} cannot be read: {reason}"))
 }
 
-struct Search<'a> {
-    table: &'a Table,
-    wanted: &'a BTreeSet<Place>,
-    /// The field ids of [`COLUMNS`].
-    ids: [i32; 3],
-    found: BTreeSet<RowId>,
+fn field_id(table: &Table, path: &str) -> Option<i32> {
+    Some(table.layout.leaves.iter().find(|it| it.path == path)?.id)
 }
 
-impl Search<'_> {
-    /// Whether a wanted offset lies within these bounds.
-    fn overlaps(&self, lower: Option<i64>, upper: Option<i64>) -> bool {
-        let first = self.wanted.range((lower.unwrap_or(i64::MIN), i32::MIN)..).next();
-        first.is_some_and(|it| it.0 <= upper.unwrap_or(i64::MAX))
-    }
+/// A data file, as its manifest describes it.
+#[derive(Clone)]
+pub(crate) struct File {
+    pub location: String,
+    pub bytes: u64,
+    pub rows: u64,
+    /// The bounds of its rows' offsets.
+    pub offsets: RangeInclusive<i64>,
+}
 
-    /// The location and size of each file that may have a wanted row. The manifest must have `live` files.
-    fn files(&self, manifest: &[u8], mut live: i64) -> Option<Vec<(String, u64)>> {
-        let mut files = Vec::new();
-        for entry in apache_avro::Reader::new(manifest).ok()? {
-            let entry = entry.ok()?;
-            if *get(&entry, "status")? == Value::Int(DELETED) {
-                continue;
-            }
-            live -= 1;
-            let file = get(&entry, "data_file")?;
-            let bound = |name| {
-                let Value::Array(all) = get(file, name)? else { return None };
-                let pair =
-                    all.iter().find(|it| get(it, "key") == Some(&Value::Int(self.ids[0])))?;
-                Some(i64::from_le_bytes(bytes(pair, "value")?.try_into().ok()?))
-            };
-            if self.overlaps(bound("lower_bounds"), bound("upper_bounds")) {
-                let Value::String(location) = get(file, "file_path")? else { return None };
-                let Value::Long(size) = get(file, "file_size_in_bytes")? else { return None };
-                files.push((location.clone(), u64::try_from(*size).ok()?));
-            }
+/// The files of the loaded snapshot whose offsets are wanted.
+pub(crate) async fn files(
+    table: &Table,
+    is_wanted: impl Fn(&RangeInclusive<i64>) -> bool,
+) -> Result<Vec<File>, Error> {
+    let Some(head) = table.metadata.head(&table.scope.branch) else { return Ok(Vec::new()) };
+    let [Some(offset_id), Some(_), Some(_)] = COLUMNS.map(|it| field_id(table, it)) else {
+        return Err(table.unusable(format_args!(
+            "a replay or a take-over needs the columns {}",
+            COLUMNS.join(", ")
+        )));
+    };
+    let mut all = Vec::new();
+    for manifest in table.read_list(&head.manifest_list).await? {
+        if manifest.content == 0 && manifest.live_files() > 0 {
+            let files = parse_manifest(&table.store.get(&manifest.path).await?, offset_id);
+            let files = files.filter(|it| it.len() as i64 == manifest.live_files());
+            let files = files.ok_or_else(|| unreadable(&manifest.path, "it is damaged"))?;
+            all.extend(files.into_iter().filter(|it| is_wanted(&it.offsets)));
         }
-        (live == 0).then_some(files)
     }
+    Ok(all)
+}
 
-    async fn read_file(&mut self, location: &str, size: u64) -> Result<(), Error> {
-        let (store, end) = (&self.table.store, size.saturating_sub(TAIL_BYTES));
-        let tail = store.get_range(location, end..size).await?;
+fn parse_manifest(manifest: &[u8], offset_id: i32) -> Option<Vec<File>> {
+    let mut files = Vec::new();
+    for entry in apache_avro::Reader::new(manifest).ok()? {
+        let entry = entry.ok()?;
+        if *get(&entry, "status")? == Value::Int(DELETED) {
+            continue;
+        }
+        let file = get(&entry, "data_file")?;
+        let bound = |name| {
+            let Value::Array(all) = get(file, name)? else { return None };
+            let pair = all.iter().find(|it| get(it, "key") == Some(&Value::Int(offset_id)))?;
+            Some(i64::from_le_bytes(bytes(pair, "value")?.try_into().ok()?))
+        };
+        let count = |name| match get(file, name)? {
+            Value::Long(count) => u64::try_from(*count).ok(),
+            _ => None,
+        };
+        let Value::String(location) = get(file, "file_path")? else { return None };
+        files.push(File {
+            location: location.clone(),
+            bytes: count("file_size_in_bytes")?,
+            rows: count("record_count")?,
+            offsets: bounds(bound("lower_bounds"), bound("upper_bounds")),
+        });
+    }
+    Some(files)
+}
+
+fn bounds(lower: Option<i64>, upper: Option<i64>) -> RangeInclusive<i64> {
+    lower.unwrap_or(i64::MIN)..=upper.unwrap_or(i64::MAX)
+}
+
+pub(crate) enum Failure {
+    /// The file's content is wrong.
+    Damaged(String),
+    /// The store has not given it.
+    Other(Error),
+}
+
+impl From<ParquetError> for Failure {
+    fn from(error: ParquetError) -> Self {
+        Self::Damaged(error.to_string())
+    }
+}
+
+pub(crate) struct Reader<'a> {
+    pub table: &'a Table,
+    pub file: &'a File,
+    /// With the whole file, the reader also checks the pages of all other columns.
+    pub content: Option<Bytes>,
+}
+
+impl Reader<'_> {
+    /// Gives each row's place and its number in the column `third`. It skips the row groups that are not wanted.
+    pub async fn read(
+        &self,
+        third: &str,
+        is_wanted: impl Fn(&RangeInclusive<i64>) -> bool,
+        mut visit: impl FnMut(Place, Option<i64>),
+    ) -> Result<(), Failure> {
+        let end = self.file.bytes.saturating_sub(TAIL_BYTES);
+        let tail = self.part(end..self.file.bytes).await?;
         let length = tail.strip_suffix(b"PAR1").and_then(|it| it.try_into().ok());
         let start = length.and_then(|it| end.checked_sub(u32::from_le_bytes(it).into()));
-        let start = start.ok_or_else(|| unreadable(location, "it is not Parquet"))?;
-        let footer = store.get_range(location, start..end).await?;
-        let footer = ParquetMetaDataReader::decode_metadata(&footer)
-            .map_err(|it| unreadable(location, it))?;
+        let start = start.ok_or_else(|| Failure::Damaged("it is not Parquet".to_owned()))?;
+        let footer = ParquetMetaDataReader::decode_metadata(&self.part(start..end).await?)?;
+        let ids = [OFFSET, PARTITION, third].map(|it| field_id(self.table, it));
         for group in footer.row_groups() {
-            let chunks = self.ids.map(|id| {
+            let mut left = usize::try_from(group.num_rows()).unwrap_or(usize::MAX);
+            for chunk in group.columns().iter().filter(|_| self.content.is_some()) {
+                self.pages(chunk, left).await?.try_for_each(|page| page.map(drop))?;
+                tokio::task::yield_now().await;
+            }
+            let chunks = ids.map(|id| {
                 group.columns().iter().find(|it| {
                     let info = it.column_descr().self_type().get_basic_info();
-                    info.has_id() && info.id() == id
+                    info.has_id() && Some(info.id()) == id
                 })
             });
             // The file is older than the column, so its rows come from no topic.
-            let [Some(offsets), Some(partitions), Some(times)] = chunks else { continue };
+            let [Some(offsets), Some(partitions), third] = chunks else { continue };
             if let Some(Statistics::Int64(it)) = offsets.statistics()
-                && !self.overlaps(it.min_opt().copied(), it.max_opt().copied())
+                && !is_wanted(&bounds(it.min_opt().copied(), it.max_opt().copied()))
             {
                 continue;
             }
-            let mut left = usize::try_from(group.num_rows()).unwrap_or(usize::MAX);
-            let mut columns = [
-                self.column(location, offsets, left).await?,
-                self.column(location, partitions, left).await?,
-                self.column(location, times, left).await?,
-            ];
+            let (mut offsets, mut partitions) =
+                (self.column(offsets, left).await?, self.column(partitions, left).await?);
+            let mut third = match third {
+                Some(chunk) => Some(self.column(chunk, left).await?),
+                None => None,
+            };
             while left > 0 {
                 let count = left.min(ROWS_AT_ONCE);
-                self.read_rows(&mut columns, count).map_err(|it| unreadable(location, it))?;
+                let thirds = third.as_mut().map(|it| it.read(count)).transpose()?;
+                let thirds = thirds.into_iter().flatten().chain(std::iter::repeat(None));
+                let places = offsets.read(count)?.into_iter().zip(partitions.read(count)?);
+                for ((offset, partition), third) in places.zip(thirds) {
+                    let place = offset.zip(partition.and_then(|it| i32::try_from(it).ok()));
+                    place.into_iter().for_each(|it| visit(it, third));
+                }
                 left -= count;
                 tokio::task::yield_now().await;
             }
@@ -146,33 +213,37 @@ impl Search<'_> {
         Ok(())
     }
 
-    async fn column(
+    async fn part(&self, range: Range<u64>) -> Result<Bytes, Failure> {
+        match &self.content {
+            _ if range.end > self.file.bytes => Err(Failure::Damaged(DAMAGED_FOOTER.to_owned())),
+            Some(all) if range.end <= all.len() as u64 => {
+                Ok(all.slice(range.start as usize..range.end as usize))
+            }
+            _ => {
+                self.table.store.get_range(&self.file.location, range).await.map_err(Failure::Other)
+            }
+        }
+    }
+
+    async fn pages(
         &self,
-        location: &str,
         chunk: &ColumnChunkMetaData,
         rows: usize,
-    ) -> Result<Column, Error> {
+    ) -> Result<SerializedPageReader<Window>, Failure> {
         if chunk.dictionary_page_offset().unwrap_or(chunk.data_page_offset()) < 0
             || chunk.compressed_size() < 0
         {
-            return Err(unreadable(location, "its footer is damaged"));
+            return Err(Failure::Damaged(DAMAGED_FOOTER.to_owned()));
         }
         let (start, length) = chunk.byte_range();
-        let bytes = self.table.store.get_range(location, start..start + length).await?;
-        let pages = SerializedPageReader::new(Arc::new(Window { start, bytes }), chunk, rows, None);
-        let pages = Box::new(pages.map_err(|it| unreadable(location, it))?);
-        let defined = chunk.column_descr().max_def_level();
-        Ok(Column { reader: get_column_reader(chunk.column_descr_ptr(), pages), defined })
+        let bytes = self.part(start..start + length).await?;
+        Ok(SerializedPageReader::new(Arc::new(Window { start, bytes }), chunk, rows, None)?)
     }
 
-    fn read_rows(&mut self, columns: &mut [Column; 3], count: usize) -> Result<(), ParquetError> {
-        let [offsets, partitions, times] = columns.each_mut().map(|it| it.read(count));
-        for ((offset, partition), time_us) in offsets?.into_iter().zip(partitions?).zip(times?) {
-            let place = offset.zip(partition.and_then(|it| i32::try_from(it).ok()));
-            let place = place.filter(|it| self.wanted.contains(it));
-            self.found.extend(place.map(|it| (it, time_us.map(|it| it / 1_000))));
-        }
-        Ok(())
+    async fn column(&self, chunk: &ColumnChunkMetaData, rows: usize) -> Result<Column, Failure> {
+        let pages = Box::new(self.pages(chunk, rows).await?);
+        let defined = chunk.column_descr().max_def_level();
+        Ok(Column { reader: get_column_reader(chunk.column_descr_ptr(), pages), defined })
     }
 }
 

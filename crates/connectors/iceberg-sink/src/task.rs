@@ -1,24 +1,27 @@
 //! One task: it routes records to their tables, and decides when those commit.
 
+mod gaps;
 mod replay;
 mod rows;
+mod verify;
 
 use crate::catalog::Catalog;
 use crate::commit::Positions;
+use crate::gaps::{Coverage, Reason};
 use crate::maintenance::{Maintenance, Work};
 use crate::now_ms;
 use crate::offsets::Position;
 use crate::settings::AUTO_CREATE;
 use crate::table::{Shared, Table};
 use crate::warehouse::Claim;
-use headwater_connector::internal::{Replay, Replayed};
+use headwater_connector::internal::{Notice, Replay, Replayed, Verify};
 use headwater_connector::{
-    Error, Origin, Record, SinkContext, SinkPosition, SinkStart, SinkTask, TopicPartition, Written,
-    async_trait, json,
+    Error, Json, Origin, Record, SinkContext, SinkPosition, SinkStart, SinkTask, TopicPartition,
+    Written, async_trait, json,
 };
 use headwater_s3_sink::internal::Share;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -42,6 +45,13 @@ pub(crate) struct Task {
     committed: Instant,
     renewed: Instant,
     maintenance: BTreeMap<Arc<str>, Maintenance>,
+    /// The gaps and generations of a topic's table, with the starts that it has not stored yet.
+    coverage: Coverage,
+    refreshed: Instant,
+    /// The partitions whose start has no generation yet.
+    undecided: BTreeSet<TopicPartition>,
+    /// The generation of the dead letter that a replay is adding.
+    replayed_generation: Option<i64>,
 }
 
 /// The task's place in a partition.
@@ -52,7 +62,19 @@ struct Cursor {
     offered: Option<SinkPosition>,
     start: Option<SinkPosition>,
     last: Option<Origin>,
+    /// The worker has passed offsets up to here without giving their records.
+    passed: Option<SinkPosition>,
     first_uncommitted: Option<i64>,
+    gaps: gaps::Pending,
+}
+
+impl Cursor {
+    /// The position after all that the task has got.
+    fn position(&self) -> Option<SinkPosition> {
+        let all =
+            [self.start.clone(), self.last.as_ref().map(Origin::position), self.passed.clone()];
+        all.into_iter().flatten().max_by_key(|it| it.next)
+    }
 }
 
 /// A table's entry in the fact `tables`.
@@ -85,6 +107,10 @@ impl Task {
             committed: Instant::now(),
             renewed: Instant::now(),
             maintenance: BTreeMap::new(),
+            coverage: Coverage::default(),
+            refreshed: Instant::now(),
+            undecided: BTreeSet::new(),
+            replayed_generation: None,
         }
     }
 
@@ -111,12 +137,7 @@ impl Task {
             Counts::show(&self.counts, &self.context);
         }
         self.tables.insert(Arc::clone(name), table);
-        Ok(())
-    }
-
-    /// The value of `_kafka.generation` for the record at this offset. Only a topic's table has that column.
-    fn generation(&self, _partition: i32, _offset: i64) -> Option<i64> {
-        self.shared.config.topic_id.as_ref().map(|_| 0)
+        self.refresh_gaps()
     }
 
     /// The position from which each table gets all its records.
@@ -190,14 +211,18 @@ impl Task {
         }
         self.partitions.values_mut().for_each(|it| it.first_uncommitted = None);
         self.share.set(0);
-        Ok(())
+        self.refresh_gaps()
     }
 
     async fn commit_tables(&mut self) -> Result<(), Error> {
         let maintains = self.maintains();
         for table in self.tables.values_mut().flatten() {
             let changes = changes(table, &self.partitions);
-            if changes.is_empty() {
+            let gaps = match self.shared.config.topic_id {
+                Some(_) => gaps::changes(table, &self.partitions, &changes),
+                None => Vec::new(),
+            };
+            if changes.is_empty() && gaps.is_empty() {
                 table.watch(&self.shared).await?;
                 replay::report_rollback(table, &self.context);
                 Counts::of(&mut self.counts, table);
@@ -208,7 +233,8 @@ impl Task {
                 table.check_owner(&self.shared).await?;
             } else {
                 let mut failures = 0;
-                let outcome = table.commit(&self.shared, changes, &mut failures).await;
+                let outcome =
+                    table.commit(&self.shared, changes.clone(), gaps, &mut failures).await;
                 replay::report_rollback(table, &self.context);
                 let counts = Counts::of(&mut self.counts, table);
                 counts.failed_commits += failures.max(outcome.is_err().into());
@@ -218,6 +244,11 @@ impl Task {
                 }
                 Counts::show(&self.counts, &self.context);
                 outcome?;
+                for (key, position) in changes {
+                    if let Some((cursor, it)) = self.partitions.get_mut(&key).zip(position) {
+                        cursor.gaps.forget(key.1, it.next);
+                    }
+                }
             }
             if maintains {
                 self.maintenance.entry(Arc::clone(&table.name)).or_default().wake();
@@ -237,7 +268,10 @@ impl Task {
         // Another task's cleanup takes uncommitted files for orphans at the minimum age.
         let patience_ms = self.shared.config.min_age.as_millis() / 2;
         let mut uploads = self.tables.values().flatten().filter_map(Table::oldest_upload_ms);
+        // A topic's new table shows its first rows at once.
+        let is_new = |it: &Table| it.has_rows() && it.metadata.last_sequence_number == 0;
         self.committed.elapsed() >= self.shared.config.interval
+            || (self.shared.config.topic_id.is_some() && self.tables.values().flatten().any(is_new))
             || uploads.any(|it| u128::from(now_ms().abs_diff(it)) >= patience_ms)
     }
 
@@ -284,8 +318,6 @@ impl Task {
         if !self.counts.is_empty() {
             Counts::show(&self.counts, &self.context);
         }
-        let warning = self.maintenance.values().find_map(Maintenance::warning);
-        self.context.progress.set("maintenance_warning", warning);
     }
 }
 
@@ -356,8 +388,7 @@ async fn read_positions(
 fn changes(table: &Table, cursors: &BTreeMap<TopicPartition, Cursor>) -> Positions {
     let change = |(key, cursor): (&TopicPartition, &Cursor)| {
         let start = cursor.start.as_ref()?;
-        let SinkPosition { next, checkpoint, .. } =
-            cursor.last.as_ref().map_or_else(|| start.clone(), Origin::position);
+        let SinkPosition { next, checkpoint, .. } = cursor.position()?;
         let first = match table.floors.get(key) {
             Some(floor) if next <= *floor => return None,
             Some(floor) => table.base.get(key)?.as_ref()?.first.min(*floor),
@@ -403,6 +434,7 @@ impl SinkTask for Task {
                 return Err(Error::fatal(format_args!("the table {name} does not exist: {fix}")));
             }
         }
+        self.refresh_gaps()?;
         let offers = BTreeMap::from_iter(
             partitions.iter().filter_map(|it| Some((it.clone(), self.offer(it)?))),
         );
@@ -436,8 +468,13 @@ impl SinkTask for Task {
                     );
                 }
             }
+            self.note_start(key, start);
         }
-        Ok(())
+        self.refresh_gaps()
+    }
+
+    fn notice(&mut self, partition: &TopicPartition, notice: Notice) {
+        self.take_notice(partition, notice);
     }
 
     async fn put(&mut self, records: &[Record]) -> Result<Written, Error> {
@@ -461,6 +498,10 @@ impl SinkTask for Task {
                     // The records before it become visible, so a person may set the offset past this one alone.
                     self.flush().await?;
                     return Ok(written);
+                }
+                if let Some(cursor) = self.partitions.get_mut(&key) {
+                    let offsets = origin.offset..origin.offset.saturating_add(1);
+                    cursor.gaps.miss(key.1, offsets, Reason::DeadLetter);
                 }
             }
             passed = Some((passed.map_or(origin.offset, |(first, _)| first), origin));
@@ -498,6 +539,13 @@ impl SinkTask for Task {
             Box::pin(self.renew_owner()).await?;
             Box::pin(self.maintain()).await;
         }
+        crate::maintenance::report(
+            &self.tables,
+            &self.maintenance,
+            &self.shared.config,
+            &self.context.progress,
+        );
+        Box::pin(self.refresh_gaps_if_due()).await?;
         self.show_columns();
         self.context.progress.set("buffered_bytes", self.share.bytes());
         Ok(())
@@ -505,6 +553,10 @@ impl SinkTask for Task {
 
     async fn replay(&mut self, replay: &Replay) -> Result<Vec<Replayed>, Error> {
         self.replay_letters(replay).await
+    }
+
+    async fn verify_table(&mut self, options: Verify) -> Result<Json, Error> {
+        Box::pin(self.run_verification(options)).await
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {

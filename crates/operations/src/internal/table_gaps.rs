@@ -8,6 +8,7 @@ pub const GAPS: &str = "gaps";
 
 /// A range of offsets that the table lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
 #[non_exhaustive]
 pub struct Gap {
     /// The value of `_kafka.generation` that its rows would have.

@@ -52,6 +52,11 @@ impl Log {
         })
     }
 
+    /// Compaction may have removed records of the last read below this offset.
+    pub fn compacted_end(&self, partition: i32) -> i64 {
+        self.reader.consumer.handle().compacted_end(&TopicPartition::new(&*self.topic, partition))
+    }
+
     /// The first record within these offsets, which must not pass the log's end. Ascending reads are cheap.
     pub async fn first(
         &mut self,

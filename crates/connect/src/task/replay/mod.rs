@@ -5,6 +5,7 @@
 
 mod letter;
 mod log;
+mod verify;
 
 pub(super) use log::Log;
 
@@ -19,7 +20,7 @@ use headwater_client::admin::ListGroupOffsets;
 use headwater_client::{AdminClient, ErrorCode, TopicId};
 use headwater_connector::internal::{DeadLetter, Replay, Replayed};
 use headwater_connector::{
-    ByteString, Error, Json, Origin, Progress, Properties, Sink, SinkContext, SinkPosition,
+    ByteString, Error, Json, Origin, Progress, Properties, Record, Sink, SinkContext, SinkPosition,
     TopicPartition, json,
 };
 use headwater_consumer::Record as Raw;
@@ -165,17 +166,7 @@ impl<'a> Run<'a> {
         for letter in &batch {
             replay.letters.push(self.convert(letter, originals).await?);
         }
-        let (mut pauses, mut attempts) = (backoff(self.config), 1);
-        let outcomes = loop {
-            replay.skipped =
-                skipped(&self.admin, &self.group, originals.id, &originals.partitions).await?;
-            let starting = self.sink.start(&self.config.own, self.context.clone());
-            match async { starting.await?.replay(&replay).await }.await {
-                Err(error) if error.is_transient() && attempts < ATTEMPTS_MAX => attempts += 1,
-                outcomes => break outcomes?,
-            }
-            tokio::time::sleep(pauses.next_pause()).await;
-        };
+        let outcomes = self.send(replay, originals).await?;
         for (letter, outcome) in batch.iter().zip(outcomes) {
             match outcome {
                 Replayed::Written => self.report.written += 1,
@@ -184,6 +175,20 @@ impl<'a> Run<'a> {
             }
         }
         Ok(())
+    }
+
+    async fn send(&mut self, mut replay: Replay, originals: &Log) -> Result<Vec<Replayed>, Error> {
+        let (mut pauses, mut attempts) = (backoff(self.config), 1);
+        loop {
+            replay.skipped =
+                skipped(&self.admin, &self.group, originals.id, &originals.partitions).await?;
+            let starting = self.sink.start(&self.config.own, self.context.clone());
+            match async { starting.await?.replay(&replay).await }.await {
+                Err(error) if error.is_transient() && attempts < ATTEMPTS_MAX => attempts += 1,
+                outcomes => return outcomes,
+            }
+            tokio::time::sleep(pauses.next_pause()).await;
+        }
     }
 
     async fn convert(&mut self, letter: &Letter, originals: &mut Log) -> Result<DeadLetter, Error> {
@@ -200,19 +205,29 @@ impl<'a> Run<'a> {
         };
         let record = match source {
             Err(reason) => Err(reason.to_owned()),
-            Ok((raw, headers)) => match self.pipeline.decode(&self.topic, raw).await {
-                Err(fault) if fault.is_transient => return Err(Error::transient(fault.message)),
-                Err(fault) => Err(fault.message),
-                Ok(mut record) => {
-                    record.headers.truncate(headers);
-                    (record.partition, record.timestamp) = (Some(partition), timestamp);
-                    record.origin = Some(Origin::new(self.topic.clone(), partition, offset));
-                    Ok(record)
-                }
-            },
+            Ok((raw, headers)) => self.decode(raw, headers, (partition, offset, timestamp)).await?,
         };
         let partition = (self.topic.clone(), partition);
         Ok(DeadLetter { partition, offset, timestamp, is_verified: verified.is_some(), record })
+    }
+
+    /// Gives the record its original place and timestamp, and only its first `headers`.
+    async fn decode(
+        &mut self,
+        raw: &Raw,
+        headers: usize,
+        (partition, offset, timestamp): (i32, i64, Option<i64>),
+    ) -> Result<Result<Record, String>, Error> {
+        Ok(match self.pipeline.decode(&self.topic, raw).await {
+            Err(fault) if fault.is_transient => return Err(Error::transient(fault.message)),
+            Err(fault) => Err(fault.message),
+            Ok(mut record) => {
+                record.headers.truncate(headers);
+                (record.partition, record.timestamp) = (Some(partition), timestamp);
+                record.origin = Some(Origin::new(self.topic.clone(), partition, offset));
+                Ok(record)
+            }
+        })
     }
 
     fn fail(&mut self, raw: &Raw, letter: Option<&Letter>, reason: &str) {

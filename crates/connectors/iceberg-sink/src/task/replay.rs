@@ -7,6 +7,7 @@
 
 use super::Task;
 use crate::commit::Positions;
+use crate::gaps::{Change, Gap, Reason};
 use crate::item::Item;
 use crate::lookup::{self, RowId, find_rows};
 use crate::offsets::{Position, TOKEN_TOPIC};
@@ -49,9 +50,15 @@ impl Task {
         }
         table.base = token;
         let wanted = replay.letters.iter().map(|it| (it.offset, it.partition.1)).collect();
-        let mut rows = find_rows(table, &wanted).await?;
-        let mut outcomes = Vec::new();
+        let mut rows = find_rows(table, &wanted, &BTreeSet::new()).await?;
+        let (mut outcomes, mut filled) = (Vec::new(), Vec::new());
         for letter in &replay.letters {
+            let (partition, offset) = (letter.partition.1, letter.offset);
+            let generation = match letter.is_verified {
+                true => self.coverage.generation_at(partition, offset),
+                false => self.coverage.generation_of_letter(partition, offset),
+            };
+            self.replayed_generation = Some(generation);
             outcomes.push(match missing_record(letter, &rows, &floors) {
                 Err(outcome) => outcome,
                 Ok(record) => match self.add_row(&name, record, &[]).await? {
@@ -62,10 +69,17 @@ impl Task {
                     }
                 },
             });
+            let offsets = offset..offset.saturating_add(1);
+            // Anybody may have written a dead letter that the topic does not confirm.
+            let has_row = outcomes.last() == Some(&Replayed::Written)
+                || (outcomes.last() == Some(&Replayed::Present) && letter.is_verified);
+            if has_row && self.coverage.gaps.covers(partition, generation, offsets.clone()) {
+                filled.push(Change::Replace { partition, generation, offsets, gaps: Vec::new() });
+            }
         }
         let table = loaded(&mut self.tables, &name)?;
-        if table.has_rows() {
-            table.commit(&self.shared, new_token()?, &mut 0).await?;
+        if table.has_rows() || !filled.is_empty() {
+            table.commit(&self.shared, new_token()?, filled, &mut 0).await?;
         }
         Ok(outcomes)
     }
@@ -100,7 +114,7 @@ impl Task {
     /// moves the table's offset past them.
     async fn claim(&mut self, name: &str, replay: &Replay) -> Result<Positions, Error> {
         let (table, token) = (loaded(&mut self.tables, name)?, new_token()?);
-        let mut changes = token.clone();
+        let (mut changes, mut gaps) = (token.clone(), Vec::new());
         for letter in replay.letters.iter().filter(|it| it.record.is_ok()) {
             let key = &letter.partition;
             let stored = table.base.get(key).and_then(Option::as_ref);
@@ -112,14 +126,19 @@ impl Task {
             {
                 let topic_id = self.partitions.get(key).and_then(|it| it.topic_id.clone());
                 let checkpoint = end.checkpoint.clone();
-                changes.insert(
-                    key.clone(),
-                    Some(Position { topic_id, first, next: end.next, checkpoint }),
-                );
+                let position = Position { topic_id, first, next: end.next, checkpoint };
+                if changes.insert(key.clone(), Some(position)).is_none()
+                    && let Some(topic_id) = self.shared.config.topic_id.clone()
+                {
+                    let (partition, offsets) = (key.1, next..end.next);
+                    let missed = vec![Gap::new(partition, 0, offsets.clone(), Reason::DeadLetter)];
+                    gaps.push(Change::TakeOver { partition, topic_id, next });
+                    gaps.push(Change::Read { partition, offsets, missed });
+                }
             }
         }
         table.base.retain(|key, _| changes.contains_key(key));
-        table.commit(&self.shared, changes, &mut 0).await?;
+        table.commit(&self.shared, changes, gaps, &mut 0).await?;
         Ok(token)
     }
 }
@@ -145,7 +164,7 @@ pub(super) fn loaded<'a>(
     table.ok_or_else(|| Error::transient(format_args!("the table {name} is missing")))
 }
 
-fn new_token() -> Result<Positions, Error> {
+pub(super) fn new_token() -> Result<Positions, Error> {
     let next = (random()? as i64 & i64::MAX).max(1);
     let position = Position { topic_id: None, first: 0, next, checkpoint: None };
     Ok([((TOKEN_TOPIC.into(), 0), Some(position))].into())
