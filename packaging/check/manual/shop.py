@@ -8,20 +8,21 @@ TIMEOUT_S = 120
 log = logging.getLogger(__name__)
 
 
-def publish(servers, orders, *, idempotent):
-    """Sends each order and waits for its acknowledgement, as a web handler does. The client retries by default."""
-    errors = []
+def publish(servers, orders, *, idempotent, topic="orders"):
+    """Sends each order and waits for its acknowledgement, as a web handler does. Returns the offsets."""
+    deliveries = []
     producer = Producer({"bootstrap.servers": servers, "acks": "all", "enable.idempotence": idempotent})
     for order in orders:
-        producer.produce("orders", order, on_delivery=lambda error, _: errors.append(error))
+        producer.produce(topic, order, on_delivery=lambda *delivery: deliveries.append(delivery))
         producer.flush(TIMEOUT_S)
-    assert errors == [None] * len(orders)
+    assert [error for error, _ in deliveries] == [None] * len(orders)
+    return [record.offset() for _, record in deliveries]
 
 
-def bill(servers, *, commit_first, protocol="classic"):
+def bill(servers, *, commit_first, protocol="classic", topic="orders", group="billing"):
     """Returns the billed orders. They are a set, like rows with a primary key, so a redelivery does no harm."""
     billed = set()
-    with subscribe(servers, "billing", "orders", protocol) as consumer:
+    with subscribe(servers, group, topic, protocol) as consumer:
         for record in until_end(consumer):
             try:
                 if commit_first:

@@ -96,3 +96,67 @@ def test_without_cluster():
         report = ElementTree.parse("results.xml").find(f".//testcase[@name='test_phase[{phase}]']/*").text
         expected = ["*Kafka cluster*", "*fault seed: 7", "* ms  *Produce*", "end of the log:", f"*fails-in-{phase}*"]
         pytest.LineMatcher(report.splitlines()).fnmatch_lines(expected)
+
+
+SHARED = """
+@pytest.fixture(scope="module")
+def cluster(kafka_factory):
+    with kafka_factory(settings={"num.partitions": 2}) as cluster:
+        cluster.create_topic(TOPIC)
+        # These requests come only before the first test.
+        produce(cluster), produce(cluster)
+        yield cluster
+
+@pytest.mark.parametrize("number", range(3))
+def test_fails(cluster, number):
+    assert len(cluster.brokers) == 2
+    producer = new_producer(cluster)
+    for _ in range(2):
+        send(producer)
+    pytest.fail("faults: " + str([it.text.partition(" lost ")[2] for it in cluster.faults()]))
+
+def test_sends_nothing(cluster):
+    pass
+
+def test_without_cluster():
+    pass
+"""
+
+
+@pytest.mark.parametrize("workers", [0, 2])
+def test_each_test_meets_the_same_faults_alone_and_the_run_counts_them(run, workers):
+    options = "--kafka-brokers=2", "--kafka-faults=7", "--tb=short"
+    whole = run(SHARED, *options, f"-n{workers}")
+    whole.assert_outcomes(failed=3, passed=2)
+    whole.stdout.fnmatch_lines(["3 of 4 tests met a Kafka fault, and 1 more had no cluster with faults"])
+    alone = run(SHARED, *options, "-k", "test_fails and 2")
+    [faults] = [line for line in alone.outlines if line.startswith("E   Failed: faults: ['its response to Produce")]
+    whole.stdout.fnmatch_lines(["*_ test_fails?2? _*"])
+    section = whole.stdout.str().partition("_ test_fails[2] _")[2].partition("end of the log")[0]
+    assert faults in section and section.count("lose_response: ") == 1
+
+
+@pytest.mark.parametrize("workers", [0, 1])
+def test_a_run_warns_if_its_options_reach_no_cluster(run, workers):
+    code = "import headwater\ndef test_own(): headwater.Cluster().close()"
+    result = run(code, "--kafka-brokers=3", "--kafka-faults=7", f"-n{workers}")
+    result.stdout.fnmatch_lines(["warning: --kafka-brokers, --kafka-faults reached no cluster: *kafka_factory*"])
+    run(code).stdout.no_fnmatch_line("warning*")
+
+
+def test_a_marker_chooses_the_kinds_of_one_test_on_the_sessions_cluster(run):
+    code = """
+@pytest.mark.kafka(fault_kinds="refuse")
+def test_marked(kafka_session):
+    assert "fault kinds: refuse\\n" in kafka_session.report()
+
+@pytest.mark.kafka(fault_kinds="crash")
+def test_wrong(kafka_session):
+    pass
+
+def test_plain(kafka_session):
+    assert "fault kinds: lose_response,refuse\\n" in kafka_session.report()
+"""
+    result = run(code, "--kafka-faults=7", "--kafka-fault-kinds=all,-expel_member")
+    result.assert_outcomes(passed=2, errors=1)
+    result.stdout.fnmatch_lines(["*unknown kind of fault `crash`*", "warning: 0 of 2 tests met a Kafka fault"])

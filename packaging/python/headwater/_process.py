@@ -90,7 +90,8 @@ class Process:
 
     def _send(self, command: str, fields: dict[str, object]) -> None:
         self._last_id += 1
-        request = {"version": PROTOCOL_VERSION, "id": self._last_id, "command": command, **fields}
+        request = {"version": PROTOCOL_VERSION, "id": self._last_id, "command": command}
+        request.update({name: value for name, value in fields.items() if value is not None})
         try:
             line = json.dumps(request, allow_nan=False).encode() + b"\n"
         except (TypeError, ValueError) as error:
