@@ -2,6 +2,7 @@
 
 use crate::data_file::FileOptions;
 use crate::item::Rules;
+use crate::retention::{AGE_PROPERTY, SHORT_HISTORY};
 use crate::settings::{
     ANY_CASE, APPENDS_ONLY, AUTO_CREATE, BRANCH, CREATE_PROPERTIES, DYNAMIC, EVOLVE, EXACT,
     FORCE_OPTIONAL, INTERVAL, LAYOUT, MEMORY, MIN_AGE, PARTITION_BY, ROUTE_FIELD, ROUTE_REGEX,
@@ -18,7 +19,13 @@ const NAME_BYTES_MAX: usize = 1024;
 
 /// Only the connector that a worker keeps for a topic has this setting.
 const TOPIC_MARKER: &str = "headwater.iceberg.topic.id";
-const TOPIC_PARTITION_BY: &str = "the topic's setting headwater.iceberg.partition.spec";
+pub(crate) const TOPIC_PARTITION_BY: &str = "the topic's setting headwater.iceberg.partition.spec";
+/// The worker adds these to a topic's connector, if the topic has them.
+const TOPIC_HISTORY: &str = "headwater.iceberg.history.ms";
+pub(crate) const TOPIC_RETENTION: &str = "headwater.iceberg.retention.ms";
+const TOPIC_IS_COMPACTED: &str = "headwater.iceberg.compacted";
+/// The retention of rows needs the bounds of this column, however wide the table is.
+const TIME_METRICS: &str = "write.metadata.metrics.column._kafka.timestamp";
 
 pub(crate) struct Config {
     /// Each with its route's pattern. It is empty for dynamic tables.
@@ -31,6 +38,10 @@ pub(crate) struct Config {
     pub is_built_in: bool,
     /// A file of a built-in table stays so long after its last use.
     pub min_age: Duration,
+    /// The topic wants its rows removed at this age.
+    pub retention_ms: Option<i64>,
+    /// It is only known beside a retention.
+    pub is_compacted: bool,
     pub memory_bytes: usize,
     pub create_properties: Properties,
     pub write_properties: Properties,
@@ -111,6 +122,19 @@ impl Config {
                 }
             }
         }
+        let of_topic = |name| settings.given().get(name).filter(|_| is_for_topic);
+        let millis = |name| {
+            let number = of_topic(name).map(|it| it.parse::<i64>()).transpose();
+            Ok(number.map_err(|it| Finding::new(name, it))?.filter(|it| *it >= 0))
+        };
+        let (history_ms, retention_ms) = (millis(TOPIC_HISTORY)?, millis(TOPIC_RETENTION)?);
+        let (mut create_properties, mut write_properties) =
+            (each(CREATE_PROPERTIES), each(WRITE_PROPERTIES));
+        if is_for_topic {
+            create_properties.entry(SHORT_HISTORY.0.into()).or_insert(SHORT_HISTORY.1.into());
+        }
+        write_properties.extend(history_ms.map(|it| (AGE_PROPERTY.into(), it.to_string())));
+        write_properties.extend(retention_ms.map(|_| (TIME_METRICS.into(), "full".into())));
         let mut branches = each(TABLE_BRANCH);
         branches.insert(String::new(), settings.text(BRANCH).to_owned());
         let is_exact = is_for_topic || settings.flag(EXACT);
@@ -133,8 +157,10 @@ impl Config {
             is_built_in,
             min_age: settings.millis(MIN_AGE).unwrap_or_default(),
             memory_bytes: settings.value(MEMORY).unwrap_or(usize::MAX),
-            create_properties: each(CREATE_PROPERTIES),
-            write_properties: each(WRITE_PROPERTIES),
+            retention_ms,
+            is_compacted: of_topic(TOPIC_IS_COMPACTED).is_some(),
+            create_properties,
+            write_properties,
             branches,
             partitioning,
             topic_id: settings.given().get(TOPIC_MARKER).cloned(),

@@ -1,10 +1,10 @@
-//! Expires old snapshots. With a REST catalog it also deletes the sink's metadata files that only they used.
+//! Expires old snapshots and schemas. With a REST catalog it also deletes the sink's metadata files that only they used.
 
 use crate::catalog::Answer;
 use crate::manifest::OURS;
-use crate::metadata::Snapshot;
+use crate::metadata::{Metadata, Snapshot};
 use crate::now_ms;
-use crate::retention::{Retention, is_from_sink};
+use crate::retention::{Retention, is_from_sink, schemas};
 use crate::table::{Shared, Table};
 use headwater_connector::{Error, Json, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,16 +24,12 @@ impl Table {
         if due.is_empty() || self.is_off("gc.enabled") {
             return Ok(());
         }
-        let references = self.metadata.refs.iter().map(|(name, it)| {
-            json!({"type": "assert-ref-snapshot-id", "ref": name, "snapshot-id": it.snapshot_id})
-        });
-        let same_table = json!({"type": "assert-table-uuid", "uuid": self.metadata.table_uuid});
         // Some catalogs take only one id in an update.
         let updates = due
             .iter()
             .map(|it| json!({"action": "remove-snapshots", "snapshot-ids": [it.snapshot_id]}));
         let body = json!({
-            "requirements": Json::from_iter(references.chain([same_table])),
+            "requirements": Json::from_iter(unchanged(&self.metadata)),
             "updates": Json::from_iter(updates),
         });
         let table = match shared.catalog.update(&self.name, &body).await? {
@@ -70,6 +66,35 @@ impl Table {
         }
         garbage.extend(unused.into_keys());
         self.store.delete(garbage).await;
+        if shared.config.topic_id.is_some() {
+            self.expire_schemas(shared, &table).await;
+        }
         Ok(())
     }
+
+    /// It is a commit of its own, and a failure is no error, because older catalogs lack this update.
+    async fn expire_schemas(&self, shared: &Shared, table: &Metadata) {
+        let ids = schemas::unused(table);
+        if ids.is_empty() {
+            return;
+        }
+        let same_schema = json!({"type": "assert-current-schema-id", "current-schema-id": table.current_schema_id});
+        let body = json!({
+            "requirements": Json::from_iter(unchanged(table).chain([same_schema])),
+            "updates": [{"action": "remove-schemas", "schema-ids": ids}],
+        });
+        if let Ok(Answer::Invalid(error)) | Err(error) =
+            shared.catalog.update(&self.name, &body).await
+        {
+            tracing::debug!(table = &*self.name, %error, "the catalog keeps unused schemas");
+        }
+    }
+}
+
+/// The requirements that it is the same table, and that no branch or tag has moved.
+fn unchanged(table: &Metadata) -> impl Iterator<Item = Json> {
+    let references = table.refs.iter().map(|(name, it)| {
+        json!({"type": "assert-ref-snapshot-id", "ref": name, "snapshot-id": it.snapshot_id})
+    });
+    references.chain([json!({"type": "assert-table-uuid", "uuid": table.table_uuid})])
 }

@@ -63,11 +63,16 @@ pub(crate) struct Container {
 
 impl Container {
     pub fn new(schema: &Json, properties: &[(&str, String)], marker: u128) -> Self {
-        let (schema, marker) = (schema.to_string(), marker.to_le_bytes());
+        let schema = schema.to_string();
         let mut all =
             vec![("avro.schema", schema.as_str()), ("avro.codec", "null"), ("format-version", "2")];
         all.extend(properties.iter().map(|it| (it.0, it.1.as_str())));
-        Self { bytes: avro_header(&all, &marker), marker }
+        Self::with_header(&all, marker)
+    }
+
+    pub fn with_header(header: &[(&str, &str)], marker: u128) -> Self {
+        let marker = marker.to_le_bytes();
+        Self { bytes: avro_header(header, &marker), marker }
     }
 
     pub fn add_block(&mut self, count: usize, records: &[u8]) {

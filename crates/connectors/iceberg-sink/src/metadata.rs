@@ -4,7 +4,7 @@ use headwater_connector::{Json, Properties};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The JSON of a snapshot's ids and times, with its entry in the snapshot log.
 const SNAPSHOT_BYTES: usize = 240;
@@ -75,6 +75,11 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
+    /// Whether it has taken rows out of the table.
+    pub fn is_removal(&self) -> bool {
+        self.summary.get("operation").is_some_and(|it| it == "delete" || it == "overwrite")
+    }
+
     /// Its approximate size in a metadata file.
     pub fn bytes(&self) -> usize {
         SNAPSHOT_BYTES + self.manifest_list.len() + self.summary.text().len()
@@ -152,8 +157,14 @@ impl Metadata {
 
     /// The head and its ancestors, as far as they have not expired, and then `expired`.
     pub fn ancestors(&self, branch: &str) -> impl Iterator<Item = &Snapshot> {
-        let all = BTreeMap::from_iter(self.snapshots.iter().map(|it| (it.snapshot_id, it)));
-        let parent = move |it: &&Snapshot| all.get(&it.parent_snapshot_id?).copied();
+        // Most catalogs list a parent just before its child, and most callers stop at the head.
+        let (mut earlier, all) = (self.snapshots.iter().rev().skip(1), OnceLock::new());
+        let index = || BTreeMap::from_iter(self.snapshots.iter().map(|it| (it.snapshot_id, it)));
+        let parent = move |child: &&Snapshot| {
+            let id = child.parent_snapshot_id?;
+            let next = earlier.next().filter(|it| it.snapshot_id == id);
+            next.or_else(|| all.get_or_init(index).get(&id).copied())
+        };
         std::iter::successors(self.head(branch), parent)
             .take(self.snapshots.len())
             .chain(&self.expired)

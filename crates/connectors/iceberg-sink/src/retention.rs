@@ -3,6 +3,7 @@
 //! A branch loses only its oldest snapshots. Iceberg's Java library before 1.10 takes a snapshot behind a hole in the
 //! ancestry for a rolled-back one, and deletes live data files when it expires that snapshot (apache/iceberg#13568).
 
+pub(crate) mod schemas;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,10 @@ use std::collections::BTreeSet;
 
 /// Iceberg's default.
 const AGE_MS: i64 = 5 * 24 * 3_600_000;
+pub(crate) const AGE_PROPERTY: &str = "history.expire.max-snapshot-age-ms";
+/// A topic's new table gets this property, which replaces Iceberg's default. It is not [`AGE_PROPERTY`], because other
+/// engines would keep to that one after the topic has asked for a longer history.
+pub(crate) const SHORT_HISTORY: (&str, &str) = ("headwater.history.default-ms", "3600000");
 /// So many snapshots stay in a REST catalog, unless the table says otherwise.
 const KEPT: usize = 100;
 const KEPT_RULE: &str = "min-snapshots-to-keep";
@@ -69,7 +74,12 @@ impl<'a> Retention<'a> {
         // An idle built-in table never fills its last group, whose snapshots keep the replaced data files.
         let is_last = self.min_age_ms.is_some()
             && count.saturating_add(self.kept(&self.scope.branch)) >= chain.len();
-        if is_urgent || is_last || due.len() >= EXPIRED_MIN { due } else { Vec::new() }
+        // Nor may removed rows stay in the store until a slow table has filled a group.
+        let frees_rows = || {
+            self.min_age_ms.is_some() && chain.iter().skip(1).take(count).any(|it| it.is_removal())
+        };
+        let is_due = is_urgent || is_last || due.len() >= EXPIRED_MIN || frees_rows();
+        if is_due { due } else { Vec::new() }
     }
 
     /// Whether a snapshot outside all branches lies behind the gap that precedes `root`. Earlier releases left such ones.
@@ -90,12 +100,13 @@ impl<'a> Retention<'a> {
             (self.age_ms(branch), self.table.snapshots.iter().map(Snapshot::bytes).sum());
         // Existing configs of REST catalogs limit the history by a count alone.
         let is_counted = self.min_age_ms.is_none() && self.rule(branch, KEPT_RULE).is_some();
+        let own_default = self.properties.get(SHORT_HISTORY.0).and_then(|it| it.parse().ok());
+        let default_ms = if is_counted { 0 } else { own_default.unwrap_or(AGE_MS) };
         let mut is_expired = |snapshot: &Snapshot, child: &Snapshot| {
             let before: usize = bytes;
             bytes = before.saturating_sub(snapshot.bytes());
             // A snapshot was current until its child came, so the child's age counts.
-            let is_old =
-                self.is_older(child, age_ms.unwrap_or(if is_counted { 0 } else { AGE_MS }));
+            let is_old = self.is_older(child, age_ms.unwrap_or(default_ms));
             let is_due = match before > HISTORY_BYTES {
                 true => is_old || age_ms.is_none(),
                 // An engine deletes the files that its compaction has replaced when it expires that snapshot itself.

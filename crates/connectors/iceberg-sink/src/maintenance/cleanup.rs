@@ -1,4 +1,5 @@
-//! Removes the files that no snapshot uses: orphans, and the files of expired snapshots.
+//! Removes the files that no snapshot uses: orphans, and the files of expired snapshots. Its listing also shows the
+//! used files that are missing.
 //!
 //! It commits the fence first (see `fence.rs`), and judges by the metadata of that commit. A file that is unused there
 //! and older than the fence stays unused, so the removal is safe however late it happens.
@@ -7,10 +8,12 @@
 //! - A used data file is in the newest snapshot, or a retained snapshot has deleted it.
 //! - A used manifest is in the oldest snapshot, or has a retained snapshot's id in its name. So has a used list.
 
+use super::damage::{Damage, is_intact};
 use super::entries::{self, List};
 use crate::catalog::Answer;
 use crate::fence::{FENCE, FileId, table_tag};
 use crate::layout::Layout;
+use crate::metadata::Snapshot;
 use crate::settings::MIN_AGE;
 use crate::store::Store;
 use crate::table::{Shared, Table};
@@ -32,8 +35,42 @@ pub(super) struct Cleanup {
     table: u32,
     fence_ms: i64,
     snapshot_ids: BTreeSet<i64>,
-    /// The snapshots to read, the newest first, each with the count of files that it has deleted.
-    lists: Vec<(List, i64)>,
+    /// The snapshots to read, the newest first.
+    lists: Vec<Source>,
+}
+
+struct Source {
+    list: List,
+    deleted_files: i64,
+    /// It has dropped its deleted files unread, perhaps because they were missing.
+    is_removal: bool,
+}
+
+impl Source {
+    fn of(snapshot: &Snapshot) -> Self {
+        let deleted = snapshot.summary.get("deleted-data-files").and_then(|it| it.parse().ok());
+        Self {
+            list: List::of(snapshot),
+            deleted_files: deleted.unwrap_or(0),
+            is_removal: snapshot.is_removal(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Role {
+    /// A data file of the newest snapshot.
+    Current,
+    /// A data file whose rows have left the table. It may be missing.
+    Removed,
+    Other,
+}
+
+/// The results of a run, which also hold after an error.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub removed: u64,
+    pub damage: Option<Damage>,
 }
 
 /// The random parts of the used files' names, and whether a listing has shown the file.
@@ -92,8 +129,7 @@ impl Cleanup {
             snapshot_ids.extend(id.filter(|id| *id == it.snapshot_id));
             let is_append = it.summary.get("operation").is_some_and(|it| it == "append");
             if index == 0 || index + 1 == count || !is_append {
-                let deleted = it.summary.get("deleted-data-files").and_then(|it| it.parse().ok());
-                lists.push((List::of(it), deleted.unwrap_or(0)));
+                lists.push(Source::of(it));
             }
         }
         if let Some(it) =
@@ -104,49 +140,72 @@ impl Cleanup {
                 it.snapshot_id
             )));
         }
+        Ok(Self { fence_ms, snapshot_ids, lists, ..Self::check(table)? })
+    }
+
+    /// A cleanup that removes nothing, and only looks for the files of the current snapshot.
+    pub fn check(table: &Table) -> Result<Self, Error> {
         Ok(Self {
             store: Arc::clone(&table.store),
             layout: table.current_layout()?,
             directories: ["data", "metadata"].map(|it| table.folder(it)),
             table: table_tag(&table.metadata),
-            fence_ms,
-            snapshot_ids,
-            lists,
+            fence_ms: i64::MIN,
+            snapshot_ids: BTreeSet::new(),
+            lists: Vec::from_iter(table.metadata.head(&table.scope.branch).map(Source::of)),
         })
     }
 
-    /// Counts the removed files, also before an error.
-    pub async fn run(&self, removed: &mut u64) -> Result<(), Error> {
-        let mut used = Used::new();
-        self.visit_used(|_, id| _ = used.insert(id.random, false)).await?;
-        loop {
-            let unused = self.list_unused(&mut used).await?;
-            // Damage to a name in a manifest would make the real file look unused.
-            if used.values().any(|is_listed| !is_listed) {
-                return Err(self.name_missing(&used).await);
+    /// It reads the `suspects` again, which were missing or damaged before.
+    pub async fn run(
+        &self,
+        suspects: &BTreeSet<String>,
+        findings: &mut Findings,
+    ) -> Result<(), Error> {
+        let (mut used, mut current_suspects) = (Used::new(), Vec::new());
+        let note = |location: &str, id: FileId, role| {
+            used.insert(id.random, role == Role::Removed);
+            current_suspects.extend(suspects.get(location).filter(|_| role == Role::Current));
+        };
+        self.visit_used(note).await?;
+        let mut damage = Damage::default();
+        for location in current_suspects {
+            if self.store.find(location).await?.is_some_and(|it| !is_intact(location, &it)) {
+                damage.add(location);
             }
+        }
+        let mut unused = self.list_unused(&mut used).await?;
+        let missing = self.find_missing(&used, &mut damage).await?;
+        findings.damage = Some(damage);
+        // Damage to a name in a manifest would make the real file look unused.
+        if let Some(location) = missing {
+            return Err(Error::fatal(format_args!("the table's file {location} is missing")));
+        }
+        loop {
             let is_last = unused.len() < REMOVALS_MAX;
             let remove = |location: String| async move { self.store.delete_one(&location).await };
             let mut outcomes = stream::iter(unused).map(remove).buffer_unordered(REMOVALS_AT_ONCE);
             while let Some(outcome) = outcomes.next().await {
                 outcome?;
-                *removed += 1;
+                findings.removed += 1;
             }
             if is_last {
                 return Ok(());
             }
+            unused = self.list_unused(&mut used).await?;
         }
     }
 
     /// Visits each used file, except some whose name has the id of a retained snapshot.
-    async fn visit_used(&self, mut each: impl FnMut(&str, FileId)) -> Result<(), Error> {
-        let mut visit = |location: &str| {
+    async fn visit_used(&self, mut each: impl FnMut(&str, FileId, Role)) -> Result<(), Error> {
+        let mut visit = |location: &str, role| {
             let foreign = || Error::fatal(format_args!("{location} is from another writer"));
-            FileId::parse(location).map(|id| each(location, id)).ok_or_else(foreign)
+            FileId::parse(location).map(|id| each(location, id, role)).ok_or_else(foreign)
         };
-        for (index, (list, deleted)) in self.lists.iter().enumerate() {
+        for (index, Source { list, deleted_files, is_removal }) in self.lists.iter().enumerate() {
             let manifests = list.read(&self.store).await?;
-            if manifests.iter().map(|it| it.deleted_files).fold(0, i64::saturating_add) != *deleted
+            if manifests.iter().map(|it| it.deleted_files).fold(0, i64::saturating_add)
+                != *deleted_files
             {
                 return Err(Error::fatal(format_args!(
                     "the manifest list {} is damaged",
@@ -156,12 +215,14 @@ impl Cleanup {
             // Only expired snapshots had the files that the oldest one has deleted.
             let (is_newest, is_oldest) = (index == 0, index + 1 == self.lists.len());
             for manifest in &manifests {
-                visit(&manifest.path)?;
-                let has_used_files =
-                    if manifest.deleted_files > 0 { !is_oldest } else { is_newest };
+                visit(&manifest.path, Role::Other)?;
+                let (has_used_files, role) = match manifest.deleted_files {
+                    0 => (is_newest, Role::Current),
+                    _ => (!is_oldest, if *is_removal { Role::Removed } else { Role::Other }),
+                };
                 if has_used_files {
                     for entry in entries::read(&self.store, manifest, &self.layout).await? {
-                        visit(&entry.file.location)?;
+                        visit(&entry.file.location, role)?;
                     }
                 }
             }
@@ -190,16 +251,25 @@ impl Cleanup {
         Ok(unused)
     }
 
-    /// Reads the manifests again, because all locations would take too much memory.
-    async fn name_missing(&self, used: &Used) -> Error {
-        let mut missing = String::new();
-        let note = |location: &str, id: FileId| {
-            if used.get(&id.random) == Some(&false) {
-                location.clone_into(&mut missing);
-            }
-        };
-        let failure = self.visit_used(note).await.err();
-        failure
-            .unwrap_or_else(|| Error::fatal(format_args!("the table's file {missing} is missing")))
+    /// Names one missing file. It reads the manifests again, because all locations would take too much memory.
+    async fn find_missing(
+        &self,
+        used: &Used,
+        damage: &mut Damage,
+    ) -> Result<Option<String>, Error> {
+        let mut missing = None;
+        if used.values().any(|is_listed| !is_listed) {
+            let note = |location: &str, id: FileId, role| {
+                if used.get(&id.random) == Some(&false) {
+                    missing = Some(location.to_owned());
+                    if role == Role::Current {
+                        damage.add(location);
+                    }
+                }
+            };
+            self.visit_used(note).await?;
+            missing.get_or_insert_with(|| format!("in {}", self.directories.join(" or ")));
+        }
+        Ok(missing)
     }
 }

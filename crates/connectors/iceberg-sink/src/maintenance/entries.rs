@@ -102,6 +102,47 @@ pub(super) fn partition_key(layout: &Layout, partition: &[Option<Datum>]) -> Vec
     key
 }
 
+/// The statistics of one column of whole numbers in a manifest entry.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Statistics {
+    pub nulls: Option<i64>,
+    pub bounds: Option<(i64, i64)>,
+}
+
+impl Statistics {
+    /// Gives `None` for a damaged entry.
+    pub fn of(file: &DataFile, column_id: i32) -> Option<Self> {
+        let rest = &mut file.entry.as_slice();
+        let _head = (take_long(rest)?, take_bytes(rest)?, take_bytes(rest)?);
+        rest.split_off(..partition_key(&file.layout, &file.partition).len())?;
+        let _rows_and_bytes = (take_long(rest)?, take_long(rest)?);
+        let mut count = || take_map_value(rest, column_id, take_long);
+        let (_sizes, _values, nulls, _nans) = (count()?, count()?, count()?, count()?);
+        let number = |it: &mut &[u8]| Some(take_bytes(it)?.try_into().ok().map(i64::from_le_bytes));
+        let mut bound = || Some(take_map_value(rest, column_id, number)?.flatten());
+        Some(Self { nulls, bounds: bound()?.zip(bound()?) })
+    }
+}
+
+/// Reads an optional map, and gives the value of one key.
+fn take_map_value<T>(
+    rest: &mut &[u8],
+    key: i32,
+    take: impl Fn(&mut &[u8]) -> Option<T>,
+) -> Option<Option<T>> {
+    let map = take_optional(rest, |rest| {
+        let mut found = None;
+        while let count @ 1.. = u64::try_from(take_long(rest)?).ok()? {
+            for _ in 0..count {
+                let (id, value) = (take_long(rest)?, take(rest)?);
+                found = found.or((id == i64::from(key)).then_some(value));
+            }
+        }
+        Some(found)
+    });
+    map.map(Option::flatten)
+}
+
 /// Reads a union of null and a value.
 fn take_optional<T>(
     rest: &mut &[u8],

@@ -1,7 +1,7 @@
 //! Chooses the data files of a partition to merge. It has no I/O and no clock.
 //!
 //! A merge either fills a file, which is then never rewritten, or multiplies the rows in the file of each row that it
-//! copies. So a row is copied only a few times.
+//! copies. So a row is copied only a few times. A cold partition gets no more rows, so a smaller gain is enough there.
 
 /// A merge stops taking files at this size. It reads less than twice [`FULL_BYTES`].
 const TARGET_BYTES: i64 = 32 << 20;
@@ -14,6 +14,8 @@ const GB: i64 = 1_000_000_000;
 const SMALL_FILES_MIN: i64 = 8;
 /// A good merge has this many times the rows of its largest input.
 const GROWTH: f64 = 10.0;
+/// A merge in a cold partition reads this many times the bytes of its largest input.
+const COLD_GROWTH: f64 = 1.5;
 pub(super) const INPUTS_MAX: usize = 1000;
 
 pub(super) struct Candidate<T> {
@@ -46,7 +48,8 @@ impl<T> Partition<T> {
 
     /// Takes the inputs of the next merge, if one is due.
     pub fn take_merge(&mut self) -> Option<Vec<Candidate<T>>> {
-        let count = self.count_to_fill().or_else(|| self.count_to_shrink())?;
+        let count = self.count_to_fill().or_else(|| self.count_if_cold());
+        let count = count.or_else(|| self.count_to_shrink())?;
         Some(self.small.drain(..count).collect())
     }
 
@@ -61,13 +64,29 @@ impl<T> Partition<T> {
         Some(last? + 1)
     }
 
+    /// Sorts the smallest files first, and counts those that a cold partition merges.
+    ///
+    /// It compares bytes, so tiny files are always merged, because each has a footer.
+    fn count_if_cold(&mut self) -> Option<usize> {
+        if self.is_active {
+            return None;
+        }
+        self.small.sort_by_key(|it| it.bytes);
+        let mut bytes = 0;
+        let counts = self.small.iter().zip(1..=INPUTS_MAX).filter_map(|(file, count)| {
+            bytes += file.bytes;
+            (count > 1 && bytes as f64 >= COLD_GROWTH * file.bytes as f64).then_some(count)
+        });
+        counts.max()
+    }
+
     /// Sorts the smallest files first, and counts those that are worth a merge.
     ///
     /// It compares rows, because the size of a tiny file is mostly its footer.
     fn count_to_shrink(&mut self) -> Option<usize> {
         let allowed = (self.bytes / (GB / FILES_MAX)).max(FILES_MAX) - self.full_files;
         let is_crowded = self.small.len() as i64 >= allowed.clamp(SMALL_FILES_MIN, FILES_MAX);
-        if self.is_active && !is_crowded {
+        if !is_crowded {
             return None;
         }
         self.small.sort_by_key(|it| it.rows);
@@ -80,7 +99,7 @@ impl<T> Partition<T> {
                 best = (growth, count);
             }
         }
-        (is_crowded || best.0 >= GROWTH).then_some(best.1)
+        Some(best.1)
     }
 }
 

@@ -1,8 +1,9 @@
-//! Copies Parquet files into one with today's schema. It has no I/O.
+//! Copies Parquet files into one with today's schema, and can leave out old rows. It has no I/O.
 //!
 //! The inputs stay compressed until they fill a row group. Then they are copied one column at a time, in batches.
 
 use super::levels::{Columns, Mapping, Step};
+use super::old_rows::{Cutoff, KeptRows};
 use crate::data_file::{CHUNK_METADATA_BYTES, FileOptions, ROW_GROUP_BYTES};
 use crate::layout::Layout;
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 /// A batch has about this many entries of a column.
-const BATCH_ENTRIES: i64 = 1024;
+pub(super) const BATCH_ENTRIES: i64 = 1024;
 /// The output takes no further file at this size, which includes its footer in memory.
 const OUTPUT_BYTES_MAX: usize = 40 << 20;
 /// Only the written part of the buffer is resident. Below 32 MiB, glibc would keep a freed one for each thread.
@@ -27,8 +28,10 @@ pub(super) struct Rewrite {
     writer: SerializedFileWriter<Vec<u8>>,
     columns: Columns,
     /// The row groups that make up the next one, and the memory that copying them may need.
-    waiting: Vec<(Arc<Input>, usize)>,
+    waiting: Vec<(Arc<Input>, usize, Option<KeptRows>)>,
     waiting_bytes: usize,
+    cutoff: Option<Cutoff>,
+    pub removed_rows: i64,
 }
 
 struct Input {
@@ -49,7 +52,7 @@ impl From<ParquetError> for Failure {
     }
 }
 
-fn invalid(reason: &str) -> ParquetError {
+pub(super) fn invalid(reason: &str) -> ParquetError {
     ParquetError::General(reason.to_owned())
 }
 
@@ -61,10 +64,10 @@ fn reading<T>(location: &str, work: impl FnOnce() -> Parquet<T>) -> Result<T, Fa
 }
 
 impl Rewrite {
-    pub fn new(layout: &Layout, options: &FileOptions) -> Parquet<Self> {
+    pub fn new(layout: &Layout, options: &FileOptions, cutoff: Option<Cutoff>) -> Parquet<Self> {
         let writer = options.start(layout, &[], Vec::with_capacity(BUFFER_BYTES))?;
         let columns = Columns::of(&layout.parquet);
-        Ok(Self { writer, columns, waiting: Vec::new(), waiting_bytes: 0 })
+        Ok(Self { writer, columns, waiting: Vec::new(), waiting_bytes: 0, cutoff, removed_rows: 0 })
     }
 
     pub fn is_full(&self) -> bool {
@@ -87,6 +90,15 @@ impl Rewrite {
             Ok(Arc::new(Input { location: location.to_owned(), reader, columns }))
         })?;
         for (index, group) in input.reader.metadata().row_groups().iter().enumerate() {
+            let find =
+                |it| reading(location, || KeptRows::find(&*input.reader.get_row_group(index)?, it));
+            let kept = self.cutoff.map(find).transpose()?;
+            if let Some(kept) = &kept {
+                self.removed_rows += group.num_rows() - kept.count();
+                if kept.count() == 0 {
+                    continue;
+                }
+            }
             // A dictionary makes repeated values look small, but the output may have to store them plain.
             let sizes = group.columns().iter().map(|it| {
                 let plain = it.unencoded_byte_array_data_bytes().unwrap_or(0);
@@ -96,7 +108,7 @@ impl Rewrite {
             if self.waiting_bytes + bytes > ROW_GROUP_BYTES {
                 self.end_row_group()?;
             }
-            self.waiting.push((Arc::clone(&input), index));
+            self.waiting.push((Arc::clone(&input), index, kept));
             self.waiting_bytes += bytes;
         }
         // A large input must not stay in memory beside the next one.
@@ -119,8 +131,10 @@ impl Rewrite {
         let mut group = self.writer.next_row_group()?;
         for path in &self.columns.paths {
             let mut column = group.next_column()?.ok_or_else(|| invalid("a column is missing"))?;
-            for (input, index) in &self.waiting {
-                reading(&input.location, || input.copy(*index, path, column.untyped()))?;
+            for (input, index, kept) in &self.waiting {
+                reading(&input.location, || {
+                    input.copy(*index, kept.as_ref(), path, column.untyped())
+                })?;
             }
             column.close()?;
         }
@@ -132,24 +146,32 @@ impl Rewrite {
 
 impl Input {
     /// Copies one column of one row group, and promotes its type.
-    fn copy(&self, group: usize, path: &[Step], writer: &mut ColumnWriter<'_>) -> Parquet<()> {
+    fn copy(
+        &self,
+        group: usize,
+        kept: Option<&KeptRows>,
+        path: &[Step],
+        writer: &mut ColumnWriter<'_>,
+    ) -> Parquet<()> {
         use {ColumnReader as R, ColumnWriter as W};
         let misfit = || invalid("its schema does not fit the table's");
         let mapping = self.columns.find(path).ok_or_else(misfit)?;
         let group = self.reader.get_row_group(group)?;
         let rows = group.metadata().num_rows();
         if mapping.is_absent() {
+            let rows = kept.map_or(rows, KeptRows::count);
             return (0..rows).step_by(BATCH_ENTRIES as usize).try_for_each(|done| {
                 let levels = vec![0; BATCH_ENTRIES.min(rows - done) as usize];
                 write_nulls(writer, &levels, &levels)
             });
         }
-        let entries =
-            group.metadata().columns().get(mapping.column).ok_or_else(misfit)?.num_values();
+        let column = group.metadata().columns().get(mapping.column).ok_or_else(misfit)?;
+        let (entries, defined) = (column.num_values(), column.column_descr().max_def_level());
         let batch_rows =
             (rows.saturating_mul(BATCH_ENTRIES) / entries.max(1)).clamp(1, BATCH_ENTRIES);
         let reader = group.get_column_reader(mapping.column)?;
-        let chunk = Chunk { mapping, rows: rows as usize, batch_rows: batch_rows as usize };
+        let chunk =
+            Chunk { mapping, kept, defined, rows: rows as usize, batch_rows: batch_rows as usize };
         if !chunk.mapping.has_values {
             return match reader {
                 R::BoolColumnReader(it) => chunk.copy_levels(it, writer),
@@ -215,13 +237,16 @@ fn write_nulls(
 }
 
 /// One column of one row group of an input.
-struct Chunk {
+struct Chunk<'a> {
     mapping: Mapping,
+    kept: Option<&'a KeptRows>,
+    /// The input's definition level of a value that is not null.
+    defined: i16,
     rows: usize,
     batch_rows: usize,
 }
 
-impl Chunk {
+impl Chunk<'_> {
     fn copy<Old: DataType, New: DataType>(
         &self,
         reader: ColumnReaderImpl<Old>,
@@ -267,10 +292,16 @@ impl Chunk {
             // The reader gives no levels that can only be 0.
             definitions.resize(entries, 0);
             repetitions.resize(entries, 0);
+            let first = rows;
             rows += repetitions.iter().filter(|it| **it == 0).count();
+            if let Some(kept) = self.kept {
+                kept.retain(first, self.defined, &mut values, [&mut definitions, &mut repetitions]);
+            }
             let translated = self.mapping.translate(&mut definitions, &mut repetitions);
             translated.ok_or_else(|| invalid("a definition level is out of range"))?;
-            each(&mut values, &definitions, &repetitions)?;
+            if !definitions.is_empty() {
+                each(&mut values, &definitions, &repetitions)?;
+            }
             values.clear();
             definitions.clear();
             repetitions.clear();

@@ -126,6 +126,17 @@ fn a_snapshot_stays_for_the_minimum_age_after_it_was_current() {
 }
 
 #[test]
+fn the_snapshots_before_a_removal_of_rows_wait_for_no_group() {
+    for (operation, first) in [("replace", 1), ("overwrite", 2)] {
+        let mut table = Metadata::default();
+        grow(&mut table, 4, AGE_MS / 2, OURS, 0);
+        table.snapshots[1].summary =
+            Properties::from([("operation".into(), operation.into())]).into();
+        assert_eq!(expire(&mut table, Some(HOUR_MS))[0], first);
+    }
+}
+
+#[test]
 fn tags_branches_and_staged_snapshots_stay() {
     let mut table = Metadata::default();
     set(&mut table, "min-snapshots-to-keep", 2);

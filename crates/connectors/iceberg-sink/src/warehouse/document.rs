@@ -2,16 +2,16 @@
 //!
 //! Such a table has one partition spec, no sort order and no rollback.
 
+use super::versions::logged_count;
 use crate::catalog::NewTable;
 use crate::metadata::{LogEntry, Metadata, Reference, Snapshot};
 use crate::offsets::KEY_PREFIX;
+use crate::retention::schemas::{self, id_of};
 use headwater_connector::{Json, Properties, json};
 use serde::{Deserialize, Serialize};
 
 /// The property that marks a built-in table, with the version of its rules.
 const FORMAT: (&str, &str) = ("headwater.catalog.version", "1");
-/// The metadata log names so many earlier versions. All of them still exist.
-const LOGGED_MAX: usize = 9;
 /// Iceberg numbers partition fields from 1,000.
 const NO_PARTITION_ID: i32 = 999;
 
@@ -83,14 +83,16 @@ impl Change {
         now_ms: i64,
     ) -> Result<Metadata, String> {
         let mut table = base.clone();
+        table.last_updated_ms = now_ms.max(base.last_updated_ms);
         let log = table.metadata_log.get_or_insert_default();
         log.push(LogEntry { metadata_file: base_file, timestamp_ms: base.last_updated_ms });
-        log.drain(..log.len().saturating_sub(LOGGED_MAX));
-        table.last_updated_ms = now_ms.max(base.last_updated_ms);
+        let ages = log.iter().rev().map(|it| table.last_updated_ms.saturating_sub(it.timestamp_ms));
+        log.drain(..log.len().saturating_sub(logged_count(ages)));
         for update in &self.updates {
             update.apply(&mut table)?;
         }
         table.current_snapshot_id = table.refs.get("main").map(|it| it.snapshot_id);
+        schemas::trim(&mut table);
         check(&table).map(|()| table)
     }
 }
@@ -143,20 +145,8 @@ fn add_snapshot(table: &mut Metadata, new: Snapshot) -> Result<(), String> {
     Ok(())
 }
 
-fn id_of(schema: &Json) -> Option<i32> {
-    schema.get("schema-id")?.as_i64()?.try_into().ok()
-}
-
-fn last_field_id(part: &Json) -> i32 {
-    let of_member = |(name, value): (&String, &Json)| match name.as_str() {
-        "id" | "element-id" | "key-id" | "value-id" => i32::deserialize(value).unwrap_or(0),
-        _ => last_field_id(value),
-    };
-    match part {
-        Json::Array(items) => items.iter().map(last_field_id).max().unwrap_or(0),
-        Json::Object(members) => members.iter().map(of_member).max().unwrap_or(0),
-        _ => 0,
-    }
+fn last_field_id(schema: &Json) -> i32 {
+    schemas::field_ids(schema).into_iter().max().unwrap_or(0)
 }
 
 /// The first version of a table.

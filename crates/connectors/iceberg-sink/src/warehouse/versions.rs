@@ -14,11 +14,23 @@ use std::collections::BTreeMap;
 
 /// The newest versions always stay. All writers of a table rely on this number, so no release may lower it.
 const KEPT_MIN: u64 = 10;
-/// Up to this count, a replaced version stays for [`AGE_MIN_MS`], because a reader may just have taken the hint.
+/// Up to this count, a replaced version stays for [`AGE_MIN_MS`].
 const KEPT_MAX: u64 = 100;
-const AGE_MIN_MS: i64 = 60_000;
+/// The metadata log goes back so far. DuckDB looks there for the version at the start of its transaction.
+const LOGGED_MS: i64 = 15 * 60_000;
+/// A reader may just have taken a version from the hint or the log.
+const AGE_MIN_MS: i64 = LOGGED_MS + 60_000;
+/// A temporary file of this age is left from a kill.
+const TEMPORARY_MS: i64 = 60_000;
 /// The limit of attempts while other writers commit.
 const TRIES_MAX: usize = 4;
+
+/// The count of earlier versions that the metadata log may name, because they still exist. `ages_ms` begins with the
+/// newest one.
+pub(super) fn logged_count(ages_ms: impl Iterator<Item = i64>) -> usize {
+    let young = ages_ms.take_while(|it| *it < LOGGED_MS).count();
+    (young + 1).clamp(KEPT_MIN as usize - 1, KEPT_MAX as usize - 1)
+}
 
 /// The operations that the versions need of a store. A failed write may still take effect, even later.
 #[async_trait]
@@ -71,14 +83,15 @@ impl Listing {
     /// The files to remove. Their age is measured with the store's own clock.
     fn outdated(&self) -> Vec<&Listed> {
         let Some((newest, last)) = self.versions.last_key_value() else { return Vec::new() };
-        let is_old = |it: &Listed| last.modified_ms.saturating_sub(it.modified_ms) >= AGE_MIN_MS;
+        let age_ms = |it: &Listed| last.modified_ms.saturating_sub(it.modified_ms);
+        let is_old = |it: &Listed| age_ms(it) >= AGE_MIN_MS;
         let is_outdated = |number: &u64| match newest - number {
             ..KEPT_MIN => false,
             KEPT_MIN..KEPT_MAX => self.versions.get(&(number + 1)).is_none_or(is_old),
             _ => true,
         };
         let versions = self.versions.iter().filter(|it| is_outdated(it.0)).map(|it| it.1);
-        versions.chain(self.temporary.iter().filter(|it| is_old(it))).collect()
+        versions.chain(self.temporary.iter().filter(|it| age_ms(it) >= TEMPORARY_MS)).collect()
     }
 }
 

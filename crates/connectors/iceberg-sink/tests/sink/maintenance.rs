@@ -1,5 +1,9 @@
 //! Merges and cleanups of a table in the built-in catalog.
 
+mod age;
+mod clock;
+mod missing;
+mod old_rows;
 mod outages;
 mod reader;
 mod seeded;
@@ -24,6 +28,8 @@ pub struct Lake {
     warehouse: tempfile::TempDir,
     directory: PathBuf,
     pairs: String,
+    /// The topic's settings, each below `headwater.iceberg.`.
+    topic: String,
 }
 
 pub struct Writer {
@@ -35,12 +41,17 @@ pub struct Writer {
 impl Lake {
     pub fn new(pairs: &str) -> Self {
         let warehouse = tempfile::tempdir().unwrap();
-        Self { directory: warehouse.path().join("db/t"), warehouse, pairs: pairs.to_owned() }
+        let directory = warehouse.path().join("db/t");
+        Self { directory, warehouse, pairs: pairs.to_owned(), topic: String::new() }
+    }
+
+    fn with_topic(self, pairs: &str) -> Self {
+        Self { topic: pairs.to_owned(), ..self }
     }
 
     pub async fn open(&self, partition: usize) -> Result<Writer, Error> {
         let settings = built_in(self.warehouse.path().to_str().unwrap(), &self.pairs);
-        Writer::open(&settings, partition).await
+        Writer::open(&of_topic(&settings, &self.topic), partition).await
     }
 
     /// The newest version. After a kill the version hint may be behind it.
@@ -70,13 +81,42 @@ impl Lake {
     }
 
     fn ids(&self) -> Vec<i64> {
-        let mut reader = reader::Reader::default();
+        let mut reader = match self.topic.contains("retention") {
+            true => reader::Reader::allowing_removals(),
+            false => reader::Reader::default(),
+        };
         reader.scan(&self.head());
         let mut ids =
             Vec::from_iter(reader.rows.values().flatten().map(|it| it["id"].as_i64().unwrap()));
         ids.sort_unstable();
         ids
     }
+}
+
+/// Makes it the connector of a topic with these settings, each below `headwater.iceberg.`.
+fn of_topic(settings: &Settings, pairs: &str) -> Settings {
+    let mut given = settings.given().clone();
+    for pair in pairs.split_whitespace().chain(["topic.id=topic"]) {
+        let (name, value) = pair.split_once('=').unwrap();
+        given.insert(format!("headwater.iceberg.{name}"), value.to_owned());
+    }
+    Settings::parse(IcebergSink::default().settings(), &given).unwrap()
+}
+
+impl Mock {
+    async fn open_topic(&self, pairs: &str, topic: &str) -> Writer {
+        let (context, settings) =
+            (SinkContext::default(), of_topic(&settings(self.port, pairs), topic));
+        let opened = open_in(context.clone(), self.sink(), &settings, StartReason::Continued).await;
+        Writer { task: opened.unwrap().0, progress: context.progress, next: 0 }
+    }
+}
+
+/// A record with an id and a timestamp.
+fn timed(id: i64, time_ms: i64) -> Record {
+    let mut record = from_json(id, &format!(r#"{{"id": {id}}}"#));
+    record.timestamp = Some(time_ms);
+    record
 }
 
 impl Writer {
@@ -100,7 +140,8 @@ impl Writer {
     }
 
     fn warning(&self) -> String {
-        self.progress.all().get("maintenance_warning").map(Json::to_string).unwrap_or_default()
+        let warning = self.progress.all().remove("maintenance_warning").unwrap_or_default();
+        warning.as_str().unwrap_or_default().to_owned()
     }
 
     async fn commit(&mut self, offsets: Range<i64>) {
@@ -222,6 +263,7 @@ async fn a_damaged_data_file_is_named_and_the_others_are_merged() {
         writer.settle().await.unwrap();
         assert!(writer.warning().contains(victim.to_str().unwrap()), "{}", writer.warning());
         assert_eq!([writer.fact("merged_files"), writer.fact("maintenance_failures")], [44, 1]);
+        assert_eq!(writer.progress.all()["damaged_files"], 1);
         writer.commit(45..46).await;
         fs::write(&victim, whole).unwrap();
         assert_eq!(lake.ids(), Vec::from_iter(0..46));

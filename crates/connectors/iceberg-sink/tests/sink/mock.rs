@@ -26,6 +26,8 @@ pub struct State {
     pub cannot_vend: bool,
     /// The docs of columns are not stored.
     pub drops_docs: bool,
+    /// The catalog knows the update `remove-schemas`.
+    pub removes_schemas: bool,
     /// The objects of the bucket `lake`, by their location.
     pub objects: BTreeMap<String, Vec<u8>>,
     /// The bucket honours `If-None-Match`.
@@ -212,6 +214,13 @@ impl State {
                 let status = match body.is_empty() {
                     true => 200,
                     false if !self.refusals.is_empty() => self.refusals.pop().unwrap(),
+                    false if request["updates"][0]["action"] == "remove-schemas" => {
+                        let ids = request["updates"][0]["schema-ids"].as_array().unwrap();
+                        let schemas = table["schemas"].as_array_mut().unwrap();
+                        schemas
+                            .retain(|it| !(self.removes_schemas && ids.contains(&it["schema-id"])));
+                        if self.removes_schemas { 200 } else { 400 }
+                    }
                     false if model::apply(table, &request) => {
                         self.false_status.take().unwrap_or(200)
                     }

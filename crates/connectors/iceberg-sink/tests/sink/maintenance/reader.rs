@@ -10,6 +10,7 @@ use std::path::PathBuf;
 /// It reads each file once, because files never change.
 #[derive(Default)]
 pub struct Reader {
+    allows_removals: bool,
     scans: BTreeMap<i64, Scan>,
     entries: BTreeMap<PathBuf, Vec<Avro>>,
     /// The rows of each data file.
@@ -37,6 +38,10 @@ fn number(record: &Avro, name: &str) -> Option<i64> {
 }
 
 impl Reader {
+    pub fn allowing_removals() -> Self {
+        Self { allows_removals: true, ..Self::default() }
+    }
+
     /// All files that the table's snapshots use. It calls `check` with the rows of each snapshot that is new to it.
     pub fn used(&mut self, table: &Json, mut check: impl FnMut(Vec<&Json>)) -> BTreeSet<PathBuf> {
         let mut used = BTreeSet::new();
@@ -107,11 +112,16 @@ impl Reader {
         for (name, count) in &summary {
             assert_eq!(snapshot["summary"][name], count.to_string(), "{name}");
         }
-        assert_eq!(
-            snapshot["summary"]["operation"],
-            if deleted.is_empty() { "append" } else { "replace" }
-        );
-        assert!(deleted.is_empty() || summary["added-records"] == summary["deleted-records"]);
+        let operation = match (summary.get("added-records"), summary.get("deleted-records")) {
+            (_, None) => "append",
+            (added, deleted) if added == deleted || !self.allows_removals => {
+                assert_eq!(added, deleted);
+                "replace"
+            }
+            (None, _) => "delete",
+            _ => "overwrite",
+        };
+        assert_eq!(snapshot["summary"]["operation"], operation);
         if let Some(parent) =
             snapshot["parent-snapshot-id"].as_i64().and_then(|it| self.scans.get(&it))
         {
