@@ -7,7 +7,7 @@ use crate::connector_config::Checked;
 use headwater_client::admin::TopicListing;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
 use headwater_operations::internal::iceberg::{
-    MARKER, TableSettings, connector_name, dead_letter_topic, table_name,
+    HISTORY, MARKER, RETENTION, TableSettings, connector_name, dead_letter_topic, table_name,
 };
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ pub(super) const CLASS: &str = "org.apache.iceberg.connect.IcebergSinkConnector"
 pub(super) const TABLES: &str = "iceberg.tables";
 /// The connector has this setting while its topic is a read-only copy. The change restarts the tasks, which then wait.
 pub(crate) const HELD: &str = "headwater.iceberg.held";
+/// The connector has this setting beside a retention, because the rows of a compacted topic must stay.
+const COMPACTED: &str = "headwater.iceberg.compacted";
 const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 
 const NAMESPACE: Setting =
@@ -99,6 +101,14 @@ impl TableRules {
         set("iceberg.tables.replace-null-with-default", "false");
         let interval_ms = (settings.target_lag_ms / 2).min(i32::MAX.unsigned_abs().into());
         set("iceberg.control.commit.interval-ms", &interval_ms.to_string());
+        for (name, value) in [(HISTORY, settings.history_ms), (RETENTION, settings.retention_ms)] {
+            if let Some(millis) = value {
+                set(name, &millis.to_string());
+            }
+        }
+        if settings.retention_ms.is_some() && settings.is_compacted {
+            set(COMPACTED, "true");
+        }
         if !settings.partition_spec.trim().is_empty() {
             // A topic's owner must not reach the worker's config providers.
             let spec = settings.partition_spec.replace("${", "$ {");

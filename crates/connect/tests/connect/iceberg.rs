@@ -74,7 +74,11 @@ pub async fn create(admin: &AdminClient, topic: &str, mode: &str) {
 }
 
 pub async fn set_mode(admin: &AdminClient, topic: &str, mode: &str) {
-    let (name, operation) = ("headwater.iceberg.mode".into(), ConfigOperation::Set(mode.into()));
+    set(admin, topic, "headwater.iceberg.mode", mode).await;
+}
+
+async fn set(admin: &AdminClient, topic: &str, name: &str, value: &str) {
+    let (name, operation) = (name.into(), ConfigOperation::Set(value.into()));
     let resources = [(ConfigResource::topic(topic), vec![ConfigChange { name, operation }])].into();
     let altered = admin.alter_configs(AlterConfigs { resources, validate_only: false }).await;
     assert!(altered.values().all(Result::is_ok));
@@ -137,6 +141,29 @@ async fn the_setting_starts_changes_and_stops_the_sink() {
     until(has_bytes, true).await;
     set_mode(&admin, "orders", "disabled").await;
     until_connectors(&worker, json!([])).await;
+    worker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_task_gets_the_topics_history_retention_and_compaction() {
+    let (broker, table) = (broker(), Table::default());
+    let admin = admin(&broker);
+    create(&admin, "orders", "key_value").await;
+    let worker = worker(&broker, CATALOG).with(table.clone()).start().await.unwrap();
+    let given = async || {
+        let config = table.0.lock().0.clone();
+        let get = |name| config.get(&format!("headwater.iceberg.{name}")).map_or("-", |it| it);
+        ["history.ms", "retention.ms", "compacted"].map(get).join(" ")
+    };
+    for (name, value, expected) in [
+        ("headwater.iceberg.history.ms", "5", "5 - -"),
+        ("headwater.iceberg.retention.ms", "7", "5 7 -"),
+        ("cleanup.policy", "delete,compact", "5 7 true"),
+        ("headwater.iceberg.retention.ms", "-1", "5 - -"),
+    ] {
+        set(&admin, "orders", name, value).await;
+        until(&given, expected.to_owned()).await;
+    }
     worker.shutdown().await;
 }
 

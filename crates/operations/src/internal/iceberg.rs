@@ -21,6 +21,11 @@ pub const MARKER: &str = "headwater.iceberg.topic.id";
 pub(crate) const MODE: &str = "headwater.iceberg.mode";
 const PARTITION_SPEC: &str = "headwater.iceberg.partition.spec";
 const TARGET_LAG: &str = "headwater.iceberg.target.lag.ms";
+/// The topic's setting for the age of its table's snapshots. Its connector has it under the same name.
+pub const HISTORY: &str = "headwater.iceberg.history.ms";
+/// The same for the age of the rows.
+pub const RETENTION: &str = "headwater.iceberg.retention.ms";
+const CLEANUP_POLICY: &str = "cleanup.policy";
 const MIRRORED: &str = "headwater.iceberg.mirrored";
 const DEFAULT_TARGET_LAG_MS: u64 = 60_000;
 
@@ -49,6 +54,15 @@ pub struct TableSettings {
     pub partition_spec: String,
     /// The table may be so far behind.
     pub target_lag_ms: u64,
+    /// The value of [`HISTORY`], unless the table keeps its own.
+    #[serde(skip)]
+    pub history_ms: Option<u64>,
+    /// The value of [`RETENTION`], unless the rows stay.
+    #[serde(skip)]
+    pub retention_ms: Option<u64>,
+    /// The topic's `cleanup.policy` has `compact`.
+    #[serde(skip)]
+    pub is_compacted: bool,
     /// A mirror has copied the settings.
     #[serde(skip)]
     pub is_mirrored: bool,
@@ -57,11 +71,14 @@ pub struct TableSettings {
 impl TableSettings {
     fn of(entries: &[ConfigEntry]) -> Option<Self> {
         let get = |name: &str| entries.iter().find(|it| it.name == name)?.value.clone();
-        let target_lag_ms = get(TARGET_LAG).and_then(|it| it.parse().ok());
+        let millis = |name| get(name)?.trim().parse().ok();
         Some(Self {
             mode: get(MODE).filter(|it| it != "disabled")?,
             partition_spec: get(PARTITION_SPEC).unwrap_or_default(),
-            target_lag_ms: target_lag_ms.unwrap_or(DEFAULT_TARGET_LAG_MS),
+            target_lag_ms: millis(TARGET_LAG).unwrap_or(DEFAULT_TARGET_LAG_MS),
+            history_ms: millis(HISTORY),
+            retention_ms: millis(RETENTION),
+            is_compacted: get(CLEANUP_POLICY).is_some_and(|it| it.contains("compact")),
             is_mirrored: get(MIRRORED).is_some_and(|it| it == "true"),
         })
     }
@@ -210,7 +227,8 @@ pub async fn settings(
     admin: &AdminClient,
     topics: &[String],
 ) -> BTreeMap<String, Result<Option<TableSettings>, AdminError>> {
-    let names = Vec::from([MODE, PARTITION_SPEC, TARGET_LAG, MIRRORED].map(str::to_owned));
+    let names = [MODE, PARTITION_SPEC, TARGET_LAG, HISTORY, RETENTION, CLEANUP_POLICY, MIRRORED];
+    let names = Vec::from(names.map(str::to_owned));
     let mut all = BTreeMap::new();
     for topics in topics.chunks(TOPICS_AT_ONCE) {
         let mut call = DescribeConfigs::default();

@@ -56,6 +56,9 @@ configs! {
     List "follower.replication.throttled.replicas" = "", ThrottledReplicas,
         Medium, ClusterWide, Works:
         "Replicas whose catching up is throttled, as partition:broker pairs, or `*` for all.";
+    Long "headwater.iceberg.history.ms" = "-1", AtLeast(-1), Low, ClusterWide, Works, own:
+        "How long the Iceberg table keeps a replaced snapshot. A longer history makes each commit \
+         larger. With -1 the table keeps its own, which is one hour for a new table.";
     Boolean "headwater.iceberg.mirrored" = "false", Any, Low, ClusterWide, Works, own:
         "A mirror sets it when it copies the other `headwater.iceberg.*` settings. The table then \
          waits until the topic takes writes.";
@@ -68,6 +71,9 @@ configs! {
     String "headwater.iceberg.partition.spec" = "", Any, Medium, ClusterWide, Works, own:
         "The partitions of a new Iceberg table, such as `day(_kafka.timestamp)`. Without it the \
          table is unpartitioned.";
+    Long "headwater.iceberg.retention.ms" = "-1", AtLeast(-1), Medium, ClusterWide, Works, own:
+        "Rows of the Iceberg table are removed when their record's timestamp is this old; -1 keeps \
+         them. It needs the built-in catalog, and a topic that is not compacted.";
     Long "headwater.iceberg.target.lag.ms" = "60000", AtLeast(1000), Medium, ClusterWide, Works, own:
         "How far the Iceberg table may be behind the topic. The sink commits twice in this time.";
     Int "index.interval.bytes" = "4096", AtLeast(0), Medium, ClusterWide, Works:

@@ -124,6 +124,15 @@ fn segment_bytes_must_not_be_below_the_configured_minimum() {
 }
 
 #[test]
+fn a_tables_history_and_retention_are_milliseconds_or_minus_one() {
+    for name in ["headwater.iceberg.history.ms", "headwater.iceberg.retention.ms"] {
+        let code = |value| answer(ConfigResourceKind::Topic, "t", &[(name, value)]).map(|it| it.0);
+        assert_eq!(["-1", "0", "9223372036854775807"].map(code), [None; 3]);
+        assert_eq!(["-2", "7d"].map(code), [Some(ErrorCode::InvalidConfig); 2]);
+    }
+}
+
+#[test]
 fn a_wrong_partition_spec_is_refused_unless_it_is_stored() {
     let (name, kind) = ("headwater.iceberg.partition.spec", ConfigResourceKind::Topic);
     for spec in ["", "region, day(_kafka.timestamp)", "(bucket(16, id))"] {
