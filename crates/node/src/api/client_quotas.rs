@@ -50,9 +50,9 @@ pub(super) fn describe(
     })
 }
 
-/// Returns the parts of a quota entity (user, client id, IP) as pairs of type and name.
+/// Returns the parts of a quota entity as pairs of type and name, in the order of Kafka's responses.
 fn parts(entity: &QuotaEntity) -> impl Iterator<Item = (&'static str, &str)> {
-    let all = [(USER, &entity.user), (CLIENT_ID, &entity.client_id), (IP, &entity.ip)];
+    let all = [(CLIENT_ID, &entity.client_id), (IP, &entity.ip), (USER, &entity.user)];
     all.into_iter().filter_map(|(kind, name)| Some((kind, name.as_deref()?)))
 }
 
@@ -77,12 +77,23 @@ fn entry((entity, values): (&QuotaEntity, &BTreeMap<QuotaKey, f64>)) -> EntryDat
         entity_name: (!name.is_empty()).then(|| name.into()),
         ..Default::default()
     });
-    let values = values.iter().map(|(key, &value)| ValueData {
+    let values = in_kafkas_order(values).into_iter().map(|(key, value)| ValueData {
         key: key.name().into(),
         value,
         ..Default::default()
     });
     EntryData { entity: entity.collect(), values: values.collect(), ..Default::default() }
+}
+
+/// Kafka lists an entity's quotas in the order of a Java `HashMap`, and the tests of some clients rely on that. The map
+/// grows with the fourth quota, which changes the order.
+fn in_kafkas_order(values: &BTreeMap<QuotaKey, f64>) -> Vec<(QuotaKey, f64)> {
+    use QuotaKey::{Connection, Fetch, Mutation, Produce, Request};
+    let order = match values.len() {
+        ..4 => [Fetch, Mutation, Request, Produce, Connection],
+        _ => [Produce, Fetch, Mutation, Request, Connection],
+    };
+    order.into_iter().filter_map(|key| Some((key, *values.get(&key)?))).collect()
 }
 
 /// The canonical form of an IP address.
@@ -158,12 +169,10 @@ fn respond(
     outcomes: impl Iterator<Item = Refusal>,
 ) -> AlterClientQuotasResponse {
     let entries = request.entries.iter().zip(outcomes).map(|(entry, (error, error_message))| {
-        ResponseEntryData {
-            error_code: error.code(),
-            error_message,
-            entity: entry.entity.clone(),
-            ..Default::default()
-        }
+        // As in Kafka, the client id comes before the user.
+        let mut entity = entry.entity.clone();
+        entity.sort_by_key(|part| *part.entity_type != *CLIENT_ID);
+        ResponseEntryData { error_code: error.code(), error_message, entity, ..Default::default() }
     });
     AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
 }

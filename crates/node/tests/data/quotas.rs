@@ -295,3 +295,26 @@ fn each_entity_has_its_own_outcome_and_filters_find_it() {
         );
     }
 }
+
+/// The expected orders are those of `ClientQuotasImage.describe` in Apache Kafka 4.3.1.
+#[test]
+fn responses_list_entities_and_quotas_in_kafkas_order() {
+    let [fetch, time, mutate] =
+        ["consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
+    let mut broker = broker_with_topic(&[]);
+    for (key, expected) in [
+        (PRODUCE, &[PRODUCE][..]),
+        (fetch, &[fetch, PRODUCE]),
+        (time, &[fetch, time, PRODUCE]),
+        (mutate, &[PRODUCE, fetch, mutate, time]),
+    ] {
+        let entries = vec![entry(&[("user", Some("u")), ("client-id", Some("c"))], key, Some(1e6))];
+        let altered =
+            broker.request(1, &AlterClientQuotasRequest { entries, ..Default::default() });
+        assert_eq!(&*altered.entries[0].entity[0].entity_type, "client-id");
+        let found = broker.request(0, &DescribeClientQuotasRequest::default()).entries.unwrap();
+        let types = Vec::from_iter(found[0].entity.iter().map(|it| &*it.entity_type));
+        assert_eq!(types, ["client-id", "user"]);
+        assert_eq!(Vec::from_iter(found[0].values.iter().map(|it| &*it.key)), expected);
+    }
+}
