@@ -66,6 +66,12 @@ pub struct Record {
     /// repeated for each.
     #[doc(hidden)]
     pub former_keys: Vec<Data>,
+    /// The content of the key's bytes, for a topic's Iceberg table. It is null if they cannot be decoded.
+    #[doc(hidden)]
+    pub decoded_key: Data,
+    /// The record of such a table had a value in Kafka. So it is no tombstone, even if that value is a null.
+    #[doc(hidden)]
+    pub has_value_bytes: bool,
 }
 
 impl Data {
@@ -124,6 +130,8 @@ impl Record {
             origin: None,
             template: None,
             former_keys: Vec::new(),
+            decoded_key: Data::NULL,
+            has_value_bytes: false,
         }
     }
 }

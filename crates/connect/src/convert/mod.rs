@@ -3,6 +3,7 @@
 //! A converter does its work by name once for each schema, and then only by position.
 
 mod access;
+mod any_key;
 mod apicurio;
 mod body;
 mod by_schema;
@@ -19,6 +20,7 @@ mod text;
 mod window;
 mod writer;
 
+pub(crate) use any_key::KeyDecoder;
 pub(crate) use header::HeaderConverter;
 pub(crate) use headwater_registry_client::Part;
 pub(crate) use json::DEFAULTS as REPLACES_NULL;

@@ -12,7 +12,7 @@ use headwater_formats::framing::{self, SchemaId};
 use headwater_formats::{Codec, ProtobufNulls, Schema, schema_text};
 use headwater_registry_client::internal::RuleCheck;
 use headwater_registry_client::{
-    Definition, ParsedSchema, RegistryClient, RegistryError, SchemaType,
+    Definition, Deleted, ParsedSchema, RegistryClient, RegistryError, SchemaType,
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -63,7 +63,7 @@ const PRECISE: Setting = flag(
     "A sink gets Protobuf's times as `int64` of microseconds, `google.protobuf.Struct` as JSON text, and extensions as fields.",
 )
 .or("false");
-const KEEPS_ALL: Setting = flag(
+pub(super) const KEEPS_ALL: Setting = flag(
     "keep.all.values",
     "Only for an Iceberg sink with `iceberg.tables.exact-values` and no SMT. It also gets the values that Connect's types cannot hold, such as undeclared members.",
 )
@@ -368,6 +368,22 @@ impl RegistryConverter {
         let parsed = self.client.schema_in(subject, id).await?;
         need_schema(&self.guard, &self.client, subject, id, topic).await?;
         Ok(parsed)
+    }
+
+    /// Fetches the schema. Returns false if its only subjects are those of values, or of other topics' keys.
+    pub(super) async fn is_for_keys(
+        &self,
+        topic: &str,
+        id: SchemaId,
+    ) -> Result<bool, ConvertError> {
+        let own = format!("{topic}-key");
+        self.schema(&own, id, topic).await?;
+        let SchemaId::Id(id) = id else { return Ok(true) };
+        let subjects = self.client.subjects_of(&own, id, Deleted::Included).await;
+        let is_of_topic = |it: &str| it.ends_with("-key") || it.ends_with("-value");
+        // A subject may begin with its context.
+        let fits = |it: &String| it.rsplit(':').next() == Some(&own) || !is_of_topic(it);
+        Ok(subjects.is_ok_and(|all| all.iter().any(fits)))
     }
 
     fn subject(&self, topic: &str, name: Option<&str>) -> Result<String, ConvertError> {

@@ -4,9 +4,11 @@ use super::environment::below;
 use super::guard::Guard;
 use super::registry;
 use crate::connector_config::Checked;
-use crate::convert::{ConvertError, Converter, HeaderConverter, Part, for_reading};
+use crate::convert::{ConvertError, Converter, HeaderConverter, KeyDecoder, Part, for_reading};
+use crate::iceberg::is_managed;
 use bytes::Bytes;
 use headwater_connector::{ByteString, Data, Finding, Header, Origin, Properties, Record};
+use headwater_formats::Value;
 use headwater_formats::internal::lossy_utf8;
 use headwater_transforms::Chain;
 use std::sync::Arc;
@@ -129,6 +131,8 @@ pub(crate) struct Pipeline {
     value: Step<Converter>,
     header: Step<HeaderConverter>,
     chain: Chain,
+    /// Only the connector of a topic's table has it.
+    keys: Option<KeyDecoder>,
 }
 
 impl Pipeline {
@@ -153,7 +157,12 @@ impl Pipeline {
         let names = ("header.converter", "HEADER_CONVERTER", SIMPLE);
         let header = Step::new(names, both, checked, HeaderConverter::new);
         let chain = checked.keep(Chain::new(config));
-        Some(Self { key: key?, value: value?, header: header?, chain: chain? })
+        let keys = is_managed(config).then(|| {
+            let mut properties = Properties::new();
+            registry::inherit(worker, &mut properties, registry::Origin::Worker);
+            KeyDecoder::new(properties)
+        });
+        Some(Self { key: key?, value: value?, header: header?, chain: chain?, keys })
     }
 
     /// Makes the converters ask the guard before they use a subject. Another registry checks its own logins.
@@ -271,6 +280,7 @@ impl Pipeline {
             step.converter.read_headers(raw.headers().map(|it| (it.key, it.value)));
         }
         let (key, value) = raw.clone().into_parts();
+        let has_value_bytes = value.is_some();
         let key = match self.key.converter.decode(topic, key.as_ref()).await {
             Ok(key) => key,
             Err(error) => {
@@ -283,6 +293,12 @@ impl Pipeline {
         let value = self.value.converter.decode(topic, value.as_ref()).await;
         let value = value.map_err(|error| self.value.fault(&error))?;
         let mut record = Record::new(topic.clone(), key, value);
+        if let Some(keys) = &mut self.keys {
+            record.has_value_bytes = has_value_bytes;
+            if let Value::Bytes(key) = &record.key.value {
+                record.decoded_key = keys.decode(topic, key).await;
+            }
+        }
         for header in raw.headers() {
             let name = lossy_utf8(header.key);
             let bytes = header.value.map(Bytes::copy_from_slice);
@@ -301,7 +317,7 @@ impl Pipeline {
 mod tests {
     use super::*;
     use headwater_connector::internal::Template;
-    use headwater_formats::{Schema, SchemaBuilder, Type, Value};
+    use headwater_formats::{Schema, SchemaBuilder, Type};
 
     fn pipeline(settings: &[(&str, &str)]) -> Pipeline {
         let both: Properties =
