@@ -1,7 +1,7 @@
 //! Derives columns from records, and changes a schema so that a record fits.
 
 use crate::convert::{is_unsigned, time_unit};
-use crate::exact::grown;
+use crate::exact::{Changes, grown};
 use crate::item::{Item, Rules, is_same_in_any_case};
 use crate::layout::Layout;
 use crate::metadata::Spec;
@@ -30,6 +30,7 @@ impl Evolution {
                 &layout.spec,
                 item,
                 Rules { converts: layout.converts, ..rules },
+                layout.changes,
             );
         }
         let (mut row, fields) = (layout.row.clone(), layout.row.count());
@@ -42,7 +43,7 @@ impl Evolution {
     pub fn first_row(item: Item<'_>, rules: Rules) -> Result<Field, FormatError> {
         let mut row = Field { is_required: true, ..Field::new("table", Kind::Struct, Vec::new()) };
         if rules.is_exact {
-            row = grown(&row, &Spec::default(), item, rules)?;
+            row = grown(&row, &Spec::default(), item, rules, Changes::default())?;
         } else {
             row.children = Self { rules, fields: 0 }.fields_of(item, 0)?;
             check_paths(&row, "", &mut BTreeSet::new())?;

@@ -12,7 +12,11 @@ use std::sync::LazyLock;
 pub(crate) const KAFKA_COLUMN: &str = "_kafka";
 /// The fields of `_kafka` that only a topic's table has.
 pub(crate) const GENERATION: &str = "generation";
+/// A recreated topic starts at a multiple of it. The generations between are those of single partitions.
+pub(crate) const GENERATIONS_PER_TOPIC: i64 = 1000;
 pub(crate) const KIND: &str = "kind";
+/// The JSON of a key that has a schema. Unlike the key's bytes, it stays the same under a new schema.
+pub(crate) const CANONICAL_KEY: &str = "canonical_key";
 
 /// The settings that turn records into rows.
 #[derive(Clone, Copy, Default)]
@@ -59,6 +63,8 @@ pub(crate) enum Item<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct TopicRow {
     pub generation: i64,
+    /// The decoded key gets columns.
+    pub has_key: bool,
 }
 
 /// The schemas of `partition`, `timestamp` and `headers`.
@@ -73,6 +79,12 @@ static KAFKA: LazyLock<Result<[Schema; 3], FormatError>> = LazyLock::new(|| {
 impl<'a> Item<'a> {
     pub fn row(record: &'a Record, rules: Rules) -> Self {
         if rules.has_envelope { Self::Envelope(record, None) } else { Self::of(&record.value) }
+    }
+
+    /// The same row without its decoded key, if it has one. A key that fits no column must not cost the row.
+    pub fn without_key(self) -> Option<Self> {
+        let Self::Envelope(record, Some(topic)) = self else { return None };
+        topic.has_key.then_some(Self::Envelope(record, Some(TopicRow { has_key: false, ..topic })))
     }
 
     pub fn of(data: &'a Data) -> Self {
@@ -179,8 +191,11 @@ impl<'a> Item<'a> {
                 visit("headers", Item::Value(Some(list), &Value::Array(headers)))?;
                 let Some(topic) = topic else { return Ok(()) };
                 visit(GENERATION, Item::Value(None, &topic.generation.into()))?;
-                let kind = if record.value.value.is_null() { "tombstone" } else { "value" };
-                visit(KIND, Item::Value(None, &ByteString::from_static(kind).into()))
+                let is_tombstone = record.value.value.is_null() && !record.has_value_bytes;
+                let kind = if is_tombstone { "tombstone" } else { "value" };
+                visit(KIND, Item::Value(None, &ByteString::from_static(kind).into()))?;
+                let key = canonical(&record.decoded_key);
+                key.map_or(Ok(()), |it| visit(CANONICAL_KEY, Item::Value(None, &it)))
             }
         }
     }
@@ -204,6 +219,14 @@ impl<'a> Item<'a> {
         }
         Ok(found)
     }
+}
+
+fn canonical(key: &Data) -> Option<Value> {
+    const USUAL_BYTES: usize = 64;
+    key.schema.as_ref().filter(|_| !key.value.is_null())?;
+    let mut json = Vec::with_capacity(USUAL_BYTES);
+    crate::exact::put_json(Item::of(key), &mut json).ok()?;
+    Some(Bytes::from(json).into())
 }
 
 fn header(header: &Header) -> Result<Value, FormatError> {

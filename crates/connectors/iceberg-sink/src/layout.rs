@@ -6,17 +6,18 @@
 use crate::convert::{self, INT_DIGITS, LONG_DIGITS, can_convert, misfit};
 use crate::datum::{Datum, put_optional};
 use crate::evolve::{Evolution, double_name, needs_double, wider};
-use crate::exact::{Scope, count_fields};
+use crate::exact::{Changes, Scope, Size};
 use crate::item::{Item, Rules};
 use crate::metadata::Spec;
 use crate::partition::Apply;
 use crate::schema::{Field, Kind, decimal_bytes};
+use headwater_connector::Json;
 use headwater_connector::internal::Transform;
 use headwater_formats::{FormatError, Schema, Value};
 use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::errors::ParquetError;
 use parquet::schema::types::{Type, TypePtr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// A partition's values stand in each manifest, so they must be short.
 const PARTITION_BYTES_MAX: usize = 4096;
@@ -30,7 +31,10 @@ pub(crate) struct Layout {
     pub parts: Vec<Part>,
     /// See [`Rules::converts`].
     pub converts: bool,
-    fields: usize,
+    pub changes: Changes,
+    size: Size,
+    /// The cached fact `current_rows`.
+    pub current_rows: OnceLock<Option<Json>>,
 }
 
 /// A column of Parquet.
@@ -128,12 +132,24 @@ impl Layout {
             })
         });
         let parts = parts.collect::<Result<_, _>>()?;
-        let fields = count_fields(&row);
-        Ok(Self { row, schema_id, spec, parquet, leaves, parts, converts: false, fields })
+        let (size, changes) = (Size::of(&row), Changes::default());
+        Ok(Self {
+            row,
+            schema_id,
+            spec,
+            parquet,
+            leaves,
+            parts,
+            converts: false,
+            changes,
+            size,
+            current_rows: OnceLock::new(),
+        })
     }
 
-    pub fn converting(self, converts: bool) -> Self {
-        Self { converts, ..self }
+    /// Adds the facts of the table that its schema does not show.
+    pub fn of_table(self, converts: bool, changes: Changes) -> Self {
+        Self { converts, changes, ..self }
     }
 
     /// Fills `row`. If the schema may evolve, a record that calls for a change fails too.
@@ -144,8 +160,8 @@ impl Layout {
         row.partition.clear();
         row.key.clear();
         if rules.is_exact {
-            let scope =
-                Scope::of_row(item, Rules { converts: self.converts, ..rules }, self.fields);
+            let rules = Rules { converts: self.converts, ..rules };
+            let scope = Scope::of_row(item, rules, self.size, self.changes);
             row.put_exact_struct(&self.row, item, Levels::default(), &scope)?;
         } else {
             row.put_struct(&self.row, item, Levels::default(), rules)?;

@@ -1,5 +1,6 @@
 //! Iceberg's types, and their JSON.
 
+use crate::exact::is_optional_doc;
 use serde_json::{Value as Json, json};
 use std::fmt;
 use std::ops::Range;
@@ -186,11 +187,16 @@ impl Field {
         self.children.iter_mut().for_each(|it| it.assign_ids(last));
     }
 
-    /// A field below this one that has a doc here, but none in `stored`.
+    pub fn child(&self, name: &str) -> Option<&Self> {
+        self.children.iter().find(|it| it.name == name)
+    }
+
+    /// A field below this one that needs its doc, but has none in `stored`.
     pub fn lost_doc(&self, stored: &Self) -> Option<&Self> {
         self.children.iter().find_map(|child| {
             let stored = stored.children.iter().find(|it| it.id == child.id)?;
-            let is_lost = child.doc.is_some() && stored.doc.is_none();
+            let is_lost =
+                stored.doc.is_none() && child.doc.as_ref().is_some_and(|it| !is_optional_doc(it));
             if is_lost { Some(child) } else { child.lost_doc(stored) }
         })
     }

@@ -1,12 +1,14 @@
 //! One table as a task sees it: its metadata, its open files, and the offsets that it has.
 
-use crate::append::{ATTEMPTS_MAX, backoff};
-use crate::catalog::{Answer, Catalog, NewTable};
+mod current_rows;
+mod schema_change;
+
+use crate::catalog::{Catalog, NewTable};
 use crate::commit::{Commit, Positions, Step};
 use crate::config::Config;
 use crate::data_file::{DataFile, FileOptions, OpenFile};
 use crate::evolve::Evolution;
-use crate::exact::PROPERTY;
+use crate::exact::{Changes, PROPERTY};
 use crate::fence::FileId;
 use crate::item::{Item, Rules};
 use crate::layout::{Layout, Row};
@@ -17,7 +19,7 @@ use crate::schema::Field;
 use crate::store::{Store, read_only_property};
 use crate::warehouse::is_built_in;
 use headwater_connector::internal::Folders;
-use headwater_connector::{Error, Json, Properties, TopicPartition, json};
+use headwater_connector::{Error, Properties, TopicPartition, json};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -92,12 +94,13 @@ fn layout_of(table: &Metadata, scope: &Scope) -> Result<Layout, String> {
         .schema()
         .and_then(Field::parse_row)
         .ok_or("its schema has an unknown type, or is too deep")?;
+    let changes = Changes::new(&row, table.current_schema_id, table.schemas.len());
     Layout::new(
         row,
         table.current_schema_id,
         table.spec().ok_or("it lacks its partition spec")?.clone(),
     )
-    .map(|it| it.converting(!table.properties.contains_key(PROPERTY.0)))
+    .map(|it| it.of_table(!table.properties.contains_key(PROPERTY.0), changes))
 }
 
 impl Table {
@@ -189,7 +192,9 @@ impl Table {
         if new.store.properties != self.store.properties {
             self.store = new.store;
         }
-        if self.open.is_empty() && !self.has_layout_of(&new.metadata) {
+        let is_same =
+            self.has_layout_of(&new.metadata) && self.layout.changes == new.layout.changes;
+        if self.open.is_empty() && !is_same {
             self.layout = new.layout;
         }
         self.has_lost_replay |= Offsets::has_lost_replay(&new.metadata, &self.scope);
@@ -240,54 +245,6 @@ impl Table {
     /// Makes the record the current row, if it fits the schema as it is.
     pub fn encode(&mut self, item: Item<'_>, rules: Rules) -> Result<(), String> {
         self.layout.encode(item, rules, &mut self.row).map_err(|it| it.to_string())
-    }
-
-    /// The row that the record needs. A record that would still not fit changes no schema.
-    fn widened(&self, item: Item<'_>, rules: Rules) -> Result<Field, String> {
-        let row = Evolution::widen(&self.layout, item, rules).map_err(|it| it.to_string())?;
-        let trial = Layout::new(row, 0, self.layout.spec.clone())?.converting(self.layout.converts);
-        trial.encode(item, rules, &mut Row::default()).map_err(|it| it.to_string())?;
-        Ok(trial.row)
-    }
-
-    /// Changes the schema, and makes the record the current row.
-    pub async fn evolve(&mut self, shared: &Shared, item: Item<'_>) -> Fit {
-        let (rules, mut pauses) = (shared.config.rules, backoff());
-        if let Err(reason) = self.widened(item, rules) {
-            return Ok(Err(reason));
-        }
-        self.close_all(shared).await?;
-        let mut applied: Option<Field> = None;
-        for _ in 0..ATTEMPTS_MAX {
-            self.reload(shared).await?;
-            if self.encode(item, rules).is_ok() {
-                return Ok(Ok(()));
-            }
-            // Each further attempt would add the column again.
-            if let Some(column) = applied.as_ref().and_then(|it| it.lost_doc(&self.layout.row)) {
-                return Err(self.unusable(format_args!(
-                    "the catalog dropped the comment of the column {}, which names its field; use a catalog that keeps comments",
-                    column.name
-                )));
-            }
-            let mut row = match self.widened(item, rules) {
-                Ok(row) => row,
-                Err(reason) => return Ok(Err(reason)),
-            };
-            match shared
-                .catalog
-                .update(&self.name, &schema_change(&self.metadata, &mut row))
-                .await?
-            {
-                Answer::Applied(_) => {
-                    tracing::info!(table = &*self.name, "the table has a new schema");
-                    applied = Some(row);
-                }
-                Answer::Conflict => tokio::time::sleep(pauses.next_pause()).await,
-                Answer::Invalid(error) => return Ok(Err(error.to_string())),
-            }
-        }
-        Err(self.interrupted("its schema keeps changing"))
     }
 
     /// Adds the current row to its file. Returns whether [`Table::settle`] must follow.
@@ -380,11 +337,13 @@ impl Table {
         &mut self,
         shared: &Shared,
         changes: Positions,
+        gaps: Vec<crate::gaps::Change>,
         failures: &mut u64,
     ) -> Result<i64, Error> {
         self.close_all(shared).await?;
-        let (files, commit) =
+        let (files, mut commit) =
             (std::mem::take(&mut self.closed), self.start_commit(changes.clone()));
+        commit.gaps = gaps;
         self.append(shared, commit, &files, failures).await?;
         self.floors
             .extend(changes.iter().filter_map(|(key, it)| Some((key.clone(), it.as_ref()?.next))));
@@ -444,26 +403,4 @@ fn partitioned(config: &Config, table: &str, plain: Layout) -> Result<Layout, St
     );
     let fields = fields.collect::<Result<_, String>>()?;
     Layout::new(plain.row, 0, Spec { spec_id: 0, fields })
-}
-
-/// The request that makes `row` the table's schema.
-fn schema_change(table: &Metadata, row: &mut Field) -> Json {
-    let mut last_id = table.last_column_id;
-    row.assign_ids(&mut last_id);
-    let number = |it: &Json| i32::try_from(it.as_i64()?).ok();
-    let newest = table.schemas.iter().filter_map(|it| number(it.get("schema-id")?)).max();
-    let identifiers = table.schema().and_then(|it| it.get("identifier-field-ids")?.as_array());
-    let identifiers = Vec::from_iter(identifiers.into_iter().flatten().filter_map(number));
-    let schema = row.to_schema(newest.unwrap_or(0).saturating_add(1), &identifiers);
-    json!({
-        "requirements": [
-            {"type": "assert-table-uuid", "uuid": table.table_uuid},
-            {"type": "assert-current-schema-id", "current-schema-id": table.current_schema_id},
-            {"type": "assert-last-assigned-field-id", "last-assigned-field-id": table.last_column_id},
-        ],
-        "updates": [
-            {"action": "add-schema", "schema": schema, "last-column-id": last_id},
-            {"action": "set-current-schema", "schema-id": -1},
-        ],
-    })
 }

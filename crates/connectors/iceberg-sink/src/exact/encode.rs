@@ -23,7 +23,7 @@ impl Row {
         scope: &Scope<'_>,
     ) -> Outcome {
         let (first, mut next, mut rest) = (self.open_struct(parent), 0, None);
-        let mut put = |name: &str, item: Item<'_>| {
+        let mut put = |scope: &Scope<'_>, name: &str, item: Item<'_>| {
             if let Some(column) = parent.children.get(next)
                 && scope.is_first_column(column, name, item)
                 && self.put_plain(column, item, at)
@@ -63,8 +63,8 @@ impl Row {
             }
             set_length(start, out)
         };
-        scope.each_field(parent, item, &mut |name, item| {
-            put(name, item).map_err(|it| it.in_field(name))
+        scope.each_field(parent, item, &mut |scope, name, item| {
+            put(scope, name, item).map_err(|it| it.in_field(name))
         })?;
         self.close_struct(parent, first, at)
     }

@@ -1,10 +1,11 @@
 //! Adds the columns that a record needs, and names them.
 
 use super::fit::widened;
-use super::place::{Missing, Place, Role, Scope, count_fields};
+use super::place::{GENERATION_DOC, KEY_FIELD, Missing, Place, Role, Scope};
+use super::room::{Changes, Size};
 use super::union::{Branch, has_columns_for};
 use crate::convert::can_convert;
-use crate::item::{Item, KAFKA_COLUMN, Rules};
+use crate::item::{GENERATION, Item, KAFKA_COLUMN, Rules};
 use crate::metadata::Spec;
 use crate::schema::{Field, Kind};
 use headwater_formats::{FormatError, Schema, Value};
@@ -21,15 +22,17 @@ pub(crate) fn grown(
     spec: &Spec,
     item: Item<'_>,
     rules: Rules,
+    changes: Changes,
 ) -> Result<Field, FormatError> {
     let mut taken = BTreeSet::from_iter(spec.fields.iter().map(|it| it.name.to_lowercase()));
     taken.extend(row.children.iter().flat_map(|it| paths(it, "")));
     taken.extend(rules.has_envelope.then(|| KAFKA_COLUMN.to_owned()));
-    let (mut growth, mut row) = (Growth { taken, fields: count_fields(row) }, row.clone());
+    let mut growth = Growth { taken, size: Size::of(row), gives_all_a_rest: false };
+    let (scope, mut row) = (Scope::of_row(item, rules, growth.size, changes), row.clone());
     for _ in 0..PASSES_MAX {
         let before = row.clone();
-        growth.grow_struct(&mut row, "", item, &Scope::of_row(item, rules, 0))?;
-        growth.fill_empty_structs(&mut row, "");
+        growth.grow_struct(&mut row, "", item, &scope)?;
+        growth.add_rests(&mut row, "");
         if row == before {
             break;
         }
@@ -41,7 +44,9 @@ struct Growth {
     /// The paths in lower case. Spark refuses names that differ only in case, and a catalog refuses a column `a.b`
     /// beside the field `b` of a struct `a`, or one with the name of a partition field.
     taken: BTreeSet<String>,
-    fields: usize,
+    size: Size,
+    /// A table with no room for further schemas must not change once for each of its structs.
+    gives_all_a_rest: bool,
 }
 
 impl Growth {
@@ -62,7 +67,7 @@ impl Growth {
         // All fields get their columns before one of them can use up the table's limit.
         for descends in [false, true] {
             let mut next = 0;
-            scope.each_field(&before, item, &mut |name, item| {
+            scope.each_field(&before, item, &mut |scope, name, item| {
                 // The first column has the declared type, even if the first value needs another.
                 let declared = item
                     .schema()
@@ -107,7 +112,7 @@ impl Growth {
     ) -> Result<Place, FormatError> {
         let mut scope = *scope;
         for _ in 0..=COLUMNS_PER_VALUE_MAX {
-            scope.fields = self.fields;
+            scope.size = self.size;
             match scope.place(parent, usual, name, item) {
                 Ok(place) => return Ok(place),
                 Err(missing) => {
@@ -116,7 +121,13 @@ impl Growth {
                     {
                         self.taken.remove(KAFKA_COLUMN);
                     }
-                    self.add(parent, prefix, missing);
+                    self.gives_all_a_rest |= scope.changes.are_full && missing.role == Role::Rest;
+                    let mut column = self.named(prefix, missing);
+                    if scope.is_kafka && column.name == GENERATION {
+                        column.doc = Some(GENERATION_DOC.to_owned());
+                    }
+                    self.size.add(&column, prefix.len(), scope.is_key);
+                    parent.children.push(column);
                 }
             }
         }
@@ -160,14 +171,19 @@ impl Growth {
         Ok(())
     }
 
-    fn add(&mut self, parent: &mut Field, prefix: &str, missing: Missing<'_>) {
+    /// The column with a free name.
+    fn named(&mut self, prefix: &str, missing: Missing<'_>) -> Field {
         let (mut column, role) = (*missing.column, missing.role);
+        let name = match role.field() {
+            None => "_rest",
+            Some(KEY_FIELD) => "_key",
+            Some(name) => name,
+        };
         let name = match (role, column.kind) {
-            (Role::Rest, _) => "_rest".to_owned(),
-            (Role::Values(name) | Role::Json(name), _) if !missing.is_further => name.to_owned(),
-            (Role::Json(name), _) => format!("{name}__json"),
-            (Role::Values(name), Kind::Decimal { .. }) => format!("{name}__decimal"),
-            (Role::Values(name), kind) => format!("{name}__{kind}"),
+            _ if !missing.is_further => name.to_owned(),
+            (Role::Json(_), _) => format!("{name}__json"),
+            (_, Kind::Decimal { .. }) => format!("{name}__decimal"),
+            (_, kind) => format!("{name}__{kind}"),
         };
         column.name.clone_from(&name);
         let mut number = 1;
@@ -177,17 +193,23 @@ impl Growth {
         }
         column.doc = (Role::of(&column) != role).then(|| role.doc());
         self.taken.extend(paths(&column, prefix));
-        self.fields += if role == Role::Rest { 0 } else { column.count() };
-        parent.children.push(column);
+        column
     }
 
-    /// Parquet has no struct without fields.
-    fn fill_empty_structs(&mut self, column: &mut Field, prefix: &str) {
-        if column.children.is_empty() {
-            self.add(column, prefix, Missing::text(Role::Rest, false));
+    /// Gives each empty struct a column, because Parquet has no struct without fields.
+    fn add_rests(&mut self, column: &mut Field, prefix: &str) {
+        let has_rest = || column.children.iter().any(|it| Role::of(it) == Role::Rest);
+        if column.children.is_empty()
+            || self.gives_all_a_rest && column.kind == Kind::Struct && !has_rest()
+        {
+            column.children.push(self.named(prefix, Missing::text(Role::Rest, false)));
         }
-        for child in column.children.iter_mut().filter(|it| it.kind.is_nested()) {
-            self.fill_empty_structs(child, &format!("{prefix}{}.", child.name));
+        // Iceberg cannot change a map's keys.
+        let children = column.children.iter_mut().skip((column.kind == Kind::Map).into());
+        for child in children.filter(|it| it.kind.is_nested()) {
+            if !prefix.is_empty() || child.name != KAFKA_COLUMN || child.children.is_empty() {
+                self.add_rests(child, &format!("{prefix}{}.", child.name));
+            }
         }
     }
 }

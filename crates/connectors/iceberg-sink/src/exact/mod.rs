@@ -8,12 +8,14 @@ mod encode;
 mod fit;
 mod grow;
 mod place;
+mod room;
 mod scalar;
 mod text;
 mod union;
 
 pub(crate) use grow::grown;
-pub(crate) use place::{Scope, count_fields};
+pub(crate) use place::{KEY_FIELD, Role, Scope, is_optional_doc};
+pub(crate) use room::{Changes, Size};
 pub(crate) use text::put_json;
 
 /// The property of a table that was created under these rules, and their version. The columns of any other table keep

@@ -1,27 +1,32 @@
 //! Decides which columns of a struct get the value of a field.
 
 use super::fit::{Fit, fit, own_column};
+use super::room::{Changes, Size};
 use super::union::Branch;
-use crate::evolve::{FIELDS_MAX, PATH_BYTES_MAX};
 use crate::item::{Item, KAFKA_COLUMN, Rules};
 use crate::schema::{Field, Kind};
 use headwater_formats::{FormatError, Schema, ShapeId, Value};
 
-/// Fields with a schema may pass [`FIELDS_MAX`] by so many, and those of `_kafka` by twice as many.
-const FIELDS_RESERVE: usize = 500;
-/// Keys without a schema may be ids, and each new column stores the whole schema again. So they add no column to a
-/// table or a struct that has this many.
-const TABLE_COLUMNS_MAX: usize = 500;
-const STRUCT_COLUMNS_MAX: usize = 256;
+/// The record's key is placed as a field with this name. A value's field without a name never gets a column.
+pub(crate) const KEY_FIELD: &str = "";
 
 // The docs of columns. They are stored in tables, so they must not change.
 const VALUES_OF: &str = "Values of the field ";
 const JSON_OF: &str = "JSON text of the field ";
 const REST: &str = "JSON object with the fields that have no column";
+const KEY: &str = "The record's key";
+const JSON_OF_KEY: &str = "JSON text of the record's key";
+/// A table without this doc shows that its catalog stores none.
+pub(super) const GENERATION_DOC: &str = "Orders the rows of a partition before the offset does";
+
+/// Whether a table works without this doc. It then gets no keys.
+pub(crate) fn is_optional_doc(doc: &str) -> bool {
+    [KEY, JSON_OF_KEY, GENERATION_DOC].contains(&doc)
+}
 
 /// The content of a column. Its doc tells it, because any name could also be the name of a field.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Role<'a> {
+pub(crate) enum Role<'a> {
     Values(&'a str),
     Json(&'a str),
     Rest,
@@ -32,6 +37,8 @@ impl<'a> Role<'a> {
         match column.doc.as_deref() {
             None => Self::Values(&column.name),
             Some(REST) => Self::Rest,
+            Some(KEY) => Self::Values(KEY_FIELD),
+            Some(JSON_OF_KEY) => Self::Json(KEY_FIELD),
             Some(doc) => match doc.strip_prefix(JSON_OF) {
                 Some(name) => Self::Json(name),
                 None => Self::Values(doc.strip_prefix(VALUES_OF).unwrap_or(&column.name)),
@@ -48,6 +55,8 @@ impl<'a> Role<'a> {
 
     pub fn doc(self) -> String {
         match self {
+            Self::Values(KEY_FIELD) => KEY.to_owned(),
+            Self::Json(KEY_FIELD) => JSON_OF_KEY.to_owned(),
             Self::Values(name) => format!("{VALUES_OF}{name}"),
             Self::Json(name) => format!("{JSON_OF}{name}"),
             Self::Rest => REST.to_owned(),
@@ -55,25 +64,17 @@ impl<'a> Role<'a> {
     }
 }
 
-/// The fields below `column` that count towards the limits.
-pub(crate) fn count_fields(column: &Field) -> usize {
-    column
-        .children
-        .iter()
-        .filter(|it| Role::of(it) != Role::Rest)
-        .map(|it| 1 + count_fields(it))
-        .sum()
-}
-
 /// The position of a struct, a list or a map in the row.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Scope<'a> {
     pub(super) rules: Rules,
-    /// The table's [`count_fields`].
-    pub(super) fields: usize,
+    pub(super) size: Size,
+    pub(super) changes: Changes,
     pub(super) depth: usize,
-    path_bytes: usize,
-    is_kafka: bool,
+    pub(super) path_bytes: usize,
+    pub(super) is_kafka: bool,
+    /// The item is the record's key, or a part of it.
+    pub(super) is_key: bool,
     shape: Option<ShapeId>,
     outer: Option<&'a Self>,
 }
@@ -103,8 +104,12 @@ impl<'a> Missing<'a> {
 }
 
 impl<'s> Scope<'s> {
-    pub(crate) fn of_row(item: Item<'_>, rules: Rules, fields: usize) -> Self {
-        Self { rules, fields, shape: item.schema().map(Schema::shape_id), ..Self::default() }
+    pub(crate) fn of_row(item: Item<'_>, rules: Rules, size: Size, changes: Changes) -> Self {
+        Self { rules, size, changes, shape: item.schema().map(Schema::shape_id), ..Self::default() }
+    }
+
+    pub(super) fn is_whole_key(&self) -> bool {
+        self.is_key && self.depth == 0
     }
 
     pub(super) fn enter(&'s self, column: &Field, item: Item<'_>) -> Self {
@@ -124,36 +129,45 @@ impl<'s> Scope<'s> {
             .any(|it| it.shape == Some(schema.shape_id()))
     }
 
-    /// Visits the fields that belong into the struct `parent`. Those of a null are null.
+    /// Visits the fields that belong into the struct `parent`. Those of a null are null. The key has its own scope.
     pub(super) fn each_field(
         &self,
         parent: &Field,
         item: Item<'_>,
-        visit: &mut impl FnMut(&str, Item<'_>) -> Result<(), FormatError>,
+        visit: &mut impl FnMut(&Self, &str, Item<'_>) -> Result<(), FormatError>,
     ) -> Result<(), FormatError> {
+        let mut own = |name: &str, item: Item<'_>| visit(self, name, item);
         match item {
             Item::Value(Some(schema), Value::Null) => schema
                 .fields()
-                .try_for_each(|it| visit(it.name(), Item::Value(Some(&it.schema()), &Value::Null))),
+                .try_for_each(|it| own(it.name(), Item::Value(Some(&it.schema()), &Value::Null))),
             Item::Envelope(record, topic) => {
                 if !record.value.value.is_null() {
                     self.each_field(parent, Item::of(&record.value), visit)?;
                 }
-                visit(KAFKA_COLUMN, Item::Kafka(record, topic))
+                if topic.is_some_and(|it| it.has_key) && !self.changes.drop_docs {
+                    let rules = Rules { converts: false, ..self.rules };
+                    let scope = Self { rules, is_key: true, shape: None, ..*self };
+                    visit(&scope, KEY_FIELD, Item::of(&record.decoded_key))?;
+                }
+                visit(self, KAFKA_COLUMN, Item::Kafka(record, topic))
             }
-            _ if self.depth > 0 => item.checked().each_field(self.rules, visit),
-            _ if !item.has_named_fields() => visit("value", item),
+            _ if self.depth > 0 => item.checked().each_field(self.rules, &mut own),
+            _ if !item.has_named_fields() => own("value", item),
             _ => Branch::for_row(parent, item)
                 .as_ref()
                 .map_or(item, Branch::item)
                 .checked()
-                .each_field(self.rules, visit),
+                .each_field(self.rules, &mut own),
         }
     }
 
     /// Whether the column has the field's own name, and holds its values.
     #[inline]
     pub(super) fn is_first_column(&self, column: &Field, name: &str, item: Item<'_>) -> bool {
+        if self.is_whole_key() {
+            return column.doc.as_deref() == Some(KEY);
+        }
         self.rules.is_same(&column.name, name)
             && (column.doc.is_none() || Role::of(column) == Role::Values(&column.name))
             && self.is_reserved(&column.name) == matches!(item, Item::Kafka(..))
@@ -188,6 +202,7 @@ impl<'s> Scope<'s> {
             };
             match Role::of(column) {
                 _ if self.is_reserved(&column.name) != matches!(item, Item::Kafka(..)) => {}
+                role if (role.field() == Some(KEY_FIELD)) != self.is_whole_key() => {}
                 Role::Values(it)
                     if place.column.is_none() && (rules.is_same(it, name) || is_old(it)) =>
                 {
@@ -230,30 +245,11 @@ impl<'s> Scope<'s> {
         let is_blank = matches!(item, Item::Value(None, Value::Array(it)) if it.is_empty());
         match (place.text, rest) {
             (Some(_), _) => Ok(place),
-            _ if has_room && !is_blank => {
+            _ if has_room && !is_blank || self.is_whole_key() => {
                 Err(Missing::text(Role::Json(name), has_typed || is_inferred))
             }
             (_, Some(_)) => Ok(Place { text: rest, ..place }),
             _ => Err(Missing::text(Role::Rest, false)),
         }
-    }
-
-    fn has_room(&self, parent: &Field, name: &str, item: Item<'_>) -> bool {
-        let is_crowded = match self.depth {
-            // A wide record gets all its columns at once.
-            0 => parent.children.get(TABLE_COLUMNS_MAX - 1).is_some_and(|it| it.id != 0),
-            _ => parent.children.len() >= STRUCT_COLUMNS_MAX,
-        };
-        let fields_max = match item {
-            _ if self.is_kafka || matches!(item, Item::Kafka(..)) => {
-                FIELDS_MAX + 2 * FIELDS_RESERVE
-            }
-            Item::Value(None, _) if is_crowded => 0,
-            Item::Value(None, _) => FIELDS_MAX,
-            _ => FIELDS_MAX + FIELDS_RESERVE,
-        };
-        self.fields < fields_max
-            && !name.is_empty()
-            && self.path_bytes + name.len() <= PATH_BYTES_MAX
     }
 }

@@ -6,6 +6,7 @@ use crate::config::check_name;
 use crate::item::{Item, TopicRow};
 use crate::table::{Fit, Table};
 use headwater_connector::{Error, Record, TopicPartition};
+use std::borrow::Borrow;
 use std::sync::Arc;
 
 impl Task {
@@ -38,7 +39,37 @@ impl Task {
         let Item::Envelope(record, _) = item else { return item };
         let origin = record.origin.as_ref();
         let generation = origin.and_then(|it| self.generation(it.partition, it.offset));
-        Item::Envelope(record, generation.map(|generation| TopicRow { generation }))
+        let has_key = !record.decoded_key.value.is_null();
+        Item::Envelope(record, generation.map(|generation| TopicRow { generation, has_key }))
+    }
+
+    /// Makes a record that does not fit the table's schema its current row. `later` has the rest of the batch.
+    async fn evolve(
+        &mut self,
+        name: &str,
+        item: Item<'_>,
+        later: &[impl Borrow<Record> + Sync],
+    ) -> Fit {
+        let (rules, mut outcome) = (self.shared.config.rules, Ok(()));
+        // The later records of a route may be for other tables.
+        let later = if self.shared.config.is_routed() { &[] } else { later };
+        for item in [Some(item), item.without_key()].into_iter().flatten() {
+            let table = loaded(&mut self.tables, name)?;
+            if table.encode(item, rules).is_ok() {
+                return Ok(Ok(()));
+            }
+            outcome = table.check_evolution(item, rules);
+            if outcome.is_err() {
+                continue;
+            }
+            let later = later.iter().map(|it| self.completed(Item::row(it.borrow(), rules)));
+            let later = Vec::from_iter(later.filter(|it| !it.is_null()));
+            outcome = loaded(&mut self.tables, name)?.evolve(&self.shared, item, &later).await?;
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        Ok(outcome)
     }
 
     /// Loads or creates a table that the task does not have.
@@ -48,7 +79,11 @@ impl Task {
         }
         let is_missing = |task: &Self| !matches!(task.tables.get(name), Some(Some(_)));
         if is_missing(self) && self.shared.config.creates {
-            let created = Table::create(&self.shared, name, self.completed(item)).await;
+            let item = self.completed(item);
+            let mut created = Table::create(&self.shared, name, item).await;
+            if let (Ok(Err(_)), Some(item)) = (&created, item.without_key()) {
+                created = Table::create(&self.shared, name, item).await;
+            }
             // Another task may have created it from a better record.
             self.load(name).await?;
             if is_missing(self) {
@@ -61,13 +96,13 @@ impl Task {
 
     /// Writes a record to all its tables, or to none.
     ///
-    /// `_later` has the rest of the batch.
+    /// `later` has the rest of the batch.
     pub(super) async fn write(
         &mut self,
         record: &Record,
         key: &TopicPartition,
         offset: i64,
-        _later: &[Record],
+        later: &[Record],
     ) -> Fit {
         let rules = self.shared.config.rules;
         if record.value.value.is_null() && !rules.has_envelope {
@@ -95,13 +130,17 @@ impl Task {
                 self.targets.remove(index);
                 continue;
             }
-            let mut outcome = table.encode(item, rules);
-            if outcome.is_err() && rules.evolves {
-                outcome = Box::pin(table.evolve(&self.shared, item)).await?;
-            }
-            if let Err(reason) = outcome {
-                return rejected(name, reason);
-            }
+            let table = match table.encode(item, rules) {
+                Ok(()) => table,
+                Err(reason) if !rules.evolves => return rejected(name, reason),
+                Err(_) => {
+                    let name = Arc::clone(name);
+                    if let Err(reason) = Box::pin(self.evolve(&name, item, later)).await? {
+                        return rejected(&name, reason);
+                    }
+                    loaded(&mut self.tables, &name)?
+                }
+            };
             // The last table takes the row at once, which saves a second lookup.
             if index + 1 == self.targets.len() {
                 if table.push() {
@@ -121,15 +160,15 @@ impl Task {
         Ok(Ok(()))
     }
 
-    /// Adds a record that the task has passed earlier. `_later` has the rest of the batch.
-    pub(super) async fn add_row(&mut self, name: &str, record: &Record, _later: &[&Record]) -> Fit {
+    /// Adds a record that the task has passed earlier. `later` has the rest of the batch.
+    pub(super) async fn add_row(&mut self, name: &str, record: &Record, later: &[&Record]) -> Fit {
         let rules = self.shared.config.rules;
         let item = self.completed(Item::row(record, rules));
-        let table = loaded(&mut self.tables, name)?;
-        let mut outcome = table.encode(item, rules);
+        let mut outcome = loaded(&mut self.tables, name)?.encode(item, rules);
         if outcome.is_err() && rules.evolves {
-            outcome = table.evolve(&self.shared, item).await?;
+            outcome = self.evolve(name, item, later).await?;
         }
+        let table = loaded(&mut self.tables, name)?;
         if outcome.is_ok() && table.push() {
             table.settle(&self.shared).await?;
         }
@@ -141,5 +180,10 @@ impl Task {
     }
 
     /// Sets the facts that describe the columns.
-    pub(super) fn show_columns(&self) {}
+    pub(super) fn show_columns(&self) {
+        if self.shared.config.topic_id.is_some() {
+            let fact = self.tables.values().flatten().find_map(Table::current_rows);
+            self.context.progress.set("current_rows", fact.cloned());
+        }
+    }
 }

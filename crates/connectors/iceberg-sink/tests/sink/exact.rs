@@ -1,5 +1,8 @@
 //! Tables that keep each value. The round `iceberg-values` tests them with the converters and a foreign reader.
 
+mod ids;
+mod keys;
+
 use crate::*;
 use headwater_formats::{Decimal, Logical, Schema, SchemaBuilder, Type, Value};
 use parquet::record::{Field, Row};
