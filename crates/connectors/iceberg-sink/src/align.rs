@@ -99,15 +99,15 @@ pub(crate) async fn store(
     // The positions of partitions that this topic lacks are removed, but only a single owner can know that.
     let others = before.keys().filter(|_| table.is_built_in);
     let mut changes = Positions::from_iter(others.map(|key| (key.clone(), None)));
-    let mut gaps = Vec::new();
+    let (mut gaps, is_new_topic) =
+        (Vec::new(), is_new_topic(table, shared, context, offsets).await?);
     for (partition, it) in source(context)?.restart_at(offsets).await? {
         let key = key_of(shared, partition);
         let first = before.get(&key).map_or(it.next, |old| old.first.min(it.next));
         let (topic_id, next, checkpoint) = (shared.config.topic_id.clone(), it.next, it.checkpoint);
-        gaps.extend(topic_id.clone().map(|topic_id| Change::TakeOver {
-            partition,
-            topic_id,
-            next,
+        gaps.extend(topic_id.clone().map(|topic_id| match is_new_topic {
+            true => Change::NewTopic { partition, topic_id, next },
+            false => Change::TakeOver { partition, topic_id, next },
         }));
         changes.insert(key, Some(Position { topic_id, first, next, checkpoint }));
     }
@@ -115,6 +115,29 @@ pub(crate) async fn store(
     let mut commit = Commit::new(table.scope.clone(), &table.metadata.table_uuid, base, changes);
     commit.gaps = gaps;
     table.append(shared, commit, &[], &mut 0).await
+}
+
+/// Whether the table has followed another topic, and this one has none of its records.
+async fn is_new_topic(
+    table: &Table,
+    shared: &Shared,
+    context: &SinkContext,
+    offsets: &BTreeMap<i32, i64>,
+) -> Result<bool, Error> {
+    let generations = table.coverage(shared).unwrap_or_default().generations;
+    let goes_back = |(partition, next): (&i32, &i64)| {
+        let last = generations.get(partition).and_then(|it| it.last());
+        last.is_some_and(|it| {
+            *next < it.end && shared.config.topic_id.as_ref() != Some(&it.topic_id)
+        })
+    };
+    if !offsets.iter().any(goes_back) {
+        return Ok(false);
+    }
+    let logs = source(context)?.logs().await?;
+    Ok(offsets
+        .iter()
+        .all(|(partition, next)| logs.get(partition).is_some_and(|it| *next <= it.start)))
 }
 
 /// The offsets that must change in a table of an external catalog, which has no owner.

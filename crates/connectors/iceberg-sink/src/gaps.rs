@@ -9,6 +9,7 @@ mod tests;
 
 pub(crate) use list::{Gap, GapList, NO_END, Reason};
 
+use crate::item::GENERATIONS_PER_TOPIC;
 use crate::metadata::Metadata;
 use crate::offsets::{Offsets, Position, Scope};
 use headwater_connector::{Json, StartReason, json};
@@ -80,6 +81,12 @@ pub(crate) enum Change {
     },
     /// A take-over has found that the table has this log up to `next`.
     TakeOver {
+        partition: i32,
+        topic_id: String,
+        next: i64,
+    },
+    /// A take-over has found a topic that has none of the table's records. Its log starts at `next`.
+    NewTopic {
         partition: i32,
         topic_id: String,
         next: i64,
@@ -230,10 +237,12 @@ impl Coverage {
     /// between them.
     pub fn next_generation(&self, partition: i32, topic_id: &str) -> i64 {
         let lasts = || self.generations.values().filter_map(|it| it.last());
-        let after = |it: &Generation| it.generation.saturating_add(1);
+        let next_topic = |it: &Generation| {
+            (it.generation / GENERATIONS_PER_TOPIC + 1).saturating_mul(GENERATIONS_PER_TOPIC)
+        };
         let shared = lasts().filter(|it| it.topic_id == topic_id).map(|it| it.generation).max();
-        let least = shared.or_else(|| lasts().map(after).max()).unwrap_or(0);
-        self.last(partition).map_or(least, |it| least.max(after(it)))
+        let least = shared.or_else(|| lasts().map(next_topic).max()).unwrap_or(0);
+        self.last(partition).map_or(least, |it| least.max(it.generation.saturating_add(1)))
     }
 
     pub fn apply(&mut self, change: &Change) {
@@ -244,6 +253,13 @@ impl Coverage {
             Change::TakeOver { partition, topic_id, next } => {
                 let generation = self.next_generation(*partition, topic_id);
                 self.continue_at(*partition, topic_id, *next, generation);
+            }
+            &Change::NewTopic { partition, ref topic_id, next } => {
+                let (log, expired, reason) = (next..next, next..next, StartReason::Recreated);
+                let topic_id = topic_id.clone();
+                let start =
+                    Start { topic_id, next, reason, log, expired, partitions: 0, lost_from: None };
+                self.start(partition, &start, self.next_generation(partition, &start.topic_id));
             }
             Change::Read { partition, offsets, missed } => self.read(*partition, offsets, missed),
             Change::Deleted { partition } => self.end_topic(*partition, true),

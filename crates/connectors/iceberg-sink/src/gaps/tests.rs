@@ -81,8 +81,16 @@ fn a_recreated_topic_has_one_new_generation_and_an_unknown_end() {
     for partition in [1, 2, 0] {
         all.begin(partition, Start { reason: StartReason::Recreated, ..start("b", 0, 0..5) });
     }
-    assert_eq!([0, 1, 2].map(|it| all.generation_at(it, 0)), [1; 3]);
+    assert_eq!([0, 1, 2].map(|it| all.generation_at(it, 0)), [1_000; 3]);
     assert_eq!(all.text(), ["0/0 100.. TopicDeleted", "(1/0 100.. TopicDeleted)"]);
+}
+
+#[test]
+fn a_take_over_by_a_new_topic_ends_the_old_one() {
+    let mut all = filled();
+    all.apply(&Change::NewTopic { partition: 0, topic_id: "b".to_owned(), next: 3 });
+    let expected = ["0/0 100.. TopicDeleted", "0/1000 0..3 Retention", "1/0 100.. TopicDeleted"];
+    assert_eq!(all.text(), expected);
 }
 
 #[test]
@@ -95,7 +103,7 @@ fn a_log_that_has_lost_rows_gets_a_generation_from_there_on() {
     assert_eq!(all.text(), ["0/1 82..83 DeadLetter"]);
     // A cut-over keeps the offsets, and a later topic sorts after everything.
     all.apply(&Change::TakeOver { partition: 1, topic_id: "b".to_owned(), next: 100 });
-    assert_eq!((all.generation_at(1, 100), all.next_generation(1, "c")), (0, 2));
+    assert_eq!((all.generation_at(1, 100), all.next_generation(1, "c")), (0, 1_000));
 }
 
 #[test]
