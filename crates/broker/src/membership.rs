@@ -13,6 +13,9 @@ use tokio::time::Instant;
 /// The heartbeat interval after a heartbeat that got no response, or showed that the broker is fenced.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A broker that has just started retries sooner. It often lacks only the registrations of those that started with it.
+const RETRY_INTERVAL_MIN: Duration = Duration::from_millis(2);
+
 /// How often a starting broker checks whether it is active.
 const POLL_EVERY: Duration = Duration::from_millis(5);
 
@@ -23,7 +26,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// unfenced.
 pub(crate) async fn heartbeat_loop(shared: Arc<Shared>) {
     let Some(controller) = shared.controller.get().cloned() else { return };
-    let mut last = None;
+    let (started, mut last) = (Instant::now(), None);
     loop {
         shared.faults.until_resumed().await;
         let begun = Instant::now();
@@ -48,9 +51,10 @@ pub(crate) async fn heartbeat_loop(shared: Arc<Shared>) {
             disconnect_clients(&shared);
         }
         let every = Duration::from_millis(view.settings.broker_heartbeat_interval_ms);
-        let next = begun + if state == Ok(SessionState::Active) { every } else { RETRY_INTERVAL };
+        let retry = (started.elapsed() / 2).clamp(RETRY_INTERVAL_MIN, RETRY_INTERVAL);
+        let next = begun + if state == Ok(SessionState::Active) { every } else { retry };
         drop(view);
-        let earliest = Instant::now() + RETRY_INTERVAL;
+        let earliest = Instant::now() + retry;
         // Send the next heartbeat early if the metadata shows that this broker is fenced, for example after its process
         // was frozen.
         let early = async {

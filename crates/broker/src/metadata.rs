@@ -28,9 +28,11 @@ use headwater_types::{BrokerId, DirectoryId, ErrorCode};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 /// The backoff before a broker retries a request that the quorum could not serve.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(1);
 
 /// Reads the metadata quorum's state from this node's controller, once that controller has started.
 #[derive(Default)]
@@ -271,8 +273,9 @@ pub(crate) async fn join(prepared: &PreparedBroker) -> Result<(), StartError> {
     };
     let is_current =
         |image: &Image| image.cluster_id().is_some() && image.position().end >= committed;
+    let began = Instant::now();
     while !is_current(&shared.node.view().image) {
-        tokio::time::sleep(RETRY_BACKOFF).await;
+        back_off(began).await;
     }
     start::adopt_cluster(&shared.node, cluster_id.clone())?;
     let quorum = controller.quorum();
@@ -314,8 +317,9 @@ pub(crate) async fn join(prepared: &PreparedBroker) -> Result<(), StartError> {
         }
         tokio::time::sleep(RETRY_BACKOFF).await;
     }
+    let began = Instant::now();
     while !is_registered(shared) {
-        tokio::time::sleep(RETRY_BACKOFF).await;
+        back_off(began).await;
     }
     for problem in start::missing_copies(&shared.node) {
         tracing::error!("{problem}");
@@ -369,7 +373,7 @@ pub(crate) async fn submit_with_retries(
     controller: &ControllerHandle,
     command: impl Into<OpenCommand>,
 ) -> Result<OpenReply, StartError> {
-    let command: OpenCommand = command.into();
+    let (command, began): (OpenCommand, _) = (command.into(), Instant::now());
     loop {
         match submit(controller, command.clone()).await {
             Ok(reply) => {
@@ -381,10 +385,15 @@ pub(crate) async fn submit_with_retries(
                 let _ = applied.await;
                 return Ok(reply);
             }
-            Err(error) if is_retriable(error.code) => tokio::time::sleep(RETRY_BACKOFF).await,
+            Err(error) if is_retriable(error.code) => back_off(began).await,
             Err(error) => return Err(StartError::Refused(error)),
         }
     }
+}
+
+/// Pauses longer as a wait lasts, because most elections and commits take only milliseconds.
+async fn back_off(began: Instant) {
+    tokio::time::sleep((began.elapsed() / 4).clamp(RETRY_BACKOFF_MIN, RETRY_BACKOFF)).await;
 }
 
 /// Whether a retry may succeed after this error from the quorum.

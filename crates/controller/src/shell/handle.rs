@@ -11,6 +11,7 @@ use headwater_metadata::command::CommandError;
 use headwater_metadata::image::Image;
 use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_types::ErrorCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -125,6 +126,8 @@ pub(super) struct Shared {
     pub(super) keep_alive: Mutex<Weak<KeepAlive>>,
     /// Notified once to stop the thread.
     pub(super) stop: Notify,
+    /// The whole quorum stops, so no voter could take the leadership over.
+    pub(super) skips_transfer: AtomicBool,
     /// Why the thread ended, if it was not asked to.
     pub(super) failure: Mutex<Option<String>>,
 }
@@ -292,6 +295,18 @@ impl ControllerHandle {
     /// The total number of inputs from peers that the controller has rejected.
     pub fn refused_inputs(&self) -> u64 {
         self.shared.refused.total()
+    }
+
+    /// Whether the controller has rejected an input for this reason, such as `authorization`.
+    #[doc(hidden)]
+    pub fn has_refused(&self, reason: &str) -> bool {
+        self.shared.refused.contains(reason)
+    }
+
+    /// Makes the controller stop without waiting for another voter to lead.
+    #[doc(hidden)]
+    pub fn skip_leadership_transfer(&self) {
+        self.shared.skips_transfer.store(true, Ordering::Release);
     }
 
     /// Why the controller stopped by itself, if it did: a failing disk, or metadata that cannot be

@@ -51,6 +51,10 @@ impl RefusalCounts {
         }
     }
 
+    pub(super) fn contains(&self, reason: &str) -> bool {
+        lock(&self.0).contains_key(reason)
+    }
+
     pub(super) fn total(&self) -> u64 {
         lock(&self.0).values().sum()
     }

@@ -8,7 +8,8 @@ use super::runner::{Runner, StartError, ThreadEnvironment, random_id};
 use crate::core::{MEMBERS_MAX, QuorumTimeouts};
 use crate::driver::{ControllerOptions, Incarnation, Membership, OpenError, PeerSettings};
 use crate::first_start::{
-    FirstStart, FirstVoters, MetadataDir, MetadataDirError, Next, Profile, Stage, VoterSet,
+    FirstStart, FirstVoters, MetadataDir, MetadataDirError, Next, Obstacle, Profile, Stage,
+    VoterSet,
 };
 use crate::grpc::{Acceptor, Credentials, Guard, Metadata, Peer, router, url};
 use headwater_client::Security;
@@ -21,10 +22,14 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
+use tokio::time::Instant;
 
 /// The maximum number of connections to a controller listener. It allows four per member: up to three in use, and one
 /// left over from before the member restarted.
 const CONNECTIONS_MAX: usize = 4 * MEMBERS_MAX;
+
+/// The shortest interval at which a node asks the other first voters.
+const INTRODUCE_EVERY_MIN: Duration = Duration::from_millis(2);
 
 /// How a node finds its quorum, and its role in it.
 #[derive(Debug)]
@@ -330,14 +335,13 @@ async fn form_or_join_quorum(
     requests: &mut mpsc::Receiver<ControllerRequest>,
     shared: &Shared,
 ) -> Result<Option<VoterSet>, FirstStartError> {
-    let mut turns = tokio::time::interval(INTRODUCE_EVERY);
-    turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (mut progressed, mut asked) = (Instant::now(), None);
     let mut logged = String::new();
     loop {
         if let Some(reason) = first_start.failure() {
             return Err(FirstStartError::Refused(reason));
         }
-        let reason = match first_start.next() {
+        let obstacles = match first_start.next() {
             Next::Vote(set) => return Ok(Some(set)),
             Next::Write(record) => {
                 dir.save(&record)?;
@@ -346,12 +350,24 @@ async fn form_or_join_quorum(
                     tracing::info!(id = set.cluster_id, ?voters, "a new cluster begins");
                 }
                 first_start.written(record);
+                progressed = Instant::now();
                 continue;
             }
-            Next::Wait(obstacles) => first_start.describe_with(&obstacles, &links.dial_errors()),
+            Next::Wait(obstacles) => obstacles,
         };
+        let reason = first_start.describe_with(&obstacles, &links.dial_errors());
+        // Voters that start together are only moments apart, so the interval starts short. A node that joins keeps the
+        // full interval, because it counts the leader's refusals to measure time.
+        let is_forming = !obstacles.is_empty()
+            && obstacles.values().all(|it| matches!(it, Obstacle::Silent | Obstacle::NotReady))
+            && first_start.controllers().is_empty();
+        let shortest = if is_forming { INTRODUCE_EVERY_MIN } else { INTRODUCE_EVERY };
+        let turn = asked.map_or(progressed, |at: Instant| {
+            at + (at.saturating_duration_since(progressed) / 2).clamp(shortest, INTRODUCE_EVERY)
+        });
         tokio::select! {
-            _ = turns.tick() => {
+            () = tokio::time::sleep_until(turn) => {
+                asked = Some(Instant::now());
                 links.route(first_start.controllers());
                 links.introduce_to_all(&first_start.report());
                 if reason != logged {

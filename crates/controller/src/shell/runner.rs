@@ -434,7 +434,8 @@ impl Runner {
 
     /// Transfers leadership to another voter before this one stops, so that the quorum keeps a leader.
     async fn transfer_leadership(&mut self) -> Result<(), DriveError> {
-        if !self.driver.transfer_leadership() {
+        let is_skipped = self.env.shared.skips_transfer.load(std::sync::atomic::Ordering::Acquire);
+        if is_skipped || !self.driver.transfer_leadership() {
             return Ok(());
         }
         self.work()?;
