@@ -1,10 +1,13 @@
 //! Fault injection into a running broker. Every broker has these hooks, but only [`crate::testing`] injects faults. A
 //! broker with a hung disk also uses them to drop its own connections.
 
-use crate::testing::intercept::{ClientRequest, Interception, Interceptor};
-use crate::testing::{Api, refuse};
+use crate::testing::intercept::{
+    ClientRequest, Interception, Interceptor, RequestFault, is_broker,
+};
+use crate::testing::{Api, api_of};
 use bytes::Bytes;
 use headwater_node::Node;
+use headwater_protocol::ApiKey;
 use headwater_types::ErrorCode;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,6 +25,8 @@ pub(crate) struct InjectedFaults {
     pub ahead_ms: Arc<AtomicU64>,
     /// How much longer than usual each step of a controlled shutdown may take, in ms.
     pub shutdown_grace_ms: AtomicU64,
+    /// The broker's current run. A test can watch it before the start has finished.
+    pub broker: Mutex<std::sync::Weak<crate::shared::Shared>>,
     /// Whether reads and writes on connections are paused.
     paused: AtomicBool,
     /// Whether a test has killed the broker, so that it stops without notifying other nodes.
@@ -32,17 +37,8 @@ pub(crate) struct InjectedFaults {
     disconnect_epoch: AtomicU64,
     /// Whether the fields below may hold a fault. If not, requests skip them.
     intercepts: AtomicBool,
-    queued: Mutex<Vec<RequestFault>>,
+    queued: Mutex<Vec<Arc<RequestFault>>>,
     interceptor: OnceLock<Arc<dyn Interceptor>>,
-}
-
-/// An injected fault for the next requests of an API.
-#[derive(Debug)]
-struct RequestFault {
-    api: Api,
-    /// The error of the response, or `None` if the response is lost.
-    code: Option<ErrorCode>,
-    requests: usize,
 }
 
 impl InjectedFaults {
@@ -104,7 +100,22 @@ impl InjectedFaults {
 
     /// Queues an error response, or without a code a lost response, for the next requests of an API.
     pub fn queue(&self, api: Api, code: Option<ErrorCode>, requests: usize) {
-        self.queued.lock().push(RequestFault { api, code, requests });
+        // A test may refuse a follower's requests, but not the LeaveGroup request that `expel_member` sends.
+        let hits_brokers = code.is_some() && api != Api::LeaveGroup;
+        let spares: fn(&str) -> bool = if hits_brokers { |_| false } else { is_broker };
+        self.push(Arc::new(RequestFault {
+            api,
+            code,
+            topic: None,
+            spares,
+            remaining: requests.into(),
+        }));
+    }
+
+    pub fn push(&self, fault: Arc<RequestFault>) {
+        let mut queued = self.queued.lock();
+        queued.retain(|it| it.remaining() > 0);
+        queued.push(fault);
         self.intercepts.store(true, Ordering::Release);
     }
 
@@ -124,27 +135,22 @@ impl InjectedFaults {
 
     /// Returns the fault that a test has injected for this request.
     pub fn intercept(&self, node: &Node, frame: &Bytes) -> Option<Interception> {
-        let ask = || self.interceptor.get()?.intercept(node, &ClientRequest::parse(frame)?);
-        self.take_queued(frame).or_else(ask)
+        let key = ApiKey::from_code(i16::from_be_bytes(*frame.first_chunk()?))?;
+        self.take_queued(node, key, frame).or_else(|| {
+            let interceptor = self.interceptor.get().filter(|it| it.wants(key))?;
+            let request = ClientRequest::parse(frame).filter(|it| !is_broker(it.client_id()))?;
+            interceptor.intercept(node, &request)
+        })
     }
 
-    fn take_queued(&self, frame: &Bytes) -> Option<Interception> {
-        let (api, mut queued) = (Api::of(frame)?, self.queued.lock());
-        queued.retain(|one| one.requests > 0);
+    fn take_queued(&self, node: &Node, key: ApiKey, frame: &Bytes) -> Option<Interception> {
+        let (api, mut queued) = (api_of(key)?, self.queued.lock());
+        queued.retain(|it| it.remaining() > 0);
         self.intercepts
             .store(!queued.is_empty() || self.interceptor.get().is_some(), Ordering::Release);
-        let fault = queued.iter_mut().find(|one| one.api == api)?;
-        let Some(code) = fault.code else {
-            ClientRequest::parse(frame).filter(ClientRequest::expects_response)?;
-            fault.requests -= 1;
-            return Some(Interception::LoseResponse(None));
-        };
-        if api == Api::LeaveGroup {
-            // Skip the request that `expel_member` sends.
-            ClientRequest::parse(frame)?;
-        }
-        let refused = refuse(api, frame.clone(), code)?;
-        fault.requests -= usize::from(refused.has_code);
-        Some(Interception::Respond(refused.reply))
+        let mut faults = queued.iter().filter(|it| it.api == api).peekable();
+        let spares = faults.peek()?.spares;
+        let request = ClientRequest::parse(frame).filter(|it| !spares(it.client_id()))?;
+        faults.find_map(|it| it.apply(node, &request))
     }
 }

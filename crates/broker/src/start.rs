@@ -255,6 +255,7 @@ pub(crate) fn prepare(
         metadata_applied: Default::default(),
         _in_use: in_use,
     });
+    *shared.faults.broker.lock() = Arc::downgrade(&shared);
     shared.node.set_remote_tier(Arc::clone(&shared.tier) as _);
     // Tell the disk where to deliver its completions. The reference is weak, so the disk does not keep the broker
     // alive.

@@ -28,6 +28,8 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct TestCluster {
     brokers: Vec<TestBroker>,
+    /// The id of the first broker. Only [`stopped_cluster`] chooses another than 1.
+    first_id: i32,
     /// The controller ports, reserved so that no other socket gets one while its broker is down.
     controllers: Vec<Port>,
     /// The settings that every broker starts with.
@@ -54,32 +56,41 @@ impl TestCluster {
         settings: impl IntoIterator<Item = (&'s str, &'s str)>,
     ) -> Self {
         let settings: Vec<_> = settings.into_iter().collect();
-        let mut cluster = must("be created", Self::new(brokers, &settings));
+        let mut cluster = must(
+            "be created",
+            Self::new(Layout { brokers, first_id: 1, first_port: None }, &settings),
+        );
         cluster.start_stopped();
         cluster
     }
 
     /// Creates the brokers without starting them.
-    fn new(brokers: usize, settings: &[(&str, &str)]) -> io::Result<Self> {
+    fn new(layout: Layout, settings: &[(&str, &str)]) -> io::Result<Self> {
+        // The fixed ports come first, so that no controller gets one of them.
+        let (ports, first_id) = (layout.ports()?, layout.first_id);
         let controllers: Vec<Port> =
-            (0..brokers).map(|_| Port::take()).collect::<Result<_, _>>()?;
-        let voters =
-            (1..).zip(&controllers).map(|(node, port)| format!("{node}@127.0.0.1:{}", port.number));
+            ports.iter().map(|_| Port::take()).collect::<Result<_, _>>()?;
+        let voters = (first_id..).zip(&controllers);
+        let voters = voters.map(|(node, port)| format!("{node}@127.0.0.1:{}", port.number));
         let voters = voters.collect::<Vec<_>>().join(",");
-        let members = (1..).zip(&controllers).map(|(node, controller)| {
-            let node: usize = node;
-            let (id, controller) =
-                (node.to_string(), format!("CONTROLLER://127.0.0.1:{}", controller.number));
-            let own = [
-                ("node.id", id.as_str()),
-                ("controller.quorum.voters", &voters),
-                ("controller.listener.names", "CONTROLLER"),
-            ];
-            TestBroker::new(own.into_iter().chain(settings.iter().copied()), Some(controller))
-        });
+        let members =
+            (first_id..).zip(ports).zip(&controllers).map(|((node, port), controller)| {
+                let (id, controller) =
+                    (node.to_string(), format!("CONTROLLER://127.0.0.1:{}", controller.number));
+                let own = [
+                    ("node.id", id.as_str()),
+                    ("controller.quorum.voters", &voters),
+                    ("controller.listener.names", "CONTROLLER"),
+                ];
+                TestBroker::on_port(
+                    port,
+                    own.into_iter().chain(settings.iter().copied()),
+                    Some(controller),
+                )
+            });
         let settings =
             settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
-        Ok(Self { brokers: members.collect::<Result<_, _>>()?, controllers, settings })
+        Ok(Self { brokers: members.collect::<Result<_, _>>()?, first_id, controllers, settings })
     }
 
     /// Starts another broker-only node, and returns its `node.id`.
@@ -114,8 +125,9 @@ impl TestCluster {
             ("controller.listener.names", "CONTROLLER"),
         ];
         let common = self.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let port = must("get a port", Port::take());
         let mut broker =
-            must("be created", TestBroker::new(own.into_iter().chain(common), listener));
+            must("be created", TestBroker::on_port(port, own.into_iter().chain(common), listener));
         broker.restart();
         self.brokers.push(broker);
         self.controllers.extend(controller);
@@ -169,7 +181,7 @@ impl TestCluster {
     #[track_caller]
     pub fn wait_until_active(&self) {
         self.wait_until("agree on who is active", |image| {
-            (1..).zip(&self.brokers).all(|(node, broker)| {
+            (self.first_id..).zip(&self.brokers).all(|(node, broker)| {
                 let runs = broker.image().is_some();
                 // Also wait until the metadata lists the node as a quorum member, because a controller's address is
                 // recorded up to a second after its broker becomes active.
@@ -213,14 +225,40 @@ impl TestCluster {
     }
 }
 
+/// The size of a cluster, and where its consecutive ids and ports begin.
+#[derive(Clone, Copy, Debug)]
+pub struct Layout {
+    /// The number of brokers.
+    pub brokers: usize,
+    /// The id of the first broker.
+    pub first_id: i32,
+    /// The port of the first broker. Without one, each broker gets a free port.
+    pub first_port: Option<u16>,
+}
+
+impl Layout {
+    fn ports(&self) -> io::Result<Vec<Port>> {
+        let take = |place: usize| match self.first_port {
+            None => Port::take(),
+            Some(first) => {
+                Port::bind(u16::try_from(usize::from(first) + place).map_err(io::Error::other)?)
+            }
+        };
+        (0..self.brokers).map(take).collect()
+    }
+}
+
 /// Creates a cluster whose brokers are stopped, and whose waits end after `timeout`. A single broker gets no controller
 /// listener, because it starts faster without one.
-pub fn stopped_cluster(brokers: usize, timeout: Duration) -> io::Result<TestCluster> {
-    let mut cluster = if brokers == 1 {
-        let brokers = vec![TestBroker::new([], None)?];
-        TestCluster { brokers, controllers: Vec::new(), settings: Vec::new() }
+pub fn stopped_cluster(layout: Layout, timeout: Duration) -> io::Result<TestCluster> {
+    let mut cluster = if layout.brokers == 1 {
+        let (first_id, id) = (layout.first_id, layout.first_id.to_string());
+        let own = [("node.id", id.as_str())].into_iter().filter(|_| first_id != 1);
+        let create = |port| TestBroker::on_port(port, own.clone(), None);
+        let brokers = layout.ports()?.into_iter().map(create).collect::<Result<_, _>>()?;
+        TestCluster { brokers, first_id, controllers: Vec::new(), settings: Vec::new() }
     } else {
-        TestCluster::new(brokers, &[])?
+        TestCluster::new(layout, &[])?
     };
     cluster.brokers.iter_mut().for_each(|broker| broker.timeout = timeout);
     Ok(cluster)
@@ -228,12 +266,13 @@ pub fn stopped_cluster(brokers: usize, timeout: Duration) -> io::Result<TestClus
 
 /// All brokers with their ids.
 pub fn brokers(cluster: &mut TestCluster) -> impl Iterator<Item = (BrokerId, &mut TestBroker)> {
-    (1..).map(BrokerId).zip(&mut cluster.brokers)
+    (cluster.first_id..).map(BrokerId).zip(&mut cluster.brokers)
 }
 
 /// The brokers that run, and are neither paused nor have a disk fault.
 pub fn healthy_ids(cluster: &TestCluster) -> Vec<BrokerId> {
-    let healthy = (1..).zip(&cluster.brokers).filter(|(_, it)| healthy_image(it).is_some());
+    let healthy =
+        (cluster.first_id..).zip(&cluster.brokers).filter(|(_, it)| healthy_image(it).is_some());
     healthy.map(|(id, _)| BrokerId(id)).collect()
 }
 

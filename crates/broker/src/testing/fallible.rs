@@ -11,13 +11,16 @@ use std::time::Duration;
 
 pub use super::calls::call;
 pub use super::cluster::{
-    brokers, healthy_broker, healthy_ids, stopped_cluster, wait_for_metadata,
+    Layout, brokers, healthy_broker, healthy_ids, stopped_cluster, wait_for_metadata,
 };
-pub use super::intercept::{Action, ClientRequest, Interception, Interceptor};
+pub use super::first_start::start_new_cluster;
+pub use super::intercept::{
+    Action, ClientRequest, Interception, Interceptor, RequestFault, is_broker,
+};
 pub use super::leaders::move_leader;
-pub use super::members::expel_member;
+pub use super::members::{GroupView, MemberView, describe_group, expel_member};
 pub use super::port::Port;
-pub use super::refusal::api_of;
+pub use super::refusal::{TOPIC_APIS, api_of};
 pub use super::setup::{create_topic, set_group_config};
 pub use super::wait::poll_until;
 
@@ -79,6 +82,21 @@ pub fn start(broker: &mut TestBroker) -> TestResult<()> {
 pub fn stop(broker: &mut TestBroker) -> TestResult<()> {
     let Some(running) = broker.running.take() else { return Ok(()) };
     Ok(wait_within(broker.timeout, "the shutdown", running.shutdown())??)
+}
+
+/// Kills a broker whose whole cluster ends. Its controller would otherwise wait a second for a successor.
+pub fn discard(broker: &mut TestBroker) {
+    if let Some(controller) =
+        broker.running_state().ok().and_then(|it| it.controller.get().cloned())
+    {
+        controller.skip_leadership_transfer();
+    }
+    broker.kill();
+}
+
+/// The settings with which the broker starts next.
+pub fn server_config(broker: &TestBroker) -> TestResult<crate::ServerConfig> {
+    Ok(broker.config().build()?)
 }
 
 /// Kills the broker and empties its log directory.

@@ -58,7 +58,7 @@ impl TestBroker {
     #[track_caller]
     pub fn start_fast_with<'s>(settings: impl IntoIterator<Item = (&'s str, &'s str)>) -> Self {
         assert!(!is_tokio_paused(), "{PAUSED_CLOCK}");
-        let mut broker = must("be created", Self::new(SETTINGS, None));
+        let mut broker = must("be created", Self::new(SETTINGS));
         for (name, value) in settings {
             broker.set(name, value);
         }

@@ -1,13 +1,19 @@
-//! Expels a member from its group.
+//! Describes a consumer group, and expels its members.
 
 use super::calls::call;
 use super::wait::poll_until;
 use super::{TestBroker, TestResult, must};
+use bytes::Bytes;
 use headwater_node::{OFFSETS_TOPIC, coordinator_of};
+use headwater_protocol::Message;
 use headwater_protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
+use headwater_protocol::messages::consumer_protocol::ConsumerProtocolAssignment;
 use headwater_protocol::messages::describe_groups::DescribeGroupsRequest;
 use headwater_protocol::messages::leave_group::{LeaveGroupRequest, MemberIdentity};
+use headwater_protocol::wire::Reader;
 use headwater_types::{BrokerId, ErrorCode};
+
+const STABLE: &str = "Stable";
 
 impl TestBroker {
     /// Removes one member from a consumer group, as if its session had expired, and returns its member id. The member's
@@ -28,8 +34,9 @@ pub fn expel_member(broker: &TestBroker, group: &str, member: Option<&str>) -> T
         let image = broker.running_state()?.node.view().image.clone();
         image.topic_named(OFFSETS_TOPIC).ok_or_else(no_members)?;
         let Some(coordinator) = coordinator_of(&image, group) else { return Ok(None) };
-        let Some(members) = members_of(broker, coordinator, group)? else { return Ok(None) };
-        let chosen = member.or(members.iter().map(String::as_str).min()).ok_or_else(no_members)?;
+        let Some(found) = describe_group(broker, coordinator, group)? else { return Ok(None) };
+        let lowest = found.members.iter().map(|it| it.id.as_str()).min();
+        let chosen = member.or(lowest).ok_or_else(no_members)?;
         let leave = LeaveGroupRequest {
             group_id: group.into(),
             members: vec![MemberIdentity { member_id: chosen.into(), ..Default::default() }],
@@ -46,16 +53,34 @@ pub fn expel_member(broker: &TestBroker, group: &str, member: Option<&str>) -> T
     })
 }
 
-/// The member ids of a group with either protocol. `None` while the coordinator loads or moves.
-fn members_of(
+/// A consumer group with either protocol.
+#[derive(Debug, Default)]
+pub struct GroupView {
+    /// Whether no rebalance is under way.
+    pub is_stable: bool,
+    /// It is empty if the group does not exist.
+    pub members: Vec<MemberView>,
+}
+
+/// A member of a consumer group.
+#[derive(Debug)]
+pub struct MemberView {
+    /// The member id.
+    pub id: String,
+    /// Whether it has a `group.instance.id`.
+    pub is_static: bool,
+    /// Whether it is assigned a partition.
+    pub has_partitions: bool,
+}
+
+/// Returns `None` while the coordinator loads or moves.
+pub fn describe_group(
     broker: &TestBroker,
     coordinator: BrokerId,
     group: &str,
-) -> TestResult<Option<Vec<String>>> {
-    let consumer =
-        ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+) -> TestResult<Option<GroupView>> {
     let classic = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
-    let mut members = Vec::new();
+    let mut view = GroupView::default();
     // The metadata may still name a coordinator that was just killed.
     let Ok(response) = call(broker, coordinator, &classic) else { return Ok(None) };
     for described in response.groups {
@@ -63,13 +88,33 @@ fn members_of(
         if code != Some(ErrorCode::GroupIdNotFound) && !is_final(code)? {
             return Ok(None);
         }
-        members.extend(described.members.iter().map(|it| it.member_id.to_string()));
+        view.is_stable = *described.group_state == *STABLE;
+        view.members.extend(described.members.iter().map(|it| MemberView {
+            id: it.member_id.to_string(),
+            is_static: it.group_instance_id.is_some(),
+            has_partitions: has_partitions(&it.member_assignment),
+        }));
     }
-    if members.is_empty() {
-        let groups = call(broker, coordinator, &consumer)?.groups;
-        members.extend(groups.iter().flat_map(|it| &it.members).map(|it| it.member_id.to_string()));
+    if view.members.is_empty() {
+        let consumer =
+            ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+        for described in call(broker, coordinator, &consumer)?.groups {
+            view.is_stable = *described.group_state == *STABLE;
+            view.members.extend(described.members.iter().map(|it| MemberView {
+                id: it.member_id.to_string(),
+                is_static: it.instance_id.is_some(),
+                has_partitions: !it.assignment.topic_partitions.is_empty(),
+            }));
+        }
     }
-    Ok(Some(members))
+    Ok(Some(view))
+}
+
+/// A classic assignment begins with its version. All versions have the same fields.
+fn has_partitions(assignment: &Bytes) -> bool {
+    let fields = assignment.slice(size_of::<i16>().min(assignment.len())..);
+    ConsumerProtocolAssignment::decode(&mut Reader::new(fields), 0)
+        .is_ok_and(|it| it.assigned_partitions.iter().any(|topic| !topic.partitions.is_empty()))
 }
 
 /// Returns true for success, and false for an error that a retry may fix.

@@ -21,7 +21,8 @@
 //! Each broker has a free port on loopback, one worker thread and a temporary directory that is deleted with it. One
 //! process can run any number of them. No method is async or needs a runtime. A broker has its own threads, so starting
 //! and stopping, which block for a few milliseconds, also work on a runtime's thread. A method that fails panics, like
-//! a test assertion. The module `guide` has complete tests.
+//! a test assertion. A broker raises the process's soft limit of open files to 10,240, if the hard limit allows it.
+//! The module `guide` has complete tests.
 
 #[doc = include_str!("../../manual/testing.md")]
 pub mod guide {}
@@ -32,6 +33,7 @@ mod disk;
 pub(crate) mod fallible;
 mod fast;
 mod files;
+mod first_start;
 pub(crate) mod intercept;
 mod leaders;
 mod members;
@@ -46,7 +48,7 @@ pub use disk::DiskState;
 pub use files::verify_log_dir;
 pub use headwater_types::ErrorCode;
 pub use refusal::Api;
-pub(crate) use refusal::refuse;
+pub(crate) use refusal::api_of;
 pub use security::TestSecurity;
 
 use crate::faults::InjectedFaults;
@@ -60,6 +62,7 @@ use headwater_metadata::config::ServerConfigBuilder;
 use headwater_metadata::image::Image;
 use headwater_tier::internal::OpenStore;
 use port::Port;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -73,6 +76,9 @@ const NOT_RUNNING: &str = "it is not running";
 
 /// A test fails after waiting this long for its brokers.
 const WAIT_MAX: Duration = Duration::from_secs(300);
+
+/// `OPEN_MAX` of macOS, which rejects a higher soft limit.
+const OPEN_FILES: u64 = 10_240;
 
 static OPEN_STORE: OnceLock<OpenStore> = OnceLock::new();
 
@@ -124,19 +130,25 @@ impl TestBroker {
     /// The broker cannot be started.
     #[track_caller]
     pub fn start_with<'s>(settings: impl IntoIterator<Item = (&'s str, &'s str)>) -> Self {
-        let mut broker = must("be created", Self::new(settings, None));
+        let mut broker = must("be created", Self::new(settings));
         broker.restart();
         broker
     }
 
+    /// Creates a single broker without starting it.
+    fn new<'s>(settings: impl IntoIterator<Item = (&'s str, &'s str)>) -> std::io::Result<Self> {
+        Self::on_port(Port::take()?, settings, None)
+    }
+
     /// Creates a broker without starting it. `controller` is its controller listener, if any.
-    fn new<'s>(
+    fn on_port<'s>(
+        port: Port,
         settings: impl IntoIterator<Item = (&'s str, &'s str)>,
         controller: Option<String>,
     ) -> std::io::Result<Self> {
         fast::warn_if_tokio_is_paused();
+        raise_open_files_limit();
         let log_dir = tempfile::tempdir()?;
-        let port = Port::take()?;
         let settings = settings.into_iter();
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let bootstrap = format!("127.0.0.1:{}", port.number);
@@ -349,7 +361,17 @@ impl TestBroker {
 impl Drop for TestBroker {
     fn drop(&mut self) {
         // Skip the clean shutdown, because the data is about to be deleted.
-        self.kill();
+        fallible::discard(self);
+    }
+}
+
+/// Three brokers hold about 150 files, and macOS starts a process with a limit of 256.
+fn raise_open_files_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.unwrap_or(u64::MAX).min(OPEN_FILES);
+    if limit.current.is_some_and(|current| current < wanted) {
+        // A broker that then runs out of files reports it.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), ..limit });
     }
 }
 

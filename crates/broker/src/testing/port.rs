@@ -21,9 +21,16 @@ pub struct Port {
 impl Port {
     /// Reserves a free port.
     pub fn take() -> io::Result<Self> {
+        Self::bind(0)
+    }
+
+    /// Reserves this port, or a free one for 0.
+    pub fn bind(number: u16) -> io::Result<Self> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;
         socket.set_reuse_address(true)?;
-        socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
+        socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, number)).into()).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot listen on port {number}: {error}"))
+        })?;
         let address = socket.local_addr()?.as_socket();
         let number = address.ok_or(io::ErrorKind::AddrNotAvailable)?.port();
         Ok(Self {

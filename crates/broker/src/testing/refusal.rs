@@ -21,7 +21,7 @@ use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_protocol::messages::sync_group::SyncGroupRequest;
 use headwater_protocol::wire::{Reader, Writer};
 use headwater_protocol::{ApiKey, Refuse};
-use headwater_types::ErrorCode;
+use headwater_types::{ErrorCode, TopicId};
 
 /// The APIs for [`TestBroker::refuse`](super::TestBroker::refuse) and
 /// [`TestBroker::lose_response`](super::TestBroker::lose_response).
@@ -45,14 +45,6 @@ pub enum Api {
     ConsumerGroupHeartbeat,
     EndTxn,
     AddOffsetsToTxn,
-}
-
-impl Api {
-    /// Returns the API of a request frame, or `None` if tests cannot inject errors for that API.
-    pub(crate) fn of(frame: &Bytes) -> Option<Self> {
-        let header = RequestHeader::decode(&mut Reader::new(frame.clone())).ok()?;
-        api_of(ApiKey::from_code(header.api_key)?)
-    }
 }
 
 /// Returns `None` if tests cannot inject errors for the API.
@@ -115,6 +107,60 @@ pub(crate) fn refuse(api: Api, frame: Bytes, code: ErrorCode) -> Option<Injected
         Api::InitProducerId => error_response::<InitProducerIdRequest>(frame, code),
         Api::ConsumerGroupHeartbeat => error_response::<ConsumerGroupHeartbeatRequest>(frame, code),
     }
+}
+
+/// The APIs that can be refused for one topic.
+pub const TOPIC_APIS: [Api; 4] = [Api::Produce, Api::Fetch, Api::ListOffsets, Api::OffsetCommit];
+
+/// A request has a topic's name or its id, depending on its version.
+pub(crate) struct Topic<'a> {
+    pub name: &'a str,
+    pub id: Option<TopicId>,
+}
+
+/// Like `refuse`, but only for a request that names the topic. Its other topics get a retriable error.
+pub(crate) fn refuse_topic(
+    api: Api,
+    frame: Bytes,
+    code: ErrorCode,
+    topic: &Topic<'_>,
+) -> Option<InjectedResponse> {
+    let is_own = |name: &str, id| name == topic.name || Some(id) == topic.id;
+    let retry = ErrorCode::NotLeaderOrFollower;
+    match api {
+        Api::Produce => build_response(frame, |request: ProduceRequest| {
+            let [mut own, others] = [code, retry].map(|it| request.refused(it, None));
+            merge(&mut own.responses, others.responses, |it| is_own(&it.name, it.topic_id))?;
+            (request.acks != 0).then_some((own, true))
+        }),
+        Api::Fetch => build_response(frame, |request| {
+            let [(mut own, has_code), (others, _)] = [code, retry].map(|it| fetch(&request, it));
+            if has_code {
+                merge(&mut own.responses, others.responses, |it| is_own(&it.topic, it.topic_id))?;
+            }
+            Some((own, has_code))
+        }),
+        Api::ListOffsets => build_response(frame, |request: ListOffsetsRequest| {
+            let [mut own, others] = [code, retry].map(|it| request.refused(it, None));
+            merge(&mut own.topics, others.topics, |it| *it.name == *topic.name)?;
+            Some((own, true))
+        }),
+        Api::OffsetCommit => build_response(frame, |request: OffsetCommitRequest| {
+            let codes = [code, ErrorCode::CoordinatorLoadInProgress];
+            let [mut own, others] = codes.map(|it| request.refused(it, None));
+            merge(&mut own.topics, others.topics, |it| is_own(&it.name, it.topic_id))?;
+            Some((own, true))
+        }),
+        _ => None,
+    }
+}
+
+/// Takes the results of the other topics from `others`. Returns `None` if all results are for other topics.
+fn merge<T>(results: &mut [T], others: Vec<T>, is_own: impl Fn(&T) -> bool) -> Option<()> {
+    for (result, other) in results.iter_mut().zip(others).filter(|(it, _)| !is_own(it)) {
+        *result = other;
+    }
+    results.iter().any(is_own).then_some(())
 }
 
 /// Builds a response with the given error code.

@@ -55,6 +55,8 @@ mod serving;
 mod sql;
 mod status;
 mod supervisor;
+#[cfg(feature = "broker")]
+mod test_cluster;
 mod variables;
 
 pub use program::main;

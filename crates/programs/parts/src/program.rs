@@ -44,7 +44,9 @@ Examples:
   headwater-platform sql test orders-test.json
   headwater-platform rest kafka-rest.properties
   headwater-platform console --bootstrap-server kafka:9092
-  headwater-platform test-cluster --brokers 3 --faults 7
+  headwater-platform test-cluster --brokers 3 --faults 7 -- go test ./...
+  headwater-platform test-cluster --port 9092 --registry -- npm test
+  headwater-platform test-cluster control --socket PATH '{\"command\":\"faults\"}'
 
 Exit codes: 0 stopped cleanly; 1 stopped, but not cleanly; 2 wrong command line or configuration;
 3 could not start; 130 stopped at once on a second signal.";
@@ -71,7 +73,8 @@ pub fn main() -> ExitCode {
         return code;
     }
     #[cfg(feature = "broker")]
-    if let Some(code) = headwater_test_cluster::internal::run(&all) {
+    if let Some(code) = headwater_test_cluster::internal::run(&all, &crate::test_cluster::PLATFORM)
+    {
         return code;
     }
     match run(&all) {
@@ -327,7 +330,9 @@ mod tests {
             let (_, examples) = help.split_once("Examples:\n").unwrap();
             assert!(examples.contains(command.get_name()), "{}: {help}", command.get_name());
             for example in examples.lines() {
-                let parsed = super::command().try_get_matches_from(example.split_whitespace());
+                let parsed = super::command().try_get_matches_from(
+                    example.split_whitespace().map(|it| it.trim_matches('\'')),
+                );
                 assert!(parsed.is_ok(), "{example}: {parsed:?}");
             }
             commands.extend(command.get_subcommands());

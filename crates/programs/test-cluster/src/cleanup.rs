@@ -1,13 +1,17 @@
 //! Makes sure that no process or directory outlives the test.
 //!
 //! A second process creates the directory, and removes it when its input closes. The kernel closes that pipe however
-//! the cluster ends, so the cluster needs no signal handlers. If both are killed, the next cluster removes the directory.
+//! the cluster ends, so the cluster needs no signal handlers. That process also kills the user's command if it still
+//! runs. If both processes are killed, the next cluster removes the directory.
 
+use crate::child::Target;
 use crate::options::NAME;
 use headwater_broker::internal::testing::TestResult;
+use rustix::process::{Pid, Signal};
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::net::SocketAddr;
 use std::os::unix::process::{CommandExt, parent_id};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -18,6 +22,11 @@ const PREFIX: &str = "headwater-test-cluster-";
 
 /// The log is created after the directory is locked. So a directory with a log and without a lock is abandoned.
 pub(crate) const LOG_FILE: &str = "cluster.log";
+
+const SOCKET_FILE: &str = "control";
+
+/// The socket goes here if the cluster's directory has too long a path for a socket's address.
+const SHORT_PARENT: &str = "/tmp";
 
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -37,6 +46,8 @@ pub(crate) fn exit_with_parent() -> io::Result<()> {
 /// The cluster's directory. Dropping it waits until the directory is removed.
 pub(crate) struct Directory {
     pub path: PathBuf,
+    /// The path for the control socket. Only this user can enter its directory.
+    pub socket: PathBuf,
     process: Child,
     /// Protects the directory if only the cleanup process is killed.
     lock: Option<File>,
@@ -55,12 +66,22 @@ impl Directory {
             .spawn()
             .map_err(|error| format!("cannot start the cleanup process: {error}"))?;
         let output = process.stdout.take();
-        let mut directory = Self { path: PathBuf::new(), process, lock: None };
+        let mut directory =
+            Self { path: PathBuf::new(), socket: PathBuf::new(), process, lock: None };
         let line = output.and_then(|output| BufReader::new(output).lines().next());
         let line = line.ok_or("the cleanup process has ended")??;
-        directory.path = serde_json::from_str::<Result<PathBuf, String>>(&line)??;
+        (directory.path, directory.socket) = serde_json::from_str::<Result<_, String>>(&line)??;
         directory.lock = Some(lock(&directory.path)?);
         Ok(directory)
+    }
+
+    /// Names the processes to kill if this one dies. Each call replaces the one before.
+    pub fn guard(&self, target: Option<Target>) {
+        let line = serde_json::json!(target.map(|it| (it.pid.as_raw_nonzero(), it.is_group)));
+        if let Some(mut input) = self.process.stdin.as_ref() {
+            // Without the cleanup process, the command only loses this protection.
+            let _ = input.write_all(format!("{line}\n").as_bytes());
+        }
     }
 }
 
@@ -78,15 +99,24 @@ pub(crate) fn run() -> TestResult<()> {
     let parent = std::env::temp_dir();
     let created = create_locked(&parent)
         .map_err(|error| format!("cannot create a directory in {}: {error}", parent.display()));
-    let path = created.as_ref().map(|(directory, _)| directory.path());
-    writeln!(io::stdout(), "{}", serde_json::to_string(&path)?)?;
+    let socket_in = |(directory, _): &(TempDir, File)| directory.path().join(SOCKET_FILE);
+    let is_too_long =
+        created.as_ref().is_ok_and(|it| SocketAddr::from_pathname(socket_in(it)).is_err());
+    let short = is_too_long.then(|| create_locked(Path::new(SHORT_PARENT)).ok()).flatten();
+    let paths = created.as_ref().map(|it| (it.0.path(), socket_in(short.as_ref().unwrap_or(it))));
+    writeln!(io::stdout(), "{}", serde_json::to_string(&paths)?)?;
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) {
             // Another cluster may remove it at the same time.
             let _ = remove_if_abandoned(&entry.path());
         }
     }
-    io::copy(&mut io::stdin(), &mut io::sink())?;
+    let last = io::stdin().lines().map_while(Result::ok).last().unwrap_or_default();
+    if let Ok((pid @ 2.., is_group)) = serde_json::from_str(&last)
+        && let Some(pid) = Pid::from_raw(pid)
+    {
+        Target { pid, is_group }.signal(Signal::KILL);
+    }
     Ok(())
 }
 

@@ -2,12 +2,12 @@
 
 use crate::interceptor::Faults;
 use crate::protocol::Disk;
-use headwater_broker::internal::testing::{self, TestResult, has_disk_fault, is_running};
+use headwater_broker::internal::testing::{self, Layout, TestResult, has_disk_fault, is_running};
 use headwater_broker::testing::{DiskState, TestBroker, TestCluster};
 use headwater_types::BrokerId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// The limit of each wait within a command.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -22,6 +22,7 @@ pub(crate) struct Cluster {
     pub brokers: TestCluster,
     pub faults: Arc<Faults>,
     size: usize,
+    first_id: i32,
     /// The broker that has lost its disk and not started since. It cannot vote.
     emptied: Option<BrokerId>,
     /// The brokers whose disk is broken.
@@ -32,26 +33,51 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Creates the brokers without starting them.
-    pub fn new(size: u8, faults: Arc<Faults>) -> TestResult<Self> {
-        let mut brokers = testing::stopped_cluster(size.into(), WAIT_MAX)?;
+    pub fn new(layout: Layout, faults: Arc<Faults>) -> TestResult<Self> {
+        let mut brokers = testing::stopped_cluster(layout, WAIT_MAX)?;
         for (_, broker) in testing::brokers(&mut brokers) {
             testing::intercept(broker, Arc::clone(&faults) as _);
         }
         Ok(Self {
             brokers,
             faults,
-            size: size.into(),
+            size: layout.brokers,
+            first_id: layout.first_id,
             emptied: None,
             broken: BTreeSet::new(),
             reconfigured: BTreeSet::new(),
         })
     }
 
+    /// The first start. It waits until all brokers are active.
+    pub fn start_new(&mut self) -> TestResult<()> {
+        testing::start_new_cluster(&mut self.brokers)?;
+        self.reconfigured.clear();
+        let all = self.ids_where(|_, _| true);
+        testing::wait_for_metadata(&self.brokers, "the brokers to become active", |image| {
+            all.iter().all(|id| image.is_active(*id))
+        })
+    }
+
+    /// Kills all brokers at the program's end.
+    pub fn discard(&mut self) -> TestResult<()> {
+        in_parallel(self.select(None)?, |broker| {
+            testing::discard(broker);
+            Ok(())
+        })
+    }
+
+    /// The time on the brokers' clocks, which are all equal.
+    pub fn now(&mut self) -> SystemTime {
+        testing::brokers(&mut self.brokers).next().map_or_else(SystemTime::now, |(_, it)| it.now())
+    }
+
     /// Checks the `broker` field of a command.
     pub fn id(&self, broker: Option<i32>) -> TestResult<Option<BrokerId>> {
+        let (first, last) = (self.first_id, self.first_id + self.size as i32 - 1);
         match broker {
-            Some(id) if !(1..=self.size as i32).contains(&id) => {
-                Err(format!("there is no broker {id}: the ids are 1 to {}", self.size).into())
+            Some(id) if !(first..=last).contains(&id) => {
+                Err(format!("there is no broker {id}: the ids are {first} to {last}").into())
             }
             _ => Ok(broker.map(BrokerId)),
         }

@@ -1,23 +1,86 @@
 //! Runs one command.
 
-use crate::cluster::Cluster;
-use crate::interceptor::Queued;
+use crate::cluster::{Cluster, WAIT_MAX};
+use crate::interceptor::is_internal;
+use crate::kinds::Kinds;
 use crate::protocol::Command;
-use crate::{options, readiness};
-use headwater_broker::internal::testing::{self, TestResult, healthy_broker};
+use crate::{groups, options, readiness, reset};
+use headwater_broker::internal::testing::{
+    self, RequestFault, TOPIC_APIS, TestResult, healthy_broker,
+};
 use headwater_broker::testing::{Api, TestBroker};
 use headwater_protocol::ApiKey;
 use headwater_types::{ErrorCode, PartitionIndex, nearest};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The clocks may be this many years ahead. A much larger sum would overflow a timestamp.
 const YEARS_AHEAD_MAX: u32 = 100;
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
+/// The report lists these commands. `refuse` and `lose_response` are listed with their counts.
+const LISTED: [&str; 14] = [
+    "advance",
+    "cut_connections",
+    "delay",
+    "expel_member",
+    "kill",
+    "lose_disk",
+    "move_leader",
+    "pause",
+    "reset",
+    "restart",
+    "resume",
+    "set_disk",
+    "start",
+    "stop",
+];
+
+const NULL_LEADER: &str = "`broker` is null, and `leader` has found a partition without a leader: \
+    to act on all brokers, leave the field out";
+
 /// Returns the fields of the response.
-pub(crate) fn execute(cluster: &mut Cluster, command: Command) -> TestResult<Value> {
+pub(crate) fn execute(shared: &Mutex<Cluster>, command: Command) -> TestResult<Value> {
+    let faults = Arc::clone(&shared.lock().faults);
+    let mut fields = serde_json::to_value(&command).unwrap_or_default();
+    let result = run(shared, command)?;
+    if let Some(fields) = fields.as_object_mut()
+        && let Some(Value::String(name)) = fields.remove("command")
+        && LISTED.contains(&&*name)
+    {
+        fields.extend(result.as_object().cloned().unwrap_or_default());
+        let words = fields.iter().filter_map(|(field, value)| match value {
+            Value::Null => (field == "broker").then(|| "all brokers".to_owned()),
+            Value::String(text) => Some(format!("{field} {text}")),
+            _ => Some(format!("{field} {value}")),
+        });
+        faults.record_manual(&name, words.collect::<Vec<_>>().join(", "));
+    }
+    Ok(result)
+}
+
+fn run(shared: &Mutex<Cluster>, command: Command) -> TestResult<Value> {
+    let mut guard = shared.lock();
+    let cluster = &mut *guard;
     match command {
+        Command::WithNullBroker(_) if cluster.faults.has_reported_no_leader.load(Relaxed) => {
+            return Err(NULL_LEADER.into());
+        }
+        Command::WithNullBroker(command) => {
+            drop(guard);
+            return execute(shared, *command);
+        }
+        Command::WaitForAssignment { group, members, timeout_ms } => {
+            drop(guard);
+            let timeout =
+                timeout_ms.map_or(WAIT_MAX, |it| Duration::from_millis(it.into()).min(WAIT_MAX));
+            return Ok(
+                json!({ "members": groups::wait_for_assignment(shared, &group, members, timeout)? }),
+            );
+        }
         Command::Kill { broker } => cluster.kill(broker)?,
         Command::Stop { broker } => cluster.stop(broker)?,
         Command::Restart { broker } => cluster.restart(broker)?,
@@ -37,10 +100,12 @@ pub(crate) fn execute(cluster: &mut Cluster, command: Command) -> TestResult<Val
         Command::Set { name, value, broker } => {
             cluster.set(broker, &[options::setting(&name, &value)?])?
         }
-        Command::Refuse { api, error, count, broker } => {
-            queue(cluster, &api, Some(error_named(&error)?), count, broker)?;
+        Command::Refuse { api, error, count, broker, topic } => {
+            queue(cluster, &api, Some(error_named(&error)?), count, broker, topic)?;
         }
-        Command::LoseResponse { api, count, broker } => queue(cluster, &api, None, count, broker)?,
+        Command::LoseResponse { api, count, broker } => {
+            queue(cluster, &api, None, count, broker, None)?
+        }
         Command::Advance { ms } => return advance(cluster, Duration::from_millis(ms)),
         Command::Now {} => return now(cluster),
         Command::CreateTopic { topic, partitions, configs } => {
@@ -66,6 +131,11 @@ pub(crate) fn execute(cluster: &mut Cluster, command: Command) -> TestResult<Val
             return expel_member(cluster, &group, member.as_deref());
         }
         Command::WaitUntilInSync {} => cluster.wait_until_in_sync()?,
+        Command::Reset {} => reset::reset(cluster)?,
+        Command::BeginTest { name, kinds } => {
+            cluster.faults.begin_test(name, kinds.as_deref().map(Kinds::parse).transpose()?)?;
+        }
+        Command::SetFaultKinds { kinds } => cluster.faults.set_kinds(Kinds::parse(&kinds)?)?,
         Command::Faults {} => return Ok(cluster.faults.report()),
         Command::StopFaults {} | Command::Shutdown {} => cluster.faults.stop(),
     }
@@ -93,23 +163,40 @@ fn leader(cluster: &mut Cluster, topic: &str, partition: i32) -> TestResult<Valu
     let (_, image) = healthy_broker(&cluster.brokers)?;
     let state = image.topic_named(topic).and_then(|it| it.partition(PartitionIndex(partition)));
     let state = state.ok_or(format!("partition {topic}-{partition} does not exist"))?;
+    cluster.faults.has_reported_no_leader.fetch_or(state.leader.is_none(), Relaxed);
     Ok(json!({ "broker": state.leader.map(|id| id.0) }))
 }
 
 fn queue(
-    cluster: &Cluster,
-    api: &str,
-    error: Option<ErrorCode>,
+    cluster: &mut Cluster,
+    api_name: &str,
+    code: Option<ErrorCode>,
     count: Option<u32>,
     broker: Option<i32>,
+    topic: Option<String>,
 ) -> TestResult<()> {
-    let (api, broker) = (api_named(api)?, cluster.id(broker)?);
-    cluster.faults.queue(Queued { api, error, count: count.unwrap_or(1), broker })
+    let (api, id) = (api_named(api_name)?, cluster.id(broker)?);
+    if topic.is_some() && !TOPIC_APIS.contains(&api) {
+        return Err(format!("`topic` works only with the APIs {TOPIC_APIS:?}").into());
+    }
+    let details = [
+        Some(api_name.to_owned()),
+        topic.as_ref().map(|it| format!("for {it}")),
+        id.map(|it| format!("at broker {it}")),
+        code.map(|it| format!("with {}", it.name())),
+    ];
+    let text = details.into_iter().flatten().collect::<Vec<_>>().join(" ");
+    let remaining = (count.unwrap_or(1) as usize).into();
+    let fault = Arc::new(RequestFault { api, code, topic, spares: is_internal, remaining });
+    let command = if code.is_some() { "refuse" } else { "lose_response" };
+    cluster.faults.record_queued(command, text, Arc::clone(&fault))?;
+    cluster.select(broker)?.for_each(|it| fault.queue(it));
+    Ok(())
 }
 
 fn advance(cluster: &mut Cluster, by: Duration) -> TestResult<Value> {
     cluster.require_working_disks(None)?;
-    let ahead = cluster.brokers.broker(1).now().duration_since(SystemTime::now());
+    let ahead = cluster.now().duration_since(SystemTime::now());
     if ahead.unwrap_or_default() + by > YEAR * YEARS_AHEAD_MAX {
         return Err(format!("the clocks can be at most {YEARS_AHEAD_MAX} years ahead").into());
     }
@@ -120,7 +207,7 @@ fn advance(cluster: &mut Cluster, by: Duration) -> TestResult<Value> {
 }
 
 fn now(cluster: &mut Cluster) -> TestResult<Value> {
-    let now = cluster.brokers.broker(1).now().duration_since(UNIX_EPOCH)?;
+    let now = cluster.now().duration_since(UNIX_EPOCH)?;
     Ok(json!({ "now_ms": u64::try_from(now.as_millis())? }))
 }
 

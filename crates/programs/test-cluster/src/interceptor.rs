@@ -1,164 +1,282 @@
-//! Chooses the fault of each client request, and lists the seeded ones.
+//! Chooses the seeded fault of each client request, and reports the faults of the current test.
 
+use crate::groups;
+use crate::journal::Journal;
+use crate::kinds::{AutoTopics, Kind, Kinds};
+use crate::options::Options;
 use crate::schedule::{Fault, Schedule};
 use crate::tasks::{Job, Task};
+use crate::watch::{Member, Watch};
 use headwater_broker::internal::testing::{
-    Action, ClientRequest, Interception, Interceptor, TestResult,
+    Action, ClientRequest, Interception, Interceptor, RequestFault, TestResult, is_broker,
 };
-use headwater_broker::testing::Api;
 use headwater_node::Node;
 use headwater_protocol::ApiKey;
+use headwater_protocol::messages::offset_commit::OffsetCommitRequest;
 use headwater_protocol::messages::produce::ProduceRequest;
-use headwater_types::{BrokerId, ErrorCode};
+use headwater_types::ErrorCode;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::Sender;
 use std::time::Instant;
 use tokio::sync::oneshot;
 
-/// The registry's requests must not use up the faults that are meant for the application.
-pub(crate) const REGISTRY_CLIENT_ID: &str = "headwater-test-registry";
+/// The services' client ids begin with this. Their requests must not use up the application's faults.
+pub(crate) const SERVICE_CLIENT_ID: &str = "headwater-test-";
 
-/// The `refuse` and `lose_response` commands that may wait for their requests.
-const QUEUED_MAX: usize = 1000;
-
-/// The list keeps this many of the newest faults. The log has all.
-const LISTED_MAX: usize = 1000;
+/// Whether a client is part of the cluster.
+pub(crate) fn is_internal(client_id: &str) -> bool {
+    is_broker(client_id) || client_id.starts_with(SERVICE_CLIENT_ID)
+}
 
 /// The request faults of the whole cluster.
 #[derive(Debug)]
 pub(crate) struct Faults {
     seed: Option<u64>,
-    began: Instant,
-    schedule: Mutex<Option<Schedule>>,
-    /// Whether aiokafka has connected. Faults of other clients could hit it too, so all get its milder ones.
-    has_aiokafka: AtomicBool,
-    queued: Mutex<Vec<Queued>>,
-    listed: Mutex<VecDeque<Value>>,
+    brokers: u8,
+    has_instant_topics: bool,
+    has_clients: AtomicBool,
+    /// Whether `leader` has returned null in this test.
+    pub has_reported_no_leader: AtomicBool,
+    state: Mutex<State>,
+    pub watch: Mutex<Watch>,
     /// It needs no bound, because each connection waits for its task.
     tasks: Sender<Job>,
 }
 
-/// A fault that a command has asked for.
 #[derive(Debug)]
-pub(crate) struct Queued {
-    pub api: Api,
-    /// The error of the response, or `None` if the response is lost.
-    pub error: Option<ErrorCode>,
-    pub count: u32,
-    pub broker: Option<BrokerId>,
+struct State {
+    /// The user's choice for all tests.
+    chosen: Option<Kinds>,
+    /// The kinds of the current test.
+    kinds: Kinds,
+    /// Without a choice by the user, aiokafka's own requests get only faults that it survives.
+    spares_aiokafka: bool,
+    /// It is `None` without a seed, and after `stop_faults`.
+    schedule: Option<Schedule>,
+    /// It grows when the schedule ends, so that a late task does not hit the next test.
+    epoch: u64,
+    journal: Journal,
 }
 
 impl Interceptor for Faults {
+    fn wants(&self, api: ApiKey) -> bool {
+        self.seed.is_some()
+            || !self.has_clients()
+            || (self.has_instant_topics && api == ApiKey::Metadata)
+    }
+
     fn intercept(&self, node: &Node, request: &ClientRequest) -> Option<Interception> {
-        let client = request.header.client_id.as_deref().unwrap_or_default();
-        if client.starts_with(REGISTRY_CLIENT_ID) || !request.expects_response() {
+        if is_internal(request.client_id()) {
             return None;
         }
-        self.has_aiokafka.fetch_or(client.starts_with("aiokafka"), Relaxed);
-        if let Some(task) = Task::for_new_topics(node, request) {
-            return Some(Interception::Hold(self.action(task, String::new())));
+        self.has_clients.store(true, Relaxed);
+        if self.has_instant_topics
+            && let Some(task) = Task::for_new_topics(node, request)
+        {
+            return Some(Interception::Hold(self.action(task, String::new(), 0)));
         }
-        self.take_queued(node.me(), request).or_else(|| self.take_seeded(node, request))
+        self.seed?;
+        let is_watching = !self.watch.lock().is_empty();
+        if is_watching && let Some((member, sign)) = groups::sender_of(node, request) {
+            self.watch.lock().observe(&member, sign, Instant::now());
+        }
+        self.take_seeded(node, request)
     }
 }
 
 impl Faults {
-    pub fn new(seed: Option<u64>, brokers: u8, tasks: Sender<Job>) -> Self {
-        let schedule = Mutex::new(seed.map(|seed| Schedule::new(seed, brokers)));
-        Self {
-            seed,
-            began: Instant::now(),
-            schedule,
-            has_aiokafka: AtomicBool::new(false),
-            queued: Mutex::default(),
-            listed: Mutex::default(),
-            tasks,
+    pub fn new(options: &Options, tasks: Sender<Job>) -> TestResult<Self> {
+        let (seed, chosen) = (options.faults, options.fault_options.fault_kinds.clone());
+        if seed.is_none() && chosen.is_some() {
+            return Err("--fault-kinds needs --faults".into());
         }
+        let is_plain = seed.is_none() && options.command.is_empty();
+        let auto_topics = options.fault_options.auto_topics;
+        let state = State {
+            chosen,
+            kinds: Kinds::all(),
+            spares_aiokafka: false,
+            schedule: None,
+            epoch: 0,
+            journal: Journal::new(),
+        };
+        let faults = Self {
+            seed,
+            brokers: options.brokers,
+            has_instant_topics: auto_topics.map_or(is_plain, |it| it == AutoTopics::Instant),
+            has_clients: AtomicBool::new(false),
+            has_reported_no_leader: AtomicBool::new(false),
+            state: Mutex::new(state),
+            watch: Mutex::default(),
+            tasks,
+        };
+        faults.restart(&mut faults.state.lock(), "", None)?;
+        Ok(faults)
     }
 
-    pub fn queue(&self, fault: Queued) -> TestResult<()> {
-        let mut queued = self.queued.lock();
-        if queued.len() == QUEUED_MAX {
-            return Err(format!("{QUEUED_MAX} faults are already queued").into());
-        }
-        queued.push(fault);
+    /// Starts a test's own schedule and list. Its kinds replace the chosen ones until the next test.
+    pub fn begin_test(&self, name: String, kinds: Option<Kinds>) -> TestResult<()> {
+        let mut state = self.state.lock();
+        self.restart(&mut state, &name, kinds)?;
+        tracing::info!(name, "a test begins");
+        state.journal.begin_test(name);
+        self.has_reported_no_leader.store(false, Relaxed);
         Ok(())
     }
 
-    /// Ends the seeded faults, and drops the queued ones.
+    /// Chooses the kinds for this test and the later ones, and starts the schedule again.
+    pub fn set_kinds(&self, kinds: Kinds) -> TestResult<()> {
+        let mut state = self.state.lock();
+        let test = state.journal.test.clone().unwrap_or_default();
+        self.restart(&mut state, &test, Some(kinds.clone()))?;
+        state.chosen = Some(kinds);
+        Ok(())
+    }
+
+    fn restart(&self, state: &mut State, test: &str, kinds: Option<Kinds>) -> TestResult<()> {
+        let Some(seed) = self.seed else { return Ok(()) };
+        let chosen = kinds.or_else(|| state.chosen.clone());
+        let spares_aiokafka = chosen.is_none();
+        state.kinds = chosen.unwrap_or_else(Kinds::all).for_brokers(self.brokers)?;
+        state.spares_aiokafka = spares_aiokafka;
+        state.schedule = Some(Schedule::new(seed, test, &state.kinds));
+        state.epoch += 1;
+        Ok(())
+    }
+
+    /// Ends the seeded faults until the next test, and drops the queued ones.
     pub fn stop(&self) {
-        self.schedule.lock().take();
-        self.queued.lock().clear();
+        let mut state = self.state.lock();
+        state.schedule = None;
+        state.epoch += 1;
+        state.journal.cancel_queued();
     }
 
-    pub fn is_seeded(&self) -> bool {
-        self.schedule.lock().is_some()
+    pub fn cancel_queued(&self) {
+        self.state.lock().journal.cancel_queued();
     }
 
-    /// Adds a seeded fault to the list.
-    pub fn record(&self, kind: &str, text: &str) {
-        tracing::info!(text, "injected a fault");
-        let mut listed = self.listed.lock();
-        if listed.len() == LISTED_MAX {
-            listed.pop_front();
-        }
-        let at_ms = self.began.elapsed().as_millis() as u64;
-        listed.push_back(json!({ "at_ms": at_ms, "kind": kind, "text": text }));
+    /// Whether the schedule of this epoch still runs.
+    pub fn is_current(&self, epoch: u64) -> bool {
+        self.state.lock().epoch == epoch
     }
 
+    /// Whether an application has sent a request.
+    pub fn has_clients(&self) -> bool {
+        self.has_clients.load(Relaxed)
+    }
+
+    pub fn record(&self, kind: Kind, text: String) {
+        self.state.lock().journal.add_seeded(kind.name(), text);
+    }
+
+    pub fn record_manual(&self, command: &str, text: String) {
+        self.state.lock().journal.add_manual(command, text);
+    }
+
+    /// It fails if too many faults wait for their requests.
+    pub fn record_queued(
+        &self,
+        command: &str,
+        text: String,
+        fault: Arc<RequestFault>,
+    ) -> TestResult<()> {
+        self.state.lock().journal.add_queued(command, text, fault)
+    }
+
+    /// The response to the command `faults`.
     pub fn report(&self) -> Value {
-        json!({ "seed": self.seed, "faults": *self.listed.lock() })
+        let (text, mut state) = (self.text(), self.state.lock());
+        let manual = json!(state.journal.manual());
+        json!({
+            "seed": self.seed,
+            "kinds": self.seed.map(|_| state.kinds.to_string()),
+            "test": state.journal.test,
+            "faults": state.journal.seeded,
+            "manual": manual,
+            "text": text,
+        })
     }
 
-    fn take_queued(&self, broker: BrokerId, request: &ClientRequest) -> Option<Interception> {
-        let (api, mut queued) = (request.api()?, self.queued.lock());
-        queued.retain(|it| it.count > 0);
-        let fault = queued
-            .iter_mut()
-            .find(|it| it.api == api && it.broker.is_none_or(|id| id == broker))?;
-        let (interception, counts) = match fault.error {
-            Some(code) => request.refusal(code)?,
-            None => (Interception::LoseResponse(None), true),
+    /// The seed, the kinds and the faults of the current test, for a person.
+    pub fn text(&self) -> String {
+        let mut state = self.state.lock();
+        let seed = self.seed.map_or("none".to_owned(), |it| it.to_string());
+        let mut lines = vec![format!("brokers: {}, fault seed: {seed}", self.brokers)];
+        lines.extend(self.seed.map(|_| format!("fault kinds: {}", state.kinds)));
+        lines.extend(state.journal.test.as_ref().map(|name| format!("test: {name}")));
+        lines.extend(state.journal.lines());
+        lines.join("\n")
+    }
+
+    /// One line on how much the faults have checked.
+    pub fn summary(&self) -> Option<String> {
+        let mut state = self.state.lock();
+        let Some(seed) = self.seed else {
+            let count = state.journal.manual().len();
+            return (count > 0).then(|| format!("manual faults: {count}"));
         };
-        fault.count -= u32::from(counts);
-        Some(interception)
+        let Journal { seeded_count, tests_count, tests_with_faults_count, .. } = state.journal;
+        Some(match (seeded_count, tests_count) {
+            (0, _) => format!("warning: no request met a fault of seed {seed}"),
+            (_, 0) => format!("faults of seed {seed}: {seeded_count}"),
+            _ => format!(
+                "{tests_with_faults_count} of {tests_count} tests met a fault of seed {seed}"
+            ),
+        })
     }
 
     fn take_seeded(&self, node: &Node, request: &ClientRequest) -> Option<Interception> {
-        let api = ApiKey::from_code(request.header.api_key)?;
-        let (number, mut fault) = self.schedule.lock().as_mut()?.step(api)?;
-        let (broker, name) = (node.me(), format!("{} request {number}", api.name()));
-        let action = |change, when| {
-            Some(self.action(Task::for_change(change, node, request)?, format!("{when} {name}")))
+        let api =
+            ApiKey::from_code(request.header.api_key).filter(|_| request.expects_response())?;
+        let ((number, drawn), epoch, spares_aiokafka) = {
+            let mut state = self.state.lock();
+            (state.schedule.as_mut()?.step(api)?, state.epoch, state.spares_aiokafka)
         };
-        if self.has_aiokafka.load(Relaxed) {
+        let fault = if spares_aiokafka && request.client_id().starts_with("aiokafka") {
             let transaction = request.decode().and_then(|it: ProduceRequest| it.transactional_id);
-            fault = fault.for_aiokafka(api, transaction.is_some());
-        }
+            drawn.for_aiokafka(api, transaction.is_some())
+        } else {
+            drawn
+        };
+        let note = if fault == drawn { "" } else { " (a milder fault for aiokafka)" };
+        let (broker, name) = (node.me(), format!("{} request {number}{note}", api.name()));
+        let action = |change, when| {
+            let task = Task::for_change(change, node, request)?;
+            Some(self.action(task, format!("{when} {name}"), epoch))
+        };
         let then = match fault {
             Fault::Refuse(code) => {
                 let (response, has_code) = request.refusal(code)?;
                 let error = if has_code { code } else { ErrorCode::FetchSessionIdNotFound }.name();
-                self.record("refuse", &format!("broker {broker} refused {name} with {error}"));
+                self.record(Kind::Refuse, format!("broker {broker} refused {name} with {error}"));
                 return Some(response);
             }
             Fault::Before(change) => return action(change, "before").map(Interception::Hold),
             Fault::LoseResponse => None,
             Fault::LoseResponseAnd(change) => action(change, "after"),
         };
-        self.record("lose_response", &format!("broker {broker} lost its response to {name}"));
+        if let Some(commit) = request.decode::<OffsetCommitRequest>()
+            && commit.group_instance_id.is_none()
+            && !commit.member_id.is_empty()
+        {
+            let member =
+                Member { group: commit.group_id.to_string(), id: commit.member_id.to_string() };
+            self.watch.lock().disconnect(member, Instant::now());
+        }
+        self.record(Kind::LoseResponse, format!("broker {broker} lost its response to {name}"));
         Some(Interception::LoseResponse(then))
     }
 
-    fn action(&self, task: Task, occasion: String) -> Action {
+    fn action(&self, task: Task, occasion: String, epoch: u64) -> Action {
         let tasks = self.tasks.clone();
         Box::new(move || {
             let (waiting, done) = oneshot::channel();
             // If the thread has ended, the job is dropped and the request goes on.
-            let _ = tasks.send(Job { task, occasion, waiting });
+            let _ = tasks.send(Job { task, occasion, epoch, waiting });
             done
         })
     }

@@ -17,27 +17,39 @@
 //!
 //! # Internals
 //!
-//! Start reading at `program.rs`. The main thread reads commands and runs them on the `Cluster`. The brokers show each
+//! Start reading at `program.rs`. The main thread starts the `Cluster`, and then waits for the end or runs the user's
+//! command. The threads of `control.rs` read control commands and run them on the cluster. The brokers show each
 //! client request to `interceptor.rs`, which asks `schedule.rs` whether a seeded fault is due. A fault that changes the
-//! cluster becomes a task for the thread in `tasks.rs`, and the request waits for it. That thread and the main thread
+//! cluster becomes a task for the thread in `tasks.rs`, and the request waits for it. All these threads
 //! take turns on the cluster.
 
+mod child;
 mod cleanup;
 mod cluster;
 mod commands;
+mod control;
+mod environment;
+mod groups;
 mod interceptor;
+mod journal;
+mod kinds;
 mod options;
 mod program;
 mod protocol;
 mod readiness;
 #[cfg(feature = "registry")]
 mod registry;
+mod report;
+mod reset;
 mod schedule;
+mod services;
 mod tasks;
+mod watch;
 
 /// Items for Headwater's own programs. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::options::command;
     pub use crate::program::run;
+    pub use crate::services::{Platform, Settings, Start};
 }

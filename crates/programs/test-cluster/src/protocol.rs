@@ -1,7 +1,7 @@
 //! The JSON lines on standard input and output. A release may add commands and fields, but must not change these.
 
 use headwater_broker::internal::testing::TestResult;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
@@ -21,7 +21,7 @@ const TERMS: [(&str, &str); 4] = [
 
 /// Without `broker`, a command is for all brokers. Variants without fields have braces, or serde would ignore their
 /// unknown fields.
-#[derive(Deserialize)]
+#[derive(Deserialize, Serialize)]
 #[serde(tag = "command", rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Command {
     Kill {
@@ -66,6 +66,7 @@ pub(crate) enum Command {
         error: String,
         count: Option<u32>,
         broker: Option<i32>,
+        topic: Option<String>,
     },
     LoseResponse {
         api: String,
@@ -100,12 +101,28 @@ pub(crate) enum Command {
         member: Option<String>,
     },
     WaitUntilInSync {},
+    WaitForAssignment {
+        group: String,
+        members: Option<u32>,
+        timeout_ms: Option<u32>,
+    },
+    Reset {},
+    BeginTest {
+        name: String,
+        kinds: Option<String>,
+    },
+    SetFaultKinds {
+        kinds: String,
+    },
     Faults {},
     StopFaults {},
     Shutdown {},
+    /// A command with `"broker": null`, which may be the result of `leader`.
+    #[serde(skip)]
+    WithNullBroker(Box<Command>),
 }
 
-#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Disk {
     Working,
@@ -140,8 +157,14 @@ pub(crate) fn read(input: &mut impl BufRead) -> io::Result<Option<Request>> {
 fn parse(line: &[u8]) -> Request {
     match serde_json::from_slice::<Map<_, _>>(line.trim_ascii()) {
         Ok(mut fields) => {
+            let has_null_broker = fields.get("broker").is_some_and(Value::is_null);
             fields.retain(|_, value| !value.is_null());
-            (fields.remove("id"), command_of(fields))
+            let mark = |command| match command {
+                Command::Shutdown {} => command,
+                _ if has_null_broker => Command::WithNullBroker(Box::new(command)),
+                _ => command,
+            };
+            (fields.remove("id"), command_of(fields).map(mark))
         }
         Err(error) => (None, Err(format!("expected a JSON object on one line: {error}").into())),
     }

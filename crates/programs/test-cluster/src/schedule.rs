@@ -2,7 +2,9 @@
 //!
 //! Faults follow request counts and not time, so a test of a few milliseconds meets them too. Each API has its own
 //! sequence, so the order of requests across APIs changes nothing. The gaps grow, so a long test still makes progress.
+//! Each test on a shared cluster therefore needs a schedule of its own.
 
+use crate::kinds::{Kind, Kinds};
 use Change::{ExpelMember, MoveLeader, Restart};
 use Fault::{Before, LoseResponse, LoseResponseAnd, Refuse};
 use headwater_protocol::ApiKey;
@@ -22,7 +24,7 @@ const SPREAD_MAX: u64 = 1000;
 /// No Produce request is refused, because the broker would then accept the later batches that are already in flight.
 /// No member is expelled within a transaction, because a further fault during the abort stalls librdkafka for a minute.
 /// Admin requests get no faults, because their retries fail by design.
-const FAULTS: [(ApiKey, &[Fault]); 5] = [
+pub(crate) const FAULTS: [(ApiKey, &[Fault]); 5] = [
     (
         ApiKey::Produce,
         &[LoseResponse, Before(MoveLeader), LoseResponseAnd(MoveLeader), LoseResponseAnd(Restart)],
@@ -80,12 +82,33 @@ impl Fault {
         }
     }
 
-    fn brokers_min(self) -> u8 {
+    pub fn has(self, kind: Kind) -> bool {
         match self {
-            Before(MoveLeader) | LoseResponseAnd(MoveLeader) => 2,
-            // The others must keep a majority.
-            LoseResponseAnd(Restart) => 3,
-            _ => 1,
+            Refuse(_) => kind == Kind::Refuse,
+            Before(change) => kind == change.kind(),
+            LoseResponse => kind == Kind::LoseResponse,
+            LoseResponseAnd(change) => kind == Kind::LoseResponse || kind == change.kind(),
+        }
+    }
+
+    /// The form of this fault that has only chosen kinds.
+    fn within(self, is_chosen: impl Fn(Kind) -> bool) -> Option<Self> {
+        match self {
+            Refuse(_) => is_chosen(Kind::Refuse).then_some(self),
+            LoseResponse => is_chosen(Kind::LoseResponse).then_some(self),
+            Before(change) | LoseResponseAnd(change) if !is_chosen(change.kind()) => None,
+            LoseResponseAnd(change) if !is_chosen(Kind::LoseResponse) => Some(Before(change)),
+            Before(_) | LoseResponseAnd(_) => Some(self),
+        }
+    }
+}
+
+impl Change {
+    fn kind(self) -> Kind {
+        match self {
+            MoveLeader => Kind::MoveLeader,
+            ExpelMember => Kind::ExpelMember,
+            Restart => Kind::Restart,
         }
     }
 }
@@ -108,11 +131,20 @@ struct Sequence {
 }
 
 impl Schedule {
-    pub fn new(seed: u64, brokers: u8) -> Self {
+    /// The name of the test may be empty.
+    pub fn new(seed: u64, test: &str, kinds: &Kinds) -> Self {
+        let seed = test.bytes().fold(seed, |seed, byte| SplitMix64::mix(seed) ^ u64::from(byte));
         let mut seeds = SplitMix64::new(seed);
-        Self(FAULTS.map(|(api, all)| {
+        Self(FAULTS.map(|(api, possible)| {
             let mut random = SplitMix64::new(seeds.draw());
-            let all = all.iter().copied().filter(|it| it.brokers_min() <= brokers).collect();
+            let mut all = Vec::new();
+            for fault in
+                possible.iter().filter_map(|it| it.within(|kind| kinds.contains(kind, api)))
+            {
+                if !all.contains(&fault) {
+                    all.push(fault);
+                }
+            }
             let due = 1 + random.draw() % FIRST_SPREAD;
             Sequence {
                 api,
@@ -128,7 +160,7 @@ impl Schedule {
 
     /// Counts a request. If it gets a fault, returns its number and the fault.
     pub fn step(&mut self, api: ApiKey) -> Option<(u64, Fault)> {
-        let sequence = self.0.iter_mut().find(|it| it.api == api)?;
+        let sequence = self.0.iter_mut().find(|it| it.api == api && !it.all.is_empty())?;
         sequence.requests += 1;
         (sequence.requests == sequence.due).then(|| (sequence.requests, sequence.draw()))
     }
@@ -156,12 +188,41 @@ mod tests {
 
     #[test]
     fn a_seed_fixes_the_faults_in_any_order_of_apis() {
-        let [mut first, mut same, mut other] = [7, 7, 8].map(|seed| Schedule::new(seed, 3));
+        let [mut first, mut same, mut other] =
+            [7, 7, 8].map(|seed| Schedule::new(seed, "", &Kinds::all()));
         faults_of(&mut same, ApiKey::Fetch, 100);
         let expected = faults_of(&mut first, ApiKey::Produce, 100);
         assert_eq!(faults_of(&mut same, ApiKey::Produce, 100), expected);
         assert_ne!(faults_of(&mut other, ApiKey::Produce, 100), expected);
         assert_eq!(faults_of(&mut first, ApiKey::CreateTopics, 100), []);
+    }
+
+    #[test]
+    fn each_name_has_its_own_schedule() {
+        let faults = |seed, name: &str| {
+            faults_of(&mut Schedule::new(seed, name, &Kinds::all()), ApiKey::Produce, 1000)
+        };
+        assert_eq!(faults(7, "test_a"), faults(7, "test_a"));
+        for (seed, name) in [(8, "test_a"), (7, "test_b"), (7, "a_test"), (7, "")] {
+            assert_ne!(faults(seed, name), faults(7, "test_a"));
+        }
+    }
+
+    #[test]
+    fn only_the_chosen_kinds_occur() {
+        for (list, api, expected) in [
+            ("restart", ApiKey::Produce, &[Before(Restart)][..]),
+            ("restart", ApiKey::Fetch, &[]),
+            ("expel_member", ApiKey::OffsetCommit, &[Before(ExpelMember)]),
+            ("lose_response", ApiKey::OffsetCommit, &[LoseResponse]),
+            ("lose_response,-lose_response:Fetch", ApiKey::Fetch, &[]),
+        ] {
+            let mut schedule = Schedule::new(7, "", &Kinds::parse(list).unwrap());
+            let mut faults =
+                Vec::from_iter(faults_of(&mut schedule, api, 1000).iter().map(|it| it.1));
+            faults.dedup();
+            assert_eq!(faults, expected, "{list}");
+        }
     }
 
     #[test]
@@ -182,12 +243,15 @@ mod tests {
     fn a_short_test_meets_all_possible_faults_and_a_long_one_makes_progress() {
         for (seed, brokers) in (0..30).zip([1, 2, 3].into_iter().cycle()) {
             for (api, all) in FAULTS {
-                let faults = faults_of(&mut Schedule::new(seed, brokers), api, 10_000);
+                let kinds = Kinds::all().for_brokers(brokers).unwrap();
+                let faults = faults_of(&mut Schedule::new(seed, "", &kinds), api, 10_000);
                 assert!(faults[0].0 <= 2 && faults.len() < 60, "{faults:?}");
                 assert!(faults.windows(2).all(|pair| pair[1].0 - pair[0].0 >= GAP_MIN));
                 for fault in all {
                     let first = faults.iter().find(|(_, it)| it == fault).map(|(at, _)| *at <= 32);
-                    assert_eq!(first, (fault.brokers_min() <= brokers).then_some(true));
+                    let needs_more = (brokers < 2 && fault.has(Kind::MoveLeader))
+                        || (brokers < 3 && fault.has(Kind::Restart));
+                    assert_eq!(first, (!needs_more).then_some(true));
                 }
             }
         }

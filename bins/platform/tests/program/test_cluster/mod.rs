@@ -1,5 +1,8 @@
 //! `headwater-platform test-cluster`. The wheel's checks in `packaging/` use it with foreign clients.
 
+mod command;
+mod control;
+mod options;
 mod released;
 mod seeded;
 
