@@ -1,6 +1,7 @@
 """Runs the examples of docs/clients/testing.md, which are the files in packaging/examples."""
 import os
 import re
+import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -14,13 +15,22 @@ FAULTS = ["--kafka-brokers", "3", "--kafka-faults", "7"]
 TIMEOUT_S = 600
 
 
-def run(*command, cwd=None):
+def run(*command, cwd=None, stderr=None):
     """Runs a tool from outside the virtual environment. The tool still finds the wheel's programs first."""
     path = os.pathsep.join([os.environ["PATH"], os.environ["TOOLS_PATH"]])
     result = subprocess.run(command, cwd=cwd, env={**os.environ, "PATH": path}, stdout=subprocess.PIPE, text=True,
-                            timeout=TIMEOUT_S, check=False)
+                            stderr=stderr, timeout=TIMEOUT_S, check=False)
     assert result.returncode == 0, result.stdout
     return result.stdout
+
+
+def run_as_documented(example: Path, cwd: Path) -> str:
+    """Runs the command in the example's first line, which the page shows too."""
+    command = example.read_text().splitlines()[0].removeprefix("// Run it with: ")
+    assert command in PAGE.read_text()
+    output = run(*shlex.split(command), cwd=cwd, stderr=subprocess.STDOUT)
+    assert "no Kafka client connected" not in output
+    return output
 
 
 @pytest.mark.parametrize(("language", "files"), [
@@ -49,17 +59,22 @@ def test_the_first_example_fails_without_idempotence(pytester):
 
 
 def test_go():
-    run("go", "test", "-count=1", cwd=EXAMPLES / "go")
+    assert "seed 7" in run_as_documented(EXAMPLES / "go/orders_test.go", EXAMPLES / "go")
 
 
 def test_node(tmp_path):
     (tmp_path / "node_modules").symlink_to(ROOT / "target/interop/node/node_modules")
-    run("node", "--test", shutil.copy(EXAMPLES / "node/orders.test.mjs", tmp_path))
+    shutil.copy(EXAMPLES / "node/orders.test.mjs", tmp_path)
+    assert "pass 1" in run_as_documented(EXAMPLES / "node/orders.test.mjs", tmp_path)
 
 
 def test_java(tmp_path):
     libs = Path(run(ROOT / "xtask/tools/apache-kafka", "home").strip()) / "libs"
-    names = ["kafka-clients", "slf4j-api", "jackson-databind", "jackson-core", "jackson-annotations"]
-    jars = os.pathsep.join(str(jar) for name in names for jar in libs.glob(f"{name}-*.jar"))
-    run("javac", "-Xlint:all", "-Werror", "-cp", jars, "-d", tmp_path, EXAMPLES / "java/OrdersTest.java")
-    run("java", "-cp", f"{jars}{os.pathsep}{tmp_path}", "OrdersTest")
+    names = ["kafka-clients", "slf4j-api"]
+    (tmp_path / "libs").mkdir()
+    for jar in (jar for name in names for jar in libs.glob(f"{name}-*.jar")):
+        (tmp_path / "libs" / jar.name).symlink_to(jar)
+    example = Path(shutil.copy(EXAMPLES / "java/OrdersTest.java", tmp_path))
+    run("javac", "-Xlint:all", "-Werror", "-cp", "libs/*", "-d", "classes", example, cwd=tmp_path)
+    assert "seed 7" in run_as_documented(example, tmp_path)
+    run("headwater-platform", "test-cluster", "--sasl", "--tls", "--", "java", "-cp", "libs/*", example, cwd=tmp_path)

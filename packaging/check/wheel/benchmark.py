@@ -1,6 +1,7 @@
 """Prints how soon a cluster is usable. `run FILE.whl --benchmark` runs it under pytest, to include the fixture."""
 
 import statistics
+import subprocess
 import time
 from collections import defaultdict
 from contextlib import closing
@@ -37,7 +38,12 @@ def test_one_broker(reached, kafka, run):
 
 @pytest.mark.kafka(brokers=3, registry=True)
 def test_three_brokers(reached, kafka, run):
-    reached("three brokers and a registry", 1000)
+    reached("three brokers and a registry", 200)
+
+
+def test_a_command(reached, run):
+    subprocess.run(["headwater-platform", "test-cluster", "--", "/bin/sh", "-c", ":"], stderr=subprocess.DEVNULL, check=True)
+    reached("a command that does nothing, start to exit", 50)
 
 
 @pytest.mark.parametrize("topic", ["created", "automatic"])

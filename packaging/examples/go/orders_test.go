@@ -1,8 +1,8 @@
+// Run it with: headwater-platform test-cluster --brokers 3 --faults 7 -- go test -count=1
 package orders
 
 import (
-	"encoding/json"
-	"os/exec"
+	"os"
 	"strings"
 	"testing"
 
@@ -10,19 +10,7 @@ import (
 )
 
 func TestAnOrderArrives(t *testing.T) {
-	cluster := exec.Command("headwater-platform", "test-cluster", "--brokers", "3", "--faults", "7")
-	input, _ := cluster.StdinPipe()
-	output, _ := cluster.StdoutPipe()
-	if err := cluster.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { input.Close(); cluster.Wait() })
-	var ready map[string]any
-	if err := json.NewDecoder(output).Decode(&ready); err != nil || ready["ok"] != true {
-		t.Fatal(err, ready["error"])
-	}
-
-	servers := strings.Split(ready["bootstrap_servers"].(string), ",")
+	servers := strings.Split(os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), ",")
 	client, err := kgo.NewClient(kgo.SeedBrokers(servers...), kgo.AllowAutoTopicCreation(), kgo.ConsumeTopics("orders"))
 	if err != nil {
 		t.Fatal(err)

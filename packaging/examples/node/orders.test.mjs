@@ -1,26 +1,18 @@
+// Run it with: headwater-platform test-cluster -- node --test
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { createInterface } from "node:readline";
+import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { Kafka } from "kafkajs";
 
-test("a retry does not duplicate an order", async (t) => {
-  const cluster = spawn("headwater-platform", ["test-cluster"], { stdio: ["pipe", "pipe", "inherit"] });
-  t.after(() => cluster.stdin.end());
-  const lines = createInterface({ input: cluster.stdout })[Symbol.asyncIterator]();
-  const response = async () => {
-    const line = JSON.parse((await lines.next()).value);
-    assert.ok(line.ok, line.error);
-    return line;
-  };
-  const ready = await response();
+const control = (command) => execFileSync("headwater-platform", ["test-cluster", "control", JSON.stringify(command)]);
 
-  const producer = new Kafka({ brokers: ready.bootstrap_servers.split(",") }).producer({ idempotent: true });
+test("a retry does not duplicate an order", async (t) => {
+  const producer = new Kafka({ brokers: process.env.KAFKA_BOOTSTRAP_SERVERS.split(",") }).producer({ idempotent: true });
   t.after(() => producer.disconnect());
   await producer.connect();
 
-  cluster.stdin.write(JSON.stringify({ command: "lose_response", api: "Produce" }) + "\n");
-  await response();
+  control({ command: "create_topic", topic: "orders" });
+  control({ command: "lose_response", api: "Produce" });
   const [written] = await producer.send({ topic: "orders", messages: [{ value: "tea" }] });
   assert.equal(written.baseOffset, "0");
 });
