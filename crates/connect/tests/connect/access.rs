@@ -7,9 +7,7 @@ use crate::verify::database::{Database, write};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::AdminClient;
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
-use headwater_client::admin::{
-    AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, DeleteTopics, TopicKey,
-};
+use headwater_client::admin::{DeleteTopics, TopicKey};
 use headwater_connect::internal::ROUTES;
 use headwater_connect::{
     Connector, Error, Finding, Json, Record, RunningWorker, Setting, Settings, Sink, SinkContext,
@@ -157,6 +155,22 @@ impl Site {
     async fn id(&self, name: &str) -> Option<String> {
         let described = self.admin.describe_topics([name.to_owned()]).await;
         described[name].as_ref().ok().map(|it| it.id.to_string())
+    }
+
+    /// The topic must have a record.
+    async fn alice_may_fetch(&self, name: &str) -> bool {
+        let as_alice =
+            |(name, value): &(String, String)| (name.clone(), value.replace(ADMIN, "alice"));
+        let mut consumer = Consumer::from_properties(self.login.iter().map(as_alice)).unwrap();
+        consumer.assign([(TopicPartition::new(name, 0), StartAt::Offset(0))]);
+        consumer.poll_batch().await.is_ok()
+    }
+
+    async fn create_with_record(&self, name: &str) {
+        self.create(name).await;
+        let producer = Producer::from_properties(self.login.clone()).unwrap();
+        let record = headwater_producer::Record::to(name).key("k").value("1");
+        producer.send(record).await.unwrap().await.unwrap();
     }
 
     async fn restart(&self, name: &str) {
@@ -423,24 +437,12 @@ async fn the_readers_of_a_new_topic_do_not_get_the_rows_of_a_deleted_one() {
 async fn dead_letters_need_read_on_their_topic() {
     const LETTERS: &str = "shop_pay.iceberg-dlq";
     let site = Site::start("").await;
-    site.create(LETTERS).await;
+    site.create_with_record(LETTERS).await;
     site.allow("alice", &[Operation::Read], Resource::prefixed(ResourceType::Topic, "shop_")).await;
     let sink =
         format!("connector.class=Collector value.converter=StringConverter topics={LETTERS}");
     site.put("alice", "a", &sink).await;
-    let producer = Producer::from_properties(site.login.clone()).unwrap();
-    producer
-        .send(headwater_producer::Record::to(LETTERS).key("k").value("1"))
-        .await
-        .unwrap()
-        .await
-        .unwrap();
-    let as_alice = |(name, value): &(String, String)| (name.clone(), value.replace(ADMIN, "alice"));
-    let fetch = async || {
-        let mut consumer = Consumer::from_properties(site.login.iter().map(as_alice)).unwrap();
-        consumer.assign([(TopicPartition::new(LETTERS, 0), StartAt::Offset(0))]);
-        consumer.poll_batch().await.is_ok()
-    };
+    let fetch = async || site.alice_may_fetch(LETTERS).await;
     assert!(fetch().await);
 
     let denial = Acl::deny("User:alice", Operation::Read, topic("shop_pay")).unwrap();
@@ -451,33 +453,38 @@ async fn dead_letters_need_read_on_their_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_acls_a_topic_takes_its_dead_letters_along() {
+async fn the_readers_of_a_new_topic_do_not_get_the_dead_letters_of_a_deleted_one() {
     const LETTERS: &str = "shop.iceberg-dlq";
     let site = Site::start("").await;
-    let protect = async |value: &str| {
-        let (name, operation) = ("deletion.protection".into(), ConfigOperation::Set(value.into()));
-        let resources =
-            [(ConfigResource::topic(LETTERS), vec![ConfigChange { name, operation }])].into();
-        let altered =
-            site.admin.alter_configs(AlterConfigs { resources, validate_only: false }).await;
-        assert!(altered.values().all(Result::is_ok));
+    let fetch = async || site.alice_may_fetch(LETTERS).await;
+    let recreate = async || {
+        assert!(delete(&site.admin, "shop").await);
+        site.create("shop").await;
     };
+    site.allow("alice", &[Operation::Read], Resource::prefixed(ResourceType::Topic, "sh")).await;
     site.create("shop").await;
-    site.create(LETTERS).await;
-    protect("true").await;
-    assert!(!delete(&site.admin, "shop").await);
-    protect("false").await;
-    assert!(delete(&site.admin, "shop").await);
-    site.create("shop").await;
-    assert_eq!(site.id(LETTERS).await, None);
-    site.worker.shutdown().await;
+    site.create_with_record(LETTERS).await;
+    assert!(fetch().await);
+    site.put(
+        "alice",
+        "a",
+        &format!("connector.class=Collector value.converter=StringConverter topics={LETTERS}"),
+    )
+    .await;
 
-    let open = crate::support::broker();
-    let admin = crate::iceberg::admin(&open);
-    for name in ["shop", LETTERS] {
-        crate::iceberg::create(&admin, name, "disabled").await;
-    }
-    assert!(delete(&admin, "shop").await && delete(&admin, LETTERS).await);
+    recreate().await;
+    assert!(!fetch().await);
+    site.until_denied("a", "READ on the topic @deleted:shop. ").await;
+    assert!(delete(&site.admin, LETTERS).await);
+    until(async || site.id(LETTERS).await, None).await;
+    site.create_with_record(LETTERS).await;
+    assert!(fetch().await);
+
+    recreate().await;
+    assert!(!fetch().await);
+    site.allow("alice", &[Operation::Read], topic("@deleted:shop")).await;
+    until(&fetch, true).await;
+    site.worker.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

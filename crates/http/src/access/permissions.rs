@@ -4,7 +4,7 @@ use super::audit::{self, TARGET};
 use super::authorizer::{ENABLED, Rules};
 use axum::http::StatusCode;
 use headwater_security::Principal;
-use headwater_security::acl::derived::topic_of_dead_letters;
+use headwater_security::acl::derived::{deleted_rows_of, mark_of, topic_of_dead_letters};
 use headwater_security::acl::{Access, CLUSTER, Operation, ResourceType};
 use headwater_settings::internal::full_name;
 use std::borrow::Cow;
@@ -195,6 +195,9 @@ impl Permissions {
         {
             // The denial names the ACL that is missing.
             self.check(operation, Resource::Topic(topic))?;
+            if self.rules.iter().zip(mark_of(&name)).any(|(rules, it)| rules.acls.contains(&it)) {
+                self.check(operation, Resource::Topic(&deleted_rows_of(topic)))?;
+            }
         }
         let place = match resource {
             Resource::Subject(_) => format!("{}, which {resource} follows", Resource::Topic(&name)),

@@ -2,7 +2,7 @@
 
 use super::admission::Admission;
 use super::configs::ElectionRules;
-use super::extensions::{balancer, check_not_mirrored, tiers};
+use super::extensions::{balancer, check_not_mirrored, dead_letters, tiers};
 use super::placement::Placer;
 use super::topics::{
     all_fenced, check_assignment, check_cluster_size, duplicates, fenced, make_absent_eligible,
@@ -16,7 +16,6 @@ use crate::command::{
 use crate::image::{Image, PartitionImage, TopicImage};
 use crate::limits;
 use crate::record::{Kind, RemoveTopicRecord};
-use headwater_security::acl::derived::dead_letters_of;
 use headwater_types::{ErrorCode, PartitionIndex, TopicId};
 use std::sync::Arc;
 
@@ -169,9 +168,11 @@ pub(super) fn delete(
     check_item_count(command.topics.len())?;
     let duplicates = duplicates(command.topics.iter());
     // Compare ids to find a topic that is listed once by name and once by id.
-    let listed = command.topics.iter().filter_map(|topic| find(out.image(), topic).ok());
-    let listed = Vec::from_iter(listed.map(|topic| topic.id));
-    let twice = self::duplicates(listed.iter().copied());
+    let twice = {
+        let image = out.image();
+        let ids = command.topics.iter().filter_map(|topic| find(image, topic).ok());
+        self::duplicates(ids.map(|topic| topic.id))
+    };
     let admission = Admission::new(out.image(), context);
     let mut results = Vec::with_capacity(command.topics.len());
     for topic in &command.topics {
@@ -206,28 +207,17 @@ pub(super) fn delete(
             (_, Ok(found)) => {
                 result.id = found.id;
                 result.name = Some(Arc::clone(&found.name));
-                // The readers of a new topic with this name could read the dead letters of the table.
-                let letters = out.image().topic_named(&dead_letters_of(&found.name)).cloned();
-                let letters = letters.filter(|_| !out.image().acls().is_empty());
-                let check = |it: &Arc<TopicImage>| {
-                    check_not_mirrored(out.image(), &it.name)
-                        .and_then(|()| admission.check_deletion(it))
-                };
-                let checked = [&found].into_iter().chain(&letters).try_for_each(check);
-                checked.and_then(|()| {
-                    let letters = letters.filter(|it| !listed.contains(&it.id));
-                    [found].into_iter().chain(letters).try_for_each(|it| remove(out, &it))
-                })
+                let record = RemoveTopicRecord { topic_id: Some(found.id.into()) };
+                check_not_mirrored(out.image(), &found.name)
+                    .and_then(|()| admission.check_deletion(&found))
+                    .and_then(|()| tiers::delete_data(out, &found))
+                    .and_then(|()| out.emit(Kind::RemoveTopic(record)))
+                    .and_then(|()| dead_letters::unmark(out, &found.name))
             }
         };
         results.push(result);
     }
     Ok(CommandReply::TopicsDeleted(results))
-}
-
-fn remove(out: &mut Emitter, topic: &TopicImage) -> ItemResult<()> {
-    tiers::delete_data(out, topic)?;
-    out.emit(Kind::RemoveTopic(RemoveTopicRecord { topic_id: Some(topic.id.into()) }))
 }
 
 fn find<'a>(image: &'a Image, topic: &TopicRef) -> ItemResult<&'a Arc<TopicImage>> {

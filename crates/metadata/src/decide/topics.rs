@@ -3,7 +3,7 @@
 use super::admission::{self, Admission, TopicState};
 use super::capacity::Room;
 use super::configs::ElectionRules;
-use super::extensions::{balancer, tiers};
+use super::extensions::{balancer, dead_letters, tiers};
 use super::placement::Placer;
 use super::{DecideContext, Emitter, check_item_count, emptied};
 use crate::command::{
@@ -58,7 +58,10 @@ pub(super) fn create(
         placer.set_room(&room);
         results.push(match result {
             Err(error) => Err(error),
-            Ok(plan) => Ok(emit_topic(out, topic, plan, context)?),
+            Ok(plan) => {
+                dead_letters::mark(out, &before, &topic.name)?;
+                Ok(emit_topic(out, topic, plan, context)?)
+            }
         });
     }
     if command.validate_only {

@@ -1,8 +1,12 @@
 //! The resources that hold a topic's records under another name.
 
+use super::{Acl, Operation, Resource, ResourceType};
+
 const DEAD_LETTERS: &str = ".iceberg-dlq";
 /// No topic's name has the first character, so no ACL for a prefix of topics matches by accident.
 const DELETED: &str = "@deleted:";
+/// No client has this principal.
+const MARKER: &str = "Headwater:recreated";
 
 /// The topic of the records that do not fit the Iceberg table of `topic`.
 pub fn dead_letters_of(topic: &str) -> String {
@@ -18,6 +22,14 @@ pub fn topic_of_dead_letters(name: &str) -> Option<&str> {
 /// The topic resource that stands for the rows of earlier topics of this name.
 pub fn deleted_rows_of(topic: &str) -> String {
     format!("{DELETED}{topic}")
+}
+
+/// The entry which says that a topic of dead letters is older than its table's topic. It is an ACL so that the services
+/// learn it with the others, and it matches no client.
+pub fn mark_of(dead_letters: &str) -> Option<Acl> {
+    topic_of_dead_letters(dead_letters)?;
+    let name = deleted_rows_of(dead_letters);
+    Acl::deny(MARKER, Operation::Read, Resource::literal(ResourceType::Topic, &name)).ok()
 }
 
 /// The inverse of [`deleted_rows_of`].

@@ -1,6 +1,6 @@
 //! The authorizer's settings, and the order in which it decides.
 
-use super::derived::{topic_of_dead_letters, topic_of_deleted_rows};
+use super::derived::{deleted_rows_of, mark_of, topic_of_dead_letters, topic_of_deleted_rows};
 use super::{Acl, Acls, Operation, Permission, Resource, ResourceType};
 use std::fmt;
 use std::net::IpAddr;
@@ -48,6 +48,8 @@ pub enum Decision<'a> {
     Closed,
     /// Denied: the topic holds the dead letters of an Iceberg table, and the principal may not read the table's topic.
     SecretDeadLetters,
+    /// Denied: the topic may hold dead letters of a deleted topic, and the principal may not read `@deleted:TOPIC`.
+    DeletedDeadLetters,
 }
 
 impl Policy {
@@ -92,7 +94,8 @@ impl Policy {
 
     /// Decides on an access, and allocates nothing. `acls` is `None` until the node has loaded its metadata.
     ///
-    /// READ on the topic `TOPIC.iceberg-dlq` also needs READ on `TOPIC`, because it holds that topic's records.
+    /// READ on the topic `TOPIC.iceberg-dlq` also needs READ on `TOPIC`, because it holds that topic's records. If
+    /// `TOPIC` was created again, it needs READ on `@deleted:TOPIC` too. Only these checks allocate.
     pub fn decide<'a>(&self, acls: Option<&'a Acls>, access: &Access<'_>) -> Decision<'a> {
         if self.is_super_user(access.principal) {
             return Decision::SuperUser;
@@ -106,6 +109,10 @@ impl Policy {
         while let Some(topic) = topic_of_dead_letters(name).filter(|_| decision.is_allowed()) {
             if !self.decide_by_acls(acls, access, topic).is_allowed() {
                 return Decision::SecretDeadLetters;
+            } else if mark_of(name).is_some_and(|it| acls.contains(&it))
+                && !self.decide_by_acls(acls, access, &deleted_rows_of(topic)).is_allowed()
+            {
+                return Decision::DeletedDeadLetters;
             }
             name = topic;
         }
@@ -166,7 +173,8 @@ impl Decision<'_> {
             Decision::NotLoaded
             | Decision::NotAllowed
             | Decision::Closed
-            | Decision::SecretDeadLetters => false,
+            | Decision::SecretDeadLetters
+            | Decision::DeletedDeadLetters => false,
         }
     }
 }
@@ -182,6 +190,9 @@ impl fmt::Display for Decision<'_> {
             Decision::NotAllowed => "no ACL of the resource allows it",
             Decision::Open => "the resource has no ACL, and allow.everyone.if.no.acl.found is true",
             Decision::Closed => "the resource has no ACL",
+            Decision::DeletedDeadLetters => {
+                "the table's topic was created again, so its dead letters also need READ on the topic @deleted:TOPIC"
+            }
             Decision::SecretDeadLetters => {
                 "the dead letters of a table also need READ on the table's topic"
             }

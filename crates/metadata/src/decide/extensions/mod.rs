@@ -2,6 +2,7 @@
 //! balancer, with Kafka's error codes.
 
 pub(super) mod balancer;
+pub(super) mod dead_letters;
 mod mirrors;
 mod quotas;
 #[cfg(test)]
