@@ -14,6 +14,7 @@ mod dev_cluster;
 mod drills;
 mod ending;
 mod generated;
+mod iceberg;
 mod input_files;
 mod log_dump;
 mod log_offline;

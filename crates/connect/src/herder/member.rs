@@ -9,6 +9,7 @@ use super::reconcile::{Running, Step, steps, wanted};
 use super::shared::{Role, Shared};
 use crate::config::{Timers, WorkerConfig};
 use crate::error::StartError;
+use crate::iceberg::is_managed;
 use crate::storage::config::Configs;
 use crate::storage::status::{Key, State, Statuses, topic_value};
 use crate::task::{IsCurrent, TaskEvent, TaskEventKind, TaskHandle, TaskSpec};
@@ -23,6 +24,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, tim
 
 /// A worker writes the lag and the progress of its tasks so often, for the answers of the other workers.
 const DETAILS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A worker looks so often for news of its Iceberg tables, which `cluster health` reads.
+const TABLES_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause after the group has refused the worker.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -80,6 +84,8 @@ impl Member {
         let shared = self.shared.clone();
         let (mut changes, mut details) = (shared.configs.changes(), interval(DETAILS_INTERVAL));
         details.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tables = interval(TABLES_INTERVAL);
+        tables.set_missed_tick_behavior(MissedTickBehavior::Delay);
         if self.group.is_none() {
             self.take_role(Role::Leader { round: 0 });
         }
@@ -93,6 +99,7 @@ impl Member {
                 () = sleep_until(delay_ends.unwrap_or(self.began)), if delay_ends.is_some() => self.reconcile().await,
                 () = shared.doubts.notified() => self.group.iter_mut().for_each(Group::rejoin),
                 _ = details.tick() => self.report_details(),
+                _ = tables.tick() => self.report_tables(),
                 Some(event) = self.events.recv() => self.report(event),
             }
         }
@@ -303,6 +310,28 @@ impl Member {
                     shared.reports.once(key, Some(topic_value(&topic, &connector, task, ms)));
                 }
             }
+        }
+        // A new state has no details, and health must not miss a table's gaps meanwhile.
+        self.report_table(connector, task);
+    }
+
+    fn report_tables(&self) {
+        for work in self.running.keys() {
+            self.report_table(work.connector.clone(), work.task);
+        }
+    }
+
+    fn report_table(&self, connector: String, task: usize) {
+        let Shared { configs, handles, reports, .. } = &*self.shared;
+        let is_table =
+            |it: &Configs| it.connectors.get(&connector).is_some_and(|it| is_managed(&it.config));
+        if self.group.is_none() || !configs.read(is_table) {
+            return;
+        }
+        let id = (connector, task);
+        let details = handles.lock().get(&id).map(TaskHandle::details);
+        if let Some(details) = details {
+            reports.set_table_details(&Key::Task(id.0, task), details);
         }
     }
 

@@ -9,6 +9,7 @@ use crate::storage::status::{Key, State, Status, Statuses};
 use crate::storage::{LogWriter, Record};
 use bytes::Bytes;
 use headwater_connector::Json;
+use headwater_operations::cluster::tables::{Pace, TableFacts};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -97,6 +98,18 @@ impl Board {
     }
 }
 
+fn has_news(status: &Status, details: &Json) -> bool {
+    let [old, mut new] = [status.details.as_ref(), Some(details)]
+        .map(|it| TableFacts::of_task(status.state.name(), it));
+    // A backlog changes all the time, so only a change by a quarter counts.
+    if let (Pace::Behind(before), Pace::Behind(now)) = (old.pace, new.pace)
+        && before.abs_diff(now) < before / 4
+    {
+        new.pace = old.pace;
+    }
+    old != new
+}
+
 /// Takes statuses without waiting. [`run`] writes them.
 pub(super) struct Reports {
     board: Mutex<Board>,
@@ -140,6 +153,13 @@ impl Reports {
                 own.status.details = Some(details);
             }
         });
+    }
+
+    /// Sets the details of a table's task only if health would judge them differently. So an idle table writes nothing.
+    pub fn set_table_details(&self, key: &Key, details: Json) {
+        if self.board.lock().own.get(key).is_some_and(|it| has_news(&it.status, &details)) {
+            self.set_details(key, details);
+        }
     }
 
     /// These keys become `UNASSIGNED`, unless they have a new owner.
@@ -241,6 +261,18 @@ mod tests {
         new.release(|_| true);
         topics.write(&mut new);
         assert_eq!(topics.shown(), (State::Unassigned, "new"));
+    }
+
+    #[test]
+    fn a_table_reports_only_what_health_needs() {
+        use headwater_connector::json;
+        let details = Some(json!({"records": 1, "lag": 900, "backlog_ms": 100_000}));
+        let status = Status { details, ..Status::new(State::Running, None, "w") };
+        let is_news = |details| has_news(&status, &details);
+        assert!(!is_news(json!({"records": 2, "lag": 800, "backlog_ms": 90_000})));
+        assert!(is_news(json!({"lag": 500, "backlog_ms": 50_000})));
+        assert!(is_news(json!({"lag": 900, "backlog_ms": 100_000, "damaged_files": 1})));
+        assert!(is_news(json!({"lag": 900})));
     }
 
     #[test]

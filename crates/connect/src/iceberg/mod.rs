@@ -10,56 +10,26 @@ mod catalog;
 mod config;
 mod life;
 mod location;
+mod metrics;
 
 pub(crate) use catalog::{Catalog, WAREHOUSE, WAREHOUSE_ID, add_catalog, keep_warehouse};
 pub(crate) use config::{HELD, SETTINGS, TableRules, converter, is_managed, refuse_marker};
 pub(crate) use life::{Identity, Life};
 pub(crate) use location::Location;
+pub(crate) use metrics::TableMetrics;
 
 use crate::config::WorkerConfig;
 use crate::herder::{Herder, HerderError};
-use headwater_client::internal::Page;
 use headwater_client::{AdminClient, AdminError};
 use headwater_connector::Properties;
-use headwater_operations::internal::iceberg::{self, TableProgress, connector_name};
+use headwater_operations::internal::iceberg::{self, connector_name};
 use headwater_types::internal::drill::is_drill;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The leader measures the tables' delay once in so many rounds, because that costs a fetch from each broker.
 const ROUNDS_PER_MEASUREMENT: u32 = 3;
-
-/// The leader's last measurement of each table, by topic. It is empty on the other workers.
-#[derive(Clone, Default)]
-pub(crate) struct TableMetrics(Arc<Mutex<BTreeMap<String, Measured>>>);
-
-struct Measured {
-    progress: TableProgress,
-    target_lag_ms: u64,
-    is_served: bool,
-}
-
-impl TableMetrics {
-    pub fn add_to(&self, page: &mut Page) {
-        let (mut late, mut unserved) = (0_usize, 0_usize);
-        for (topic, Measured { progress, target_lag_ms, is_served }) in self.0.lock().iter() {
-            let labels = [("topic", topic.as_str())];
-            if let Some(lag) = progress.lag {
-                page.add("headwater_connect_iceberg_lag_records", &labels, lag);
-            }
-            if let Some(delay_ms) = progress.delay_ms {
-                page.add("headwater_connect_iceberg_delay_ms", &labels, delay_ms);
-                late += usize::from(delay_ms > *target_lag_ms);
-            }
-            unserved += usize::from(!*is_served);
-        }
-        page.add("headwater_connect_iceberg_late_tables", &[], late);
-        page.add("headwater_connect_iceberg_unserved_topics", &[], unserved);
-    }
-}
 
 /// The loop of a worker that has a catalog.
 pub(crate) struct Tables {
@@ -84,7 +54,7 @@ impl Tables {
         loop {
             let mut problems = BTreeSet::new();
             if !self.herder.is_leader() {
-                self.metrics.0.lock().clear();
+                self.metrics.clear();
             } else if let Err(error) = self.round(&mut problems).await {
                 problems.insert(format!("the topics cannot be listed: {error}"));
             }
@@ -128,7 +98,7 @@ impl Tables {
             };
             let applied = self.apply(&connector_name(&topic), wanted).await;
             if let (Ok(Some(settings)), false) = (outcome, is_held) {
-                kept.insert(topic.clone(), (settings.target_lag_ms, applied.is_ok()));
+                kept.insert(topic.clone(), (settings, applied.is_ok()));
             }
             match applied {
                 Ok(()) => {}
@@ -142,14 +112,7 @@ impl Tables {
         }
         let pause: Duration = self.rules.interval * ROUNDS_PER_MEASUREMENT;
         if self.measured_at.is_none_or(|it| it.elapsed() >= pause) {
-            let (topics, mut errors) = (Vec::from_iter(kept.keys().cloned()), Vec::new());
-            let mut found = iceberg::progress(&self.admin, &listed, &topics, &mut errors).await;
-            let measured = kept.into_iter().map(|(topic, (target_lag_ms, has_connector))| {
-                let progress = found.remove(&topic).unwrap_or_default();
-                let is_served = has_connector && progress.is_served != Some(false);
-                (topic, Measured { progress, target_lag_ms, is_served })
-            });
-            *self.metrics.0.lock() = measured.collect();
+            self.metrics.measure(&self.admin, &self.herder, &listed, kept).await;
             self.measured_at = Some(Instant::now());
         }
         Ok(())

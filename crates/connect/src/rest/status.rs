@@ -8,6 +8,7 @@ use headwater_client::internal::Page;
 use headwater_connector::{Finding, Json, json};
 use headwater_http::Principal;
 use headwater_http::internal::{Operation, Permissions, Resource};
+use headwater_operations::internal::table_gaps::GAPS;
 
 const HIDDEN_TRACE: &str = "The trace needs the permission DESCRIBE_CONFIGS on the connector.";
 
@@ -81,7 +82,8 @@ pub(super) fn part_status(
     if !may_read_config(caller, name) {
         trace = trace.and(Some(HIDDEN_TRACE));
         if let Some(Json::Object(facts)) = &mut details {
-            facts.retain(|_, value| value.is_number() || value.is_boolean());
+            // Gaps have only offsets and fixed words.
+            facts.retain(|name, value| value.is_number() || value.is_boolean() || name == GAPS);
         }
     }
     without_nulls(json!({

@@ -58,7 +58,7 @@ const OF_TASK: &[(&str, Figure)] = &[
 ];
 
 /// Each has the label `table` too, and is a number in the table's entry of the fact `tables`.
-const OF_TABLE: [(&str, &str); 10] = [
+const OF_TABLE: [(&str, &str); 11] = [
     ("headwater_connect_table_rows_total", "rows"),
     ("headwater_connect_table_commits_total", "commits"),
     ("headwater_connect_table_failed_commits_total", "failed_commits"),
@@ -68,6 +68,7 @@ const OF_TABLE: [(&str, &str); 10] = [
     ("headwater_connect_table_merged_files_total", "merged_files"),
     ("headwater_connect_table_merged_bytes_total", "merged_bytes"),
     ("headwater_connect_table_removed_files_total", "removed_files"),
+    ("headwater_connect_table_expired_rows_total", "expired_rows"),
     ("headwater_connect_table_maintenance_failures_total", "maintenance_failures"),
 ];
 

@@ -1,8 +1,12 @@
 //! The facts of a running task, for its status and for metrics.
 
+mod pace;
+
 use super::{Secrets, hide_json};
 use headwater_connector::{Error, Json, Progress, json};
 use headwater_consumer::{ConsumerHandle, TopicPartition};
+use headwater_operations::cluster::tables::BACKLOG_MS;
+use pace::Pace;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::OnceLock;
@@ -71,6 +75,7 @@ pub(super) struct Status {
     /// The newest comes last.
     pub offset_warnings: Mutex<VecDeque<String>>,
     pub reading: Mutex<Option<Reading>>,
+    pub pace: Mutex<Pace>,
 }
 
 impl Status {
@@ -132,13 +137,16 @@ impl Status {
         hide_json(&self.secrets.lock(), &mut details);
         let (error, time) = self.last_error.lock().clone().unzip();
         let warnings = Some(self.offset_warnings.lock().clone()).filter(|it| !it.is_empty());
+        let (lag, read) = (self.lag(), self.read.load(Ordering::Relaxed));
+        let backlog_ms = self.pace.lock().backlog_ms(now_ms(), read, lag.unwrap_or(0));
         let own = [
             ("records", count(&self.records)),
             ("skipped", count(&self.skipped)),
             ("expired", json!(Some(count(&self.expired)).filter(|it| *it != 0))),
             ("restarts", count(&self.restarts)),
             ("restarting", json!(self.is_restarting.load(Ordering::Relaxed))),
-            ("lag", json!(self.lag())),
+            ("lag", json!(lag)),
+            (BACKLOG_MS, json!(backlog_ms)),
             ("offset_warnings", json!(warnings)),
             ("last_error", json!(error)),
             ("last_error_time_ms", json!(time)),

@@ -117,7 +117,8 @@ impl Task {
     async fn supervise(&self) -> Result<(), Error> {
         let (mut kept, mut backoff) = (Kept::default(), None::<ExponentialBackoff>);
         loop {
-            if kept.feed.is_none() {
+            // A table's sink also starts while it is paused, because only the sink can report the table's gaps.
+            if kept.feed.is_none() && !crate::iceberg::is_managed(&self.spec.config) {
                 self.until(|target| target != Target::Pause).await;
             }
             if self.target() == Target::Stop {

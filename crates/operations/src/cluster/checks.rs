@@ -553,8 +553,31 @@ checks! {
             kind: "iceberg_dead_letters",
             message: "topics whose Iceberg table has new dead letters",
             details: "You have neither replayed nor deleted them.",
-            remedy: "`headwater iceberg replay TOPIC` writes them to the table, or says why it cannot. `headwater \
-                topic delete-records TOPIC.iceberg-dlq` dismisses them",
+            remedy: "`headwater iceberg replay TOPIC` writes them to the table, or says why it cannot. To \
+                dismiss them, run `headwater topic delete-records TOPIC.iceberg-dlq --execute`, and then `headwater \
+                iceberg verify TOPIC --accept --execute`",
+        }
+        ICEBERG_GAPS: Warning {
+            kind: "iceberg_gaps",
+            message: "topics whose Iceberg table lacks records",
+            details: "The table stores each gap with its reason, until you fill or accept it.",
+            remedy: "`headwater iceberg verify TOPIC` lists the gaps. Its --fill appends the records that the topic \
+                still has, and --accept accepts the loss of the others",
+        }
+        ICEBERG_DAMAGED: Warning {
+            kind: "iceberg_damaged",
+            message: "topics whose Iceberg table has missing or damaged files",
+            details: "A query that reads such a file fails.",
+            remedy: "`headwater iceberg verify TOPIC` names the files. Restore them, or let its --fill replace their \
+                rows from the topic",
+        }
+        ICEBERG_AT_RISK: Warning {
+            kind: "iceberg_at_risk",
+            message: "topics whose retention or compaction may remove records that their Iceberg table lacks",
+            details: "The table stands still or reads too slowly, and has used half of the setting in parentheses. \
+                `overtaken` means that some records are gone already.",
+            remedy: "raise the limit with `headwater config alter --topic TOPIC`, until the table has caught up. \
+                `headwater iceberg status` shows why it is behind",
         }
         QUERY_NOT_RUNNING: Warning {
             kind: "query_not_running",

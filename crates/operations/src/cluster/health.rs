@@ -94,6 +94,7 @@ async fn judge(
             );
             survey.services = services;
             survey.services.read_only = mirrors.read_only_topics();
+            survey.services.read_risks(admin).await;
             let more = always.into_iter().chain(mirrors.findings(is_drill));
             survey.findings_with(more.chain([not_ready]).chain(shares))
         }

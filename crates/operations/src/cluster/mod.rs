@@ -22,4 +22,6 @@ mod services;
 mod shares;
 mod sites;
 mod survey;
+#[doc(hidden)]
+pub mod tables;
 mod tiers;

@@ -76,6 +76,12 @@ impl Services {
             (records.into_iter().collect(), registries.into_iter().collect());
         Self { topics, read_only: BTreeSet::new(), groups, records, registries, tables }
     }
+
+    /// Compares the slow tables with their topics' limits. It needs `read_only`, because a copy has foreign statuses.
+    pub async fn read_risks(&mut self, admin: &AdminClient) {
+        let facts = self.table_facts();
+        Box::pin(self.tables.read_risks(admin, &facts)).await;
+    }
 }
 
 async fn in_time<T>(read: impl Future<Output = Result<T, String>>) -> Result<T, String> {

@@ -4,14 +4,18 @@ use super::records::Records;
 use super::{CONNECT_PROTOCOL, REGISTRY_PROTOCOL, Services};
 use crate::cluster::checks;
 use crate::cluster::findings::Finding;
+use crate::cluster::tables::TableFacts;
 use crate::internal::{TopicKind, iceberg};
 use headwater_client::core::admin::{GroupListing, GroupState};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Services {
     /// The findings, some of them without subjects.
-    pub fn findings(&self) -> [Finding; 11] {
+    pub fn findings(&self) -> [Finding; 14] {
+        let facts = self.table_facts();
+        let damaged = facts.iter().filter(|it| it.1.damaged_files > 0).map(|it| it.0.clone());
+        let at_risk = self.tables.risks.iter().map(|(topic, risk)| format!("{topic} ({risk})"));
         let schemas = self.topics_of(TopicKind::Schemas).filter(|it| !self.read_only.contains(*it));
         let refusing = self.registries.values().flatten().flatten().cloned().collect();
         let has_no_registry = self.groups_of(REGISTRY_PROTOCOL).is_some_and(|all| all.is_empty());
@@ -26,6 +30,9 @@ impl Services {
             checks::ICEBERG_PAUSED.finding(self.paused_tables()),
             checks::ICEBERG_UNSERVED.finding(self.unserved_tables()),
             checks::ICEBERG_DEAD_LETTERS.finding(self.tables.with_dead_letters.clone()),
+            checks::ICEBERG_GAPS.finding(self.tables_with_gaps(&facts)),
+            checks::ICEBERG_DAMAGED.finding(damaged.collect()),
+            checks::ICEBERG_AT_RISK.finding(at_risk.collect()),
             checks::QUERY_NOT_RUNNING.finding(self.stopped_queries()),
             // The brokers forget an empty group after some minutes. A copy of the topic looks the same.
             checks::REGISTRY_ABSENT.finding(schemas.filter(|_| has_no_registry).cloned().collect()),
@@ -81,6 +88,27 @@ impl Services {
     fn unserved_tables(&self) -> Vec<String> {
         let explained = [self.refused_tables(), self.paused_tables()].concat();
         self.tables.unserved.iter().filter(|topic| !explained.contains(topic)).cloned().collect()
+    }
+
+    /// The reports of the tables' tasks, by topic.
+    pub(super) fn table_facts(&self) -> BTreeMap<String, TableFacts> {
+        let names = self.tables.topics.iter().map(|it| (iceberg::connector_name(it), it));
+        let (topics, mut tasks) = (BTreeMap::from_iter(names), BTreeMap::<_, Vec<Value>>::new());
+        for (name, status) in self.statuses("status-task-") {
+            if let Some(topic) = name.rsplit_once('-').and_then(|it| topics.get(it.0)) {
+                tasks.entry(*topic).or_default().push(field(status, ""));
+            }
+        }
+        tasks.into_iter().map(|(topic, all)| (topic.clone(), TableFacts::of(&all))).collect()
+    }
+
+    fn tables_with_gaps(&self, facts: &BTreeMap<String, TableFacts>) -> Vec<String> {
+        let subject = |(topic, facts): (&String, &TableFacts)| {
+            let missing = facts.missing(self.tables.with_dead_letters.contains(topic));
+            let reasons = Vec::from_iter(missing.map(|it| it.0));
+            (!reasons.is_empty()).then(|| format!("{topic} ({})", reasons.join(" and ")))
+        };
+        facts.iter().filter_map(subject).collect()
     }
 
     fn tables_of(&self, connectors: &BTreeSet<&str>) -> Vec<String> {
@@ -302,6 +330,33 @@ mod tests {
         services.topics.clear();
         let unchecked = "Advice services_unchecked Connect's status topic (not found)";
         assert_eq!(told(&services), ["Warning iceberg_unserved a,c", unchecked]);
+    }
+
+    #[test]
+    fn gaps_and_damaged_files_are_named_and_dead_letters_only_once() {
+        let task = |name: &str, offsets: &str| {
+            let gaps = format!(r#"{{"count":1,"offsets":{{{offsets}}},"first":[]}}"#);
+            format!(r#"status-task-{name}={{"state":"PAUSED","details":{{"gaps":{gaps}}}}}"#)
+        };
+        let records = [
+            task("iceberg-a-0", r#""retention":5,"topic_deleted":0"#),
+            task("iceberg-a-1", r#""retention":4"#),
+            task("iceberg-b-0", r#""dead_letter":1"#),
+            task("iceberg-c-0", r#""dead_letter":1"#),
+            task("iceberg-gone-0", r#""retention":1"#),
+            r#"status-task-iceberg-d-0={"details":{"gaps":null,"damaged_files":2}}"#.to_owned(),
+        ];
+        let mut services = services("c/connect/Stable", &[("connect-status", &records.join(" "))]);
+        services.tables.topics = ["a", "b", "c", "d"].map(str::to_owned).into();
+        services.tables.with_dead_letters = vec!["b".to_owned()];
+        assert_eq!(
+            told(&services),
+            [
+                "Warning iceberg_dead_letters b",
+                "Warning iceberg_gaps a (retention and topic_deleted),c (dead_letter)",
+                "Warning iceberg_damaged d"
+            ]
+        );
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! Asks the brokers which topics have an Iceberg table, and whether a task writes it.
 
 use super::in_time;
+use crate::cluster::tables::{self, Pace, Risk, TableFacts};
 use crate::groups::places::logs;
-use crate::internal::iceberg;
+use crate::internal::iceberg::{self, TableSettings};
 use crate::layout::Layout;
 use headwater_client::AdminClient;
 use std::collections::BTreeMap;
@@ -11,10 +12,13 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub struct Tables {
     pub topics: Vec<String>,
+    pub settings: BTreeMap<String, TableSettings>,
     /// The topics that no task reads.
     pub unserved: Vec<String>,
     /// The topics with dead letters that nobody has replayed or deleted.
     pub with_dead_letters: Vec<String>,
+    /// The topics whose retention or compaction may soon overtake their table.
+    pub risks: BTreeMap<String, Risk>,
     /// The parts that could not be read, each with the reason.
     pub unchecked: Vec<String>,
 }
@@ -23,7 +27,8 @@ impl Tables {
     pub async fn read(admin: &AdminClient, layout: &Layout) -> Self {
         let mut tables = Self::default();
         let found = in_time(with_tables(admin, layout, &mut tables.unchecked)).await;
-        tables.topics = tables.noted("the topics with tables", found);
+        tables.settings = tables.noted("the topics with tables", found);
+        tables.topics = tables.settings.keys().cloned().collect();
         let (served, dead) = tokio::join!(
             in_time(async { Ok(iceberg::served(admin, &tables.topics).await) }),
             in_time(with_dead_letters(admin, layout, &tables.topics))
@@ -40,7 +45,20 @@ impl Tables {
         tables
     }
 
-    fn noted(&mut self, part: &str, outcome: Result<Vec<String>, String>) -> Vec<String> {
+    /// Fills `risks`. `facts` has the reports of the tasks, by topic.
+    pub async fn read_risks(&mut self, admin: &AdminClient, facts: &BTreeMap<String, TableFacts>) {
+        let paces = Vec::from_iter(self.settings.iter().map(|(topic, settings)| {
+            let pace = facts.get(topic).map(|it| it.pace).unwrap_or_default();
+            (topic, settings, if self.unserved.contains(topic) { Pace::Stalled } else { pace })
+        }));
+        let mut errors = Vec::new();
+        let found = in_time(async { Ok(tables::risks(admin, paces, &mut errors).await) }).await;
+        let part = "the tables' retention";
+        self.risks = self.noted(part, found);
+        self.unchecked.extend(errors.first().map(|why| format!("{part} ({why})")));
+    }
+
+    fn noted<T: Default>(&mut self, part: &str, outcome: Result<T, String>) -> T {
         outcome
             .inspect_err(|why| self.unchecked.push(format!("{part} ({why})")))
             .unwrap_or_default()
@@ -51,18 +69,18 @@ async fn with_tables(
     admin: &AdminClient,
     layout: &Layout,
     unchecked: &mut Vec<String>,
-) -> Result<Vec<String>, String> {
+) -> Result<BTreeMap<String, TableSettings>, String> {
     let firsts = layout.partitions.keys().filter(|key| key.partition == 0);
-    let mut topics: Vec<String> = firsts.map(|key| key.topic.clone()).collect();
+    let topics: Vec<String> = firsts.map(|key| key.topic.clone()).collect();
     let settings = iceberg::settings(admin, &topics).await;
     let error = settings.values().find_map(|outcome| outcome.as_ref().err());
     unchecked.extend(error.map(|error| format!("the topics with tables ({error})")));
-    topics.retain(|topic| matches!(settings.get(topic), Some(Ok(Some(_)))));
-    if !topics.is_empty() {
-        let held = iceberg::held(admin, &topics).await.map_err(|error| error.to_string())?;
-        topics.retain(|topic| !held.contains_key(topic));
-    }
-    Ok(topics)
+    let found = settings.into_iter().filter_map(|(topic, outcome)| Some((topic, outcome.ok()??)));
+    let mut found = BTreeMap::from_iter(found);
+    let topics = Vec::from_iter(found.keys().cloned());
+    let held = iceberg::held(admin, &topics).await.map_err(|error| error.to_string())?;
+    found.retain(|topic, _| !held.contains_key(topic));
+    Ok(found)
 }
 
 async fn with_dead_letters(

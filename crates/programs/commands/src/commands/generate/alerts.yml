@@ -522,6 +522,33 @@ groups:
           summary: "No task writes the Iceberg tables of {{ $value }} topics"
           description: "`headwater iceberg status` shows the cause. Fix it before retention removes the records."
 
+      - alert: HeadwaterIcebergTableIsAtRisk
+        expr: |
+          max(max_over_time(headwater_connect_iceberg_at_risk_tables{job="${SERVICES}"}[5m])) > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "Retention or compaction may soon overtake {{ $value }} Iceberg tables"
+          description: "`headwater iceberg status` names each topic's limit. Raise it until the table has caught up."
+
+      - alert: HeadwaterIcebergTableHasGaps
+        expr: |
+          max(headwater_connect_iceberg_incomplete_tables{job="${SERVICES}"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} Iceberg tables lack records"
+          description: "`headwater iceberg status` names them. `headwater iceberg verify TOPIC` lists the gaps, and fills or accepts them."
+
+      - alert: HeadwaterIcebergTableIsDamaged
+        expr: |
+          max(headwater_connect_iceberg_damaged_tables{job="${SERVICES}"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} Iceberg tables have missing or damaged files"
+          description: "Queries may fail. `headwater iceberg verify TOPIC` names the files. Restore them, or use --fill while the topic has their records."
+
       - alert: HeadwaterQueryFailed
         expr: |
           max(headwater_sql_queries{job="${SERVICES}", state="ERROR"}) > 0

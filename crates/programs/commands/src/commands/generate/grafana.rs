@@ -374,6 +374,16 @@ const ROWS: &[Row] = &[
                 )],
             },
             Panel {
+                title: "Iceberg tables that need attention",
+                unit: "none",
+                lines: &[
+                    ("max(headwater_connect_iceberg_late_tables{$SERVICES})", "late"),
+                    ("max(headwater_connect_iceberg_at_risk_tables{$SERVICES})", "at risk"),
+                    ("max(headwater_connect_iceberg_incomplete_tables{$SERVICES})", "with gaps"),
+                    ("max(headwater_connect_iceberg_damaged_tables{$SERVICES})", "damaged"),
+                ],
+            },
+            Panel {
                 title: "Restarts of tasks",
                 unit: "none",
                 lines: &[(

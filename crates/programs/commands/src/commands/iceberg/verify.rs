@@ -75,7 +75,8 @@ impl Verify {
 
     fn write(&self, report: &VerifyReport, out: &mut dyn Write) -> io::Result<()> {
         let (rows, files) = (counted(report.rows, "row"), counted(report.files, "file"));
-        writeln!(out, "Compared {rows} in {files} with {}.", counted(report.records, "record"))?;
+        let records = counted(report.records, "record");
+        writeln!(out, "Checked {rows} in {files}, and {records} of the topic.")?;
         if self.fill && self.execute {
             writeln!(out, "Appended {}.", counted(report.filled, "record"))?;
         }
@@ -179,7 +180,8 @@ mod tests {
 
     #[test]
     fn only_open_gaps_and_damaged_files_in_the_table_are_failures() {
-        let complete = "Compared 90 rows in 2 files with 80 records.\nThe table is complete.\n";
+        let complete =
+            "Checked 90 rows in 2 files, and 80 records of the topic.\nThe table is complete.\n";
         assert_eq!(outcome("", &[], 0), (complete.to_owned(), 0));
         assert_eq!(outcome("", &[gap(0, "retention", true)], 0).1, 0);
         assert_eq!(outcome("", &[gap(0, "retention", false)], 1).1, 2);
