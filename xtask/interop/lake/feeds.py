@@ -73,8 +73,11 @@ class Feed(ABC):
     def row(self, message: Message) -> Row | None:
         envelope = {"partition": message.partition(), "offset": message.offset(), "key": message.key(),
                     "timestamp": EPOCH + timedelta(milliseconds=message.timestamp()[1]),
-                    "headers": [{"key": key, "value": value} for key, value in message.headers() or []]}
-        return {**({} if message.value() is None else self.decode(message.value())), "_kafka": envelope}
+                    "headers": [{"key": key, "value": value} for key, value in message.headers() or []],
+                    "generation": 0, "kind": "tombstone" if message.value() is None else "value"}
+        # Only a key that is text is decoded.
+        key = message.key().decode() if (message.key() or b"\xfe").isascii() else None
+        return {**({} if message.value() is None else self.decode(message.value())), "_kafka": envelope, "_key": key}
 
     def messages(self) -> list[Message]:
         def check() -> list[Message]:

@@ -70,14 +70,17 @@ class PyIceberg:
         return len(list(self.table(table).scan(condition).plan_files()))
 
 
+def open_duckdb() -> duckdb.DuckDBPyConnection:
+    database = duckdb.connect(config={"autoinstall_known_extensions": False, "autoload_known_extensions": False, "threads": 2})
+    for name in EXTENSIONS:
+        database.execute(f"LOAD '{extension_file(name)}'")
+    return database.execute("SET TimeZone = 'UTC'; SET enable_external_file_cache = false")
+
+
 class DuckDb:
     def __init__(self, lake: Lake) -> None:
-        self.database = duckdb.connect(config={"autoinstall_known_extensions": False, "autoload_known_extensions": False, "threads": 2})
-        for name in EXTENSIONS:
-            self.database.execute(f"LOAD '{extension_file(name)}'")
+        self.database = open_duckdb()
         self.database.execute(f"""
-            SET TimeZone = 'UTC';
-            SET enable_external_file_cache = false;
             CREATE SECRET (TYPE s3, KEY_ID 'connect', SECRET 'connect-secret', REGION 'us-east-1', ENDPOINT '127.0.0.1:{lake.s3.port}',
                            URL_STYLE 'path', USE_SSL false);
             ATTACH '' AS lake (TYPE iceberg, ENDPOINT '{lake.properties["uri"]}', AUTHORIZATION_TYPE 'none', ACCESS_DELEGATION_MODE 'none')""")

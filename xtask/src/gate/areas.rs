@@ -49,7 +49,16 @@ const ROUNDS: [(Area, &[&str]); 4] = [
             "tier",
         ],
     ),
-    (Area::Connect, &["connectors-under-fire", "iceberg", "iceberg-values", "iceberg-warehouse"]),
+    (
+        Area::Connect,
+        &[
+            "connectors-under-fire",
+            "iceberg",
+            "iceberg-gaps",
+            "iceberg-values",
+            "iceberg-warehouse",
+        ],
+    ),
     (Area::Sql, &["sql", "pipelines"]),
     (Area::Services, &["registry", "registry-under-fire", "rest", "tutorial", "headwater-cli"]),
 ];

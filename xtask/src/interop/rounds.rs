@@ -118,6 +118,8 @@ const PIPELINES: Round = Round {
     ..CONNECTORS
 };
 
+const ICEBERG_GAPS: Round = iceberg("iceberg-gaps", "round_iceberg_gaps.py");
+
 const fn iceberg(name: &'static str, script: &'static str) -> Round {
     Round { name, program: Program::Iceberg { script }, ..CONNECTORS }
 }
@@ -276,6 +278,7 @@ pub const ROUNDS: &[Round] = &[
     iceberg("iceberg", "round_iceberg.py"),
     iceberg("iceberg-values", "round_iceberg_values.py"),
     iceberg("iceberg-warehouse", "round_iceberg_warehouse.py"),
+    ICEBERG_GAPS,
     Round { bounded: false, ..iceberg("iceberg-spark", "round_iceberg_spark.py") },
     Round { bounded: false, limit_s: 3_600, ..iceberg("iceberg-costs", "round_iceberg_costs.py") },
     Round {
@@ -369,6 +372,12 @@ pub const ROUNDS: &[Round] = &[
         each: Some(("SEEDS", &["0..50"])),
         limit_s: 14_400,
         ..PIPELINES
+    },
+    Round {
+        name: "iceberg-gaps-long",
+        bounded: false,
+        each: Some(("SEEDS", &["0..100"])),
+        ..ICEBERG_GAPS
     },
     Round {
         name: "failback",
