@@ -54,6 +54,7 @@ const ROUNDS: [(Area, &[&str]); 4] = [
         &[
             "connectors-under-fire",
             "iceberg",
+            "iceberg-current-rows",
             "iceberg-gaps",
             "iceberg-values",
             "iceberg-warehouse",

@@ -278,6 +278,7 @@ pub const ROUNDS: &[Round] = &[
     iceberg("iceberg", "round_iceberg.py"),
     iceberg("iceberg-values", "round_iceberg_values.py"),
     iceberg("iceberg-warehouse", "round_iceberg_warehouse.py"),
+    iceberg("iceberg-current-rows", "round_iceberg_current_rows.py"),
     ICEBERG_GAPS,
     Round { bounded: false, ..iceberg("iceberg-spark", "round_iceberg_spark.py") },
     Round { bounded: false, limit_s: 3_600, ..iceberg("iceberg-costs", "round_iceberg_costs.py") },
