@@ -1,13 +1,14 @@
-// The Iceberg table of a topic: its rows, its delay and its errors.
+// The Iceberg table of a topic: its rows, its delay, its gaps and its errors.
 import type { JSX } from "preact";
 import { useAbout } from "../../about";
 import { link } from "../../address";
 import { useRead } from "../../api";
-import { command, count, duration } from "../../format";
-import type { TopicTable } from "../../types";
+import { command, count, counted, duration } from "../../format";
+import type { ConnectorPart, TopicTable } from "../../types";
 import { Badge, Code, Figures } from "../../ui/layout";
 import { RunState } from "../../ui/service";
 import { Empty, Loaded, Problem } from "../../ui/states";
+import { Warnings } from "../connectors/progress";
 
 const REFRESH_MS = 5000;
 
@@ -15,7 +16,7 @@ export function Iceberg({ name }: { name: string }): JSX.Element {
   const start = command("config", "alter", "--topic", name, "--set", "headwater.iceberg.mode=value_schema_id_prefix");
   return (
     <Loaded of={useRead("topics.table", { name }, REFRESH_MS)}>
-      {(it) => (it ? <Progress of={it} /> : <Empty title="This topic has no Iceberg table">To start one, run <code>{start}</code></Empty>)}
+      {(it) => (it ? <Progress topic={name} of={it} /> : <Empty title="This topic has no Iceberg table">To start one, run <code>{start}</code></Empty>)}
     </Loaded>
   );
 }
@@ -27,7 +28,44 @@ function duckDbStatement(warehouse: string | undefined, table: string | undefine
   return `SELECT * FROM iceberg_scan('${path.replaceAll("'", "''")}');`;
 }
 
-function Progress({ of }: { of: TopicTable }): JSX.Element {
+const CAUSES: Record<string, string> = {
+  retention: "that retention has removed",
+  compaction: "that compaction has removed",
+  dead_letter: "of dead letters",
+  offset_reset: "that a reset of its offsets has skipped",
+  topic_deleted: "at the unread end of a deleted topic",
+  damaged_file: "of damaged files",
+};
+
+// The missing offsets by reason. Each task reports the whole table, but some may have an older view.
+function missingOffsets(tasks: ConnectorPart[]): Map<string, number> {
+  const missing = new Map<string, number>();
+  for (const { details } of tasks) {
+    const gaps = details.facts["gaps"] as { offsets?: Record<string, number> } | null | undefined;
+    for (const [reason, offsets] of Object.entries(gaps?.offsets ?? {})) missing.set(reason, Math.max(offsets, missing.get(reason) ?? 0));
+  }
+  return missing;
+}
+
+function Losses({ topic, of, tasks }: { topic: string; of: TopicTable; tasks: ConnectorPart[] }): JSX.Element {
+  const verify = <code>{command("iceberg", "verify", topic)}</code>;
+  const damaged = Math.max(0, ...tasks.map((it) => Number(it.details.facts["damaged_files"]) || 0));
+  return (
+    <>
+      {damaged > 0 && <div class="notice bad" role="alert"><strong>The table has {counted(damaged, "missing or damaged file")}.</strong><span>{verify} names each, and can replace its rows.</span></div>}
+      {[...missingOffsets(tasks)].map(([reason, offsets]) => (
+        <div key={reason} class="notice warn" role="alert">
+          <strong>The table lacks {offsets ? counted(offsets, "offset") : "any records"} {CAUSES[reason] ?? "for an unknown reason"}.</strong>
+          {reason === "dead_letter" && of.dead_letters
+            ? <span><code>{command("iceberg", "replay", topic)}</code> tries them again.</span>
+            : <span>{verify} lists the gaps, and can fill or accept them.</span>}
+        </div>
+      ))}
+    </>
+  );
+}
+
+function Progress({ topic, of }: { topic: string; of: TopicTable }): JSX.Element {
   const hasConnect = useAbout().connect !== null;
   const { data: found, error } = useRead("connectors.describe", hasConnect ? { name: of.connector } : null, REFRESH_MS);
   const isTaken = found !== undefined && !Object.hasOwn(found.config, "headwater.iceberg.topic.id");
@@ -47,6 +85,8 @@ function Progress({ of }: { of: TopicTable }): JSX.Element {
     <>
       {problem && <div class="notice bad" role="alert"><strong>{problem}</strong></div>}
       {error && error.status !== 404 && <Problem error={error} />}
+      <Losses topic={topic} of={of} tasks={sink?.tasks ?? []} />
+      <Warnings tasks={sink?.tasks ?? []} />
       <Figures
         of={{
           Table: sink?.config["iceberg.tables"] ?? "–",
