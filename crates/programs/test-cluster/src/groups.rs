@@ -14,6 +14,7 @@ use headwater_protocol::messages::join_group::JoinGroupRequest;
 use headwater_protocol::messages::leave_group::LeaveGroupRequest;
 use headwater_protocol::messages::list_groups::{ListGroupsRequest, ListedGroup};
 use headwater_protocol::messages::offset_commit::OffsetCommitRequest;
+use headwater_protocol::messages::sync_group::SyncGroupRequest;
 use headwater_types::{BrokerId, ErrorCode};
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -94,24 +95,26 @@ pub(crate) fn wait_for_assignment(
 
 /// The member that has sent a request, and what the request shows.
 pub(crate) fn sender_of(node: &Node, request: &ClientRequest) -> Option<(Member, Sign)> {
-    let (group, id, leaves) = if let Some(it) = request.decode::<HeartbeatRequest>() {
-        (it.group_id, it.member_id, false)
+    let (group, id, sign) = if let Some(it) = request.decode::<HeartbeatRequest>() {
+        (it.group_id, it.member_id, Sign::AtCoordinator)
     } else if let Some(it) = request.decode::<OffsetCommitRequest>() {
-        (it.group_id, it.member_id, false)
+        (it.group_id, it.member_id, Sign::AtCoordinator)
+    } else if let Some(it) = request.decode::<SyncGroupRequest>() {
+        (it.group_id, it.member_id, Sign::AtCoordinator)
     } else if let Some(it) = request.decode::<JoinGroupRequest>() {
-        (it.group_id, it.member_id, false)
+        (it.group_id, it.member_id, Sign::Joins)
     } else if let Some(it) = request.decode::<ConsumerGroupHeartbeatRequest>() {
-        (it.group_id, it.member_id, it.member_epoch < 0)
+        (
+            it.group_id,
+            it.member_id,
+            if it.member_epoch < 0 { Sign::Leaves } else { Sign::AtCoordinator },
+        )
     } else {
         let LeaveGroupRequest { group_id, member_id, members, .. } = request.decode()?;
-        (group_id, members.into_iter().next().map_or(member_id, |it| it.member_id), true)
+        (group_id, members.into_iter().next().map_or(member_id, |it| it.member_id), Sign::Leaves)
     };
-    let sign = if leaves {
-        Sign::Leaves
-    } else if coordinator_of(&node.view().image, &group) == Some(node.me()) {
-        Sign::AtCoordinator
-    } else {
-        Sign::AtOtherBroker
-    };
+    let is_coordinator = coordinator_of(&node.view().image, &group) == Some(node.me());
+    let sign =
+        if is_coordinator || matches!(sign, Sign::Leaves) { sign } else { Sign::AtOtherBroker };
     Some((Member { group: group.to_string(), id: id.to_string() }, sign))
 }

@@ -1,13 +1,17 @@
 //! Finds the group members that a seeded fault has left behind. It does no I/O.
 //!
 //! A consumer that closes while its coordinator moves or its connection is down cannot leave its group. Its partitions
-//! would then wait for its session timeout. So after such a fault, each member must show that it is still there.
+//! would then wait for its session timeout. So for a while after such a fault, each member must show that it is there.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// Clients send a heartbeat every 3 s by default, or every 5 s with the consumer protocol.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
+
+/// A member has recovered if it reaches its coordinator this long after the fault. An earlier request proves less:
+/// librdkafka may reach the next coordinator, and still close without leaving.
+const RECOVERY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Member {
@@ -19,6 +23,8 @@ pub(crate) struct Member {
 #[derive(Clone, Copy)]
 pub(crate) enum Sign {
     AtCoordinator,
+    /// The member is silent until the coordinator responds.
+    Joins,
     AtOtherBroker,
     Leaves,
 }
@@ -27,7 +33,11 @@ pub(crate) enum Sign {
 enum State {
     /// The fault is under way.
     Disturbed,
-    SilentSince(Instant),
+    /// The member is gone if no request arrives before `due`.
+    Recovering {
+        until: Instant,
+        due: Option<Instant>,
+    },
     Left,
 }
 
@@ -50,12 +60,14 @@ impl Watch {
 
     pub fn end_fault(&mut self, now: Instant) {
         let disturbed = self.0.values_mut().filter(|it| **it == State::Disturbed);
-        disturbed.for_each(|it| *it = State::SilentSince(now));
+        disturbed.for_each(|it| *it = State::after_fault(now));
     }
 
     /// The member's connection to its coordinator closes.
     pub fn disconnect(&mut self, member: Member, now: Instant) {
-        self.0.entry(member).or_insert(State::SilentSince(now));
+        if self.0.get(&member) != Some(&State::Disturbed) {
+            self.0.insert(member, State::after_fault(now));
+        }
     }
 
     pub fn observe(&mut self, member: &Member, sign: Sign, now: Instant) {
@@ -63,46 +75,75 @@ impl Watch {
         match (sign, *state) {
             (Sign::Leaves, _) => *state = State::Left,
             (_, State::Disturbed) | (Sign::AtOtherBroker, State::Left) => {}
-            (Sign::AtOtherBroker, _) => *state = State::SilentSince(now),
-            (Sign::AtCoordinator, _) => drop(self.0.remove(member)),
+            (Sign::AtCoordinator, State::Recovering { until, .. }) if now >= until => {
+                self.0.remove(member);
+            }
+            (_, State::Recovering { until, .. }) => {
+                let due = (!matches!(sign, Sign::Joins)).then(|| now + SILENCE_MAX);
+                *state = State::Recovering { until, due };
+            }
+            // With the consumer protocol, a member that subscribes again keeps its id.
+            (_, State::Left) => *state = State::after_fault(now),
         }
     }
 
     /// Returns the members that are gone, and forgets them.
     pub fn take_gone(&mut self, now: Instant) -> Vec<Member> {
-        let is_gone = |state| match state {
-            State::Disturbed => false,
-            State::SilentSince(since) => now >= since + SILENCE_MAX,
-            State::Left => true,
-        };
-        let gone =
-            self.0.iter().filter(|(_, state)| is_gone(**state)).map(|(it, _)| it.clone()).collect();
-        self.0.retain(|_, state| !is_gone(*state));
+        let mut gone = Vec::new();
+        self.0.retain(|member, state| match *state {
+            State::Disturbed => true,
+            State::Recovering { until, due: None } => now < until,
+            State::Recovering { due: Some(due), .. } if now < due => true,
+            State::Recovering { .. } | State::Left => {
+                gone.push(member.clone());
+                false
+            }
+        });
         gone
+    }
+}
+
+impl State {
+    fn after_fault(now: Instant) -> Self {
+        Self::Recovering { until: now + RECOVERY, due: Some(now + SILENCE_MAX) }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use Sign::{AtCoordinator, AtOtherBroker, Joins, Leaves};
+
+    /// The second in which a member counts as gone, if a fault lasts from 0 to 10 s.
+    fn gone_at(requests: &[(u64, Sign)]) -> Option<u64> {
+        let [member, other] =
+            ["a", "b"].map(|id| Member { group: "g".to_owned(), id: id.to_owned() });
+        let (mut watch, start) = (Watch::default(), Instant::now());
+        watch.begin_fault([member.clone()]);
+        let gone = (0..60).find(|second| {
+            let now = start + Duration::from_secs(*second);
+            if *second == 10 {
+                watch.end_fault(now);
+            }
+            watch.observe(&other, Leaves, now);
+            for (_, sign) in requests.iter().filter(|(at, _)| at == second) {
+                watch.observe(&member, *sign, now);
+            }
+            !watch.take_gone(now).is_empty()
+        });
+        assert!(watch.is_empty());
+        gone
+    }
 
     #[test]
-    fn only_a_member_that_reaches_its_coordinator_after_the_fault_stays() {
-        let [leaves, silent, searches, stays, other] =
-            ["a", "b", "c", "d", "e"].map(|id| Member { group: "g".to_owned(), id: id.to_owned() });
-        let (mut watch, start) = (Watch::default(), Instant::now());
-        let at = |seconds| start + Duration::from_secs(seconds);
-        watch.begin_fault([&leaves, &silent, &searches, &stays].map(Member::clone));
-        watch.observe(&leaves, Sign::Leaves, at(0));
-        watch.observe(&other, Sign::Leaves, at(0));
-        watch.observe(&silent, Sign::AtCoordinator, at(0));
-        assert_eq!(watch.take_gone(at(10)), [leaves]);
-        watch.end_fault(at(10));
-        watch.observe(&searches, Sign::AtOtherBroker, at(13));
-        watch.observe(&stays, Sign::AtCoordinator, at(13));
-        assert_eq!(watch.take_gone(at(15)), []);
-        assert_eq!(watch.take_gone(at(16)), [silent]);
-        assert_eq!(watch.take_gone(at(19)), [searches]);
-        assert!(watch.is_empty());
+    fn a_member_is_gone_if_it_leaves_or_falls_silent_soon_after_a_fault() {
+        assert_eq!(gone_at(&[]), Some(16));
+        assert_eq!(gone_at(&[(1, Leaves), (1, AtOtherBroker)]), Some(1));
+        assert_eq!(gone_at(&[(9, AtCoordinator)]), Some(16));
+        assert_eq!(gone_at(&[(13, AtCoordinator)]), Some(19));
+        assert_eq!(gone_at(&[(15, AtOtherBroker), (20, AtOtherBroker)]), Some(26));
+        assert_eq!(gone_at(&[(11, Joins), (19, AtCoordinator)]), Some(25));
+        assert_eq!(gone_at(&[(15, AtCoordinator), (20, AtCoordinator)]), None);
+        assert_eq!(gone_at(&[(11, Joins)]), None);
     }
 }

@@ -30,6 +30,7 @@ impl Random {
         let mut all = plain.map(|name| (name, json!({ "broker": broker }))).to_vec();
         all.extend([
             ("wait_until_in_sync", json!({})),
+            ("begin_test", json!({ "name": topic })),
             ("set_disk", json!({ "state": state, "broker": broker })),
             ("delay", json!({ "ms": 20, "broker": broker })),
             ("set", json!({ "name": "log.retention.hours", "value": "200", "broker": broker })),
@@ -98,4 +99,21 @@ async fn commands_in_any_order_leave_the_cluster_usable_and_its_records_intact()
         assert!(cluster.process.wait().success());
         assert_eq!(entries(&temporary), 0);
     }
+}
+
+#[test]
+fn a_missing_leader_does_not_name_all_brokers() {
+    let temporary = TempDir::new().unwrap();
+    let mut cluster = Cluster::start(&temporary, "--brokers 3 --set default.replication.factor=1");
+    cluster.run("create_topic", json!({ "topic": "t" }));
+    cluster.run("cut_connections", json!({ "broker": null }));
+    for is_accepted in [true, false] {
+        let leader = cluster.run("leader", json!({ "topic": "t" }))["broker"].clone();
+        assert_eq!(cluster.try_run("kill", json!({ "broker": leader }))["ok"], is_accepted);
+    }
+    cluster.run("create_topic", json!({ "topic": "u" }));
+    cluster.run("start", json!({}));
+    let manual = cluster.run("faults", json!({}))["manual"].clone();
+    let kinds = Vec::from_iter(manual.as_array().unwrap().iter().map(|it| &it["kind"]));
+    assert_eq!(kinds, ["cut_connections", "kill", "start"]);
 }
