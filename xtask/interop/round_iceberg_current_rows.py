@@ -14,6 +14,7 @@ from typing import Any
 
 import fastavro
 import psycopg
+import pyarrow
 from confluent_kafka import OFFSET_END, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions
 
@@ -78,6 +79,10 @@ class Topic:
         self.it.command_line("topic", "delete", self.name)
         self.create(f"headwater.iceberg.mode={self.mode}", f"headwater.iceberg.target.lag.ms={Site.TARGET_LAG_MS}")
 
+    def set_state(self, connector: str, action: str, state: str) -> None:
+        self.worker.call(f"PUT /connectors/{connector}/{action}")
+        until(lambda: equal({it["state"] for it in self.worker.tasks() if it["of"] == connector}, {state}, connector))
+
     def expect(self, wanted: list[Row], shown: Callable[[Row], Row] = lambda it: it) -> None:
         def check() -> None:
             rows = self.it.duckdb.run(statement(self.worker, self.name, f"lake.{self.table}"))
@@ -94,7 +99,10 @@ class Keyed(Topic):
         super().__init__(name, mode)
         self.last: dict[bytes, int | None] = {}
         self.count, self.more = 0, more or {}
-        self.producer = Producer({"bootstrap.servers": self.it.broker.at, "log_level": 0})
+
+    def add_partition(self) -> None:
+        for done in self.admin.create_partitions([NewPartitions(self.name, 2)]).values():
+            done.result()
 
     def avro(self, part: str, kinds: dict[str, Any], row: Row) -> bytes:
         schema = {"type": "record", "name": part, "fields": [{"name": name, "type": kind} for name, kind in kinds.items()]}
@@ -109,14 +117,15 @@ class Keyed(Topic):
 
     def write(self, keys: list[bytes], kind: str = "value", **place: int) -> None:
         """The timestamps fall, so that only the offsets give the order."""
+        producer = Producer({"bootstrap.servers": self.it.broker.at, "log_level": 0})
         for key in keys:
             self.count += 1
             self.last[key] = self.count if kind == "value" else None
             value = None if kind == "tombstone" else self.value(self.last[key])
-            self.producer.produce(self.name, value, key, **{"partition": 0, "timestamp": START_MS - self.count, **place})
+            producer.produce(self.name, value, key, **{"partition": 0, "timestamp": START_MS - self.count, **place})
             if value is None:
                 del self.last[key]
-        equal(self.producer.flush(PATIENCE_S), 0, "unsent records")
+        equal(producer.flush(PATIENCE_S), 0, "unsent records")
 
     def check(self) -> None:
         def shown(row: Row) -> Row:
@@ -148,10 +157,6 @@ class Orders(Topic):
             return {name: (row.get("payload") or row)[name] for name in ("id", "city", "order")}
 
         self.expect(self.run("SELECT * FROM orders").fetchall(), shown)
-
-    def set_state(self, connector: str, action: str, state: str) -> None:
-        self.worker.call(f"PUT /connectors/{connector}/{action}")
-        until(lambda: equal({it["state"] for it in self.worker.tasks() if it["of"] == connector}, {state}, connector))
 
     def live(self) -> None:
         """The key gets a new schema after the upgrade. At the end a new snapshot fills a recreated topic."""
@@ -189,13 +194,10 @@ def follow_keys(it: Keyed, keys: list[bytes]) -> None:
     it.write(keys[3:5], "tombstone")
     it.write(keys[5:6], "empty")
     it.check()
-    for done in it.admin.create_partitions([NewPartitions(it.name, 2)]).values():
-        done.result()
-    it.producer = Producer({"bootstrap.servers": it.it.broker.at, "log_level": 0})
+    it.add_partition()
     it.write(keys[:3], partition=1, timestamp=START_MS)
     it.check()
     it.recreate()
-    it.producer = Producer({"bootstrap.servers": it.it.broker.at, "log_level": 0})
     it.write(keys[1:2] + keys[4:5])
     it.write(keys[6:7], "tombstone")
     it.check()
@@ -217,6 +219,22 @@ def json_with_odd_names_and_keys_that_look_alike() -> None:
 @case
 def a_wide_table() -> None:
     follow_keys(Keyed("wide", "value_json", {f"column{it}": it for it in range(300)}), [b"%d" % it for it in range(9)])
+
+
+@case
+def a_key_leaves_a_partition_that_has_a_higher_generation() -> None:
+    it = Keyed("moved", "value_json")
+    it.add_partition()
+    it.it.configure(it.name, it.mode)
+    it.write([b"a"])
+    it.write([b"a"], partition=1, timestamp=START_MS)
+    it.check()
+    # A restore of the first partition would give such a row.
+    table = it.it.pyiceberg.table(it.table)
+    rows = table.scan("n = 1").to_arrow()
+    restored = [{**row, "_kafka": {**row["_kafka"], "generation": 1}} for row in rows.to_pylist()]
+    table.append(pyarrow.Table.from_pylist(restored, rows.schema))
+    it.check()
 
 
 @case

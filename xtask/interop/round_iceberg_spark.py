@@ -14,6 +14,7 @@ import psycopg
 from connectors.process import Server, until
 from harness import case, equal, main
 from lake import logins
+from lake.current_rows import statement
 from lake.feeds import CITIES, Records
 from lake.pipelines import Pipelines, same_rows
 from lake.readers import DuckDb, Spark, SparkCatalog
@@ -168,7 +169,7 @@ def the_readers_of_the_manual_find_the_rows() -> None:
 @case
 def the_merge_of_the_manual_gives_the_rows_of_the_source() -> None:
     it, spark = started()
-    (create, merge), records = blocks("The current rows of a CDC topic", "sql"), Records(it.broker, CDC_TOPIC)
+    (create, merge), records = blocks("The current rows of a keyed topic", "sql")[-2:], Records(it.broker, CDC_TOPIC)
     it.command_line("topic", "create", CDC_TOPIC, "-p", "1")
     it.configure(CDC_TOPIC, "value_schema_id_prefix")
     server = AT_END.enter_context(Server("postgres"))
@@ -181,13 +182,14 @@ def the_merge_of_the_manual_gives_the_rows_of_the_source() -> None:
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "database.hostname": "127.0.0.1", "topic.prefix": "shop",
         **{f"database.{key}": value for key, value in login.items()}, "value.converter": "io.confluent.connect.avro.AvroConverter"})
     it.arrived(CDC_TABLE, 50)
-    spark.run(create)
+    current = until(lambda: statement(it.workers[0], CDC_TOPIC, f"lake.{CDC_TABLE}"))
+    spark.run(create.replace("STATEMENT", current))
     for number, changes in enumerate(CHANGES):
         # The topic has one partition, so all changes have arrived once the last one has.
         database.execute(f"{changes}; INSERT INTO orders VALUES ({-number}, 'end of batch {number}', 0)")
         it.wait(lambda end=b"end of batch %d" % number: equal(any(end in (record.value() or b"") for record in records.read()), True, end.decode()))
         it.arrived(CDC_TABLE, len(records.read()))
-        spark.run(merge)
+        spark.run(merge.replace("STATEMENT", current))
         rows = database.execute("SELECT * FROM orders").fetchall()
         for reader in it.readers:
             same_rows(reader.rows("headwater.current_orders"), rows, f"the orders in {type(reader).__name__}")

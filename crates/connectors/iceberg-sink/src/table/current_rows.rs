@@ -4,7 +4,7 @@
 
 use super::Table;
 use crate::exact::{KEY_FIELD, Role};
-use crate::item::{CANONICAL_KEY, GENERATION, KAFKA_COLUMN, KIND};
+use crate::item::{CANONICAL_KEY, GENERATION, GENERATIONS_PER_TOPIC, KAFKA_COLUMN, KIND};
 use crate::schema::{Field, Kind};
 use headwater_connector::{Json, json};
 
@@ -108,6 +108,7 @@ impl<'a> Columns<'a> {
             }
         };
         let conditions = conditions.join(" AND ");
+        // A restore raises the generation of single partitions. So between partitions only a newer topic counts.
         format!(
             "WITH keyed AS (
   SELECT {key} AS {p}key,{start}
@@ -117,7 +118,8 @@ impl<'a> Columns<'a> {
   SELECT row_number() OVER (PARTITION BY {p}key, _kafka.partition ORDER BY {p}generation DESC, _kafka.offset DESC) AS {p}age,{refill} *
   FROM keyed t
 ), by_key AS (
-  SELECT row_number() OVER (PARTITION BY {p}key ORDER BY {p}generation DESC, _kafka.timestamp DESC, _kafka.partition DESC) AS {p}rank,{after} *
+  SELECT row_number() OVER (PARTITION BY {p}key
+    ORDER BY floor({p}generation / {GENERATIONS_PER_TOPIC}) DESC, _kafka.timestamp DESC, _kafka.partition DESC) AS {p}rank,{after} *
   FROM by_partition t WHERE {p}age = 1
 )
 SELECT {columns} FROM by_key t
