@@ -77,11 +77,13 @@ pub(crate) struct Maintenance {
     may_clean: bool,
     may_merge: bool,
     may_check: bool,
-    /// The table's count of files at the last plan, if that found nothing to do.
+    /// The table's count of files after the last plan and its merges, unless they have left work.
     planned_files: Option<i64>,
     interval_start_ms: Option<i64>,
     /// The time of the last search for old rows, unless it has left some.
     searched_ms: Option<i64>,
+    /// The last round has finished a search. Merges come next, so that slow searches cannot starve them.
+    has_searched: bool,
     /// The time of the last listing of the files, and the table's sequence number then.
     checked_ms: Option<i64>,
     checked_sequence: i64,
@@ -120,7 +122,9 @@ impl Maintenance {
             Some(Ok(Finished::Merge(round))) => self.end_round(*round, table, work),
             Some(Ok(Finished::Cleanup { findings, outcome })) => {
                 self.end_cleanup(findings, table, work);
-                self.cleanup_warning = outcome.err().map(|it| work.fail(table, "cleanup", &it));
+                let warning = outcome.err().map(|it| work.fail(table, "cleanup", &it));
+                // A missing data file stops the cleanup, and has its own warning.
+                self.cleanup_warning = warning.filter(|_| self.damage.count() == 0);
             }
             Some(Err(error)) => {
                 self.merge_warning = Some(work.fail(table, "job", &Error::fatal(error)))
@@ -228,6 +232,10 @@ impl Maintenance {
             return Ok(());
         } else {
             self.planned_files = Some(files);
+            if self.skipped.is_empty() {
+                // This plan also finds the cold partitions.
+                self.interval_start_ms = Some(now_ms());
+            }
         }
         let mut round = Box::new(Round::new(table, head, self.skipped.clone(), cutoff)?);
         self.job.spawn(async move {
@@ -241,6 +249,9 @@ impl Maintenance {
 
     /// Gives the cutoff of a search for old rows, if one is due.
     fn take_cutoff(&mut self, table: &Table, shared: &Shared) -> Option<Cutoff> {
+        if take(&mut self.has_searched) {
+            return None;
+        }
         let retention = RowRetention::of(&shared.config, &table.layout).ok()??;
         let interval_ms = retention.grace_ms().clamp(SEARCH_INTERVAL_MS_MIN, PLAN_INTERVAL_MS);
         has_passed(self.searched_ms, interval_ms)
@@ -264,15 +275,19 @@ impl Maintenance {
         let may_retry =
             skipped.len() > self.skipped.len() && !failures.iter().any(Error::is_transient);
         self.may_merge |= may_retry;
-        if replacement.cutoff.is_some() && (may_retry || is_full && !replacement.inputs.is_empty())
-        {
-            self.searched_ms = None;
+        let (inputs, outputs) = (replacement.inputs.len() as i64, replacement.outputs.len() as i64);
+        let has_more = may_retry || is_full && inputs > 0;
+        if replacement.cutoff.is_some() {
+            (self.searched_ms, self.has_searched) =
+                (self.searched_ms.filter(|_| !has_more), !has_more);
         }
         self.skipped = skipped;
         self.damage.include(&damage);
-        if !replacement.inputs.is_empty() {
-            (self.uncommitted, self.planned_files, self.may_merge) =
-                (Some((replacement, 0)), None, true);
+        if inputs > 0 {
+            // A plan reads all manifests, so the next one waits for new files.
+            self.planned_files =
+                self.planned_files.filter(|_| !has_more).map(|it| it - inputs + outputs);
+            (self.uncommitted, self.may_merge) = (Some((replacement, 0)), true);
         }
     }
 
@@ -283,6 +298,7 @@ impl Maintenance {
         work: &mut Work,
     ) -> Result<(), Error> {
         if self.uncommitted.take_if(|it| it.1 >= ATTEMPTS_MAX).is_some() {
+            self.planned_files = None;
             return Err(Error::transient(format_args!(
                 "its commit has failed {ATTEMPTS_MAX} times"
             )));
@@ -297,7 +313,7 @@ impl Maintenance {
                         table = &*table.name,
                         "a merge is dropped, because another task has changed the table"
                     );
-                    (self.may_clean, self.may_merge) = (false, false);
+                    (self.may_clean, self.may_merge, self.planned_files) = (false, false, None);
                 }
                 Attempt::Committed if replacement.cutoff.is_some() => {
                     let (rows, before_ms) =
@@ -319,6 +335,10 @@ impl Maintenance {
                     work.merged_files += inputs as u64;
                     work.merged_bytes += bytes;
                 }
+            }
+            if self.planned_files.is_some() && self.skipped.is_empty() {
+                // Only an earlier attempt at this commit can have failed.
+                self.merge_warning = None;
             }
             self.uncommitted = None;
             break;

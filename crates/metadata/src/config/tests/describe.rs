@@ -43,7 +43,7 @@ fn a_topic_config_lists_its_broker_synonyms_by_layer() {
     assert_eq!(line(&all, "durability"), "fsync|5|5:durability=fsync");
     assert!(all.iter().all(|config| !config.read_only && !config.sensitive));
     assert!(all.iter().all(|config| config.name != "internal.segment.bytes"));
-    assert_eq!(all.len(), 33 + 12);
+    assert_eq!(all.len(), 33 + 14);
 }
 
 #[test]

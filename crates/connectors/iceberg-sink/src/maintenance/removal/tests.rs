@@ -1,3 +1,5 @@
+//! Removals from a built-in table, and from a manifest of another writer.
+
 use super::*;
 use crate::IcebergSink;
 use crate::maintenance::entries;
