@@ -83,6 +83,11 @@ pub trait TableSource: Debug + Send + Sync {
         0
     }
 
+    /// The offset that a task has committed for its consumer group.
+    async fn committed(&self, _partition: i32) -> Result<Option<i64>, Error> {
+        Ok(None)
+    }
+
     /// Whether the position's checkpoint proves that it belongs to this log.
     async fn has_position(&self, partition: i32, position: &SinkPosition) -> Result<bool, Error>;
 

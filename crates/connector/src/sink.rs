@@ -121,6 +121,12 @@ pub trait Topics: Debug + Send + Sync {
         None
     }
 
+    /// The topic's number of partitions. By default it is unknown.
+    #[doc(hidden)]
+    async fn partitions(&self, _topic: &str) -> Result<Option<usize>, Error> {
+        Ok(None)
+    }
+
     /// The offset that the next record of each partition will get. By default none is known.
     async fn ends(
         &self,

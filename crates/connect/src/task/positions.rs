@@ -112,6 +112,12 @@ impl Topics for ClusterTopics {
         self.0.client().cluster().cluster_id().map(str::to_owned)
     }
 
+    async fn partitions(&self, topic: &str) -> Result<Option<usize>, Error> {
+        let found = self.0.describe_topics([topic.to_owned()]).await.into_values().next();
+        let found = found.transpose().map_err(|error| Error::transient(admin_error(&error)))?;
+        Ok(found.map(|it| it.partitions.len()))
+    }
+
     async fn ends(&self, partitions: &[Named]) -> Result<BTreeMap<Named, i64>, Error> {
         let partitions = partitions.iter().map(unnamed).collect();
         let ends = list(&self.0, &partitions, OffsetSpec::Latest, Isolation::ReadUncommitted);

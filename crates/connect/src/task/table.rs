@@ -262,6 +262,12 @@ impl TableSource for Topic {
         self.log.lock().await.as_ref().map_or(0, |it| it.compacted_end(partition))
     }
 
+    async fn committed(&self, partition: i32) -> Result<Option<i64>, Error> {
+        let offsets = self.offsets_of(&self.group).await?.unwrap_or_default();
+        let found = offsets.get(&PartitionKey::new(&self.name, partition));
+        Ok(found.and_then(|it| Mark::decode(&it.metadata, it.offset)).map(|it| it.next))
+    }
+
     async fn has_position(&self, partition: i32, position: &SinkPosition) -> Result<bool, Error> {
         let mark = position.checkpoint.as_ref().and_then(|it| Mark::decode(it, position.next));
         // Another log may have records in place of those that the sink has skipped after this one.

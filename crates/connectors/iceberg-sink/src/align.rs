@@ -6,7 +6,7 @@
 
 use crate::commit::{Commit, Positions};
 use crate::gaps::Change;
-use crate::lookup::{find_rows, row_id};
+use crate::lookup::{File, find_readable_rows, row_id};
 use crate::offsets::{Offsets, Position};
 use crate::table::{Shared, Table};
 use headwater_connector::internal::TableSource;
@@ -54,8 +54,13 @@ pub(crate) async fn find(
                 lower = position.next;
             }
         }
-        let last = last_row(table, context, partition, lower..upper.min(log.end)).await?;
-        found.insert(partition, last.map_or(lower, |it| it + 1));
+        let (end, mut damaged) = (upper.min(log.end), Vec::new());
+        let last = last_row(table, context, partition, lower..end, &mut damaged).await?;
+        let rest = last.map_or(lower, |it| it + 1)..end;
+        found.insert(
+            partition,
+            pass_lacking(table, shared, source, partition, rest, &damaged).await?,
+        );
     }
     Ok(found)
 }
@@ -66,17 +71,18 @@ async fn last_row(
     context: &SinkContext,
     partition: i32,
     mut left: Range<i64>,
+    damaged: &mut Vec<File>,
 ) -> Result<Option<i64>, Error> {
     let mut step = STEP_MIN;
     while !left.is_empty() {
         let start = left.end.saturating_sub(step).max(left.start);
         let records = source(context)?.records(partition, start..left.end).await?;
         let wanted = BTreeSet::from_iter(records.iter().map(|it| (it.0, partition)));
-        let rows = if wanted.is_empty() {
-            BTreeSet::new()
-        } else {
-            find_rows(table, &wanted, &BTreeSet::new()).await?
+        let (rows, unreadable) = match wanted.is_empty() {
+            true => Default::default(),
+            false => find_readable_rows(table, &wanted).await?,
         };
+        damaged.extend(unreadable.into_iter().map(|it| it.0));
         let is_row = |it: &&(i64, Option<i64>)| rows.contains(&row_id((it.0, partition), it.1));
         if let Some((offset, _)) = records.iter().rfind(is_row) {
             return Ok(Some(*offset));
@@ -86,6 +92,47 @@ async fn last_row(
         (left.end, step) = (start, (step * 4).min(STEP_MAX));
     }
     Ok(None)
+}
+
+/// The first of these offsets that the table has not passed. It has no row to compare with for any of them.
+///
+/// A record counts as passed if it is older than the table's last commit, and lies in a gap or in a damaged file. If that
+/// is wrong, the table still reports the record as missing.
+async fn pass_lacking(
+    table: &Table,
+    shared: &Shared,
+    source: &dyn TableSource,
+    partition: i32,
+    mut left: Range<i64>,
+    damaged: &[File],
+) -> Result<i64, Error> {
+    let coverage = table.coverage(shared).unwrap_or_default();
+    let last = coverage.generations.get(&partition).and_then(|it| it.last());
+    if left.is_empty()
+        || last.is_none_or(|it| shared.config.topic_id.as_ref() != Some(&it.topic_id))
+    {
+        return Ok(left.start);
+    }
+    let commit_ms = table.metadata.head(&table.scope.branch).map(|it| it.timestamp_ms);
+    let is_passed = |&(offset, time_ms): &(i64, Option<i64>)| {
+        let generation = coverage.generation_at(partition, offset);
+        time_ms <= commit_ms
+            && (coverage.gaps.covers(partition, generation, offset..offset + 1)
+                || damaged.iter().any(|it| it.offsets.contains(&offset)))
+    };
+    // The group has read the records that compaction has removed before its offset.
+    let (committed, mut next) = (source.committed(partition).await?.unwrap_or(0), left.start);
+    while !left.is_empty() {
+        let end = left.end.min(left.start.saturating_add(STEP_MAX));
+        for record in source.records(partition, left.start..end).await? {
+            if !is_passed(&record) {
+                return Ok(committed.clamp(next, record.0));
+            }
+            next = record.0 + 1;
+        }
+        left.start = end;
+    }
+    Ok(committed.clamp(next, left.end))
 }
 
 /// Commits these offsets, unless a task has changed one of them since the table was loaded.
@@ -110,6 +157,11 @@ pub(crate) async fn store(
             false => Change::TakeOver { partition, topic_id, next },
         }));
         changes.insert(key, Some(Position { topic_id, first, next, checkpoint }));
+    }
+    // A partition that is added again has a new log.
+    for (key, _) in changes.iter().filter(|it| it.1.is_none() && !is_new_topic) {
+        let gone = |topic_id| Change::TakeOver { partition: key.1, topic_id, next: 0 };
+        gaps.extend(shared.config.topic_id.clone().map(gone));
     }
     let base = changes.keys().map(|key| (key.clone(), before.get(key).cloned())).collect();
     let mut commit = Commit::new(table.scope.clone(), &table.metadata.table_uuid, base, changes);

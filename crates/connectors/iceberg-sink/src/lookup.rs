@@ -2,6 +2,7 @@
 //!
 //! It ignores delete files, so a row that was only marked as deleted is still found.
 
+use crate::fence::with_checksum;
 use crate::manifest_list::{bytes, get};
 use crate::table::Table;
 use apache_avro::types::Value;
@@ -39,28 +40,37 @@ pub(crate) fn row_id(place: Place, timestamp: Option<i64>) -> RowId {
     (place, timestamp.filter(|it| it.checked_mul(1_000).is_some()))
 }
 
-/// The rows of the loaded snapshot that have one of these places. It does not read the files in `ignored`.
+/// The rows of the loaded snapshot that have one of these places.
 pub(crate) async fn find_rows(
     table: &Table,
     wanted: &BTreeSet<Place>,
-    ignored: &BTreeSet<String>,
 ) -> Result<BTreeSet<RowId>, Error> {
+    let (rows, damaged) = find_readable_rows(table, wanted).await?;
+    damaged.first().map_or(Ok(rows), |(file, reason)| Err(unreadable(&file.location, reason)))
+}
+
+/// The same, with the missing or damaged files that may have further rows, and the reason for each.
+pub(crate) async fn find_readable_rows(
+    table: &Table,
+    wanted: &BTreeSet<Place>,
+) -> Result<(BTreeSet<RowId>, Vec<(File, String)>), Error> {
     let overlaps = |offsets: &RangeInclusive<i64>| {
         let first = wanted.range((*offsets.start(), i32::MIN)..).next();
         first.is_some_and(|it| it.0 <= *offsets.end())
     };
-    let mut found = BTreeSet::new();
-    for file in files(table, overlaps).await?.iter().filter(|it| !ignored.contains(&it.location)) {
-        let reader = Reader { table, file, content: None };
+    let (mut found, mut damaged) = (BTreeSet::new(), Vec::new());
+    for file in files(table, overlaps).await? {
         let visit = |place, time_us: Option<i64>| {
             found.extend(wanted.get(&place).map(|it| (*it, time_us.map(|it| it / 1_000))));
         };
-        reader.read(TIMESTAMP, overlaps, visit).await.map_err(|it| match it {
-            Failure::Damaged(reason) => unreadable(&file.location, reason),
-            Failure::Other(error) => error,
-        })?;
+        match (Reader { table, file: &file, content: None }).read(TIMESTAMP, overlaps, visit).await
+        {
+            Ok(()) => {}
+            Err(Failure::Damaged(reason)) => damaged.push((file, reason)),
+            Err(Failure::Other(error)) => return Err(error),
+        }
     }
-    Ok(found)
+    Ok((found, damaged))
 }
 
 fn unreadable(location: &str, reason: impl Display) -> Error {
@@ -79,6 +89,18 @@ pub(crate) struct File {
     pub rows: u64,
     /// The bounds of its rows' offsets.
     pub offsets: RangeInclusive<i64>,
+}
+
+impl File {
+    /// The whole content, once its size and its checksum are right.
+    pub async fn read(&self, table: &Table) -> Result<Bytes, Failure> {
+        let damaged = |reason: &str| Failure::Damaged(reason.to_owned());
+        let found = table.store.find(&self.location).await.map_err(Failure::Other)?;
+        let found = found.ok_or_else(|| damaged("it is missing"))?;
+        let is_right = found.len() as u64 == self.bytes
+            && (!table.is_built_in || with_checksum(&self.location, &found) == self.location);
+        if is_right { Ok(found.into()) } else { Err(damaged("its size or checksum is wrong")) }
+    }
 }
 
 /// The files of the loaded snapshot whose offsets are wanted.
@@ -219,9 +241,14 @@ impl Reader<'_> {
             Some(all) if range.end <= all.len() as u64 => {
                 Ok(all.slice(range.start as usize..range.end as usize))
             }
-            _ => {
-                self.table.store.get_range(&self.file.location, range).await.map_err(Failure::Other)
-            }
+            _ => match self.table.store.get_range(&self.file.location, range).await {
+                Ok(bytes) => Ok(bytes),
+                // Only the whole file tells damage from an outage.
+                Err(error) => Err(match self.file.read(self.table).await {
+                    Err(damage @ Failure::Damaged(_)) => damage,
+                    _ => Failure::Other(error),
+                }),
+            },
         }
     }
 

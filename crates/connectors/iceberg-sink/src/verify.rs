@@ -4,9 +4,8 @@
 
 mod bitmap;
 
-use crate::fence::with_checksum;
 use crate::gaps::{Change, Coverage, Gap, GapList, Reason};
-use crate::lookup::{self, Failure, File, Reader, find_rows, row_id};
+use crate::lookup::{self, Failure, File, Reader, find_readable_rows, row_id};
 use crate::maintenance::REMOVED_BEFORE;
 use crate::store::READ_BYTES_MAX;
 use crate::table::{Shared, Table};
@@ -260,13 +259,15 @@ impl<'a> Verification<'a> {
             && self.before.generations.get(&partition).is_some_and(|it| it.len() > 1)
         {
             let wanted = records.iter().map(|it| (it.0, partition)).collect();
-            let ignored = self.found.damaged.iter().map(|it| it.0.location.clone()).collect();
-            let rows = find_rows(self.table, &wanted, &ignored).await?;
-            records.retain(|it| !rows.contains(&row_id((it.0, partition), it.1)));
+            let (rows, _) = find_readable_rows(self.table, &wanted).await?;
+            // A damaged file may still give some of its rows.
+            records.retain(|it| {
+                self.is_damaged(it.0) || !rows.contains(&row_id((it.0, partition), it.1))
+            });
         }
         for (offset, _) in records {
             let offsets = offset..offset.saturating_add(1);
-            let is_damaged = self.found.damaged.iter().any(|it| it.0.offsets.contains(&offset));
+            let is_damaged = self.is_damaged(offset);
             let reason = if is_damaged { Reason::DamagedFile } else { Reason::Unknown };
             let known = self.before.gaps.within(partition, generation, offsets.clone()).pop();
             let gap = known.unwrap_or(Gap::new(partition, generation, offsets, reason));
@@ -275,6 +276,11 @@ impl<'a> Verification<'a> {
             self.found.gaps.add(Gap { is_merged: false, ..gap });
         }
         Ok(())
+    }
+
+    /// Whether a damaged file may have had a row with this offset.
+    fn is_damaged(&self, offset: i64) -> bool {
+        self.found.damaged.iter().any(|it| it.0.offsets.contains(&offset))
     }
 
     fn removed_before_ms(&self) -> Option<i64> {
@@ -292,18 +298,10 @@ async fn read_file(
     is_whole: bool,
     visit: &mut impl FnMut(lookup::Place, Option<i64>),
 ) -> Result<(), Failure> {
-    let mut content = None;
-    if is_whole && file.bytes <= READ_BYTES_MAX {
-        let damaged = |reason: &str| Failure::Damaged(reason.to_owned());
-        let found = table.store.find(&file.location).await.map_err(Failure::Other)?;
-        let found = found.ok_or_else(|| damaged("it is missing"))?;
-        if found.len() as u64 != file.bytes
-            || (table.is_built_in && with_checksum(&file.location, &found) != file.location)
-        {
-            return Err(damaged("its size or checksum is wrong"));
-        }
-        content = Some(found.into());
-    }
+    let content = match is_whole && file.bytes <= READ_BYTES_MAX {
+        true => Some(file.read(table).await?),
+        false => None,
+    };
     // A damaged file leaves the table whole, so none of its rows may count.
     let reader = Reader { table, file, content };
     if is_whole && !table.is_built_in {

@@ -50,7 +50,7 @@ impl Task {
         }
         table.base = token;
         let wanted = replay.letters.iter().map(|it| (it.offset, it.partition.1)).collect();
-        let mut rows = find_rows(table, &wanted, &BTreeSet::new()).await?;
+        let mut rows = find_rows(table, &wanted).await?;
         let (mut outcomes, mut filled) = (Vec::new(), Vec::new());
         for letter in &replay.letters {
             let (partition, offset) = (letter.partition.1, letter.offset);

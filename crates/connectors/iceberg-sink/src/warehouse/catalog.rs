@@ -176,10 +176,21 @@ impl BuiltIn {
         table: &Metadata,
     ) -> Result<Option<String>, Error> {
         // Damaged offsets prove nothing. The task fails when it reads them.
-        let positions = self.writer.to_prove(owner, table).unwrap_or_default();
+        let mut positions = self.writer.to_prove(owner, table).unwrap_or_default();
         let Some(topics) = self.topics.as_ref().filter(|_| !positions.is_empty()) else {
             return Ok(None);
         };
+        if let Some(count) = topics.partitions(&self.topic).await? {
+            let exists = |partition: i32| usize::try_from(partition).is_ok_and(|it| it < count);
+            if let Some(((topic, partition), _)) =
+                positions.iter().find(|(key, it)| !exists(key.1) && it.next > 0)
+            {
+                return Ok(Some(format!(
+                    "it has records of {topic}-{partition}, which this cluster lacks, so the cluster is a backup"
+                )));
+            }
+            positions.retain(|key, _| exists(key.1));
+        }
         let ends = topics.ends(&Vec::from_iter(positions.keys().cloned())).await?;
         for (key, stored) in positions {
             let position = stored.for_worker();
