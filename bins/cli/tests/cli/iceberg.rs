@@ -220,6 +220,12 @@ async fn a_missing_file_is_named_and_its_rows_are_filled() {
     let data = lake.directory.path().join("lake/headwater/orders/data");
     let file = std::fs::read_dir(data).unwrap().next().unwrap().unwrap();
     std::fs::remove_file(file.path()).unwrap();
+    // A task looks for its table's files when it starts.
+    lake.pause("orders").await;
+    let lake = lake.restart_worker().await;
+    lake.await_health(&["iceberg_paused [orders]", "iceberg_damaged [orders]"]).await;
+    lake.await_metric("damaged_tables 1").await;
+    lake.ok("connector resume iceberg-orders");
     for flags in ["", "--fill"] {
         let (code, out, errors) = lake.run(&format!("iceberg verify orders {flags}"), "");
         assert!(code == 1 && out.contains(file.file_name().to_str().unwrap()), "{out}{errors}");
