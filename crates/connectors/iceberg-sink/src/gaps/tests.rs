@@ -1,3 +1,5 @@
+//! The gaps and generations after each kind of event.
+
 use super::list::GAPS_MAX;
 use super::*;
 use headwater_types::SplitMix64;
