@@ -6,6 +6,7 @@ use crate::support::{Running, ask};
 use headwater_connector::testing::Server;
 use headwater_producer::{Producer, ProducerConfig, Record};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::process::Command;
 
 const TABLE: &str = "/v1/namespaces/headwater/tables/orders";
@@ -14,7 +15,7 @@ import sys
 from pyiceberg.table import StaticTable
 table = StaticTable.from_metadata(sys.argv[1], dict(pair.split("=") for pair in sys.argv[2:]))
 rows = table.scan().to_arrow().to_pylist()
-print(sorted([row["id"], row["region"], row["_kafka"]["partition"], row["_kafka"]["offset"]] for row in rows))
+print(sorted([row["id"], row["region"], row["_kafka"]["partition"], row["_kafka"]["offset"], row["_kafka"].get("generation") or 0] for row in rows))
 "#;
 
 pub async fn write(platform: &Platform) {
@@ -46,9 +47,14 @@ async fn a_table_continues_at_the_offsets_of_its_snapshot() {
         }
         call(&lake.address(), "POST /v1/namespaces", json!({"namespace": ["headwater"]}));
         let table = json!({"name": "orders", "metadata-location": location});
-        call(&lake.address(), "POST /v1/namespaces/headwater/register", table);
+        let old = call(&lake.address(), "POST /v1/namespaces/headwater/register", table);
         platform.delete_group_of("iceberg-orders").await;
         lake.run_round(lake.start_platform(&platform), 1).await;
+        assert_columns_continue(&old["metadata"], &get(&lake.address(), TABLE)["metadata"]);
+        let mut running = lake.start_platform(&platform);
+        let (worker, rows) = (running.connect(), input_through(1).count());
+        until(Ok((json!(rows), Vec::new())), async || verify(&worker)).await;
+        stop(running);
     }
 }
 
@@ -106,7 +112,7 @@ impl Lake {
         let mut python = Command::new(format!("{WORKSPACE}/target/interop/iceberg/bin/python3"));
         python.env_clear().env("AWS_EC2_METADATA_DISABLED", "true");
         python.args(["-c", READ_ROWS, location, "s3.resolve-region=false"]).args(self.storage());
-        let expected = Value::from_iter(input_through(round).map(|n| [n, n % 3, n % 2, n / 2]));
+        let expected = Value::from_iter(input_through(round).map(|n| [n, n % 3, n % 2, n / 2, 0]));
         assert_eq!(output(&mut python).parse::<Value>().unwrap(), expected);
         location.to_owned()
     }
@@ -118,4 +124,44 @@ pub fn count_rows(table: &Value) -> Option<usize> {
     let current =
         snapshots.find(|it| it["snapshot-id"] == table["metadata"]["current-snapshot-id"])?;
     current["summary"]["total-records"].as_str()?.parse().ok()
+}
+
+/// Each column of the `old` metadata must keep its id, name and type. The table must have `_kafka.generation` too.
+pub fn assert_columns_continue(old: &Value, new: &Value) {
+    let (old, new) = (columns(old), columns(new));
+    assert!(old.contains_key("_kafka.offset"), "{old:?}");
+    for (name, column) in &old {
+        assert_eq!(new.get(name), Some(column), "{name}");
+    }
+    assert_eq!(new["_kafka.generation"].1, "long");
+}
+
+/// The id and the type of each column, by its path. A struct counts by its fields.
+fn columns(metadata: &Value) -> BTreeMap<String, (Value, Value)> {
+    let mut schemas = metadata["schemas"].as_array().unwrap().iter();
+    let schema = schemas.find(|it| it["schema-id"] == metadata["current-schema-id"]).unwrap();
+    let (mut found, mut structs) = (BTreeMap::new(), vec![(String::new(), schema)]);
+    while let Some((prefix, parent)) = structs.pop() {
+        for field in parent["fields"].as_array().unwrap() {
+            let path = format!("{prefix}{}", field["name"].as_str().unwrap());
+            if field["type"]["type"] == "struct" {
+                structs.push((format!("{path}."), &field["type"]));
+            } else {
+                found.insert(path, (field["id"].clone(), field["type"].clone()));
+            }
+        }
+    }
+    found
+}
+
+/// Verifies the table of `orders`. Returns its count of rows, and the offsets in its gaps.
+pub fn verify(worker: &str) -> Result<(Value, Vec<i64>), String> {
+    let (_, text) = ask(worker, "POST /connectors/iceberg-orders/verify-table", "", "{}");
+    let last: Value = text.lines().last().unwrap().parse().unwrap();
+    let report = last.get("report").ok_or(text)?;
+    assert_eq!(report["damaged"], json!([]));
+    let range = |gap: &Value| gap["start"].as_i64().unwrap()..gap["end"].as_i64().unwrap();
+    let mut offsets = Vec::from_iter(report["gaps"].as_array().unwrap().iter().flat_map(range));
+    offsets.sort_unstable();
+    Ok((report["rows"].clone(), offsets))
 }

@@ -1,6 +1,6 @@
 //! A topic's table in the built-in catalog, with dead letters. Every fourth record is not JSON.
 
-use super::iceberg::count_rows;
+use super::iceberg::{assert_columns_continue, count_rows, verify};
 use super::support::*;
 use crate::support::{Running, ask};
 use headwater_consumer::AdminClient;
@@ -20,7 +20,7 @@ import json, sys
 from pyiceberg.table import StaticTable
 rows = StaticTable.from_metadata(sys.argv[1]).scan().to_arrow().to_pylist()
 rows.sort(key=lambda row: row["_kafka"]["offset"])
-print(json.dumps([[row["_kafka"]["offset"], row["id"], row["value"] and row["value"].decode()] for row in rows]))
+print(json.dumps([[row["_kafka"]["offset"], row["id"], row["value"] and row["value"].decode(), row["_kafka"]["generation"]] for row in rows]))
 "#;
 
 pub async fn write(platform: &Platform) {
@@ -51,8 +51,8 @@ async fn another_reader_finds_each_record_once() {
         let mut python = Command::new(format!("{WORKSPACE}/target/interop/iceberg/bin/python3"));
         let rows = output(python.env_clear().args(["-c", READ_ROWS, &location]));
         let expected = input_through(1).map(|n| match is_json(n) {
-            true => json!([n, n, null]),
-            false => json!([n, null, value(n)]),
+            true => json!([n, n, null, input(1).contains(&n).then_some(0)]),
+            false => json!([n, null, value(n), 0]),
         });
         assert_eq!(rows.parse::<Value>().unwrap(), Value::from_iter(expected));
     }
@@ -61,10 +61,18 @@ async fn another_reader_finds_each_record_once() {
 /// Returns the location of the table's metadata.
 async fn continue_and_replay(platform: &Platform) -> String {
     output(Command::new("cp").arg("-a").arg(platform.path("warehouse")).arg(WAREHOUSE));
+    let read = |name: &str| {
+        std::fs::read_to_string(format!("{WAREHOUSE}/headwater/orders/metadata/{name}")).unwrap()
+    };
+    let old = read(&format!("v{}.metadata.json", read("version-hint.text").trim()));
     let mut running = start(platform);
     run_round(&mut running, 1).await;
 
     let worker = running.connect();
+    assert_columns_continue(&old.parse().unwrap(), &load_table(&worker)["metadata"]);
+    // The earlier release has stored no gaps for its dead letters.
+    let (rows, dead_letters): (Vec<_>, Vec<_>) = input_through(1).partition(|n| is_json(*n));
+    until(Ok((json!(rows.len()), dead_letters.clone())), async || verify(&worker)).await;
     assert_eq!(get(&worker, "/iceberg/v1/config")["defaults"]["headwater.namespace"], "headwater");
     assert_eq!(get(&worker, "/iceberg/v1/namespaces")["namespaces"], json!([["headwater"]]));
     assert_eq!(get(&worker, NAMESPACE)["namespace"], json!(["headwater"]));
@@ -73,9 +81,10 @@ async fn continue_and_replay(platform: &Platform) -> String {
 
     // This mode takes any bytes. The worker refuses a replay until the connector has it.
     set_mode(&running.broker(), "key_value").await;
-    let dead_letters = input_through(1).filter(|n| !is_json(*n)).count();
+    let dead_letters = dead_letters.len();
     until(Ok(json!([dead_letters, 0, 0])), async || replay(&worker)).await;
     until(Ok(json!([0, dead_letters, 0])), async || replay(&worker)).await;
+    until(Ok((json!(input_through(1).count()), Vec::new())), async || verify(&worker)).await;
     let table = load_table(&worker);
     assert_eq!(count_rows(&table), Some(input_through(1).count()));
     stop(running);
