@@ -15,7 +15,7 @@ pub(crate) const GENERATION: &str = "generation";
 /// A recreated topic starts at a multiple of it. The generations between are those of single partitions.
 pub(crate) const GENERATIONS_PER_TOPIC: i64 = 1000;
 pub(crate) const KIND: &str = "kind";
-/// The JSON of a key that has a schema. Unlike the key's bytes, it stays the same under a new schema.
+/// The JSON of a key that has a schema, after a struct's short name. Unlike the key's bytes, it outlives a schema id.
 pub(crate) const CANONICAL_KEY: &str = "canonical_key";
 
 /// The settings that turn records into rows.
@@ -223,8 +223,11 @@ impl<'a> Item<'a> {
 
 fn canonical(key: &Data) -> Option<Value> {
     const USUAL_BYTES: usize = 64;
-    key.schema.as_ref().filter(|_| !key.value.is_null())?;
+    let schema = key.schema.as_ref().filter(|_| !key.value.is_null())?;
     let mut json = Vec::with_capacity(USUAL_BYTES);
+    // Keys of two types may have the same fields. Debezium's namespace changes with its topic prefix.
+    let name = schema.name().filter(|_| schema.kind() == Type::Struct);
+    json.extend_from_slice(name.and_then(|it| it.rsplit('.').next()).unwrap_or("").as_bytes());
     crate::exact::put_json(Item::of(key), &mut json).ok()?;
     Some(Bytes::from(json).into())
 }
