@@ -16,8 +16,8 @@ from gaps.node import PORTS
 from gaps.scenario import Scenario
 from harness import case, main
 
-# The seeds mostly wait, so this many run side by side.
-LANES = 12
+# The seeds mostly wait, so this many run side by side. A busy machine is faster with fewer, because a waiting platform costs time too.
+LANES = int(os.environ.get("LANES", "12"))
 FREE_PORTS: SimpleQueue[int] = SimpleQueue()
 
 

@@ -99,6 +99,8 @@ def check_replay() -> None:
     until(lambda: command_line(replay))
     contains(command_line(f"{replay} --trust-dead-letters", code=1), "lacks the permission WRITE on the topic web-clicks")
     command_line("acl add User:bob write topic web-clicks")
+    until(lambda: contains(command_line(f"{replay} --trust-dead-letters", code=1), "READ on the topic web-clicks.iceberg-dlq"))
+    command_line("acl add User:bob read topic web-clicks.iceberg-dlq")
     until(lambda: command_line(f"{replay} --trust-dead-letters"))
 
 
