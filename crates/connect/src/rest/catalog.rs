@@ -90,6 +90,10 @@ impl CatalogApi {
         Some(Self { rules, warehouse, herder, secrets, admin, in_flight })
     }
 
+    pub(super) fn cut_responses(&self) -> u64 {
+        self.in_flight.cut_count()
+    }
+
     async fn route(&self, caller: &Permissions, request: &Parts) -> Result<Response, Failure> {
         let path = request.uri.path().trim_matches('/').split('/').skip(1);
         let path: Vec<_> = path.map(|it| percent_decode_str(it).decode_utf8_lossy()).collect();

@@ -64,6 +64,8 @@ impl Api {
         page.add("headwater_connect_connectors", &[], connectors.len());
         page.add("headwater_connect_failed_connectors", &[], failed);
         page.add("headwater_connect_is_leader", &[], u8::from(self.herder.is_leader()));
+        let cut = self.catalog.as_ref().map_or(0, super::CatalogApi::cut_responses);
+        page.add("headwater_connect_catalog_cut_responses_total", &[], cut);
         self.tables.add_to(&mut page);
         self.runtime.add_metrics(&mut page);
         page.describe(include_str!("../metrics.md"));

@@ -1,7 +1,7 @@
 //! Bounds the bytes of the tables that the catalog is loading or sending.
 //!
-//! Small tables have a pool of their own, and a caller gets half of a pool. A request that has to wait cuts off the
-//! responses that have held its memory for too long. So a slow reader finishes only while nobody needs that memory.
+//! Small tables have a pool of their own, and a caller gets half of a pool. A request that waits for its caller's
+//! half cuts off only stalled responses. One that waits for the pool also cuts off slow ones.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -24,11 +25,17 @@ const SMALL_BYTES_MAX: usize = 4 << 20;
 const CALLER_FRACTION: usize = 2;
 /// A connection holds a piece or two of this size outside the pools. A load counts as at least one.
 const PIECE_BYTES: usize = 64 << 10;
-/// A response is safe from waiting requests for this long.
+/// A response is slow once it is so far behind [`BYTES_PER_SECOND_MIN`].
 const GRACE: Duration = Duration::from_secs(3);
+const BYTES_PER_SECOND_MIN: usize = 1 << 20;
+/// A response is stalled once it has sent nothing for so long. A socket's buffer hides progress for some seconds.
+const STALL: Duration = Duration::from_secs(15);
 /// A waiting request cuts off one response in this time.
 const CUT_INTERVAL: Duration = Duration::from_millis(100);
+/// A request waits so long for the pool.
 const WAIT_MAX: Duration = Duration::from_secs(30);
+/// Before that, it waits so long for its caller's other responses.
+const OWN_WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// The address tells callers apart where they have no logins, or share one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +56,7 @@ struct Pool {
     of_callers: Mutex<BTreeMap<Caller, Weak<Semaphore>>>,
     /// The oldest comes first.
     responses: Mutex<Vec<Weak<Slot>>>,
+    cut_count: AtomicU64,
 }
 
 /// The memory of one request.
@@ -63,8 +71,29 @@ type Slot = Mutex<Option<Sending>>;
 
 struct Sending {
     began: Instant,
+    /// The time of the last piece.
+    progressed: Instant,
+    sent_bytes: usize,
     bytes: Vec<u8>,
     share: Share,
+}
+
+impl Sending {
+    fn is_stalled(&self) -> bool {
+        self.progressed.elapsed() >= STALL
+    }
+
+    fn is_slow(&self) -> bool {
+        let earned = Duration::from_secs((self.sent_bytes / BYTES_PER_SECOND_MIN) as u64);
+        self.began.elapsed() >= GRACE + earned
+    }
+
+    /// A slice would keep the whole body alive, so each piece is a copy.
+    fn piece(&mut self, start: usize) -> Option<Bytes> {
+        (self.progressed, self.sent_bytes) =
+            (Instant::now(), self.bytes.len().min(start + PIECE_BYTES));
+        self.bytes.get(start..self.sent_bytes).map(Bytes::copy_from_slice)
+    }
 }
 
 impl InFlight {
@@ -73,24 +102,29 @@ impl InFlight {
         Self { small: Pool::new(small), large: Pool::new(bytes - small) }
     }
 
-    /// Gives `None` after [`WAIT_MAX`]. A load that is larger than its pool runs alone.
+    /// Gives `None` after too long a wait. A load that is larger than its pool runs alone.
     pub async fn reserve(&self, caller: Caller, bytes: usize) -> Option<Share> {
         let bytes = bytes.max(PIECE_BYTES);
         let is_small = bytes <= SMALL_BYTES_MAX.min(self.small.bytes);
         let pool = if is_small { &self.small } else { &self.large };
-        let reserving = async {
-            let own = pool.take(pool.of_caller(&caller), bytes.min(pool.caller_bytes())).await?;
-            let common = pool.take(Arc::clone(&pool.free), bytes.min(pool.bytes)).await?;
-            Some(Share { pool: Arc::clone(pool), caller, permits: [own, common] })
-        };
-        timeout(WAIT_MAX, reserving).await.ok()?
+        let own = pool.take(pool.of_caller(&caller), bytes.min(pool.caller_bytes()));
+        let own = timeout(OWN_WAIT_MAX, own).await.ok()??;
+        let common = pool.take(Arc::clone(&pool.free), bytes.min(pool.bytes));
+        let common = timeout(WAIT_MAX, common).await.ok()??;
+        Some(Share { pool: Arc::clone(pool), caller, permits: [own, common] })
+    }
+
+    /// The responses that were cut off.
+    pub fn cut_count(&self) -> u64 {
+        self.small.cut_count.load(Relaxed) + self.large.cut_count.load(Relaxed)
     }
 }
 
 impl Pool {
     fn new(bytes: usize) -> Arc<Self> {
-        let (of_callers, responses) = Default::default();
-        Arc::new(Self { bytes, free: Arc::new(Semaphore::new(bytes)), of_callers, responses })
+        let (of_callers, responses, cut_count) = Default::default();
+        let free = Arc::new(Semaphore::new(bytes));
+        Arc::new(Self { bytes, free, of_callers, responses, cut_count })
     }
 
     fn caller_bytes(&self) -> usize {
@@ -118,13 +152,15 @@ impl Pool {
     }
 
     fn cut_off_oldest(&self, wanted: &Arc<Semaphore>) {
+        let is_for_pool = Arc::ptr_eq(wanted, &self.free);
         let is_in_the_way = |it: &mut Sending| {
-            it.began.elapsed() >= GRACE
+            (it.is_stalled() || is_for_pool && it.is_slow())
                 && it.share.permits.iter().any(|it| Arc::ptr_eq(it.semaphore(), wanted))
         };
         let cut =
             self.responses.lock().iter().find_map(|it| it.upgrade()?.lock().take_if(is_in_the_way));
         if let Some(Sending { bytes, share: Share { caller, .. }, .. }) = cut {
+            self.cut_count.fetch_add(1, Relaxed);
             let (principal, address) =
                 (caller.principal, caller.address.map(tracing::field::display));
             tracing::warn!(
@@ -148,18 +184,15 @@ impl Share {
             drop(permit.split(permit.num_permits().saturating_sub(length)));
         }
         let pool = Arc::clone(&self.pool);
-        let slot =
-            Arc::new(Mutex::new(Some(Sending { began: Instant::now(), bytes, share: self })));
+        let began = Instant::now();
+        let sending = Sending { began, progressed: began, sent_bytes: 0, bytes, share: self };
+        let slot = Arc::new(Mutex::new(Some(sending)));
         let mut responses = pool.responses.lock();
         responses.retain(|it| it.strong_count() > 0);
         responses.push(Arc::downgrade(&slot));
-        // A slice would keep the whole body alive, so each piece is a copy.
         let piece = move |start: usize| {
-            let (slot, range) = (slot.lock(), start..length.min(start + PIECE_BYTES));
-            let piece = slot.as_ref().and_then(|it| it.bytes.get(range));
-            piece
-                .map(Bytes::copy_from_slice)
-                .ok_or_else(|| io::Error::other("the reader is too slow"))
+            let piece = slot.lock().as_mut().and_then(|it| it.piece(start));
+            piece.ok_or_else(|| io::Error::other("the reader is too slow"))
         };
         Body::from_stream(stream::iter((0..length).step_by(PIECE_BYTES).map(piece)))
     }
@@ -193,7 +226,7 @@ mod tests {
         let ((first, _), (second, _)) = (respond(&all, 1, 6).await, respond(&all, 1, 6).await);
         assert_eq!(respond(&all, 1, 1).await.1, Duration::ZERO);
         assert_eq!(respond(&all, 3, 6).await.1, Duration::ZERO);
-        assert_eq!(respond(&all, 1, 6).await.1, GRACE);
+        assert_eq!(respond(&all, 1, 6).await.1, STALL);
         assert_eq!(
             [is_whole(others).await, is_whole(first).await, is_whole(second).await],
             [true, false, true]
@@ -207,7 +240,36 @@ mod tests {
         tokio::time::advance(GRACE).await;
         assert_eq!(respond(&all, 3, 5).await.1, CUT_INTERVAL);
         assert_eq!([is_whole(first).await, is_whole(second).await], [false, true]);
-        assert_eq!(all.large.free.available_permits(), 24 * MIB);
+        assert_eq!((all.large.free.available_permits(), all.cut_count()), (24 * MIB, 1));
+    }
+
+    /// Loads a table at a steady rate. Returns whether it arrives.
+    async fn download(all: &InFlight, host: u8, mib: usize, pieces_per_second: u32) -> bool {
+        use futures_util::StreamExt;
+        let mut pieces = respond(all, host, mib).await.0.into_data_stream();
+        while let Some(piece) = pieces.next().await {
+            if piece.is_err() {
+                return false;
+            }
+            tokio::time::sleep(Duration::from_secs(1) / pieces_per_second).await;
+        }
+        true
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_on_a_slow_link_does_not_cut_off_its_own_loads() {
+        let all = InFlight::new(64 * MIB);
+        let loads = futures_util::future::join_all((0..8).map(|_| download(&all, 1, 10, 4)));
+        assert_eq!((loads.await, all.cut_count()), (vec![true; 8], 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_response_below_the_minimum_rate_gives_way_to_other_callers() {
+        for (pieces_per_second, arrives) in [(16, true), (4, false)] {
+            let all = InFlight::new(32 * MIB);
+            let load = |host| download(&all, host, 12, pieces_per_second);
+            assert_eq!(tokio::join!(load(1), load(2), load(3)), (arrives, true, true));
+        }
     }
 
     #[tokio::test(start_paused = true)]
