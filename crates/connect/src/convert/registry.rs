@@ -383,7 +383,11 @@ impl RegistryConverter {
         let is_of_topic = |it: &str| it.ends_with("-key") || it.ends_with("-value");
         // A subject may begin with its context.
         let fits = |it: &String| it.rsplit(':').next() == Some(&own) || !is_of_topic(it);
-        Ok(subjects.is_ok_and(|all| all.iter().any(fits)))
+        match subjects {
+            Err(error) if error.is_retriable() => Err(error.into()),
+            // A registry may never list them for this user.
+            subjects => Ok(subjects.is_ok_and(|all| all.iter().any(fits))),
+        }
     }
 
     fn subject(&self, topic: &str, name: Option<&str>) -> Result<String, ConvertError> {

@@ -49,6 +49,11 @@ fn answer(request: &str) -> (u16, String) {
 }
 
 fn start_registry() -> String {
+    serve(answer)
+}
+
+/// Returns the URL of a server that answers by the request's first line.
+pub(super) fn serve(answer: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {

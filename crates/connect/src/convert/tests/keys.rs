@@ -104,3 +104,22 @@ async fn a_silent_registry_delays_a_tables_keys_once() {
     }
     assert_eq!(start.elapsed().as_secs(), 5);
 }
+
+#[tokio::test]
+async fn a_failed_request_for_a_keys_subjects_is_repeated() {
+    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+    static IS_DOWN: AtomicBool = AtomicBool::new(true);
+    let url = super::apicurio::serve(|request| match request.contains("/schemas/ids/1/") {
+        true if IS_DOWN.load(Relaxed) => (503, String::new()),
+        true => (200, r#"[{"subject": "t-key", "version": 1}]"#.to_owned()),
+        false => (200, r#"{"schema": "\"string\""}"#.to_owned()),
+    });
+    let mut keys = KeyDecoder::new(properties(&format!("schema.registry.url={url} max.retries=0")));
+    let key = 0x0104_4142_i64.to_be_bytes();
+    assert_eq!(decoded(&mut keys, "t", &key).await, None);
+    IS_DOWN.store(false, Relaxed);
+    tokio::time::pause();
+    tokio::time::advance(std::time::Duration::from_secs(30)).await;
+    tokio::time::resume();
+    assert_eq!(decoded(&mut keys, "t", &key).await.as_deref(), Some("AB"));
+}
