@@ -104,9 +104,9 @@ class Keyed(Topic):
         for done in self.admin.create_partitions([NewPartitions(self.name, 2)]).values():
             done.result()
 
-    def avro(self, part: str, kinds: dict[str, Any], row: Row) -> bytes:
-        schema = {"type": "record", "name": part, "fields": [{"name": name, "type": kind} for name, kind in kinds.items()]}
-        answer = send(self.it.registry.port, f"POST /subjects/{self.name}-{part}/versions", {"schema": json.dumps(schema)})
+    def avro(self, part: str, kinds: dict[str, Any], row: Row, record: str = "") -> bytes:
+        schema = {"type": "record", "name": record or part, "fields": [{"name": name, "type": kind} for name, kind in kinds.items()]}
+        answer = send(self.it.registry.port, f"POST /subjects/{self.name}-{record or part}/versions", {"schema": json.dumps(schema)})
         fastavro.schemaless_writer(out := io.BytesIO(), schema, row)
         return struct.pack(">bI", 0, answer["id"]) + out.getvalue()
 
@@ -247,6 +247,12 @@ def avro_keys_are_columns_and_outlive_their_schema() -> None:
     it.check()
     ids = {row["_key"]["id"] for row in it.it.pyiceberg.rows(it.table) if row["_kafka"]["kind"]}
     equal(ids, set(range(7)), "the decoded keys")
+
+
+@case
+def avro_keys_of_two_types_have_the_same_fields() -> None:
+    it = Keyed("types", "value_schema_id_prefix")
+    follow_keys(it, [it.avro("key", {"id": "int"}, {"id": number}, record) for number in range(5) for record in ("Order", "User")])
 
 
 @case

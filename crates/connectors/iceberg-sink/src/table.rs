@@ -27,6 +27,8 @@ use std::time::{Duration, Instant};
 
 /// Vended keys expire, so an upload uses none that is older.
 const KEYS_AGE_MAX: Duration = Duration::from_secs(120);
+/// After the catalog has refused a key's column, the table asks for none for so long. Each request ends the open files.
+const KEY_COLUMN_PAUSE: Duration = Duration::from_secs(600);
 const FIRST_PARTITION_FIELD_ID: i32 = 1000;
 
 /// The parts that all tables of a task use.
@@ -63,6 +65,7 @@ pub(crate) struct Table {
     pub memory_bytes: usize,
     pub options: Arc<FileOptions>,
     loaded: Instant,
+    key_column_refused: Option<Instant>,
     row: Row,
     /// By their partition in Avro.
     open: BTreeMap<Vec<u8>, OpenFile>,
@@ -138,6 +141,7 @@ impl Table {
             floors: BTreeMap::new(),
             memory_bytes: 0,
             loaded: Instant::now(),
+            key_column_refused: None,
             row: Row::default(),
             open: BTreeMap::new(),
             closed: Vec::new(),

@@ -1,6 +1,6 @@
 //! Changes a table's schema once for a batch of records, because each change stores a whole schema and ends the open files.
 
-use super::{Fit, Shared, Table};
+use super::{Fit, KEY_COLUMN_PAUSE, Shared, Table};
 use crate::append::{ATTEMPTS_MAX, backoff};
 use crate::catalog::Answer;
 use crate::evolve::Evolution;
@@ -8,6 +8,7 @@ use crate::item::{Item, Rules};
 use crate::layout::{Layout, Row};
 use crate::metadata::Metadata;
 use headwater_connector::{Json, json};
+use std::time::Instant;
 
 /// A schema that the table does not have yet.
 struct Draft {
@@ -53,6 +54,21 @@ impl Table {
     /// Gives the reason if no change of the schema lets the record fit.
     pub fn check_evolution(&self, item: Item<'_>, rules: Rules) -> Result<(), String> {
         self.draft(item, rules).map(drop)
+    }
+
+    pub fn may_add_key_column(&self) -> bool {
+        self.key_column_refused.is_none_or(|it| it.elapsed() >= KEY_COLUMN_PAUSE)
+    }
+
+    pub fn pause_key_columns(&mut self, reason: &str) {
+        if self.key_column_refused.replace(Instant::now()).is_none() {
+            let table = &*self.name;
+            tracing::warn!(
+                table,
+                reason,
+                "the catalog refuses a key's column, so such rows have only the key's bytes"
+            );
+        }
     }
 
     /// Changes the schema for the record and the `later` ones, and makes the record the current row.

@@ -50,26 +50,41 @@ impl Task {
         item: Item<'_>,
         later: &[impl Borrow<Record> + Sync],
     ) -> Fit {
-        let (rules, mut outcome) = (self.shared.config.rules, Ok(()));
+        let rules = self.shared.config.rules;
+        let Some(keyless) = item.without_key() else { return self.fit(name, item, later).await };
+        let (table, mut refusal) = (loaded(&mut self.tables, name)?, None);
+        if table.may_add_key_column() && table.check_evolution(item, rules).is_ok() {
+            let Err(reason) = self.fit(name, item, later).await? else { return Ok(Ok(())) };
+            refusal = Some(reason);
+        }
+        let outcome = self.fit(name, keyless, later).await?;
+        let table = loaded(&mut self.tables, name)?;
+        if let (Ok(()), Some(reason)) = (&outcome, refusal) {
+            table.pause_key_columns(&reason);
+        }
+        // The key may fit, if only the value lacked a column.
+        Ok(outcome
+            .and_then(|()| table.encode(item, rules).or_else(|_| table.encode(keyless, rules))))
+    }
+
+    /// Makes `item` the current row, and changes the schema if it must.
+    async fn fit(
+        &mut self,
+        name: &str,
+        item: Item<'_>,
+        later: &[impl Borrow<Record> + Sync],
+    ) -> Fit {
+        let (rules, table) = (self.shared.config.rules, loaded(&mut self.tables, name)?);
+        if table.encode(item, rules).is_ok() {
+            return Ok(Ok(()));
+        } else if let Err(reason) = table.check_evolution(item, rules) {
+            return Ok(Err(reason));
+        }
         // The later records of a route may be for other tables.
         let later = if self.shared.config.is_routed() { &[] } else { later };
-        for item in [Some(item), item.without_key()].into_iter().flatten() {
-            let table = loaded(&mut self.tables, name)?;
-            if table.encode(item, rules).is_ok() {
-                return Ok(Ok(()));
-            }
-            outcome = table.check_evolution(item, rules);
-            if outcome.is_err() {
-                continue;
-            }
-            let later = later.iter().map(|it| self.completed(Item::row(it.borrow(), rules)));
-            let later = Vec::from_iter(later.filter(|it| !it.is_null()));
-            outcome = loaded(&mut self.tables, name)?.evolve(&self.shared, item, &later).await?;
-            if outcome.is_ok() {
-                break;
-            }
-        }
-        Ok(outcome)
+        let later = later.iter().map(|it| self.completed(Item::row(it.borrow(), rules)));
+        let later = Vec::from_iter(later.filter(|it| !it.is_null()));
+        loaded(&mut self.tables, name)?.evolve(&self.shared, item, &later).await
     }
 
     /// Loads or creates a table that the task does not have.

@@ -56,9 +56,42 @@ async fn an_existing_table_keeps_its_columns_and_gets_the_new_ones() {
     assert!(!mock.table("db.t").to_string().contains("generation"), "a user's connector");
     let row = append_keyed(&mock, v(&of(Type::Int32), 8), plain(r#"{"_key": "own"}"#)).await;
     assert_eq!(shown(&row), "_key='own' _key_2=(v=8)");
-    let canonical = format!("{:?}", br#"{"v":8}"#);
+    let canonical = format!("{:?}", br#"R{"v":8}"#);
     let parts = format!(r#"generation: 0, kind: "value", canonical_key: {canonical}"#);
     assert!(row.to_string().contains(&parts), "{row}");
+}
+
+#[tokio::test]
+async fn a_canonical_key_has_its_types_name_without_the_namespace() {
+    let mock = Mock::start().await;
+    for (name, canonical) in [
+        ("a.Order", r#"Order{"id":1}"#),
+        ("b.c.Order", r#"Order{"id":1}"#),
+        ("a.User", r#"User{"id":1}"#),
+    ] {
+        let schema = named(Type::Struct, name, &[("id", of(Type::Int32))]);
+        let row = append_keyed(&mock, Data::new(schema, parts([1.into()])), plain("7")).await;
+        let part = format!("canonical_key: {:?}", canonical.as_bytes());
+        assert!(row.to_string().contains(&part), "{row}");
+    }
+}
+
+#[tokio::test]
+async fn a_catalog_that_refuses_a_keys_column_is_not_asked_for_each_record() {
+    let mock = Mock::start().await;
+    append_keyed(&mock, Data::NULL, plain("7")).await;
+    let (mut task, first) = open(&mock, &SinkContext::default()).await;
+    let records = Vec::from_iter((first..first + 5).map(|offset| {
+        let mut record = record(offset, plain("7"));
+        record.decoded_key = Data::schemaless("k");
+        record
+    }));
+    // The task asks for the whole batch, and then for its first record.
+    mock.state.lock().refusals = vec![400; 2];
+    assert_eq!(write(&mut task, &records).await.unwrap(), [""; 0]);
+    let table = mock.table("db.t");
+    assert!(!table["schemas"].to_string().contains(r#""_key""#), "{table}");
+    assert_eq!(entries(&table).len(), 2);
 }
 
 #[tokio::test]
