@@ -2,6 +2,7 @@
 
 use headwater_metadata::config::{ConfigTable, Status};
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind, Configs, Delta, Image};
+use headwater_security::acl::derived::{dead_letters_of, deleted_rows_of, mark_of};
 use std::fmt::Write;
 
 /// Logs one line for each topic that was created, deleted or given more partitions, and for each resource whose configs
@@ -24,6 +25,14 @@ pub(crate) fn log_changes(old: &Image, new: &Image, delta: &Delta) {
             configs = format_configs(&topic.configs, ConfigResourceKind::Topic),
             "a topic was created"
         );
+        let dead_letters = dead_letters_of(&topic.name);
+        if mark_of(&dead_letters).is_some_and(|it| new.acls().contains(&it)) {
+            tracing::warn!(
+                topic = dead_letters,
+                resource = deleted_rows_of(&topic.name),
+                "dead letters are older than their table's topic, so their readers also need READ on this resource"
+            );
+        }
     }
     for change in &delta.topics_changed {
         let (before, now) = (change.old.partition_count(), change.new.partition_count());

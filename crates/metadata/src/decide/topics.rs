@@ -59,7 +59,7 @@ pub(super) fn create(
         results.push(match result {
             Err(error) => Err(error),
             Ok(plan) => {
-                dead_letters::mark(out, &before, &topic.name)?;
+                dead_letters::mark(out, &topic.name)?;
                 Ok(emit_topic(out, topic, plan, context)?)
             }
         });

@@ -7,6 +7,10 @@ const DEAD_LETTERS: &str = ".iceberg-dlq";
 const DELETED: &str = "@deleted:";
 /// No client has this principal.
 const MARKER: &str = "Headwater:recreated";
+/// Nor this one.
+const EARLY_MARKER: &str = "Headwater:awaits-topic";
+/// No topic has a longer name. The limit bounds the checks for a name that repeats the suffix.
+const TOPIC_BYTES_MAX: usize = 249;
 
 /// The topic of the records that do not fit the Iceberg table of `topic`.
 pub fn dead_letters_of(topic: &str) -> String {
@@ -16,7 +20,8 @@ pub fn dead_letters_of(topic: &str) -> String {
 /// The inverse of [`dead_letters_of`].
 #[inline]
 pub fn topic_of_dead_letters(name: &str) -> Option<&str> {
-    name.strip_suffix(DEAD_LETTERS).filter(|topic| !topic.is_empty())
+    name.strip_suffix(DEAD_LETTERS)
+        .filter(|topic| !topic.is_empty() && name.len() <= TOPIC_BYTES_MAX)
 }
 
 /// The topic resource that stands for the rows of earlier topics of this name.
@@ -27,9 +32,18 @@ pub fn deleted_rows_of(topic: &str) -> String {
 /// The entry which says that a topic of dead letters is older than its table's topic. It is an ACL so that the services
 /// learn it with the others, and it matches no client.
 pub fn mark_of(dead_letters: &str) -> Option<Acl> {
+    entry(MARKER, dead_letters)
+}
+
+/// The entry which says that a topic of dead letters was created while its table's topic did not exist.
+pub fn early_mark_of(dead_letters: &str) -> Option<Acl> {
+    entry(EARLY_MARKER, dead_letters)
+}
+
+fn entry(principal: &str, dead_letters: &str) -> Option<Acl> {
     topic_of_dead_letters(dead_letters)?;
     let name = deleted_rows_of(dead_letters);
-    Acl::deny(MARKER, Operation::Read, Resource::literal(ResourceType::Topic, &name)).ok()
+    Acl::deny(principal, Operation::Read, Resource::literal(ResourceType::Topic, &name)).ok()
 }
 
 /// The inverse of [`deleted_rows_of`].

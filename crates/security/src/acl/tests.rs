@@ -69,6 +69,15 @@ fn dead_letters_are_as_secret_as_their_topic() {
 }
 
 #[test]
+fn a_name_that_is_too_long_for_a_topic_has_no_dead_letters() {
+    let is_of_topic = |bytes| {
+        let name = super::derived::dead_letters_of(&"t".repeat(bytes));
+        (name.len(), super::derived::topic_of_dead_letters(&name).is_some())
+    };
+    assert_eq!([237, 238].map(is_of_topic), [(249, true), (250, false)]);
+}
+
+#[test]
 fn a_name_without_acls_does_not_open_the_records_of_one_that_has_some() {
     let acls = acls(&["allow User:x read s", "allow User:x read d-"]);
     let open = policy("allow.everyone.if.no.acl.found", "true").unwrap().unwrap();

@@ -1,29 +1,51 @@
-//! Marks the dead letters of an Iceberg table that are older than its topic, so that the new topic's readers cannot read
+//! Marks the dead letters of an Iceberg table that a deleted topic has left, so that a new topic's readers cannot read
 //! them. The mark is an ACL, so a cluster without any gets none.
+//!
+//! The image has no names of deleted topics. So dead letters count as left over, unless an early mark says that they
+//! were created before any topic. A lost early mark thus only denies more.
 
 use super::{create_acl, emit};
 use crate::command::CommandError;
 use crate::decide::Emitter;
 use crate::extension::Record;
-use crate::image::Image;
-use headwater_security::acl::derived::{dead_letters_of, mark_of};
+use headwater_security::acl::Acl;
+use headwater_security::acl::derived::{
+    dead_letters_of, early_mark_of, mark_of, topic_of_dead_letters,
+};
 
-/// Call it for a new topic. `before` lacks the topics of the same command.
-pub(in crate::decide) fn mark(
-    out: &mut Emitter,
-    before: &Image,
-    topic: &str,
-) -> Result<(), CommandError> {
+/// Call it for a new topic.
+pub(in crate::decide) fn mark(out: &mut Emitter, topic: &str) -> Result<(), CommandError> {
+    if out.image().acls().is_empty() {
+        return Ok(());
+    }
+    let is_early =
+        topic_of_dead_letters(topic).is_some_and(|it| out.image().topic_named(it).is_none());
+    let early = early_mark_of(topic).filter(|_| is_early);
+    if let Some(Ok(Some(record))) = early.map(|it| create_acl(out.image(), &it)) {
+        emit(out, &record)?;
+    }
     let name = dead_letters_of(topic);
-    let is_needed = !before.acls().is_empty() && before.topic_named(&name).is_some();
-    let Some(mark) = is_needed.then(|| mark_of(&name)).flatten() else { return Ok(()) };
+    if let Some(early) = early_mark_of(&name).filter(|it| out.image().acls().contains(it)) {
+        return emit(out, &Record::RemoveAcl(early));
+    }
+    let Some(mark) = out.image().topic_named(&name).and_then(|_| mark_of(&name)) else {
+        return Ok(());
+    };
     create_acl(out.image(), &mark)?.map_or(Ok(()), |record| emit(out, &record))
 }
 
-/// Call it for a deleted topic. If the command has no room left, the mark stays, which only denies more.
+/// Call it for a deleted topic.
 pub(in crate::decide) fn unmark(out: &mut Emitter, topic: &str) -> Result<(), CommandError> {
-    match mark_of(topic).filter(|it| out.image().acls().contains(it)) {
-        Some(mark) if out.remaining_capacity() > 0 => emit(out, &Record::RemoveAcl(mark)),
-        _ => Ok(()),
+    // An early mark that outlives the table's topic would open its dead letters.
+    let stale = early_mark_of(&dead_letters_of(topic));
+    let marks = [stale, early_mark_of(topic), mark_of(topic)];
+    marks.into_iter().flatten().try_for_each(|it| remove(out, it))
+}
+
+/// If the command has no room left, the mark stays.
+fn remove(out: &mut Emitter, mark: Acl) -> Result<(), CommandError> {
+    if out.image().acls().contains(&mark) && out.remaining_capacity() > 0 {
+        emit(out, &Record::RemoveAcl(mark))?;
     }
+    Ok(())
 }

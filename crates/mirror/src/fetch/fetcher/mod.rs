@@ -22,6 +22,7 @@ use headwater_protocol::messages::list_offsets::{ListOffsetsRequest, ListOffsets
 use headwater_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
+use headwater_security::acl::derived::{deleted_rows_of, topic_of_dead_letters};
 use headwater_types::{
     BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
 };
@@ -380,7 +381,13 @@ impl Fetcher {
     pub fn problem(&self) -> Option<String> {
         self.partitions.iter().find_map(|(key, state)| {
             let problem = state.problem.as_ref()?;
-            Some(format!("{}-{}: {problem}", self.topics.get(&key.topic)?.name, key.partition))
+            let name = &self.topics.get(&key.topic)?.name;
+            let is_denied = problem.ends_with(ErrorCode::TopicAuthorizationFailed.name());
+            let hint = topic_of_dead_letters(name).filter(|_| is_denied).map(|topic| {
+                let deleted = deleted_rows_of(topic);
+                format!("; it also needs READ on {topic}, and on {deleted} if that topic was created again")
+            });
+            Some(format!("{name}-{}: {problem}{}", key.partition, hint.unwrap_or_default()))
         })
     }
 

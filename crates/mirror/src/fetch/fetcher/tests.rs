@@ -610,6 +610,15 @@ fn a_recreated_topic_fails_at_once_and_a_missing_one_after_five_seconds() {
 }
 
 #[test]
+fn a_denied_fetch_of_dead_letters_names_the_further_permissions() {
+    let mut fixture = Fixture::new(1);
+    fixture.fetch(vec![error(ErrorCode::TopicAuthorizationFailed)]);
+    fixture.fetcher.topics.values_mut().for_each(|it| it.name = "orders.iceberg-dlq".into());
+    let problem = fixture.fetcher.problem().unwrap();
+    assert!(problem.contains("READ on orders, and on @deleted:orders if"), "{problem}");
+}
+
+#[test]
 fn a_denied_fetch_is_shown_and_retried() {
     let mut fixture = Fixture::new(1);
     fixture.fetch(vec![error(ErrorCode::TopicAuthorizationFailed)]);

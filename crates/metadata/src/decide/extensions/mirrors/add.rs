@@ -4,7 +4,7 @@ use super::{emit, epoch_above, frozen, invalid, put_topic, raise_epochs};
 use crate::command::{CommandError, ItemResult, MorePartitions, NewTopic};
 use crate::decide::admission::Admission;
 use crate::decide::configs::ElectionRules;
-use crate::decide::extensions::tiers;
+use crate::decide::extensions::{dead_letters, tiers};
 use crate::decide::topic_changes::plan_new_partitions;
 use crate::decide::topics::{check_cluster_size, emit_records, make_absent_eligible, plan};
 use crate::decide::{DecideContext, Emitter, INTERNAL_TOPICS, Placer, check_item_count};
@@ -169,6 +169,10 @@ pub(in crate::decide) fn create_topic(
     let wished = source.source_id;
     let is_free = !wished.is_zero() && image.topic(wished).is_none() && !image.was_deleted(wished);
     let id = if is_free { wished } else { context.topic_id(&image) };
+    // A deleted topic that comes back keeps its dead letters.
+    if replaced.is_none() && !image.was_deleted(wished) {
+        dead_letters::mark(out, &source.topic.name)?;
+    }
     emit_records(out, id, &source.topic.name, &planned.configs, &planned.partitions)?;
     Ok(id)
 }

@@ -99,6 +99,48 @@ fn a_copy_keeps_its_id_and_only_the_source_changes_it() {
 }
 
 #[test]
+fn only_another_topics_dead_letters_are_marked() {
+    use headwater_security::acl::{Acl, Operation, Resource, ResourceType};
+    let create = |cluster: &mut TestCluster, name: &str| {
+        let topics = vec![new_topic(name)];
+        cluster.run(Command::CreateTopics(CreateTopics { topics, validate_only: false })).unwrap();
+    };
+    for (steps, marks) in [
+        ("letters", &["Headwater:awaits-topic"][..]),
+        ("letters create", &[]),
+        ("letters mirror", &[]),
+        ("create letters delete", &[]),
+        ("create letters delete return", &[]),
+        ("create letters delete create", &["Headwater:recreated"]),
+        ("letters create delete create", &["Headwater:recreated"]),
+        ("create letters delete mirror", &["Headwater:recreated"]),
+    ] {
+        let (mut cluster, mut deleted) = (one_broker(), TopicId::ZERO);
+        let acl = Acl::deny("User:a", Operation::Read, Resource::literal(ResourceType::Topic, "t"));
+        cluster.run(Command::from(Extension::CreateAcls(vec![acl.unwrap()]))).unwrap();
+        run(&mut cluster, creation(&[])).unwrap();
+        for step in steps.split(' ') {
+            match step {
+                "letters" => create(&mut cluster, "orders.iceberg-dlq"),
+                "create" => create(&mut cluster, "orders"),
+                "delete" => {
+                    deleted = cluster.image.topic_named("orders").unwrap().id;
+                    delete_orders(&mut cluster).unwrap();
+                }
+                _ => {
+                    let id = if step == "return" { deleted } else { Uuid([77; 16]) };
+                    assert_eq!(run(&mut cluster, orders(1, id)), Ok(vec![ErrorCode::None]));
+                }
+            }
+        }
+        let resource = Resource::literal(ResourceType::Topic, "@deleted:orders.iceberg-dlq");
+        let acls = cluster.image.acls();
+        let has = |it: &&str| acls.contains(&Acl::deny(it, Operation::Read, resource).unwrap());
+        assert!(marks.iter().all(has) && acls.len() == marks.len() + 1, "{steps}");
+    }
+}
+
+#[test]
 fn a_stop_raises_the_epochs_once_and_is_final() {
     let mut cluster = mirroring();
     assert_eq!(run(&mut cluster, stopping(false)), Err(ErrorCode::InvalidRequest));
