@@ -76,3 +76,27 @@ def test_an_options_value_does_not_hide_the_test_paths(pytester: pytest.Pytester
     pytester.makeini("[pytest]\ntestpaths = checks")
     pytester.makepyfile(**{"checks/conftest": "def pytest_addoption(parser): parser.addoption('--own')", "checks/test_a": "def test_a(): pass"})
     pytester.runpytest_subprocess("--kafka-faults", "7", "--own=1", timeout=TIMEOUT_S).assert_outcomes(passed=1)
+
+
+@pytest.mark.parametrize("ours", ["--kafka-brokers 2 --kafka-faults 7", "--kafka-faults 7 --kafka-tls --headwater-brokers=2"])
+def test_our_options_do_not_hide_a_given_paths_conftest(run: Run, pytester: pytest.Pytester, ours: str) -> None:
+    conftest = "def pytest_addoption(parser): parser.addoption('--own')"
+    pytester.makepyfile(**{"tests/integration/conftest": conftest, "tests/integration/test_a": "def test_a(kafka): assert kafka.seed == 7"})
+    run(1, *ours.split(), "tests/integration", "--own=1")
+
+
+def test_a_project_reads_and_sets_the_released_destinations(run: Run, pytester: pytest.Pytester) -> None:
+    pytester.makeconftest("def pytest_configure(config): config.option.kafka_brokers += 1")
+    pytester.makepyfile("""
+        def test_options(pytestconfig, kafka):
+            assert pytestconfig.getoption("kafka_faults") == pytestconfig.getoption("--kafka-faults") == 7
+            assert (pytestconfig.option.kafka_registry, pytestconfig.option.kafka_set) == (False, [("num.partitions", "2")])
+            assert len(kafka.brokers) == 2
+    """)
+    run(1, "--kafka-faults", "7", "--kafka-set", "num.partitions=2")
+
+
+def test_a_late_conftest_takes_a_destination_but_not_its_value(run: Run, pytester: pytest.Pytester) -> None:
+    test = "def test_a(pytestconfig, kafka): assert (kafka.seed, pytestconfig.option.kafka_faults) == (7, 'theirs')"
+    pytester.makepyfile(**{"deep/down/conftest": OWN_OPTIONS, "deep/down/test_a": test})
+    run(1, "--kafka-faults", "7")

@@ -160,3 +160,21 @@ def test_plain(kafka_session):
     result = run(code, "--kafka-faults=7", "--kafka-fault-kinds=all,-expel_member")
     result.assert_outcomes(passed=2, errors=1)
     result.stdout.fnmatch_lines(["*unknown kind of fault `crash`*", "warning: 0 of 2 tests met a Kafka fault"])
+
+
+def test_a_factory_rejects_a_marker_that_it_ignores_and_names_its_clusters(run):
+    result = run("""
+@pytest.fixture(scope="module")
+def two(kafka_factory): return kafka_factory(), kafka_factory(settings={"num.partitions": 2})
+@pytest.mark.kafka(faults=None)
+def test_ignored(two): pass
+@pytest.mark.kafka(brokers=1, settings={"num.partitions": 2})
+def test_matching(two): assert False
+""", "--kafka-faults=7")
+    result.assert_outcomes(errors=1, failed=1)
+    result.stdout.fnmatch_lines(["*cannot change `kafka_factory` with faults: *stop_faults()*", *["*of the factory at 127.0.0.1:*"] * 2])
+
+
+def test_a_fixture_from_getfixturevalue_gets_a_report_and_kinds_need_a_seed(run):
+    code = "def test_first(kafka_session): pass\ndef test_lazy(request): assert not request.getfixturevalue('kafka_session')"
+    run(code, "--kafka-fault-kinds=refuse").stdout.fnmatch_lines(["*Kafka cluster of the session*", "warning: *needs --kafka-faults"])

@@ -18,7 +18,8 @@ from ._cluster import Cluster, as_texts
 from ._process import ClusterError
 from ._run import Run
 
-KEYWORDS = list(inspect.signature(Cluster).parameters)
+DEFAULTS = {name: it.default for name, it in inspect.signature(Cluster).parameters.items()}
+KEYWORDS = list(DEFAULTS)
 MARKER = f"kafka({', '.join(KEYWORDS)})"
 RUN = "headwater-run"
 
@@ -64,7 +65,7 @@ def start(
         reason = str(error)
     else:
         run: Any = config.pluginmanager.get_plugin(RUN)
-        run.add(cluster, fixture)
+        run.add(cluster, fixture, arguments)
         return cluster
     # Inside the handler, pytest would print the reason twice.
     pytest.fail(f"cannot start the Kafka cluster: {reason}", pytrace=False)
@@ -79,8 +80,8 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 @pytest.hookimpl(hookwrapper=True)
 def pytest_load_initial_conftests(early_config: pytest.Config, parser: pytest.Parser, args: list[str]) -> Generator[None, Any, None]:
     """Adds the options after the project and the other plug-ins have added theirs."""
-    known = early_config.known_args_namespace
-    known.file_or_dir = _options.without_values(known.file_or_dir, args)
+    if len(others := _options.without_ours(parser, args)) < len(args):
+        early_config.known_args_namespace.file_or_dir = parser.parse_known_args(others).file_or_dir
     yield
     _options.add(parser)
 
@@ -97,6 +98,24 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     fixtures = getattr(item, "funcargs", None) or {}
-    changes_cluster = any(set(marker.kwargs) - {"fault_kinds"} for marker in item.iter_markers("kafka"))
-    if changes_cluster and isinstance(fixtures.get("kafka_session"), Cluster) and "kafka" not in fixtures:
-        pytest.fail("the marker `kafka` cannot change `kafka_session`: use the fixture `kafka`, or the options", pytrace=False)
+    markers = reversed(list(item.iter_markers("kafka")))
+    wanted = {name: value for marker in markers for name, value in marker.kwargs.items() if name != "fault_kinds"}
+    if not wanted or "kafka" in fixtures:
+        return
+    run: Any = item.config.pluginmanager.get_plugin(RUN)
+    if isinstance(fixtures.get("kafka_session"), Cluster):
+        fixture, ignored = "kafka_session", list(wanted)
+    else:
+        # A project's fixture may pass the marker on to the factory.
+        fixture, clusters = "kafka_factory", run.factory_arguments(item)
+        ignored = [name for name in wanted if name in KEYWORDS and clusters and not any(has(it, name, wanted[name]) for it in clusters)]
+    if ignored:
+        advice = "it can choose only fault_kinds there. Use the fixture `kafka`, or call stop_faults() for a test without faults"
+        pytest.fail(f"the marker `kafka` cannot change `{fixture}` with {', '.join(ignored)}: {advice}", pytrace=False)
+
+
+def has(arguments: Mapping[str, Any], name: str, value: Any) -> bool:
+    """Whether a cluster was started with this keyword."""
+    if name == "settings":
+        return as_texts(value).items() <= arguments[name].items()
+    return bool(arguments.get(name, DEFAULTS[name]) == value)

@@ -20,6 +20,7 @@ class Started(NamedTuple):
     fixture: str
     # The node id of the test during which it started.
     test: str
+    arguments: dict[str, Any]
 
 
 class Run:
@@ -32,9 +33,12 @@ class Run:
         self._has_cluster = False
         self._met_fault: list[bool | None] = []
 
-    def add(self, cluster: Cluster, fixture: str) -> None:
-        self._clusters.append(started := Started(cluster, fixture, self._item.nodeid if self._item else ""))
+    def add(self, cluster: Cluster, fixture: str, arguments: dict[str, Any]) -> None:
+        self._clusters.append(started := Started(cluster, fixture, self._item.nodeid if self._item else "", arguments))
         self._begin(started)
+
+    def factory_arguments(self, item: pytest.Item) -> list[dict[str, Any]]:
+        return [it.arguments for it in self._clusters if it.fixture == "kafka_factory" and uses(item, it)]
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
@@ -66,12 +70,14 @@ class Run:
                 # This updates the cluster's list, unless it has ended.
                 cluster.report()
             report.headwater_met_fault = any(cluster._met_fault for cluster in seeded)
-        for cluster, fixture, _ in used if report.failed else []:
+        for cluster, fixture, *_ in used if report.failed else []:
+            has_twin = sum(it.fixture == fixture for it in used) > 1
+            title = TITLES[fixture] + (f" at {cluster.bootstrap_servers}" if has_twin else "")
             # A section of the traceback also reaches JUnit files, and --show-capture does not hide it.
             if hasattr(report.longrepr, "addsection"):
-                report.longrepr.addsection(TITLES[fixture], cluster.report())
+                report.longrepr.addsection(title, cluster.report())
             else:
-                report.sections.append((TITLES[fixture], cluster.report()))
+                report.sections.append((title, cluster.report()))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._has_cluster |= hasattr(report, "headwater_has_cluster")
@@ -89,6 +95,8 @@ class Run:
             text = f"{met} of {met + missed} tests met a Kafka fault"
             text += f", and {without} more had no cluster with faults" if without else ""
             terminalreporter.write_line(text if met else f"warning: {text}", yellow=not met)
+        elif "fault_kinds" in given and without:
+            terminalreporter.write_line("warning: no test met a Kafka fault: --kafka-fault-kinds needs --kafka-faults", yellow=True)
 
     def _begin(self, started: Started) -> None:
         if not (item := self._item):
@@ -106,4 +114,6 @@ class Run:
 
 
 def uses(item: pytest.Item, started: Started) -> bool:
-    return started.test == item.nodeid or started.fixture in getattr(item, "fixturenames", ())
+    # Only the request knows the fixtures that came from `getfixturevalue`.
+    owner = getattr(item, "_request", None) or item
+    return started.test == item.nodeid or started.fixture in getattr(owner, "fixturenames", ())
