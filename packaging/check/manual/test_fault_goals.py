@@ -3,7 +3,9 @@
 `cargo xtask release` runs the full counts: FAULT_TESTS=40 and FAULT_SEEDS=50.
 """
 import os
+import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 from pathlib import Path
@@ -17,6 +19,11 @@ TESTS = int(os.environ.get("FAULT_TESTS", "10"))
 EXPOSED_SHARE_MIN = 0.9
 SEEDS = range(1, 1 + int(os.environ.get("FAULT_SEEDS", "2")))
 WAIT_MAX_S = 10
+# A wait does not count the machine's own stalls, up to this. So a session timeout of 45 s always fails.
+STALLS_MAX_S = 15
+TICK_S = 0.02
+# A tick that is only this late is no stall.
+LATENESS_MIN_S = 0.002
 PARTITIONS = 3
 ORDERS_PER_SHIFT = 24
 POLL_S = 0.1
@@ -75,7 +82,27 @@ def work_a_shift(servers: str, consumers: int, orders: set[bytes], billed: dict[
             member.result()
 
 
-def longest_wait(seed: int, consumers: int) -> tuple[float, str]:
+@pytest.fixture
+def stalls() -> Iterator[list[tuple[float, float]]]:
+    """When a sleeping thread woke up late, and by how much."""
+    found, done = [], threading.Event()
+
+    def measure() -> None:
+        due = time.monotonic() + TICK_S
+        while not done.wait(TICK_S):
+            now = time.monotonic()
+            if now - due > LATENESS_MIN_S:
+                found.append((now, now - due))
+            due = now + TICK_S
+
+    thread = threading.Thread(target=measure)
+    thread.start()
+    yield found
+    done.set()
+    thread.join()
+
+
+def longest_wait(seed: int, consumers: int, stalls: list[tuple[float, float]]) -> tuple[float, str]:
     """The second shift waits for any member of the first that could not leave the group."""
     billed: dict[bytes, float] = {}
     with headwater.Cluster(brokers=3, faults=seed) as kafka:
@@ -87,14 +114,18 @@ def longest_wait(seed: int, consumers: int) -> tuple[float, str]:
             assert orders <= billed.keys(), kafka.report()
         assert {"lose_response", "expel_member"} <= {fault.kind for fault in kafka.faults()}
         times = [began, *sorted(billed.values())]
-        wait, since = max((later - earlier, earlier - began) for earlier, later in pairwise(times))
-        return wait, f"{consumers} consumers waited {wait:.1f} s from {since:.1f} s on\n{kafka.report()}"
+        waits = []
+        for earlier, later in pairwise(times):
+            stalled = min(sum(min(length, end - earlier) for end, length in stalls if earlier < end <= later), STALLS_MAX_S)
+            waits.append((later - earlier - stalled, stalled, earlier - began))
+        wait, stalled, since = max(waits)
+        return wait, f"{consumers} consumers waited {wait:.1f} s from {since:.1f} s on, plus {stalled:.1f} s of stalls\n{kafka.report()}"
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_correct_groups_of_one_to_three_never_wait_long(seed: int) -> None:
+def test_correct_groups_of_one_to_three_never_wait_long(seed: int, stalls: list[tuple[float, float]]) -> None:
     with ThreadPoolExecutor() as pool:
-        results = list(pool.map(longest_wait, [seed] * 3, [1, 2, 3]))
+        results = list(pool.map(longest_wait, [seed] * 3, [1, 2, 3], [stalls] * 3))
     print(f"seed {seed}: the longest waits were", *(f"{wait:.1f}" for wait, _ in results))
     wait, report = max(results)
     assert wait <= WAIT_MAX_S, report

@@ -73,20 +73,11 @@ impl Control {
         Builder::new().name(NAME.to_owned()).spawn(serve).map(drop)
     }
 
-    /// Serves standard input if commands can come from it. Its end then ends the program.
+    /// The end of the input ends the program.
     pub fn serve_standard_input(&self) -> io::Result<()> {
-        let input = io::stdin();
-        // A shell gives a background job /dev/null, or a terminal that would suspend the job at its first read.
-        let is_device =
-            FileType::from_raw_mode(rustix::fs::fstat(&input)?.st_mode).is_char_device();
-        let is_others = input.is_terminal()
-            && rustix::termios::tcgetpgrp(&input).is_ok_and(|it| it != rustix::process::getpgrp());
-        if is_others || (is_device && !input.is_terminal()) {
-            return Ok(());
-        }
         let control = self.clone();
         let serve = move || {
-            if let Err(error) = control.serve(input.lock(), io::stdout()) {
+            if let Err(error) = control.serve(io::stdin().lock(), io::stdout()) {
                 tracing::info!(%error, "the test has closed its pipes");
             }
             control.end_program();
@@ -119,6 +110,17 @@ impl Control {
     }
 }
 
+/// Whether commands can come from standard input.
+pub(crate) fn has_input() -> io::Result<bool> {
+    let input = io::stdin();
+    // A shell gives a background job /dev/null, or a terminal that would suspend the job at its first read.
+    Ok(if input.is_terminal() {
+        !rustix::termios::tcgetpgrp(&input).is_ok_and(|it| it != rustix::process::getpgrp())
+    } else {
+        !FileType::from_raw_mode(rustix::fs::fstat(&input)?.st_mode).is_char_device()
+    })
+}
+
 pub(crate) fn write_line(mut output: impl Write, line: &Value) -> io::Result<()> {
     output.write_all(format!("{line}\n").as_bytes())
 }
@@ -127,7 +129,7 @@ pub(crate) fn write_line(mut output: impl Write, line: &Value) -> io::Result<()>
 pub(crate) fn command() -> clap::Command {
     let socket = Arg::new("socket")
         .long("socket")
-        .value_name("PATH")
+        .value_name(SOCKET_VARIABLE)
         .env(SOCKET_VARIABLE)
         .required(true)
         .value_parser(value_parser!(PathBuf))

@@ -4,9 +4,9 @@ use crate::groups;
 use crate::journal::Journal;
 use crate::kinds::{AutoTopics, Kind, Kinds};
 use crate::options::Options;
-use crate::schedule::{Fault, Schedule};
+use crate::schedule::{Fault, SHARED_GAPS, Schedule};
 use crate::tasks::{Job, Task};
-use crate::watch::{Member, Watch};
+use crate::watch::{Cause, Member, Watch};
 use headwater_broker::internal::testing::{
     Action, ClientRequest, Interception, Interceptor, RequestFault, TestResult, is_broker,
 };
@@ -36,6 +36,7 @@ pub(crate) fn is_internal(client_id: &str) -> bool {
 pub(crate) struct Faults {
     seed: Option<u64>,
     brokers: u8,
+    has_command: bool,
     has_instant_topics: bool,
     has_clients: AtomicBool,
     /// Whether `leader` has returned null in this test.
@@ -106,6 +107,7 @@ impl Faults {
         let faults = Self {
             seed,
             brokers: options.brokers,
+            has_command: !options.command.is_empty(),
             has_instant_topics: auto_topics.map_or(is_plain, |it| it == AutoTopics::Instant),
             has_clients: AtomicBool::new(false),
             has_reported_no_leader: AtomicBool::new(false),
@@ -113,14 +115,14 @@ impl Faults {
             watch: Mutex::default(),
             tasks,
         };
-        faults.restart(&mut faults.state.lock(), "", None)?;
+        faults.restart(&mut faults.state.lock(), None, None)?;
         Ok(faults)
     }
 
     /// Starts a test's own schedule and list. Its kinds replace the chosen ones until the next test.
     pub fn begin_test(&self, name: String, kinds: Option<Kinds>) -> TestResult<()> {
         let mut state = self.state.lock();
-        self.restart(&mut state, &name, kinds)?;
+        self.restart(&mut state, Some(&name), kinds)?;
         tracing::info!(name, "a test begins");
         state.journal.begin_test(name);
         self.has_reported_no_leader.store(false, Relaxed);
@@ -130,19 +132,27 @@ impl Faults {
     /// Chooses the kinds for this test and the later ones, and starts the schedule again.
     pub fn set_kinds(&self, kinds: Kinds) -> TestResult<()> {
         let mut state = self.state.lock();
-        let test = state.journal.test.clone().unwrap_or_default();
-        self.restart(&mut state, &test, Some(kinds.clone()))?;
+        let test = state.journal.test.clone();
+        self.restart(&mut state, test.as_deref(), Some(kinds.clone()))?;
         state.chosen = Some(kinds);
         Ok(())
     }
 
-    fn restart(&self, state: &mut State, test: &str, kinds: Option<Kinds>) -> TestResult<()> {
+    fn restart(
+        &self,
+        state: &mut State,
+        test: Option<&str>,
+        kinds: Option<Kinds>,
+    ) -> TestResult<()> {
         let Some(seed) = self.seed else { return Ok(()) };
         let chosen = kinds.or_else(|| state.chosen.clone());
         let spares_aiokafka = chosen.is_none();
         state.kinds = chosen.unwrap_or_else(Kinds::all).for_brokers(self.brokers)?;
         state.spares_aiokafka = spares_aiokafka;
-        state.schedule = Some(Schedule::new(seed, test, &state.kinds));
+        state.schedule = Some(match test {
+            None if self.has_command => Schedule::shared(seed, &state.kinds),
+            _ => Schedule::new(seed, test.unwrap_or_default(), &state.kinds),
+        });
         state.epoch += 1;
         Ok(())
     }
@@ -171,6 +181,22 @@ impl Faults {
 
     pub fn record(&self, kind: Kind, text: String) {
         self.state.lock().journal.add_seeded(kind.name(), text);
+    }
+
+    /// Describes the running schedule, which has drawn a fault in this epoch.
+    pub fn cause(&self, epoch: u64) -> Cause {
+        let may_expel = self.state.lock().kinds.contains(Kind::ExpelMember, ApiKey::OffsetCommit);
+        Cause { epoch, may_expel }
+    }
+
+    /// Lists the removal of a member that a fault has left behind, unless that fault's test is over.
+    pub fn record_removal(&self, cause: Cause, text: String) {
+        let mut state = self.state.lock();
+        if cause.may_expel && cause.epoch == state.epoch {
+            state.journal.add_seeded(Kind::ExpelMember.name(), text);
+        } else {
+            tracing::info!(text, "removed a member");
+        }
     }
 
     pub fn record_manual(&self, command: &str, text: String) {
@@ -204,25 +230,43 @@ impl Faults {
     /// The seed, the kinds and the faults of the current test, for a person.
     pub fn text(&self) -> String {
         let mut state = self.state.lock();
-        let seed = self.seed.map_or("none".to_owned(), |it| it.to_string());
-        let mut lines = vec![format!("brokers: {}, fault seed: {seed}", self.brokers)];
-        lines.extend(self.seed.map(|_| format!("fault kinds: {}", state.kinds)));
+        let mut lines = self.heading(&state.kinds);
         lines.extend(state.journal.test.as_ref().map(|name| format!("test: {name}")));
         lines.extend(state.journal.lines());
         lines.join("\n")
     }
 
+    /// The same for all tests of the run.
+    pub fn run_text(&self) -> String {
+        let mut state = self.state.lock();
+        let chosen = state.chosen.clone().unwrap_or_else(Kinds::all).for_brokers(self.brokers);
+        let heading = self.heading(chosen.as_ref().unwrap_or(&state.kinds));
+        [heading, state.journal.run_lines()].concat().join("\n")
+    }
+
+    fn heading(&self, kinds: &Kinds) -> Vec<String> {
+        let seed = self.seed.map_or("none".to_owned(), |it| it.to_string());
+        let mut lines = vec![format!("brokers: {}, fault seed: {seed}", self.brokers)];
+        lines.extend(self.seed.map(|_| format!("fault kinds: {kinds}")));
+        lines
+    }
+
     /// One line on how much the faults have checked.
     pub fn summary(&self) -> Option<String> {
-        let mut state = self.state.lock();
+        let state = self.state.lock();
         let Some(seed) = self.seed else {
-            let count = state.journal.manual().len();
+            let count = state.journal.manual_count;
             return (count > 0).then(|| format!("manual faults: {count}"));
         };
         let Journal { seeded_count, tests_count, tests_with_faults_count, .. } = state.journal;
         Some(match (seeded_count, tests_count) {
             (0, _) => format!("warning: no request met a fault of seed {seed}"),
-            (_, 0) => format!("faults of seed {seed}: {seeded_count}"),
+            (_, 0) => format!(
+                "faults of seed {seed}: {seeded_count} (without begin_test, all tests share one \
+                 schedule with gaps of {} to {} requests)",
+                SHARED_GAPS.start(),
+                SHARED_GAPS.end()
+            ),
             _ => format!(
                 "{tests_with_faults_count} of {tests_count} tests met a fault of seed {seed}"
             ),
@@ -265,7 +309,8 @@ impl Faults {
         {
             let member =
                 Member { group: commit.group_id.to_string(), id: commit.member_id.to_string() };
-            self.watch.lock().disconnect(member, Instant::now());
+            let cause = self.cause(epoch);
+            self.watch.lock().disconnect(member, cause, Instant::now());
         }
         self.record(Kind::LoseResponse, format!("broker {broker} lost its response to {name}"));
         Some(Interception::LoseResponse(then))
@@ -279,5 +324,31 @@ impl Faults {
             let _ = tasks.send(Job { task, occasion, epoch, waiting });
             done
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::FromArgMatches;
+
+    #[test]
+    fn a_removal_counts_only_in_the_test_of_its_fault_and_with_its_kind() {
+        let matches = crate::options::command().get_matches_from(["", "--faults", "7"]);
+        let options = Options::from_arg_matches(&matches).unwrap();
+        let faults = Faults::new(&options, std::sync::mpsc::channel().0).unwrap();
+        let begin = |kinds| {
+            faults.begin_test("test".to_owned(), Kinds::parse(kinds).ok()).unwrap();
+            let epoch = faults.state.lock().epoch;
+            faults.cause(epoch)
+        };
+        let is_listed = |cause| {
+            faults.record_removal(cause, "removed".to_owned());
+            faults.text().contains("removed")
+        };
+        let (earlier, current) = (begin("all"), begin("all"));
+        assert!(!is_listed(earlier) && is_listed(current));
+        assert!(!is_listed(begin("all,-expel_member")));
+        assert_eq!(faults.summary().unwrap(), "1 of 3 tests met a fault of seed 7");
     }
 }

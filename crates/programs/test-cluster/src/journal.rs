@@ -1,4 +1,4 @@
-//! Lists the faults of the current test, and counts the tests that met a seeded one.
+//! Lists the faults of the current test and of the whole run, and counts the tests that met a seeded one.
 
 use headwater_broker::internal::testing::{RequestFault, TestResult};
 use serde::Serialize;
@@ -13,6 +13,9 @@ const WAITING_MAX: usize = 1000;
 /// Each list keeps this many of the newest faults. The log has all.
 const LISTED_MAX: usize = 1000;
 
+/// The list of the whole run keeps this much of a test's name.
+const NAME_CHARS_MAX: usize = 300;
+
 #[derive(Debug)]
 pub(crate) struct Journal {
     /// The name of the current test, once one has begun.
@@ -22,6 +25,10 @@ pub(crate) struct Journal {
     manual: VecDeque<Entry>,
     /// The queued faults that may have requests left. They outlast their test.
     waiting: Vec<Entry>,
+    /// The lines of the earlier tests.
+    earlier: VecDeque<String>,
+    omitted_count: u64,
+    pub manual_count: u64,
     pub seeded_count: u64,
     pub tests_count: u64,
     pub tests_with_faults_count: u64,
@@ -71,6 +78,9 @@ impl Journal {
             seeded: VecDeque::new(),
             manual: VecDeque::new(),
             waiting: Vec::new(),
+            earlier: VecDeque::new(),
+            omitted_count: 0,
+            manual_count: 0,
             seeded_count: 0,
             tests_count: 0,
             tests_with_faults_count: 0,
@@ -78,6 +88,10 @@ impl Journal {
     }
 
     pub fn begin_test(&mut self, name: String) {
+        for line in self.titled_lines() {
+            self.omitted_count += u64::from(self.earlier.len() == LISTED_MAX);
+            push(&mut self.earlier, line);
+        }
         (self.test, self.began) = (Some(name), Instant::now());
         self.tests_count += 1;
         self.seeded.clear();
@@ -95,6 +109,7 @@ impl Journal {
 
     pub fn add_manual(&mut self, kind: &str, text: String) {
         let entry = self.entry(kind, text, None);
+        self.manual_count += 1;
         push(&mut self.manual, entry);
     }
 
@@ -111,6 +126,7 @@ impl Journal {
         let usage = Usage { count: fault.remaining(), used: 0, fault: Some(fault) };
         let entry = self.entry(kind, text, Some(usage));
         self.waiting.push(entry.clone());
+        self.manual_count += 1;
         push(&mut self.manual, entry);
         Ok(())
     }
@@ -139,15 +155,41 @@ impl Journal {
         lines.into_iter().map(|(_, line)| line).collect()
     }
 
+    /// A line for each test, followed by its faults.
+    pub fn run_lines(&mut self) -> Vec<String> {
+        let (current, count) = (self.titled_lines(), self.omitted_count);
+        let omitted = (count > 0).then(|| format!("earlier lines omitted: {count}"));
+        omitted.into_iter().chain(self.earlier.iter().cloned()).chain(current).collect()
+    }
+
+    fn titled_lines(&mut self) -> Vec<String> {
+        let title = self.test.as_ref().map(|name| format!("test: {name:.NAME_CHARS_MAX$}"));
+        title.into_iter().chain(self.lines()).collect()
+    }
+
     fn entry(&self, kind: &str, text: String, usage: Option<Usage>) -> Entry {
         tracing::info!(kind, text, "injected a fault");
         Entry { at_ms: self.began.elapsed().as_millis() as u64, kind: kind.to_owned(), text, usage }
     }
 }
 
-fn push(list: &mut VecDeque<Entry>, entry: Entry) {
+fn push<T>(list: &mut VecDeque<T>, entry: T) {
     if list.len() == LISTED_MAX {
         list.pop_front();
     }
     list.push_back(entry);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_of_a_long_run_keeps_the_newest_lines() {
+        let mut journal = Journal::new();
+        (0..LISTED_MAX + 3).for_each(|number| journal.begin_test(number.to_string()));
+        let lines = journal.run_lines();
+        assert_eq!(lines[..2], ["earlier lines omitted: 2", "test: 2"]);
+        assert_eq!(lines[LISTED_MAX + 1..], ["test: 1002"]);
+    }
 }

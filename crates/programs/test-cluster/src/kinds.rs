@@ -8,7 +8,7 @@ use std::fmt;
 #[derive(Args, Clone)]
 pub(crate) struct FaultOptions {
     /// The kinds of seeded faults, such as `refuse,move_leader` or `all,-restart,-lose_response:OffsetCommit`
-    #[arg(long, value_name = "LIST", value_parser = Kinds::parse)]
+    #[arg(long, value_name = "LIST", value_parser = Kinds::parse, allow_hyphen_values = true)]
     pub fault_kinds: Option<Kinds>,
     /// When an automatically created topic appears [default: kafka with faults or a command, otherwise instant]
     #[arg(long, value_name = "WHEN")]

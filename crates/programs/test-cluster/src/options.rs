@@ -20,6 +20,9 @@ const DEFAULTS: [(&str, &str); 5] = [
     ("transaction.state.log.num.partitions", "1"),
 ];
 
+/// Without SASL, only their certificate makes the brokers and the services super users. Clients need none.
+const CERTIFICATE_LOGIN: (&str, &str) = ("listener.name.plaintext.ssl.client.auth", "requested");
+
 /// The test cluster chooses the ports, directories and ids itself.
 const RESERVED: [&str; 16] = [
     "advertised.host.name",
@@ -46,7 +49,8 @@ exit code. After a failure the program prints the faults and the brokers' warnin
 
 Without a COMMAND the program prints one JSON line with its addresses, and then takes JSON commands
 on standard input, such as {\"command\":\"kill\",\"broker\":2}. It ends and removes its data when
-that input closes, on a signal, or when its parent process ends.
+that input closes, on a signal, or when its parent process ends. A background job has no such input,
+and runs until a signal or the command shutdown.
 
 docs/reference/test-cluster.md lists the variables and the commands.";
 
@@ -105,6 +109,9 @@ pub(crate) struct Options {
     /// Run one seed of --seeds
     #[arg(long, hide = true)]
     pub one_seed: Option<u64>,
+    /// Become COMMAND, with this limit of open files
+    #[arg(long, hide = true, requires = "command")]
+    pub open_files: Option<u64>,
     /// The program to run on the cluster, and its arguments
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
@@ -131,6 +138,20 @@ impl Options {
         if self.port.is_some_and(|it| it.checked_add(u16::from(self.brokers) - 1).is_none()) {
             return Err(format!("--port leaves no room for {} brokers", self.brokers).into());
         }
+        let brokers = self.port.iter().flat_map(|it| *it..=it + (u16::from(self.brokers) - 1));
+        let mut ports = Vec::from_iter(brokers);
+        for (service, port) in [
+            ("registry", self.registry_port),
+            ("connect", self.connect_port),
+            ("sql", self.sql_port),
+        ] {
+            let Some(port) = port.filter(|it| *it != 0) else { continue };
+            if ports.contains(&port) {
+                let reason = "is also the port of one of the cluster's brokers or services";
+                return Err(format!("--{service}-port {port} {reason}").into());
+            }
+            ports.push(port);
+        }
         Ok(Layout {
             brokers: self.brokers.into(),
             first_id: self.first_broker_id,
@@ -145,7 +166,11 @@ impl Options {
             let (name, value) = text.split_once('=').ok_or("--set expects KEY=VALUE")?;
             setting(name, value)
         });
-        DEFAULTS.into_iter().map(|(name, value)| setting(name, value)).chain(given).collect()
+        let given = given.collect::<TestResult<Vec<_>>>()?;
+        let has_authorizer = given.iter().any(|(name, _)| name == "authorizer.class.name");
+        let login = (self.tls && !self.sasl && has_authorizer).then_some(CERTIFICATE_LOGIN);
+        let own = DEFAULTS.into_iter().chain(login);
+        Ok(own.map(|(name, value)| (name.to_owned(), value.to_owned())).chain(given).collect())
     }
 }
 

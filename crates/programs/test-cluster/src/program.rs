@@ -12,11 +12,14 @@ use crate::{environment, readiness, report, tasks};
 use clap::{ArgMatches, FromArgMatches};
 use headwater_broker::internal::testing::{self, TestResult};
 use parking_lot::Mutex;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use std::error::Error;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -43,6 +46,11 @@ impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for Failure {
 
 fn bad_configuration(error: impl Into<Box<dyn Error + Send + Sync>>) -> Failure {
     Failure(BAD_CONFIGURATION, error.into())
+}
+
+fn cannot_run(program: &OsStr, error: &io::Error) -> Failure {
+    let code = if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE };
+    Failure(code, format!("cannot run {}: {error}", program.display()).into())
 }
 
 /// The standard error that the program was started with. The log takes over its descriptor.
@@ -83,12 +91,18 @@ fn run_mode(matches: &ArgMatches, platform: &Platform, console: &Console) -> Res
         cleanup::run()?;
         return Ok(0);
     }
+    if let (Some(limit), [program, arguments @ ..]) = (options.open_files, &*options.command) {
+        let limit = Rlimit { current: Some(limit), ..getrlimit(Resource::Nofile) };
+        setrlimit(Resource::Nofile, limit)?;
+        return Err(cannot_run(program, &Command::new(program).args(arguments).exec()));
+    }
     if let (Some(count), None) = (options.seeds, options.one_seed) {
         return run_seeds(options.faults.unwrap_or(1), count, console);
     }
     options.faults = options.one_seed.or(options.faults);
-    // The user's command may outlive the shell that has started it, as under `nohup`.
-    if options.command.is_empty() || options.one_seed.is_some() {
+    // A background job or the user's command may outlive its shell, which can end before this process looks at it.
+    let has_input = options.command.is_empty() && control::has_input()?;
+    if has_input || options.one_seed.is_some() {
         cleanup::exit_with_parent()?;
     }
     let directory = Directory::create()?;
@@ -99,14 +113,15 @@ fn run_mode(matches: &ArgMatches, platform: &Platform, console: &Console) -> Res
     rustix::stdio::dup2_stderr(File::options().append(true).open(&log)?)?;
     let level = matches.get_one::<String>("log-level").map_or("", String::as_str);
     headwater_service::logging::start(level).map_err(bad_configuration)?;
+    let open_files = getrlimit(Resource::Nofile).current;
     headwater_service::open_files::raise_limit();
 
     let started = start(&options, platform, &directory).map_err(|Failure(code, error)| {
         Failure(code, [vec![error.to_string()], report::warnings(&log)].concat().join("\n").into())
     })?;
     let outcome = match options.command.is_empty() {
-        true => serve(&started, &directory).map(|()| 0).map_err(Failure::from),
-        false => run_command(&options, &started, &directory, console),
+        true => serve(&started, &directory, has_input).map(|()| 0).map_err(Failure::from),
+        false => run_command(&options, open_files, &started, &directory, console),
     };
     drop(started.services);
     // The brokers must stop writing before the directory is removed.
@@ -188,7 +203,7 @@ fn start(
 }
 
 /// Prints the first line, and serves control commands until the input ends or one of them is `shutdown`.
-fn serve(started: &Started, directory: &Directory) -> TestResult<()> {
+fn serve(started: &Started, directory: &Directory, has_input: bool) -> TestResult<()> {
     let (end, ended) = mpsc::channel();
     let control = Control { cluster: Arc::clone(&started.cluster), end: Some(end) };
     control.listen(&directory.socket)?;
@@ -198,12 +213,16 @@ fn serve(started: &Started, directory: &Directory) -> TestResult<()> {
         tracing::info!(%error, "the test has closed its pipes");
         return Ok(());
     }
-    control.serve_standard_input()?;
+    if has_input {
+        control.serve_standard_input()?;
+    }
     Ok(ended.recv()?)
 }
 
+/// `open_files` is the limit that this program was started with.
 fn run_command(
     options: &Options,
+    open_files: Option<u64>,
     started: &Started,
     directory: &Directory,
     console: &Console,
@@ -211,13 +230,23 @@ fn run_command(
     Control { cluster: Arc::clone(&started.cluster), end: None }.listen(&directory.socket)?;
     let (program, arguments) = options.command.split_first().ok_or("the command is missing")?;
     let mut command = Command::new(program);
+    // Only unsafe code could set a child's limit, so a copy of this program lowers it and then becomes the command.
+    if let Some(limit) = open_files.filter(|_| open_files != getrlimit(Resource::Nofile).current) {
+        command = Command::new(std::env::current_exe()?);
+        command.args([NAME, "--open-files", &limit.to_string(), "--"]).arg(program);
+    }
     command.args(arguments).envs(&started.variables).stderr(console.0.try_clone()?);
-    let code = Runner::new()?.run(&mut command, Some(directory)).map_err(|error| {
-        let code = if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE };
-        Failure(code, format!("cannot run {}: {error}", program.display()).into())
-    })?;
+    let mut runner = Runner::new()?;
+    let code = runner.run(&mut command, Some(directory)).map_err(|it| cannot_run(program, &it))?;
     let log = directory.path.join(LOG_FILE);
     report::after_command(code, &started.faults, &log).iter().for_each(|it| console.say(it));
+    // Only this process can tell the command's exit code from that of a failed start.
+    if let (Some(seed), None) = (options.one_seed, runner.interruption())
+        && ![0, NOT_EXECUTABLE, NOT_FOUND].contains(&code)
+    {
+        console
+            .say(&format!("seed {seed} is the first that fails: repeat it with --faults {seed}"));
+    }
     Ok(code)
 }
 
@@ -234,12 +263,7 @@ fn run_seeds(first: u64, count: u64, console: &Console) -> Result<u8, Failure> {
         match (runner.interruption(), code) {
             (Some(code), _) => return Ok(code),
             (None, 0) => {}
-            (None, _) => {
-                console.say(&format!(
-                    "seed {seed} is the first that fails: repeat it with --faults {seed}"
-                ));
-                return Ok(code);
-            }
+            (None, _) => return Ok(code),
         }
     }
     console.say(&format!("the seeds {first} to {last} passed"));

@@ -10,16 +10,21 @@ use std::path::Path;
 const WARNINGS_MAX: usize = 20;
 const WARNING_CHARS_MAX: usize = 500;
 
+/// A killed broker's disk gives this error. Its warnings are noise, because a real crash logs nothing.
+const KILLED: &str = "the test has killed the broker";
+
 /// The messages after a command has ended with `code`. A successful run without faults gets none.
 pub(crate) fn after_command(code: u8, faults: &Faults, log: &Path) -> Vec<String> {
     let mut lines = Vec::new();
     if code != 0 {
-        let failure = vec![format!("the command has failed with exit code {code}"), faults.text()];
+        let failure =
+            vec![format!("the command has failed with exit code {code}"), faults.run_text()];
         lines.push([failure, warnings(log)].concat().join("\n"));
     }
     lines.extend(faults.summary());
     if !faults.has_clients() {
-        let advice = "does the command read KAFKA_BOOTSTRAP_SERVERS, or has it cached its results?";
+        let advice = "does the command read KAFKA_BOOTSTRAP_SERVERS and any credentials, \
+            or has it cached its results?";
         lines.push(format!("warning: no Kafka client connected: {advice}"));
     }
     lines
@@ -31,6 +36,9 @@ pub(crate) fn warnings(log: &Path) -> Vec<String> {
     let (mut kept, mut follows_panic) = (VecDeque::new(), false);
     for line in lines.map_while(Result::ok) {
         let line = String::from_utf8_lossy(&line);
+        if line.contains(KILLED) {
+            continue;
+        }
         // A line of the log begins with its time. A panic has two lines of its own.
         let event = line.split_once(' ').map_or("", |(_, rest)| rest.trim_start());
         let is_panic = line.starts_with("thread '");

@@ -9,6 +9,7 @@ use Change::{ExpelMember, MoveLeader, Restart};
 use Fault::{Before, LoseResponse, LoseResponseAnd, Refuse};
 use headwater_protocol::ApiKey;
 use headwater_types::{ErrorCode, SplitMix64};
+use std::ops::RangeInclusive;
 
 /// The first fault of an API hits one of its first two requests.
 const FIRST_SPREAD: u64 = 2;
@@ -18,6 +19,12 @@ const GAP_MIN: u64 = 3;
 
 /// The range of a gap's random part grows by half with each fault, up to this.
 const SPREAD_MAX: u64 = 1000;
+
+/// The limit if all tests of a command share one schedule, so that the later tests meet faults too.
+const SHARED_SPREAD_MAX: u64 = 30;
+
+/// The gaps between an API's faults in a shared schedule.
+pub(crate) const SHARED_GAPS: RangeInclusive<u64> = GAP_MIN..=GAP_MIN + SHARED_SPREAD_MAX - 1;
 
 /// The faults of each API. The first one always comes first, because it exposes the most common mistake.
 ///
@@ -128,6 +135,7 @@ struct Sequence {
     /// The number of the request that gets the next fault.
     due: u64,
     spread: u64,
+    spread_max: u64,
 }
 
 impl Schedule {
@@ -154,8 +162,15 @@ impl Schedule {
                 requests: 0,
                 due,
                 spread: FIRST_SPREAD,
+                spread_max: SPREAD_MAX,
             }
         }))
+    }
+
+    /// A schedule for many tests. Its gaps stay short.
+    pub fn shared(seed: u64, kinds: &Kinds) -> Self {
+        let sequences = Self::new(seed, "", kinds).0;
+        Self(sequences.map(|it| Sequence { spread_max: SHARED_SPREAD_MAX, ..it }))
     }
 
     /// Counts a request. If it gets a fault, returns its number and the fault.
@@ -172,7 +187,7 @@ impl Sequence {
             self.remaining.clone_from(&self.all);
         }
         let choices = if self.spread == FIRST_SPREAD { 1 } else { self.remaining.len() as u64 };
-        self.spread = (self.spread * 3 / 2).min(SPREAD_MAX);
+        self.spread = (self.spread * 3 / 2).min(self.spread_max);
         self.due += GAP_MIN + self.random.draw() % self.spread;
         self.remaining.remove((self.random.draw() % choices) as usize)
     }
@@ -206,6 +221,13 @@ mod tests {
         for (seed, name) in [(8, "test_a"), (7, "test_b"), (7, "a_test"), (7, "")] {
             assert_ne!(faults(seed, name), faults(7, "test_a"));
         }
+    }
+
+    #[test]
+    fn the_gaps_of_a_shared_schedule_stay_short() {
+        let faults = faults_of(&mut Schedule::shared(7, &Kinds::all()), ApiKey::Produce, 10_000);
+        let gaps = || faults.windows(2).map(|pair| pair[1].0 - pair[0].0);
+        assert_eq!(gaps().min().unwrap()..=gaps().max().unwrap(), SHARED_GAPS);
     }
 
     #[test]

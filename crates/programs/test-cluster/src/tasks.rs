@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::kinds::Kind;
 use crate::schedule::Change;
-use crate::watch::Member;
+use crate::watch::{Cause, Member};
 use crate::{groups, readiness};
 use headwater_broker::internal::testing::{self, ClientRequest, TestResult, healthy_broker};
 use headwater_node::topic_name::{is_internal, is_valid_topic_name};
@@ -120,14 +120,14 @@ pub(crate) fn spawn(cluster: Arc<Mutex<Cluster>>, jobs: Receiver<Job>) -> std::i
                 Err(RecvTimeoutError::Disconnected) => return,
             }
             let gone = faults.watch.lock().take_gone(Instant::now());
-            gone.iter().for_each(|member| remove(&mut cluster.lock(), member));
+            gone.iter().for_each(|(member, cause)| remove(&mut cluster.lock(), member, *cause));
         }
     };
     std::thread::Builder::new().name("tasks".to_owned()).spawn(work).map(drop)
 }
 
 /// Removes a member that a fault has left behind. If the member is only slow, it joins again.
-fn remove(cluster: &mut Cluster, Member { group, id }: &Member) {
+fn remove(cluster: &mut Cluster, Member { group, id }: &Member, cause: Cause) {
     // The test's own fault may be the reason for the silence.
     if cluster.has_faults() {
         return;
@@ -138,7 +138,7 @@ fn remove(cluster: &mut Cluster, Member { group, id }: &Member) {
             let text = format!(
                 "group {group} expelled its member {id}, which did not return after a fault"
             );
-            cluster.faults.record(Kind::ExpelMember, text);
+            cluster.faults.record_removal(cause, text);
         }
         Err(error) => tracing::debug!(%error, "the member has left by itself"),
     }
@@ -166,7 +166,7 @@ fn run(cluster: &mut Cluster, Job { task, occasion, epoch, waiting }: &Job) -> T
             let offsets = image.topic_named(topic).filter(|_| topic == OFFSETS_TOPIC);
             let coordinator =
                 offsets.and_then(|it| it.partition(PartitionIndex(*partition))?.leader);
-            disturb(cluster, coordinator, |cluster| {
+            disturb(cluster, *epoch, coordinator, |cluster| {
                 let leader = testing::move_leader(&cluster.brokers, topic, *partition, None)?;
                 record(
                     Kind::MoveLeader,
@@ -184,7 +184,7 @@ fn run(cluster: &mut Cluster, Job { task, occasion, epoch, waiting }: &Job) -> T
         Task::Restart(id) => {
             // The previous crash must be over, or this one could hit the only replica in sync.
             cluster.wait_for_followers()?;
-            disturb(cluster, Some(*id), |cluster| {
+            disturb(cluster, *epoch, Some(*id), |cluster| {
                 cluster.kill(Some(id.0))?;
                 record(Kind::Restart, format!("broker {id} crashed"));
                 cluster.start(Some(id.0))
@@ -196,6 +196,7 @@ fn run(cluster: &mut Cluster, Job { task, occasion, epoch, waiting }: &Job) -> T
 /// Makes a change that may take a coordinator from its groups, unless one of them rebalances.
 fn disturb(
     cluster: &mut Cluster,
+    epoch: u64,
     coordinator: Option<BrokerId>,
     change: impl FnOnce(&mut Cluster) -> TestResult<()>,
 ) -> TestResult<()> {
@@ -205,9 +206,10 @@ fn disturb(
         tracing::info!("skipped a fault, because a group rebalances");
         return Ok(());
     }
+    let cause = cluster.faults.cause(epoch);
     let watch = |cluster: &Cluster, groups: &[_]| -> TestResult<()> {
         let members = groups::dynamic_members(&cluster.brokers, groups)?;
-        cluster.faults.watch.lock().begin_fault(members);
+        cluster.faults.watch.lock().begin_fault(members, cause);
         Ok(())
     };
     watch(cluster, &affected)?;

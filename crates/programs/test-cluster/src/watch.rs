@@ -29,10 +29,20 @@ pub(crate) enum Sign {
     Leaves,
 }
 
+/// The schedule whose fault has hit a member.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Cause {
+    pub epoch: u64,
+    /// Whether its kinds include `expel_member`. If not, a silent member stays, because it may only be slow.
+    pub may_expel: bool,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum State {
     /// The fault is under way.
-    Disturbed,
+    Disturbed {
+        is_joining: bool,
+    },
     /// The member is gone if no request arrives before `due`.
     Recovering {
         until: Instant,
@@ -42,60 +52,63 @@ enum State {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Watch(BTreeMap<Member, State>);
+pub(crate) struct Watch(BTreeMap<Member, (State, Cause)>);
 
 impl Watch {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn begin_fault(&mut self, members: impl IntoIterator<Item = Member>) {
+    pub fn begin_fault(&mut self, members: impl IntoIterator<Item = Member>, cause: Cause) {
         for member in members {
-            let state = self.0.entry(member).or_insert(State::Disturbed);
-            if *state != State::Left {
-                *state = State::Disturbed;
+            if matches!(self.0.get(&member), None | Some((State::Recovering { .. }, _))) {
+                self.0.insert(member, (State::Disturbed { is_joining: false }, cause));
             }
         }
     }
 
     pub fn end_fault(&mut self, now: Instant) {
-        let disturbed = self.0.values_mut().filter(|it| **it == State::Disturbed);
-        disturbed.for_each(|it| *it = State::after_fault(now));
+        for (state, _) in self.0.values_mut() {
+            if let State::Disturbed { is_joining } = *state {
+                *state = State::recovering(now + RECOVERY, is_joining, now);
+            }
+        }
     }
 
     /// The member's connection to its coordinator closes.
-    pub fn disconnect(&mut self, member: Member, now: Instant) {
-        if self.0.get(&member) != Some(&State::Disturbed) {
-            self.0.insert(member, State::after_fault(now));
+    pub fn disconnect(&mut self, member: Member, cause: Cause, now: Instant) {
+        if !matches!(self.0.get(&member), Some((State::Disturbed { .. }, _))) {
+            self.0.insert(member, (State::recovering(now + RECOVERY, false, now), cause));
         }
     }
 
     pub fn observe(&mut self, member: &Member, sign: Sign, now: Instant) {
-        let Some(state) = self.0.get_mut(member) else { return };
+        let Some((state, _)) = self.0.get_mut(member) else { return };
+        let is_joining = matches!(sign, Sign::Joins);
         match (sign, *state) {
             (Sign::Leaves, _) => *state = State::Left,
-            (_, State::Disturbed) | (Sign::AtOtherBroker, State::Left) => {}
+            (_, State::Disturbed { .. }) => *state = State::Disturbed { is_joining },
+            (Sign::AtOtherBroker, State::Left) => {}
             (Sign::AtCoordinator, State::Recovering { until, .. }) if now >= until => {
                 self.0.remove(member);
             }
             (_, State::Recovering { until, .. }) => {
-                let due = (!matches!(sign, Sign::Joins)).then(|| now + SILENCE_MAX);
-                *state = State::Recovering { until, due };
+                *state = State::recovering(until, is_joining, now);
             }
             // With the consumer protocol, a member that subscribes again keeps its id.
-            (_, State::Left) => *state = State::after_fault(now),
+            (_, State::Left) => *state = State::recovering(now + RECOVERY, is_joining, now),
         }
     }
 
     /// Returns the members that are gone, and forgets them.
-    pub fn take_gone(&mut self, now: Instant) -> Vec<Member> {
+    pub fn take_gone(&mut self, now: Instant) -> Vec<(Member, Cause)> {
         let mut gone = Vec::new();
-        self.0.retain(|member, state| match *state {
-            State::Disturbed => true,
-            State::Recovering { until, due: None } => now < until,
+        self.0.retain(|member, (state, cause)| match *state {
+            State::Disturbed { .. } => true,
             State::Recovering { due: Some(due), .. } if now < due => true,
+            State::Recovering { until, due } if due.is_none() || !cause.may_expel => now < until,
             State::Recovering { .. } | State::Left => {
-                gone.push(member.clone());
+                gone.push((member.clone(), *cause));
                 false
             }
         });
@@ -104,8 +117,8 @@ impl Watch {
 }
 
 impl State {
-    fn after_fault(now: Instant) -> Self {
-        Self::Recovering { until: now + RECOVERY, due: Some(now + SILENCE_MAX) }
+    fn recovering(until: Instant, is_joining: bool, now: Instant) -> Self {
+        Self::Recovering { until, due: (!is_joining).then(|| now + SILENCE_MAX) }
     }
 }
 
@@ -114,22 +127,27 @@ mod tests {
     use super::*;
     use Sign::{AtCoordinator, AtOtherBroker, Joins, Leaves};
 
-    /// The second in which a member counts as gone, if a fault lasts from 0 to 10 s.
     fn gone_at(requests: &[(u64, Sign)]) -> Option<u64> {
+        gone_after(Cause { epoch: 1, may_expel: true }, requests)
+    }
+
+    /// The second in which a member counts as gone, if a fault lasts from 0 to 10 s.
+    fn gone_after(cause: Cause, requests: &[(u64, Sign)]) -> Option<u64> {
         let [member, other] =
             ["a", "b"].map(|id| Member { group: "g".to_owned(), id: id.to_owned() });
         let (mut watch, start) = (Watch::default(), Instant::now());
-        watch.begin_fault([member.clone()]);
+        watch.begin_fault([member.clone()], cause);
         let gone = (0..60).find(|second| {
             let now = start + Duration::from_secs(*second);
             if *second == 10 {
+                watch.begin_fault([member.clone()], cause);
                 watch.end_fault(now);
             }
             watch.observe(&other, Leaves, now);
             for (_, sign) in requests.iter().filter(|(at, _)| at == second) {
                 watch.observe(&member, *sign, now);
             }
-            !watch.take_gone(now).is_empty()
+            watch.take_gone(now) == [(member.clone(), cause)]
         });
         assert!(watch.is_empty());
         gone
@@ -145,5 +163,19 @@ mod tests {
         assert_eq!(gone_at(&[(11, Joins), (19, AtCoordinator)]), Some(25));
         assert_eq!(gone_at(&[(15, AtCoordinator), (20, AtCoordinator)]), None);
         assert_eq!(gone_at(&[(11, Joins)]), None);
+    }
+
+    #[test]
+    fn a_member_that_joins_during_the_fault_may_wait_for_its_response() {
+        assert_eq!(gone_at(&[(9, Joins)]), None);
+        assert_eq!(gone_at(&[(8, Joins), (9, AtCoordinator)]), Some(16));
+    }
+
+    #[test]
+    fn without_the_kind_only_a_member_that_tries_to_leave_is_gone() {
+        let cause = Cause { epoch: 2, may_expel: false };
+        assert_eq!(gone_after(cause, &[]), None);
+        assert_eq!(gone_after(cause, &[(13, AtCoordinator)]), None);
+        assert_eq!(gone_after(cause, &[(18, Leaves)]), Some(18));
     }
 }

@@ -52,6 +52,8 @@ fn a_command_that_cannot_run_gives_a_shells_exit_code() {
         ("-- /no/such/program", 127, "cannot run /no/such/program"),
         ("-- /dev/null", 126, "cannot run /dev/null"),
         ("--set num.partitons=1 -- /bin/sh", 2, "did you mean num.partitions"),
+        ("--seeds 2 -- /no/such/program", 127, "cannot run /no/such/program"),
+        ("--seeds 2 --set num.partitons=1 -- /bin/sh", 2, "did you mean num.partitions"),
         ("--seeds 2", 2, "COMMAND"),
         ("--seeds 2 --faults 18446744073709551615 -- /bin/sh", 2, "too large"),
         ("--bootstrap-env A=b -- /bin/sh", 2, "only the name"),
@@ -63,6 +65,7 @@ fn a_command_that_cannot_run_gives_a_shells_exit_code() {
             output.status.code() == Some(expected) && errors.contains(text),
             "{options}: {errors}"
         );
+        assert!(!errors.contains("the first that fails"), "{options}: {errors}");
         assert!(output.stdout.is_empty() && entries(&temporary) == 0, "{options}");
     }
     assert_eq!(finish(&mut script(&temporary, "", "kill -9 $$")).0, 137);
@@ -90,6 +93,26 @@ async fn only_a_failure_prints_the_faults_and_the_warnings() {
         );
         assert_eq!(errors.contains("Produce request"), code == 1, "{errors}");
         assert_eq!(errors.contains("zookeeper.connect"), code == 1, "{errors}");
+    }
+}
+
+#[test]
+fn a_failure_prints_the_faults_of_all_tests() {
+    let text = r#"for it in '"cut_connections"' '"begin_test","name":"a"' '"restart"' \
+        '"begin_test","name":"b"'; do "$0" test-cluster control "{\"command\":$it}"; done; exit 1"#;
+    let (_, output) = finish(&mut script(&TempDir::new().unwrap(), "", text));
+    let parts = ["cut_connections (manual)", "test: a", "restart (manual)", "test: b", "faults: 2"];
+    let places = parts.map(|it| output.find(it));
+    assert!(places[0].is_some() && places.is_sorted(), "{output}");
+}
+
+#[test]
+fn the_command_keeps_the_users_limit_of_open_files() {
+    let text = r#"ulimit -Sn 300; "$0" test-cluster -- /bin/sh -c 'echo "limit $(ulimit -Sn)."'
+        "$0" test-cluster -- /no/such/program; echo "code $?.""#;
+    let (_, output) = finish(&mut script(&TempDir::new().unwrap(), "", text));
+    for expected in ["limit 300.", "cannot run /no/such/program", "code 127."] {
+        assert!(output.contains(expected), "{output}");
     }
 }
 

@@ -9,7 +9,7 @@ use std::net::Shutdown;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 fn receive(stream: impl Read) -> Value {
@@ -60,6 +60,25 @@ fn a_cluster_without_input_serves_until_it_is_told_to_end() {
     }
     assert!(process.wait().success());
     assert!(entries(&temporary) == 0 && !path.parent().unwrap().exists());
+}
+
+#[test]
+fn a_background_job_outlives_its_shell() {
+    let (temporary, mut shell) = (TempDir::new().unwrap(), Command::new("/bin/sh"));
+    let text = r#""$0" test-cluster & read line; exit 0"#;
+    shell.args(["-c", text, env!("CARGO_BIN_EXE_headwater-platform")]);
+    let mut shell =
+        shell.env("TMPDIR", temporary.path()).stdin(Stdio::piped()).stdout(Stdio::piped()).start();
+    let mut output = shell.stdout.take().unwrap();
+    let stream = UnixStream::connect(receive(&mut output)["control"].as_str().unwrap()).unwrap();
+    assert!(shell.wait().success());
+    // This command lasts longer than a cluster needs to notice its parent's end.
+    let slow = json!({ "command": "wait_for_assignment", "group": "g", "timeout_ms": 1000 });
+    (&stream).write_all(format!("{slow}\n").as_bytes()).unwrap();
+    let responses = [receive(&stream), ask(&stream, "shutdown")];
+    assert_eq!(responses.map(|it| it["ok"] == true), [false, true]);
+    assert_eq!(std::io::read_to_string(output).unwrap(), "");
+    assert_eq!(entries(&temporary), 0);
 }
 
 #[test]

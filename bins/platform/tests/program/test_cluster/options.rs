@@ -65,6 +65,9 @@ fn a_failed_start_gives_its_cause_instead_of_a_timeout() {
         (format!("--brokers 3 --port {first}"), 3, in_use.as_str()),
         (format!("--registry-port {second}"), 3, &in_use),
         ("--brokers 2 --port 65535".to_owned(), 2, "no room for 2 brokers"),
+        (format!("--brokers 2 --port {first} --sql-port {second}"), 2, "is also the port of"),
+        ("--faults 1 --fault-kinds -restart".to_owned(), 2, "begin it with `all,`"),
+        ("control {}".to_owned(), 2, "TEST_CLUSTER_SOCKET"),
         ("--set port=9092".to_owned(), 2, "use --port"),
         ("--set advertised.host.name=x".to_owned(), 2, "chooses advertised.host.name itself"),
         (format!("--brokers 3 {AUTHORIZER}"), 3, "User:ANONYMOUS lacks CLUSTER_ACTION"),
@@ -76,6 +79,7 @@ fn a_failed_start_gives_its_cause_instead_of_a_timeout() {
         command.args(wrong_password.splitn(2, ' ').filter(|_| options.ends_with("--sasl")));
         let (code, line) = finish(command.env("TMPDIR", temporary.path()));
         assert!(code == expected_code && line.contains(expected), "{options}: {code} {line}");
+        assert!(!line.contains("has killed the broker"), "{options}: {line}");
         assert!(!line.contains("timed out") && entries(&temporary) == 0, "{options}: {line}");
     }
 }
@@ -108,6 +112,22 @@ async fn clients_and_all_services_work_on_a_secured_cluster() {
         assert!(call(&cluster, "registry_url", "GET /subjects", json!({})).contains("s-value"));
         assert_eq!(call(&cluster, "connect_url", "GET /connectors", json!({})), "[]");
     }
+}
+
+#[tokio::test]
+async fn with_tls_and_an_authorizer_only_the_clients_are_anonymous() {
+    let temporary = TempDir::new().unwrap();
+    let options = format!("--brokers 3 --tls --registry {AUTHORIZER} --set min.insync.replicas=3");
+    let cluster = Cluster::start(&temporary, &options);
+    call(&cluster, "registry_url", "POST /subjects/s/versions", json!({ "schema": "\"int\"" }));
+    let properties = cluster.ready["client_properties"].as_object().unwrap();
+    let properties = properties.iter().map(|(name, it)| (name.as_str(), it.as_str().unwrap()));
+    let producer = Producer::from_properties(properties).unwrap();
+    let error = match producer.send(Record::to("_schemas").value("a")).await {
+        Ok(delivery) => delivery.await.unwrap_err().to_string(),
+        Err(error) => error.to_string(),
+    };
+    assert!(error.contains("AUTHORIZATION_FAILED"), "{error}");
 }
 
 /// This test runs itself again in a shell that has lowered the limit.
