@@ -247,11 +247,12 @@ mod tests {
     async fn download(all: &InFlight, host: u8, mib: usize, pieces_per_second: u32) -> bool {
         use futures_util::StreamExt;
         let mut pieces = respond(all, host, mib).await.0.into_data_stream();
+        let mut link = tokio::time::interval(Duration::from_secs(1) / pieces_per_second);
         while let Some(piece) = pieces.next().await {
             if piece.is_err() {
                 return false;
             }
-            tokio::time::sleep(Duration::from_secs(1) / pieces_per_second).await;
+            link.tick().await;
         }
         true
     }
