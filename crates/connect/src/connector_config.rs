@@ -4,7 +4,7 @@ use crate::plugins::{Plugin, Plugins};
 use crate::task::{Clients, Creation, Environment, Pipeline, Secrets};
 use headwater_connector::pattern::Pattern;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings, Source};
-use headwater_operations::internal::iceberg::MARKER;
+use headwater_operations::internal::iceberg::{HISTORY, MARKER, RETENTION};
 use headwater_settings::internal::full_name;
 use headwater_transforms::Chain;
 
@@ -136,6 +136,9 @@ const ELSEWHERE: &[Setting] = &[
     Setting::ignored(MARKER),
     Setting::ignored(crate::iceberg::WAREHOUSE_ID),
     Setting::ignored(crate::iceberg::HELD),
+    Setting::ignored(crate::iceberg::COMPACTED),
+    Setting::ignored(HISTORY),
+    Setting::ignored(RETENTION),
     Setting::ignored(headwater_connector::internal::READ_ONLY),
     Setting::ignored("task.class"),
     Setting::ignored("tasks.max.enforce"),

@@ -14,6 +14,8 @@ pub enum Notice {
         expired: Range<i64>,
         /// The topic's number of partitions.
         partitions: i32,
+        /// The consumer group has read a record before the start.
+        has_read: bool,
     },
     /// The sink gets no record for these offsets. It comes before any later record.
     Missed(Range<i64>, Loss),

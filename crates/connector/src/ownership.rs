@@ -35,6 +35,8 @@ pub struct Request {
     pub id: String,
     /// The cluster that the records come from. Without one, the request applies to any owner.
     pub from: Option<String>,
+    /// The id that the topic had there, if the request knows it.
+    pub topic_id: Option<String>,
 }
 
 /// The options of an explicit take-over.

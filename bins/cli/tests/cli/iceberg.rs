@@ -237,6 +237,25 @@ async fn a_missing_file_is_named_and_its_rows_are_filled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopped_table_is_verified_and_a_fill_leaves_accepted_gaps_alone() {
+    let lake = Lake::start().await;
+    lake.create("orders", "").await;
+    lake.ok("connector stop iceberg-orders");
+    until(json!(false), async || lake.status("orders")["is_served"].clone()).await;
+    let data = lake.directory.path().join("lake/headwater/orders/data");
+    std::fs::remove_dir_all(data).unwrap();
+    lake.ok("iceberg verify orders --accept --execute");
+    let (code, report) = lake.json("iceberg verify orders --fill --execute");
+    assert_eq!((code, &report["filled"]), (0, &json!(0)), "{report}");
+
+    lake.produce("orders", 10..30);
+    lake.ok("topic delete-records orders -p 0 --to-offset 25 --execute");
+    let (code, report) = lake.json("iceberg verify orders");
+    let found = json!([report["gaps"][1]["start"], report["gaps"][1]["end"], report["unread"]]);
+    assert_eq!((code, found), (1, json!([10, 25, 5])), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn health_warns_before_a_limit_overtakes_a_table() {
     let lake = Lake::start().await;
     let size = "-c retention.bytes=300000";

@@ -16,7 +16,7 @@ pub(super) const TABLES: &str = "iceberg.tables";
 /// The connector has this setting while its topic is a read-only copy. The change restarts the tasks, which then wait.
 pub(crate) const HELD: &str = "headwater.iceberg.held";
 /// The connector has this setting beside a retention, because the rows of a compacted topic must stay.
-const COMPACTED: &str = "headwater.iceberg.compacted";
+pub(crate) const COMPACTED: &str = "headwater.iceberg.compacted";
 const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 
 const NAMESPACE: Setting =

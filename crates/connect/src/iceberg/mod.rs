@@ -13,7 +13,9 @@ mod location;
 mod metrics;
 
 pub(crate) use catalog::{Catalog, WAREHOUSE, WAREHOUSE_ID, add_catalog, keep_warehouse};
-pub(crate) use config::{HELD, SETTINGS, TableRules, converter, is_managed, refuse_marker};
+pub(crate) use config::{
+    COMPACTED, HELD, SETTINGS, TableRules, converter, is_managed, refuse_marker,
+};
 pub(crate) use life::{Identity, Life};
 pub(crate) use location::Location;
 pub(crate) use metrics::TableMetrics;

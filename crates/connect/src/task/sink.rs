@@ -268,9 +268,10 @@ impl Run<'_> {
                 let cluster = self.positions.admin.client().cluster();
                 let count = cluster.topic(&partition.topic).map_or(0, |it| it.partitions.len());
                 let (expired, partitions) = (start.expired, count.try_into().unwrap_or(i32::MAX));
-                self.writer
-                    .sink
-                    .notice(&named(&partition), Notice::Starting { log, expired, partitions });
+                self.writer.sink.notice(
+                    &named(&partition),
+                    Notice::Starting { log, expired, partitions, has_read: mark.record.is_some() },
+                );
             }
             let position = SinkPosition::new(mark.next, Some(mark.encode()));
             starts.insert(named(&partition), SinkStart::new(position, start.reason));

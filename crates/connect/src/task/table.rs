@@ -204,6 +204,7 @@ impl Topic {
         Ok(stored.filter(|it| it.cluster_id == self.cluster_id()).map(|it| Request {
             id: format!("{}@{}", it.cluster_id, it.time_ms),
             from: (!it.is_restore).then_some(it.cluster_id),
+            topic_id: None,
         }))
     }
 }
@@ -223,6 +224,7 @@ impl TableSource for Topic {
         let stopped = origins.into_values().filter(|it| !it.is_read_only).map(|it| Request {
             id: format!("{}/{}/{}", self.cluster_id(), self.id, it.stop_epoch.0),
             from: Some(it.source_cluster_id),
+            topic_id: it.source_id.filter(|id| !id.is_zero()).map(|id| id.to_string()),
         });
         let mut requests = Vec::from_iter(stopped);
         let is_built_in =
@@ -270,9 +272,12 @@ impl TableSource for Topic {
 
     async fn has_position(&self, partition: i32, position: &SinkPosition) -> Result<bool, Error> {
         let mark = position.checkpoint.as_ref().and_then(|it| Mark::decode(it, position.next));
-        // Another log may have records in place of those that the sink has skipped after this one.
-        let record = mark.and_then(|it| it.record).filter(|it| it.next_offset() >= position.next);
-        let Some(record) = record else { return Ok(false) };
+        let Some(record) = mark.and_then(|it| it.record) else { return Ok(false) };
+        // Another log may have records in place of the markers that the sink has passed after this one.
+        let (mut log, passed) = (self.log.lock().await, record.next_offset()..position.next);
+        if log.as_mut().ok_or_else(unopened)?.first(partition, passed).await?.is_some() {
+            return Ok(false);
+        }
         let at = TopicPartition::new(&*self.name, partition);
         let verdict = record.verify(self.admin.client(), &at, Isolation::ReadUncommitted).await;
         Ok(verdict.map_err(|it| super::clients::consumer_error(&it))? == Verdict::Valid)

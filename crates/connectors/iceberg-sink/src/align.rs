@@ -29,11 +29,14 @@ pub(crate) fn key_of(shared: &Shared, partition: i32) -> TopicPartition {
 }
 
 /// The first offset of each partition that the table lacks. `ends` has the offsets from which partitions went back.
+///
+/// A missing or damaged file is an error unless `is_forced`, because only its rows can tell which records it has.
 pub(crate) async fn find(
     table: &Table,
     shared: &Shared,
     context: &SinkContext,
     ends: &BTreeMap<i32, i64>,
+    is_forced: bool,
 ) -> Result<BTreeMap<i32, i64>, Error> {
     let (source, mut found) = (source(context)?, BTreeMap::new());
     let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch);
@@ -56,6 +59,13 @@ pub(crate) async fn find(
         }
         let (end, mut damaged) = (upper.min(log.end), Vec::new());
         let last = last_row(table, context, partition, lower..end, &mut damaged).await?;
+        if let Some((file, reason)) = damaged.first().filter(|_| !is_forced) {
+            return Err(Error::transient(format_args!(
+                "the table's file {} cannot be read, because {reason}: restore it, or continue without it with \
+                 `headwater iceberg take-over {} --force --execute`",
+                file.location, shared.config.topic
+            )));
+        }
         let rest = last.map_or(lower, |it| it + 1)..end;
         found.insert(
             partition,
@@ -71,7 +81,7 @@ async fn last_row(
     context: &SinkContext,
     partition: i32,
     mut left: Range<i64>,
-    damaged: &mut Vec<File>,
+    damaged: &mut Vec<(File, String)>,
 ) -> Result<Option<i64>, Error> {
     let mut step = STEP_MIN;
     while !left.is_empty() {
@@ -82,7 +92,7 @@ async fn last_row(
             true => Default::default(),
             false => find_readable_rows(table, &wanted).await?,
         };
-        damaged.extend(unreadable.into_iter().map(|it| it.0));
+        damaged.extend(unreadable);
         let is_row = |it: &&(i64, Option<i64>)| rows.contains(&row_id((it.0, partition), it.1));
         if let Some((offset, _)) = records.iter().rfind(is_row) {
             return Ok(Some(*offset));
@@ -104,7 +114,7 @@ async fn pass_lacking(
     source: &dyn TableSource,
     partition: i32,
     mut left: Range<i64>,
-    damaged: &[File],
+    damaged: &[(File, String)],
 ) -> Result<i64, Error> {
     let coverage = table.coverage(shared).unwrap_or_default();
     let last = coverage.generations.get(&partition).and_then(|it| it.last());
@@ -118,7 +128,7 @@ async fn pass_lacking(
         let generation = coverage.generation_at(partition, offset);
         time_ms <= commit_ms
             && (coverage.gaps.covers(partition, generation, offset..offset + 1)
-                || damaged.iter().any(|it| it.offsets.contains(&offset)))
+                || damaged.iter().any(|it| it.0.offsets.contains(&offset)))
     };
     // The group has read the records that compaction has removed before its offset.
     let (committed, mut next) = (source.committed(partition).await?.unwrap_or(0), left.start);
@@ -200,13 +210,14 @@ pub(crate) async fn find_external(
     table: &Table,
     shared: &Shared,
     context: &SinkContext,
+    is_forced: bool,
 ) -> Result<BTreeMap<i32, i64>, Error> {
     let mut others = Offsets::of_all_readers(&table.metadata, &table.scope.branch);
     let own = others.remove(&table.scope.key).unwrap_or_default();
     if others.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let mut offsets = find(table, shared, context, &BTreeMap::new()).await?;
+    let mut offsets = find(table, shared, context, &BTreeMap::new(), is_forced).await?;
     offsets.retain(|partition, next| {
         let key = key_of(shared, *partition);
         // A position without a checkpoint comes from a person.

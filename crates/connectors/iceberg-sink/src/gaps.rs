@@ -32,7 +32,9 @@ pub(crate) struct Generation {
     pub topic_id: String,
     pub start: i64,
     pub end: i64,
-    /// An earlier release has written the offsets below it, and has noted no gaps.
+    /// An earlier release has written the offsets from here to `unchecked_end`, and has noted no gaps.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub unchecked_start: i64,
     #[serde(skip_serializing_if = "is_zero")]
     pub unchecked_end: i64,
     /// The log had this end when the table began. Records that compaction removes below it need no attention.
@@ -68,6 +70,25 @@ pub(crate) struct Start {
     pub partitions: i32,
     /// The table has rows from this offset on whose records the log has lost.
     pub lost_from: Option<i64>,
+    /// The consumer group has read a record before `next`.
+    pub has_read: bool,
+}
+
+impl Start {
+    /// A start in a log that has nothing before `next`, and whose end is unknown.
+    pub fn at(topic_id: &str, next: i64, reason: StartReason) -> Self {
+        let (topic_id, log, expired) = (topic_id.to_owned(), next..NO_END, next..next);
+        Self {
+            topic_id,
+            next,
+            reason,
+            log,
+            expired,
+            partitions: 1,
+            lost_from: None,
+            has_read: false,
+        }
+    }
 }
 
 /// A part of a commit.
@@ -163,9 +184,10 @@ impl Coverage {
         let had_other_log = rows > lengths.fold(0, i64::saturating_add) || had_other_source(table);
         for (partition, it) in positions {
             let topic_id = it.topic_id.as_deref().unwrap_or(topic_id).to_owned();
-            let (start, end) = (it.first, it.next);
-            let old = Generation { topic_id, start, end, unchecked_end: end, ..Default::default() };
-            let new = Generation { generation: 1, start: end, unchecked_end: 0, ..old.clone() };
+            // The table also has rows before `first` if somebody has set its offsets.
+            let passed = Generation { topic_id, end: it.next, ..Default::default() };
+            let new = Generation { generation: 1, start: it.next, ..passed.clone() };
+            let old = Generation { unchecked_start: it.first, unchecked_end: it.next, ..passed };
             let both = [Some(old), had_other_log.then_some(new)];
             self.generations.insert(partition, both.into_iter().flatten().collect());
         }
@@ -245,6 +267,12 @@ impl Coverage {
         self.last(partition).map_or(least, |it| least.max(it.generation.saturating_add(1)))
     }
 
+    pub fn with(&self, changes: &[Change]) -> Self {
+        let mut after = self.clone();
+        changes.iter().for_each(|it| after.apply(it));
+        after
+    }
+
     pub fn apply(&mut self, change: &Change) {
         match change {
             Change::Start { partition, start, generation } => {
@@ -255,11 +283,8 @@ impl Coverage {
                 self.continue_at(*partition, topic_id, *next, generation);
             }
             &Change::NewTopic { partition, ref topic_id, next } => {
-                let (log, expired, reason) = (next..next, next..next, StartReason::Recreated);
-                let topic_id = topic_id.clone();
-                let start =
-                    Start { topic_id, next, reason, log, expired, partitions: 0, lost_from: None };
-                self.start(partition, &start, self.next_generation(partition, &start.topic_id));
+                let start = Start::at(topic_id, next, StartReason::Recreated);
+                self.start(partition, &start, self.next_generation(partition, topic_id));
             }
             Change::Read { partition, offsets, missed } => self.read(*partition, offsets, missed),
             Change::Deleted { partition } => self.end_topic(*partition, true),
@@ -267,7 +292,10 @@ impl Coverage {
                 self.gaps.replace(*partition, *generation, offsets.clone(), gaps.clone());
             }
             Change::Checked => {
-                self.generations.values_mut().flatten().for_each(|it| it.unchecked_end = 0);
+                self.generations
+                    .values_mut()
+                    .flatten()
+                    .for_each(|it| (it.unchecked_start, it.unchecked_end) = (0, 0));
             }
             Change::Accept => self.gaps.accept(),
         }
@@ -292,7 +320,7 @@ impl Coverage {
                 self.push(partition, Generation { backfill_end, ..new });
                 first = if is_first { log.start.min(start.expired.start) } else { 0 };
                 // A table that does not exist yet can store no gap, so the worker has passed these dead letters.
-                skipped = skipped.or(Some(Reason::DeadLetter));
+                skipped = skipped.or(start.has_read.then_some(Reason::DeadLetter));
             }
             Some(last) if last.topic_id != *topic_id => match start.reason {
                 StartReason::OtherCluster => {
@@ -302,11 +330,16 @@ impl Coverage {
             },
             Some(last) => {
                 let lost_from = start.lost_from.or((last.end > log.end).then_some(*next));
-                if let Some(offset) = lost_from {
+                // A start from before the table's first commit knows no generation, and its log's end is out of date.
+                if let Some(offset) = lost_from.filter(|_| generation > last.generation) {
                     self.continue_at(partition, topic_id, offset.min(last.end), generation);
                 } else if start.reason == StartReason::Continued && last.unchecked_end == last.end {
                     // An earlier release has not stored an offset past a transaction's marker.
-                    first = if last.end > 0 { start.expired.start } else { 0 };
+                    first = if last.end > 0 {
+                        start.expired.start.min(last.end.saturating_add(1))
+                    } else {
+                        0
+                    };
                     self.last_mut(partition).into_iter().for_each(|it| it.end = it.end.max(first));
                 }
             }
@@ -384,6 +417,21 @@ impl Coverage {
             self.gaps.replace(partition, generation, part, gaps);
         }
         self.last_mut(partition).into_iter().for_each(|it| it.end = it.end.max(offsets.end));
+    }
+
+    /// The change for the offsets that no task will read: the log has lost them, or a person has set the offset past them.
+    pub fn overtaken(
+        &self,
+        partition: i32,
+        position: &Position,
+        topic_id: &str,
+        log_start: i64,
+    ) -> Option<Change> {
+        let next = position.next.max(log_start);
+        self.last(partition).filter(|it| it.topic_id == topic_id && it.end < next)?;
+        let reason = if position.is_reset() { StartReason::Reset } else { StartReason::Continued };
+        let start = Start { next, ..Start::at(topic_id, log_start, reason) };
+        Some(Change::Start { partition, start, generation: 0 })
     }
 
     /// The task's fact, which is null if all gaps are accepted.

@@ -158,7 +158,8 @@ async fn continue_table(
     if let Catalog::BuiltIn(catalog) = &shared.catalog {
         return Claim { catalog, shared, context, asked }.run(&mut table).await;
     }
-    taken.offsets = align::find_external(&table, shared, context).await?;
+    taken.offsets =
+        align::find_external(&table, shared, context, asked.is_some_and(|it| it.is_forced)).await?;
     if !taken.offsets.is_empty() && !asked.is_some_and(|it| it.is_plan) {
         align::store(&mut table, shared, context, &taken.offsets).await?;
     }

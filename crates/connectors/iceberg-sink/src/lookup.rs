@@ -8,6 +8,7 @@ use crate::table::Table;
 use apache_avro::types::Value;
 use bytes::{Buf, Bytes};
 use headwater_connector::Error;
+use parquet::basic::{Compression, Type};
 use parquet::column::reader::{ColumnReader, get_column_reader};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaDataReader};
@@ -87,8 +88,11 @@ pub(crate) struct File {
     pub location: String,
     pub bytes: u64,
     pub rows: u64,
+    is_parquet: bool,
     /// The bounds of its rows' offsets.
     pub offsets: RangeInclusive<i64>,
+    /// The bounds of their timestamps.
+    pub times_us: RangeInclusive<i64>,
 }
 
 impl File {
@@ -109,7 +113,7 @@ pub(crate) async fn files(
     is_wanted: impl Fn(&RangeInclusive<i64>) -> bool,
 ) -> Result<Vec<File>, Error> {
     let Some(head) = table.metadata.head(&table.scope.branch) else { return Ok(Vec::new()) };
-    let [Some(offset_id), Some(_), Some(_)] = COLUMNS.map(|it| field_id(table, it)) else {
+    let [Some(offset_id), Some(_), Some(time_id)] = COLUMNS.map(|it| field_id(table, it)) else {
         return Err(table.unusable(format_args!(
             "a replay or a take-over needs the columns {}",
             COLUMNS.join(", ")
@@ -118,7 +122,8 @@ pub(crate) async fn files(
     let mut all = Vec::new();
     for manifest in table.read_list(&head.manifest_list).await? {
         if manifest.content == 0 && manifest.live_files() > 0 {
-            let files = parse_manifest(&table.store.get(&manifest.path).await?, offset_id);
+            let files =
+                parse_manifest(&table.store.get(&manifest.path).await?, [offset_id, time_id]);
             let files = files.filter(|it| it.len() as i64 == manifest.live_files());
             let files = files.ok_or_else(|| unreadable(&manifest.path, "it is damaged"))?;
             all.extend(files.into_iter().filter(|it| is_wanted(&it.offsets)));
@@ -127,7 +132,7 @@ pub(crate) async fn files(
     Ok(all)
 }
 
-fn parse_manifest(manifest: &[u8], offset_id: i32) -> Option<Vec<File>> {
+fn parse_manifest(manifest: &[u8], [offset_id, time_id]: [i32; 2]) -> Option<Vec<File>> {
     let mut files = Vec::new();
     for entry in apache_avro::Reader::new(manifest).ok()? {
         let entry = entry.ok()?;
@@ -135,9 +140,9 @@ fn parse_manifest(manifest: &[u8], offset_id: i32) -> Option<Vec<File>> {
             continue;
         }
         let file = get(&entry, "data_file")?;
-        let bound = |name| {
+        let bound = |name, id| {
             let Value::Array(all) = get(file, name)? else { return None };
-            let pair = all.iter().find(|it| get(it, "key") == Some(&Value::Int(offset_id)))?;
+            let pair = all.iter().find(|it| get(it, "key") == Some(&Value::Int(id)))?;
             Some(i64::from_le_bytes(bytes(pair, "value")?.try_into().ok()?))
         };
         let count = |name| match get(file, name)? {
@@ -148,8 +153,10 @@ fn parse_manifest(manifest: &[u8], offset_id: i32) -> Option<Vec<File>> {
         files.push(File {
             location: location.clone(),
             bytes: count("file_size_in_bytes")?,
+            is_parquet: matches!(get(file, "file_format")?, Value::String(it) if it.eq_ignore_ascii_case("parquet")),
             rows: count("record_count")?,
-            offsets: bounds(bound("lower_bounds"), bound("upper_bounds")),
+            offsets: bounds(bound("lower_bounds", offset_id), bound("upper_bounds", offset_id)),
+            times_us: bounds(bound("lower_bounds", time_id), bound("upper_bounds", time_id)),
         });
     }
     Some(files)
@@ -162,7 +169,7 @@ fn bounds(lower: Option<i64>, upper: Option<i64>) -> RangeInclusive<i64> {
 pub(crate) enum Failure {
     /// The file's content is wrong.
     Damaged(String),
-    /// The store has not given it.
+    /// The store has not given it, or the sink cannot read its format.
     Other(Error),
 }
 
@@ -189,6 +196,9 @@ impl Reader<'_> {
     ) -> Result<(), Failure> {
         let end = self.file.bytes.saturating_sub(TAIL_BYTES);
         let tail = self.part(end..self.file.bytes).await?;
+        if !self.file.is_parquet || tail.ends_with(b"PARE") {
+            return Err(self.unsupported("it is not plain Parquet"));
+        }
         let length = tail.strip_suffix(b"PAR1").and_then(|it| it.try_into().ok());
         let start = length.and_then(|it| end.checked_sub(u32::from_le_bytes(it).into()));
         let start = start.ok_or_else(|| Failure::Damaged("it is not Parquet".to_owned()))?;
@@ -213,6 +223,11 @@ impl Reader<'_> {
             {
                 continue;
             }
+            let is_integer =
+                |it: &&ColumnChunkMetaData| matches!(it.column_type(), Type::INT32 | Type::INT64);
+            if ![offsets, partitions].iter().chain(&third).all(is_integer) {
+                return Err(self.unsupported("a field of _kafka has another type"));
+            }
             let (mut offsets, mut partitions) =
                 (self.column(offsets, left).await?, self.column(partitions, left).await?);
             let mut third = match third {
@@ -233,6 +248,11 @@ impl Reader<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Such a file is not damaged, so it must never be taken out of the table.
+    fn unsupported(&self, reason: impl Display) -> Failure {
+        Failure::Other(unreadable(&self.file.location, reason))
     }
 
     async fn part(&self, range: Range<u64>) -> Result<Bytes, Failure> {
@@ -261,6 +281,13 @@ impl Reader<'_> {
             || chunk.compressed_size() < 0
         {
             return Err(Failure::Damaged(DAMAGED_FOOTER.to_owned()));
+        }
+        match chunk.compression() {
+            Compression::UNCOMPRESSED
+            | Compression::SNAPPY
+            | Compression::GZIP(_)
+            | Compression::ZSTD(_) => {}
+            other => return Err(self.unsupported(format_args!("the sink lacks the codec {other}"))),
         }
         let (start, length) = chunk.byte_range();
         let bytes = self.part(start..start + length).await?;

@@ -46,7 +46,7 @@ const PLAN_INTERVAL_MS: i64 = 1_800_000;
 const SEARCH_INTERVAL_MS_MIN: i64 = 1000;
 /// So often the files of a table are listed if no cleanup does it, and so often while some are damaged.
 const CHECK_INTERVAL_MS: i64 = 3_600_000;
-const RECHECK_INTERVAL_MS: i64 = 300_000;
+const RECHECK_INTERVAL_MS: i64 = 20_000;
 /// With so many unreadable files, merging pauses until the next interval.
 const SKIPPED_MAX: usize = 1000;
 /// After so many conflicts the task returns to its records until the next tick.

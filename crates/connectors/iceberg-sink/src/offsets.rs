@@ -42,6 +42,11 @@ pub(crate) struct Position {
 }
 
 impl Position {
+    /// Whether a person has set it.
+    pub fn is_reset(&self) -> bool {
+        self.topic_id.is_none() && self.checkpoint.is_none()
+    }
+
     pub fn for_worker(&self) -> SinkPosition {
         let mut position = SinkPosition::new(self.next, self.checkpoint.clone());
         position.topic_id.clone_from(&self.topic_id);

@@ -218,10 +218,7 @@ impl Task {
         let maintains = self.maintains();
         for table in self.tables.values_mut().flatten() {
             let changes = changes(table, &self.partitions);
-            let gaps = match self.shared.config.topic_id {
-                Some(_) => gaps::changes(table, &self.partitions, &changes),
-                None => Vec::new(),
-            };
+            let gaps = gaps::changes(table, &self.shared, &self.partitions, &changes)?;
             if changes.is_empty() && gaps.is_empty() {
                 table.watch(&self.shared).await?;
                 replay::report_rollback(table, &self.context);
@@ -234,7 +231,7 @@ impl Task {
             } else {
                 let mut failures = 0;
                 let outcome =
-                    table.commit(&self.shared, changes.clone(), gaps, &mut failures).await;
+                    table.commit(&self.shared, changes, gaps.clone(), &mut failures).await;
                 replay::report_rollback(table, &self.context);
                 let counts = Counts::of(&mut self.counts, table);
                 counts.failed_commits += failures.max(outcome.is_err().into());
@@ -244,11 +241,7 @@ impl Task {
                 }
                 Counts::show(&self.counts, &self.context);
                 outcome?;
-                for (key, position) in changes {
-                    if let Some((cursor, it)) = self.partitions.get_mut(&key).zip(position) {
-                        cursor.gaps.forget(key.1, it.next);
-                    }
-                }
+                gaps::forget(&self.shared, &mut self.partitions, &gaps);
             }
             if maintains {
                 self.maintenance.entry(Arc::clone(&table.name)).or_default().wake();

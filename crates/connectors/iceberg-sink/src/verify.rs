@@ -14,6 +14,7 @@ use headwater_connector::internal::TableSource;
 use headwater_connector::{Error, Progress, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 const GENERATION: &str = "_kafka.generation";
 /// One pass over the files covers so many offsets, with one bit for each.
@@ -30,7 +31,7 @@ struct Part {
     offsets: Range<i64>,
     /// Those of them that the topic still has.
     in_log: Range<i64>,
-    unchecked_end: i64,
+    unchecked: Range<i64>,
 }
 
 pub(crate) struct Verification<'a> {
@@ -52,8 +53,12 @@ pub(crate) struct Found {
     pub files: u64,
     pub rows: u64,
     pub records: u64,
-    /// The missing records that the topic still has.
+    /// The rows that repeat an earlier one.
+    pub duplicates: u64,
+    /// The missing records that the topic still has, and whose gap is not accepted.
     pub fillable: u64,
+    /// Their offsets. It also has the accepted ones, so that no merge of neighbours covers them.
+    pub to_fill: GapList,
     /// Each with the reason.
     pub damaged: Vec<(File, String)>,
     pub changes: Vec<Change>,
@@ -72,10 +77,19 @@ impl<'a> Verification<'a> {
         shared: &'a Shared,
         source: &'a dyn TableSource,
         progress: &'a Progress,
+        before: Coverage,
         logs: BTreeMap<i32, Range<i64>>,
-    ) -> Result<Self, Error> {
-        let (before, found) = (table.coverage(shared)?, Found::default());
-        Ok(Self { table, shared, source, progress, before, logs, work: (0, 0), found })
+    ) -> Self {
+        Self {
+            table,
+            shared,
+            source,
+            progress,
+            before,
+            logs,
+            work: (0, 0),
+            found: Found::default(),
+        }
     }
 
     pub async fn run(mut self) -> Result<Found, Error> {
@@ -109,7 +123,7 @@ impl<'a> Verification<'a> {
         for (&partition, all) in &self.before.generations {
             let log = self.logs.get(&partition).cloned().unwrap_or_default();
             for (it, (_, visible)) in all.iter().rev().zip(self.before.visible(partition)) {
-                let (generation, unchecked_end) = (it.generation, it.unchecked_end);
+                let generation = it.generation;
                 let in_log = log.start.max(visible.start)..log.end.min(visible.end);
                 // A topic may have lost far more records than the table has.
                 let first =
@@ -121,8 +135,9 @@ impl<'a> Verification<'a> {
                 while start < it.end {
                     let offsets = start..it.end.min(start.saturating_add(room));
                     (start, room) = (offsets.end, room - (offsets.end - offsets.start));
-                    let in_log = in_log.clone();
-                    parts.push(Part { partition, generation, offsets, in_log, unchecked_end });
+                    let (in_log, unchecked) =
+                        (in_log.clone(), it.unchecked_start..it.unchecked_end);
+                    parts.push(Part { partition, generation, offsets, in_log, unchecked });
                     if room == 0 {
                         passes.push(std::mem::take(&mut parts));
                         room = PASS_OFFSETS_MAX;
@@ -145,12 +160,20 @@ impl<'a> Verification<'a> {
         let places = BTreeMap::from_iter(
             parts.iter().zip(0..).map(|(it, at)| ((it.partition, it.generation), at)),
         );
+        let repeated = AtomicU64::new(0);
         let mut visit = |(offset, partition), generation: Option<i64>| {
             let place = places.get(&(partition, generation.unwrap_or(0)));
-            place
-                .and_then(|it: &usize| rows.get_mut(*it))
-                .into_iter()
-                .for_each(|it| it.set(offset));
+            // Rows without a generation may come from several logs.
+            let rows = place.and_then(|it: &usize| rows.get_mut(*it));
+            if rows.is_some_and(|it| it.set(offset)) && generation.is_some() {
+                repeated.fetch_add(1, Relaxed);
+            }
+        };
+        let is_wanted = |offsets: &RangeInclusive<i64>| {
+            is_first
+                || parts.iter().any(|it| {
+                    it.offsets.start <= *offsets.end() && *offsets.start() < it.offsets.end
+                })
         };
         let mut read =
             BTreeSet::from_iter(self.found.damaged.iter().map(|it| it.0.location.clone()));
@@ -165,7 +188,7 @@ impl<'a> Verification<'a> {
             }
             let damaged = self.found.damaged.len();
             for file in files.iter().filter(|it| read.insert(it.location.clone())) {
-                match read_file(self.table, file, is_first, &mut visit).await {
+                match read_file(self.table, file, is_first, is_wanted, &mut visit).await {
                     Ok(()) => {}
                     Err(Failure::Damaged(reason)) => {
                         self.found.damaged.push((file.clone(), reason))
@@ -178,6 +201,8 @@ impl<'a> Verification<'a> {
                     json!({"done": self.work.0.min(self.work.1), "total": self.work.1}),
                 );
             }
+            // A later listing has merged files with the same rows.
+            self.found.duplicates += if listing == 0 { repeated.load(Relaxed) } else { 0 };
             if self.found.damaged.len() == damaged {
                 return Ok(rows);
             }
@@ -221,7 +246,7 @@ impl<'a> Verification<'a> {
 
     /// Notes offsets without a row, of which the topic tells nothing any more.
     fn note_gone(&mut self, part: &Part, offsets: Range<i64>) {
-        let Part { partition, generation, unchecked_end, .. } = *part;
+        let Part { partition, generation, .. } = *part;
         let known = self.before.gaps.within(partition, generation, offsets.clone());
         let mut next = offsets.start;
         for (start, end) in
@@ -234,7 +259,7 @@ impl<'a> Verification<'a> {
                     .for_each(|it| self.found.suspects.add(it));
             }
             // A single offset is most likely a transaction's marker.
-            let unchecked = new.clip(0..unchecked_end).filter(|it| it.end - it.start > 1);
+            let unchecked = new.clip(part.unchecked.clone()).filter(|it| it.end - it.start > 1);
             if let Some(gap) = unchecked.filter(|_| self.removed_before_ms().is_none()) {
                 self.found.gaps.add(Gap { reason: Reason::Unknown, ..gap });
             }
@@ -251,9 +276,18 @@ impl<'a> Verification<'a> {
     ) -> Result<(), Error> {
         let Part { partition, generation, .. } = *part;
         let removed_before_ms = self.removed_before_ms();
-        records.retain(|it| {
-            it.1.zip(removed_before_ms).is_none_or(|(time_ms, limit_ms)| time_ms >= limit_ms)
-        });
+        // A record may be older than the cutoff and yet have come after the removal.
+        let was_removed = |&(offset, time_ms): &(i64, Option<i64>)| {
+            let Some(time_ms) = time_ms.filter(|it| Some(*it) < removed_before_ms) else {
+                return false;
+            };
+            let had_it = |it: &File| {
+                it.offsets.contains(&offset) && it.times_us.contains(&time_ms.saturating_mul(1_000))
+            };
+            !self.found.damaged.iter().any(|it| had_it(&it.0))
+                && !self.before.gaps.covers(partition, generation, offset..offset.saturating_add(1))
+        };
+        records.retain(|it| !was_removed(it));
         // A table that has changed hands may have the record in another generation.
         if !records.is_empty()
             && self.before.generations.get(&partition).is_some_and(|it| it.len() > 1)
@@ -272,7 +306,8 @@ impl<'a> Verification<'a> {
             let known = self.before.gaps.within(partition, generation, offsets.clone()).pop();
             let gap = known.unwrap_or(Gap::new(partition, generation, offsets, reason));
             self.found.explained += u64::from(is_damaged && gap.reason == Reason::DamagedFile);
-            self.found.fillable += 1;
+            self.found.fillable += u64::from(!gap.is_accepted);
+            self.found.to_fill.add(Gap { generation: 0, reason: Reason::Unknown, ..gap });
             self.found.gaps.add(Gap { is_merged: false, ..gap });
         }
         Ok(())
@@ -296,8 +331,12 @@ async fn read_file(
     table: &Table,
     file: &File,
     is_whole: bool,
+    is_wanted: impl Fn(&RangeInclusive<i64>) -> bool,
     visit: &mut impl FnMut(lookup::Place, Option<i64>),
 ) -> Result<(), Failure> {
+    if !is_wanted(&file.offsets) {
+        return Ok(());
+    }
     let content = match is_whole && file.bytes <= READ_BYTES_MAX {
         true => Some(file.read(table).await?),
         false => None,
@@ -307,5 +346,5 @@ async fn read_file(
     if is_whole && !table.is_built_in {
         reader.read(GENERATION, |_| true, |_, _| ()).await?;
     }
-    reader.read(GENERATION, |_| true, visit).await
+    reader.read(GENERATION, is_wanted, visit).await
 }

@@ -44,7 +44,7 @@ pub struct GapSummary {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct VerifyOptions {
-    /// Take damaged files out of the table, and append the missing records that the topic still has.
+    /// Take damaged files out of the table, and append the records of open gaps that the topic still has.
     pub fill: bool,
     /// Take damaged files out of the table, and accept the gaps that remain.
     pub accept: bool,
@@ -52,6 +52,7 @@ pub struct VerifyOptions {
 
 /// The outcome of a comparison of a table with its topic.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
 #[non_exhaustive]
 pub struct VerifyReport {
     /// The data files that were read.
@@ -60,13 +61,17 @@ pub struct VerifyReport {
     pub rows: u64,
     /// The topic's records that were compared with the rows.
     pub records: u64,
+    /// The rows that repeat a record, as after a reset of the offsets.
+    pub duplicates: u64,
+    /// The topic's offsets that the sink has yet to write.
+    pub unread: u64,
     /// The records that have become rows.
     pub filled: u64,
     /// The files that were missing or damaged. With `fill` or `accept`, the table no longer has them.
     pub damaged: Vec<DamagedFile>,
     /// The gaps that the table has now, accepted ones too.
     pub gaps: Vec<Gap>,
-    /// The records in gaps that the topic still has.
+    /// The records in open gaps that the topic still has.
     pub fillable: u64,
 }
 

@@ -8,7 +8,17 @@ use headwater_connector::internal::{DeadLetter, Replay, Replayed, Verify};
 use headwater_connector::{Error, Json, Progress, Properties, json};
 use headwater_operations::internal::iceberg::{MARKER, ReplayOptions};
 use headwater_operations::internal::table_gaps::{Gap, VerifyOptions, VerifyReport};
+use serde::Deserialize;
 use std::ops::Range;
+
+/// The sink's answer.
+#[derive(Deserialize)]
+struct Found {
+    #[serde(flatten)]
+    report: VerifyReport,
+    /// The offsets of the missing records that the topic has.
+    to_fill: Vec<Gap>,
+}
 
 impl Runtime {
     /// Returns the report. `config` is that of a topic's connector, whose tasks may run.
@@ -26,7 +36,7 @@ impl Runtime {
             let (removes_damaged_files, accepts) = (options.fill || options.accept, options.accept);
             let first =
                 Verify { compares: true, removes_damaged_files, accepts: accepts && !options.fill };
-            let mut report = run.verify(first).await?;
+            let Found { mut report, to_fill } = run.verify(first).await?;
             if options.fill {
                 check_mode(&run.admin, &run.topic, config.common.given()).await?;
                 if report.fillable > 0 {
@@ -35,12 +45,12 @@ impl Runtime {
                     {
                         return Err(Error::transient("the topic was deleted or created again"));
                     }
-                    report.filled = run.fill(&report, &mut log).await?;
+                    report.filled = run.fill(&to_fill, &report, &mut log).await?;
                 }
                 // A merged gap keeps the offsets that never had a record.
                 let compares = report.filled > 0 && report.gaps.iter().any(|it| it.is_merged);
                 let last = run.verify(Verify { compares, removes_damaged_files, accepts }).await?;
-                report.gaps = last.gaps;
+                report.gaps = last.report.gaps;
                 report.rows += report.filled;
                 report.rows =
                     report.rows.saturating_sub(report.damaged.iter().map(|it| it.rows).sum());
@@ -55,7 +65,7 @@ impl Runtime {
 }
 
 impl Run<'_> {
-    async fn verify(&mut self, options: Verify) -> Result<VerifyReport, Error> {
+    async fn verify(&mut self, options: Verify) -> Result<Found, Error> {
         let (mut pauses, mut attempts) = (backoff(self.config), 1);
         loop {
             let starting = self.sink.start(&self.config.own, self.context.clone());
@@ -67,10 +77,15 @@ impl Run<'_> {
         }
     }
 
-    /// Returns the number of new rows. The sink skips the records that it has, so a gap of an earlier log does no harm.
-    async fn fill(&mut self, report: &VerifyReport, log: &mut Log) -> Result<u64, Error> {
+    /// Returns the number of new rows. The sink skips the records that it has.
+    async fn fill(
+        &mut self,
+        gaps: &[Gap],
+        report: &VerifyReport,
+        log: &mut Log,
+    ) -> Result<u64, Error> {
         let (mut replay, mut bytes, mut written) = (Replay::default(), 0, 0);
-        for (partition, mut left) in within(&report.gaps, log) {
+        for (partition, mut left) in within(gaps, log) {
             while let Some(raw) = log.first(partition, left.clone()).await? {
                 let (offset, timestamp) =
                     (raw.offset(), Some(raw.timestamp()).filter(|it| *it >= 0));
@@ -106,11 +121,15 @@ impl Run<'_> {
     }
 }
 
-/// The offsets of the gaps that lie within the log.
+/// The offsets of the open gaps that lie within the log. Somebody may have deleted the rows of an accepted one on purpose.
 fn within(gaps: &[Gap], log: &Log) -> Vec<(i32, Range<i64>)> {
     let clip = |gap: &Gap| {
         let log = log.partitions.get(&gap.partition)?;
         Some((gap.partition, gap.start.max(log.start)..gap.end?.min(log.end)))
     };
-    gaps.iter().filter_map(clip).filter(|it| !it.1.is_empty()).collect()
+    gaps.iter()
+        .filter(|it| !it.is_accepted)
+        .filter_map(clip)
+        .filter(|it| !it.1.is_empty())
+        .collect()
 }

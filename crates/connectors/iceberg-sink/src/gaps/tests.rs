@@ -6,9 +6,8 @@ use headwater_types::SplitMix64;
 use std::collections::BTreeSet;
 
 fn start(topic_id: &str, next: i64, log: Range<i64>) -> Start {
-    let (topic_id, reason) = (topic_id.to_owned(), StartReason::Continued);
-    let expired = log.start..log.start;
-    Start { topic_id, next, reason, log, expired, partitions: 2, lost_from: None }
+    let first = Start::at(topic_id, log.start, StartReason::Continued);
+    Start { next, log, partitions: 2, ..first }
 }
 
 impl Coverage {
@@ -119,6 +118,46 @@ fn a_reset_makes_a_gap_only_where_it_skips_new_records() {
     let expected =
         ["0/0 102..103 DeadLetter", "0/0 111..112 DeadLetter", "0/0 112..150 OffsetReset"];
     assert_eq!(all.text(), expected);
+}
+
+#[test]
+fn a_table_without_a_task_is_overtaken_too_and_an_acceptance_outlives_the_next_start() {
+    let mut all = filled();
+    let reset = Position { topic_id: None, first: 150, next: 150, checkpoint: None };
+    let own = Position { topic_id: Some("a".to_owned()), next: 100, ..reset.clone() };
+    assert!(all.overtaken(0, &own, "a", 100).or(all.overtaken(0, &own, "b", 120)).is_none());
+    let changes = [all.overtaken(0, &own, "a", 120), all.overtaken(1, &reset, "a", 120)];
+    all = all.with(&changes.map(Option::unwrap));
+    let expected = ["0/0 100..120 Retention", "1/0 100..120 Retention", "1/0 120..150 OffsetReset"];
+    assert_eq!(all.text(), expected);
+    all.apply(&Change::Accept);
+    all.begin(0, start("a", 120, 120..130));
+    assert_eq!(all.summary(), Json::Null);
+}
+
+#[test]
+fn an_upgraded_table_forgives_only_a_marker() {
+    let position =
+        Position { topic_id: Some("a".to_owned()), first: 5, next: 100, checkpoint: None };
+    let mut all = Coverage::default();
+    let positions = [0, 1].map(|it| (it, &position)).into_iter();
+    all.adopt(&Metadata::default(), &Scope::new("reader", "main"), positions, "a");
+    // The group's offset has moved to the log's start before a crash.
+    all.begin(0, start("a", 101, 101..101));
+    all.begin(1, start("a", 900, 900..900));
+    assert_eq!(all.text(), ["1/0 101..900 Retention"]);
+}
+
+#[test]
+fn a_new_table_lacks_only_the_records_that_its_group_has_read() {
+    let mut all = Coverage::default();
+    let early = Change::Start { partition: 0, start: start("a", 3, 0..3), generation: 0 };
+    all.apply(&early);
+    all.begin(1, Start { has_read: true, ..start("a", 3, 0..3) });
+    assert_eq!(all.text(), ["1/0 0..3 DeadLetter"]);
+    // A replay commits before the task that has started first.
+    all.pass(0, 3..9, &[]);
+    assert_eq!(all.with(&[early]), all);
 }
 
 #[test]

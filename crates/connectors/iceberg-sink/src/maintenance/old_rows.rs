@@ -45,20 +45,19 @@ impl RowRetention {
         GRACE_MS_MAX.min(self.age_ms / GRACE_DIVISOR)
     }
 
+    /// It moves in steps, and holds for all files. Otherwise a key's delete could leave before its insert.
     pub fn at(self, now_ms: i64) -> Cutoff {
-        let before_ms = now_ms.saturating_sub(self.age_ms);
-        let overdue_ms = before_ms.saturating_sub(self.grace_ms());
-        Cutoff { column_id: self.column_id, before_ms, overdue_ms }
+        let exact_ms = now_ms.saturating_sub(self.age_ms);
+        let before_ms = exact_ms.saturating_sub(exact_ms.rem_euclid(self.grace_ms().max(1)));
+        Cutoff { column_id: self.column_id, before_ms }
     }
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Cutoff {
     pub column_id: i32,
-    /// Earlier rows may be removed.
+    /// Earlier rows are removed.
     pub before_ms: i64,
-    /// An earlier row is worth the rewrite of its file.
-    overdue_ms: i64,
 }
 
 #[derive(Debug, PartialEq)]
@@ -76,7 +75,7 @@ impl Cutoff {
             Some((lower, upper)) if times.nulls == Some(0) && self.is_old(lower.max(upper)) => {
                 Verdict::Remove
             }
-            Some((lower, _)) if lower.div_euclid(1000) >= self.overdue_ms => Verdict::Keep,
+            Some((lower, _)) if !self.is_old(lower) => Verdict::Keep,
             _ => Verdict::Rewrite,
         }
     }
@@ -152,13 +151,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_rewritten_only_for_an_overdue_row_or_unknown_bounds() {
-        let cutoff = RowRetention { column_id: 1, age_ms: 100 }.at(1000);
+    fn a_file_is_rewritten_only_for_an_old_row_or_unknown_bounds() {
+        let cutoff = RowRetention { column_id: 1, age_ms: 100 }.at(1009);
         for (nulls, bounds, verdict) in [
             (Some(0), Some((0, 899_999)), Verdict::Remove),
             (Some(0), Some((0, 900_000)), Verdict::Rewrite),
-            (Some(0), Some((889_999, 900_000)), Verdict::Rewrite),
-            (Some(0), Some((890_000, 900_000)), Verdict::Keep),
+            (Some(0), Some((899_999, 900_000)), Verdict::Rewrite),
+            (Some(0), Some((900_000, 900_001)), Verdict::Keep),
             (Some(0), Some((900_000, 0)), Verdict::Keep),
             (Some(1), Some((0, 0)), Verdict::Rewrite),
             (Some(5), None, Verdict::Keep),

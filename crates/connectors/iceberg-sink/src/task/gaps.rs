@@ -1,9 +1,11 @@
 //! Collects the offsets that a task passes without a row, until a commit stores them.
 
 use super::{Cursor, Task};
+use crate::align::key_of;
 use crate::commit::Positions;
-use crate::gaps::{Change, Coverage, Gap, GapList, NO_END, Reason, Start};
-use crate::table::Table;
+use crate::gaps::{Change, Coverage, Gap, GapList, Reason, Start};
+use crate::offsets::Position;
+use crate::table::{Shared, Table};
 use headwater_connector::internal::{Loss, Notice};
 use headwater_connector::{Error, Json, SinkStart, StartReason, TopicPartition};
 use std::collections::BTreeMap;
@@ -11,13 +13,13 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// A task that reports gaps looks so often whether somebody has filled or accepted them.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The facts about a partition that the table has not stored yet.
 #[derive(Default)]
 pub(super) struct Pending {
-    /// The partition's offsets, those that have expired, and the topic's number of partitions.
-    log: Option<(Range<i64>, Range<i64>, i32)>,
+    /// The worker's part of the start.
+    announced: Option<Start>,
     start: Option<Change>,
     missed: GapList,
     is_deleted: bool,
@@ -28,20 +30,25 @@ impl Pending {
         self.missed.add(Gap::new(partition, 0, offsets, reason));
     }
 
-    /// The table has stored the partition's state up to this offset.
-    pub fn forget(&mut self, partition: i32, next: i64) {
-        self.missed.replace(partition, 0, 0..next, Vec::new());
-        self.start = None;
-    }
-
     /// The changes of a commit that passes these offsets.
-    fn changes(&self, partition: i32, offsets: Option<Range<i64>>) -> Vec<Change> {
+    fn changes(
+        &self,
+        partition: i32,
+        offsets: Option<Range<i64>>,
+        stored: &Coverage,
+    ) -> Vec<Change> {
         let read = offsets.map(|offsets| {
             let missed = self.missed.within(partition, 0, offsets.clone());
             Change::Read { partition, offsets, missed }
         });
         let deleted = self.is_deleted.then_some(Change::Deleted { partition });
-        let start = self.start.clone().filter(|_| read.is_some() || self.is_deleted);
+        // A new generation needs the position of its log in the same commit. A gap alone does not.
+        let adds_gap = |change: &Change| {
+            let end = stored.generations.get(&partition).and_then(|it| Some(it.last()?.end));
+            matches!(change, Change::Start { start, .. } if start.lost_from.is_none() && end.is_some_and(|it| it < start.next))
+        };
+        let start =
+            self.start.clone().filter(|it| read.is_some() || self.is_deleted || adds_gap(it));
         [start, read, deleted].into_iter().flatten().collect()
     }
 }
@@ -59,8 +66,9 @@ impl Task {
     pub(super) fn take_notice(&mut self, key: &TopicPartition, notice: Notice) {
         let Some(cursor) = self.partitions.get_mut(key) else { return };
         match notice {
-            Notice::Starting { log, expired, partitions } => {
-                cursor.gaps.log = Some((log, expired, partitions));
+            Notice::Starting { log, expired, partitions, has_read } => {
+                let start = Start::at("", 0, StartReason::Continued);
+                cursor.gaps.announced = Some(Start { log, expired, partitions, has_read, ..start });
             }
             Notice::Missed(offsets, Loss::Compaction) => {
                 cursor.gaps.miss(key.1, offsets, Reason::Compaction)
@@ -89,20 +97,18 @@ impl Task {
             return;
         };
         let next = start.position.next;
-        let (log, expired, partitions) = cursor.gaps.log.take().unwrap_or((0..NO_END, 0..0, 1));
+        let announced = cursor.gaps.announced.take().unwrap_or(Start::at("", 0, start.reason));
         let stored = table.and_then(|it| it.base.get(key)?.as_ref());
         let floor = table.and_then(|it| it.floors.get(key).copied());
         let lost_from =
             stored.and_then(|it| floor.map_or(Some(next), |at| (at < it.next).then_some(at)));
-        // Only a person sets an offset without a checkpoint.
-        let is_reset = stored.is_some_and(|it| it.topic_id.is_none() && it.checkpoint.is_none());
-        let reason = if is_reset && !start.reason.reuses_offsets() {
+        let reason = if stored.is_some_and(Position::is_reset) && !start.reason.reuses_offsets() {
             StartReason::Reset
         } else {
             start.reason
         };
         let topic_id = topic_id.clone();
-        let start = Start { topic_id, next, reason, log, expired, partitions, lost_from };
+        let start = Start { topic_id, next, reason, lost_from, ..announced };
         cursor.gaps.start = Some(Change::Start { partition: key.1, start, generation: 0 });
         self.undecided.insert(key.clone());
     }
@@ -168,13 +174,36 @@ impl Task {
 /// The changes of the gaps in a commit of these positions.
 pub(super) fn changes(
     table: &Table,
-    task: &BTreeMap<TopicPartition, Cursor>,
+    shared: &Shared,
+    cursors: &BTreeMap<TopicPartition, Cursor>,
     positions: &Positions,
-) -> Vec<Change> {
+) -> Result<Vec<Change>, Error> {
+    let has_start = cursors.values().any(|it| it.gaps.start.is_some());
+    let stored = if has_start { table.coverage(shared)? } else { Coverage::default() };
     let of = |(key, cursor): (&TopicPartition, &Cursor)| {
         let first = cursor.start.as_ref().map(|it| it.next).max(table.floors.get(key).copied());
         let next = positions.get(key).and_then(|it| Some(it.as_ref()?.next));
-        cursor.gaps.changes(key.1, first.zip(next).map(|it| it.0..it.1))
+        cursor.gaps.changes(key.1, first.zip(next).map(|it| it.0..it.1), &stored)
     };
-    task.iter().flat_map(of).collect()
+    Ok(cursors.iter().filter(|_| shared.config.topic_id.is_some()).flat_map(of).collect())
+}
+
+/// The table has stored these changes.
+pub(super) fn forget(
+    shared: &Shared,
+    cursors: &mut BTreeMap<TopicPartition, Cursor>,
+    changes: &[Change],
+) {
+    for change in changes {
+        let (Change::Start { partition, .. } | Change::Read { partition, .. }) = *change else {
+            continue;
+        };
+        let Some(Cursor { gaps, .. }) = cursors.get_mut(&key_of(shared, partition)) else {
+            continue;
+        };
+        gaps.start = None;
+        if let Change::Read { offsets, .. } = change {
+            gaps.missed.replace(partition, 0, 0..offsets.end, Vec::new());
+        }
+    }
 }

@@ -27,23 +27,32 @@ impl Task {
         let Some(table) = self.tables.values_mut().flatten().next() else {
             return Err(Error::fatal("the table does not exist yet; it begins with its first row"));
         };
-        for (partition, log) in &mut logs {
-            let floor = table.floors.get(&key_of(&self.shared, *partition));
-            log.end = log.end.min(floor.copied().unwrap_or(0));
+        let (before, mut changes) = (table.coverage(&self.shared)?, Vec::new());
+        let mut unread = 0;
+        for (&partition, log) in &mut logs {
+            let key = key_of(&self.shared, partition);
+            let floor = table.floors.get(&key).copied();
+            unread += (log.end - log.start.max(floor.unwrap_or(0))).max(0);
+            log.end = log.end.min(floor.unwrap_or(0));
+            let position = table.base.get(&key).and_then(Option::as_ref);
+            let position = position.filter(|it| Some(it.next) == floor);
+            if let Some((position, topic_id)) = position.zip(self.shared.config.topic_id.as_ref()) {
+                changes.extend(before.overtaken(partition, position, topic_id, log.start));
+            }
         }
         // A replay changes the token, and makes this comparison void.
         let token = (TOKEN_TOPIC.into(), 0);
         table.base = Positions::from([(token.clone(), table.offsets()?.get(&token).cloned())]);
         let mut found = Found::default();
         if options.compares {
-            let progress = &self.context.progress;
-            found = Verification::new(table, &self.shared, &*source, progress, logs)?.run().await?;
+            let (progress, known) = (&self.context.progress, before.with(&changes));
+            found = Verification::new(table, &self.shared, &*source, progress, known, logs)
+                .run()
+                .await?;
         }
-        let mut changes = std::mem::take(&mut found.changes);
+        changes.append(&mut found.changes);
         changes.extend(options.accepts.then_some(Change::Accept));
-        let (before, mut after) = (table.coverage(&self.shared)?, table.coverage(&self.shared)?);
-        changes.iter().for_each(|it| after.apply(it));
-        if after != before {
+        if before.with(&changes) != before {
             table.commit(&self.shared, new_token()?, changes, &mut 0).await?;
         }
         // The gaps come first, because only the files' entries tell which rows they had.
@@ -56,11 +65,11 @@ impl Task {
                 "damaged files were taken out of the table"
             );
         }
-        report(table, &self.shared, &found)
+        report(table, &self.shared, &found, unread)
     }
 }
 
-fn report(table: &Table, shared: &Shared, found: &Found) -> Result<Json, Error> {
+fn report(table: &Table, shared: &Shared, found: &Found, unread: i64) -> Result<Json, Error> {
     let damaged = found.damaged.iter().map(
         |(file, reason)| json!({"location": file.location, "rows": file.rows, "reason": reason}),
     );
@@ -68,8 +77,11 @@ fn report(table: &Table, shared: &Shared, found: &Found) -> Result<Json, Error> 
         "files": found.files,
         "rows": found.rows,
         "records": found.records,
+        "duplicates": found.duplicates,
+        "unread": unread,
         "filled": 0,
         "fillable": found.fillable,
+        "to_fill": found.to_fill,
         "damaged": Vec::from_iter(damaged),
         "gaps": table.coverage(shared)?.gaps,
     }))

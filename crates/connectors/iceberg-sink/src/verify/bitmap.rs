@@ -13,13 +13,12 @@ impl Bitmap {
         Self { offsets, words }
     }
 
-    /// It ignores an offset outside its range.
-    pub fn set(&mut self, offset: i64) {
+    /// Returns whether it was set already. It ignores an offset outside its range.
+    pub fn set(&mut self, offset: i64) -> bool {
         let bit = offset.abs_diff(self.offsets.start);
         let word = self.words.get_mut((bit / 64) as usize);
-        if let Some(word) = word.filter(|_| self.offsets.contains(&offset)) {
-            *word |= 1 << (bit % 64);
-        }
+        let Some(word) = word.filter(|_| self.offsets.contains(&offset)) else { return false };
+        std::mem::replace(word, *word | 1 << (bit % 64)) == *word
     }
 
     /// The runs of offsets that are not set. `offsets` must lie within the bitmap's range.
@@ -55,7 +54,8 @@ mod tests {
     #[test]
     fn the_runs_cross_words() {
         let mut bits = Bitmap::new(10..300);
-        [9, 10, 73, 74, 299, 300].into_iter().chain(100..250).for_each(|it| bits.set(it));
+        [9, 10, 73, 74, 299, 300].into_iter().chain(100..250).for_each(|it| assert!(!bits.set(it)));
+        assert!(bits.set(73));
         assert_eq!(Vec::from_iter(bits.absent(10..300)), [11..73, 75..100, 250..299]);
         assert_eq!(Vec::from_iter(bits.absent(80..260)), [80..100, 250..260]);
         assert_eq!(bits.absent(100..250).chain(bits.absent(20..20)).count(), 0);

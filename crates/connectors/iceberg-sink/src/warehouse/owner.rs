@@ -179,13 +179,23 @@ impl Writer {
         owner.reader != self.reader || (is_other_log && !self.open_requests(owner).is_empty())
     }
 
+    /// Whether a mirror or a restore has brought the owner's records here. It may have given them another id.
+    fn has_copy(&self, owner: &Owner) -> bool {
+        let open = self.open_requests(owner);
+        let requests = self.requests.iter().filter(|it| open.contains(&it.id));
+        let originals = Vec::from_iter(requests.filter_map(|it| it.topic_id.as_ref()));
+        // Old sources and old stores tell no id.
+        let is_unknown = originals.is_empty() && !open.is_empty();
+        is_unknown
+            || owner.source.iter().chain(&owner.former).any(|it| originals.contains(&&it.topic_id))
+    }
+
     /// The property that makes this writer the owner. A `token` other than 0 says that the offsets must be found first.
     pub(super) fn claim(&self, owner: &Owner, token: u64) -> Owner {
         let mut next = Owner { version: VERSION, reader: self.reader.clone(), ..owner.clone() };
-        // A mirror or a restore may give the same records another id, but it leaves a request.
         let sources = owner.source.as_ref().zip(self.source.as_ref());
-        let is_new_topic = sources.is_some_and(|(old, new)| old.topic_id != new.topic_id)
-            && self.open_requests(owner).is_empty();
+        let is_new_topic =
+            sources.is_some_and(|(old, new)| old.topic_id != new.topic_id) && !self.has_copy(owner);
         next.is_recreated = Some(owner.has_deleted_topic() || is_new_topic);
         if owner.source != self.source {
             next.former.retain(|it| Some(it) != self.source.as_ref());

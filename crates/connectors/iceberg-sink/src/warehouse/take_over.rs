@@ -198,7 +198,8 @@ impl Claim<'_> {
         owner: &Owner,
         is_plan: bool,
     ) -> Result<std::collections::BTreeMap<i32, i64>, Error> {
-        let offsets = align::find(table, self.shared, self.context, &owner.ends).await?;
+        let is_forced = self.asked.is_some_and(|it| it.is_forced);
+        let offsets = align::find(table, self.shared, self.context, &owner.ends, is_forced).await?;
         if is_plan {
             return Ok(offsets);
         }

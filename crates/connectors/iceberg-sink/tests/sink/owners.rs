@@ -44,7 +44,11 @@ impl Cluster {
     }
 
     fn with_request(mut self, id: &str) -> Self {
-        self.requests.push(Request { id: id.to_owned(), from: Some("primary".to_owned()) });
+        self.requests.push(Request {
+            id: id.to_owned(),
+            from: Some("primary".to_owned()),
+            topic_id: None,
+        });
         self
     }
 
@@ -280,6 +284,18 @@ async fn a_task_completes_a_take_over_that_was_interrupted() {
     primary.is_refused(&settings).await;
     standby.run(&settings).await.unwrap();
     assert_ids(&table(&lake), [0, 1, 2, 10, 11, 12]);
+}
+
+#[tokio::test]
+async fn only_a_forced_take_over_continues_without_a_missing_file() {
+    let (lake, settings, _) = filled(0..3).await;
+    let standby = Cluster::new("standby", "s", 0..5);
+    std::fs::remove_dir_all(lake.path().join("db/t/data")).unwrap();
+    let taken = standby.worker.take_over(&settings, standby.context(), TakeOver::default()).await;
+    assert!(taken.unwrap_err().to_string().contains("it is missing: restore it, or continue"));
+    let forced = TakeOver { is_forced: true, ..TakeOver::default() };
+    let taken = standby.worker.take_over(&settings, standby.context(), forced).await;
+    assert_eq!(taken.unwrap().offsets, [(0, 3)].into());
 }
 
 #[tokio::test]

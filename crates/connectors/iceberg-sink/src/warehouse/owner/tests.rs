@@ -19,7 +19,7 @@ fn addresses(hosts: &[&str]) -> Addresses {
 }
 
 fn request(id: &str, from: Option<&str>) -> Request {
-    Request { id: id.to_owned(), from: from.map(str::to_owned) }
+    Request { id: id.to_owned(), from: from.map(str::to_owned), topic_id: None }
 }
 
 fn commit(writer: &Writer, table: &mut Metadata, token: u64) -> bool {
@@ -83,6 +83,27 @@ fn only_a_topic_that_is_created_again_leaves_rows_of_a_deleted_one() {
             [expected; 3],
             "{last:?}"
         );
+    }
+}
+
+#[test]
+fn only_a_copy_of_the_tables_own_topic_is_no_new_topic() {
+    // A restore also leaves a request that names no topic.
+    let copy = |cluster, id: &str, original: &str| {
+        let origin = Request { topic_id: Some(original.to_owned()), ..request(id, Some("b")) };
+        let requests = vec![origin, request(&format!("restore {id}"), None)];
+        Writer { requests, ..writer(cluster, id, "x") }
+    };
+    for (later, expected) in [
+        (vec![copy("a", "other", "other")], true),
+        (vec![copy("a", "u", "other")], true),
+        (vec![copy("a", "u", "t")], false),
+        (vec![copy("b", "u", "t"), copy("a", "v", "u")], false),
+        (vec![copy("a", "u", "t"), copy("a", "v", "t")], false),
+    ] {
+        let first = writer("a", "t", "x").claim(&Owner::default(), 0);
+        let last = later.iter().fold(first, |owner, it| it.claim(&owner, 0));
+        assert_eq!(last.has_deleted_topic(), expected, "{last:?}");
     }
 }
 

@@ -36,9 +36,10 @@ async fn old_rows_leave_an_idle_table_and_then_the_store() {
     writer.wait(&clock, 2 * HOUR_MS).await;
     assert_eq!((lake.total("data-files"), removed_before_ms(&lake)), (1, None));
     writer.wait(&clock, 17 * HOUR_MS).await;
-    assert_eq!((lake.ids(), writer.fact("expired_rows")), (Vec::from_iter(0..6), 6.into()));
-    assert_eq!(removed_before_ms(&lake), Some(start_ms - 5 * HOUR_MS));
-    for _ in 0..3 {
+    // The cutoff moves in steps of a tenth of a day.
+    assert_eq!((lake.ids(), writer.fact("expired_rows")), (Vec::from_iter(0..8), 4.into()));
+    assert_eq!(removed_before_ms(&lake), Some(start_ms - 3 * DAY_MS / 10));
+    for _ in 0..4 {
         writer.wait(&clock, 3 * HOUR_MS).await;
     }
     assert_eq!((lake.total("records"), lake.files("data").len()), (0, 0));

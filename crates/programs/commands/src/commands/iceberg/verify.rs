@@ -18,7 +18,7 @@ const ROWS_SHOWN_MAX: usize = 20;
 pub(super) struct Verify {
     /// The table's topic
     topic: String,
-    /// Append the missing records that the topic still has; damaged files leave the table
+    /// Append the records of open gaps that the topic still has; damaged files leave the table
     #[arg(long, group = "repair")]
     fill: bool,
     /// Accept the remaining gaps, which ends their warnings; damaged files leave the table
@@ -57,7 +57,12 @@ impl Verify {
         let open = Vec::from_iter(report.gaps.iter().filter(|it| !it.is_accepted));
         if !open.is_empty() {
             let accept = command("accept");
-            let remedy = if open.iter().any(|it| it.reason == "dead_letter") {
+            let remedy = if self.fill && self.execute && report.fillable > 0 {
+                format!(
+                    "these records do not fit the table; `headwater iceberg replay {topic}` gives the reasons \
+                     for dead letters, and {accept} accepts the loss"
+                )
+            } else if open.iter().any(|it| it.reason == "dead_letter") {
                 format!(
                     "`headwater iceberg replay {topic}` tries the dead letters again, {} appends \
                      other records that the topic still has, and {accept} accepts the loss",
@@ -80,8 +85,16 @@ impl Verify {
         if self.fill && self.execute {
             writeln!(out, "Appended {}.", counted(report.filled, "record"))?;
         }
+        if report.duplicates > 0 {
+            let repeated = counted(report.duplicates, "row");
+            writeln!(out, "The table repeats {repeated}, as after a reset of its offsets.")?;
+        }
+        if report.unread > 0 {
+            writeln!(out, "The sink has yet to write {}.", counted(report.unread, "offset"))?;
+        }
         if report.gaps.is_empty() && report.damaged.is_empty() {
-            return writeln!(out, "The table is complete.");
+            let state = if report.unread > 0 { "has no gaps" } else { "is complete" };
+            return writeln!(out, "The table {state}.");
         }
         write_damaged(report, out)?;
         if self.execute && !report.damaged.is_empty() {
@@ -188,6 +201,17 @@ mod tests {
         assert_eq!(outcome("fill", &[], 1).1, 1);
         assert_eq!(outcome("fill execute", &[], 1).1, 0);
         assert_eq!(outcome("fill execute", &[gap(0, "damaged_file", false)], 1).1, 1);
+    }
+
+    #[test]
+    fn a_table_with_unread_records_is_not_called_complete() {
+        let report = serde_json::from_value(json!({"unread": 8, "duplicates": 1})).unwrap();
+        let verify = Verify { topic: "t".into(), fill: false, accept: false, execute: false };
+        let mut out = Vec::new();
+        verify.write(&report, &mut out).unwrap();
+        let text = String::from_utf8(out).unwrap();
+        assert!(text.contains("repeats 1 row,"), "{text}");
+        assert!(text.ends_with("yet to write 8 offsets.\nThe table has no gaps.\n"), "{text}");
     }
 
     #[test]

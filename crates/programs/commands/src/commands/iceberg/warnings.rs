@@ -22,15 +22,14 @@ pub(super) fn of(
     let missing = Vec::from_iter(facts.missing(dead_letters.is_some()).map(described));
     if !missing.is_empty() {
         let missing = missing.join(", and ");
-        texts
-            .push(format!("lacks {missing}; {verify} lists the gaps, and can fill or accept them"));
+        texts.push(format!("lacks {missing}; {verify} lists the gaps and their repairs"));
     }
     if facts.damaged_files > 0 {
         let files = counted(facts.damaged_files, "missing or damaged file");
         texts.push(format!("has {files}; {verify} names each, and can replace its rows"));
     }
     texts.extend(risk.map(|risk| match risk {
-        Risk::Overtaken => "stands still, and the topic has lost records that it lacks; raise the \
+        Risk::Overtaken => "stands still, and the topic has lost offsets that it has not read; raise the \
                             topic's retention, and let the sink continue"
             .to_owned(),
         limit => format!(
@@ -41,7 +40,8 @@ pub(super) fn of(
 }
 
 fn described((reason, count): (&str, u64)) -> String {
-    let offsets = if count == 0 { "any records".to_owned() } else { counted(count, "offset") };
+    let offsets =
+        if count == 0 { "the records, if any,".to_owned() } else { counted(count, "offset") };
     let cause = match reason {
         "retention" => "that retention has removed",
         "compaction" => "that compaction has removed",
