@@ -51,6 +51,7 @@ mod connector;
 mod definition;
 mod error;
 mod folders;
+#[allow(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 mod gaps;
 #[doc(hidden)]
 pub mod internal {

@@ -130,7 +130,7 @@ struct Failures(VecDeque<(Option<SchemaId>, Instant)>);
 
 impl Failures {
     fn allows(&mut self, id: SchemaId, now: Instant) -> bool {
-        while self.0.pop_front_if(|it| now >= it.1 + RETRY_DELAY).is_some() {}
+        self.0.retain(|it| now < it.1 + RETRY_DELAY);
         self.0.len() < UNKNOWN_IDS_MAX && self.0.iter().all(|it| it.0.is_some_and(|it| it != id))
     }
 
