@@ -117,5 +117,5 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def has(arguments: Mapping[str, Any], name: str, value: Any) -> bool:
     """Whether a cluster was started with this keyword."""
     if name == "settings":
-        return as_texts(value).items() <= arguments[name].items()
+        return bool(as_texts(value).items() <= arguments[name].items())
     return bool(arguments.get(name, DEFAULTS[name]) == value)
