@@ -285,12 +285,14 @@ class Scenario:
         self.write()
         wait(self.caught_up)
 
+    def repair(self, error: str) -> None:
+        if any(it.name in error for it in self.table.damaged):
+            self.run_verify("--fill", "--execute")
+
     def running(self) -> dict[str, Any]:
-        """After a restore, the user takes the table over. That reads its rows, so it may need a repair of damaged files."""
+        """After a restore, the user takes the table over. The status also asks for that if the search needs a damaged file."""
         status = self.node.status()
-        if self.is_restored and any(it.name in (status["error"] or "") for it in self.table.damaged):
-            self.note(f"  repair: {self.node.ask('iceberg', 'verify', TOPIC, '--fill', '--execute')}")
-        elif self.is_restored and status["is_refused"]:
+        if self.is_restored and (status["is_refused"] or f"take-over {TOPIC} --force" in (status["error"] or "")):
             self.note(f"  take-over: {self.node.ask('iceberg', 'take-over', TOPIC, '--execute', '--force')}")
         assert (status["state"], status["error"]) == ("RUNNING", None), f"the table is {status['state']}: {status['error']}"
         return status
@@ -310,11 +312,19 @@ class Scenario:
         wait(check)
 
     def replay(self) -> None:
+        """A replay looks for its records in the table, so it refuses a damaged file until the user repairs that."""
+        def attempt() -> dict[str, Any]:
+            try:
+                return self.node.ask("iceberg", "replay", TOPIC, *flags)
+            except AssertionError as error:
+                self.repair(str(error))
+                raise
+
         self.resume()
         wait(self.caught_up)
         if self.node.has_topic(DEAD_LETTERS):
             flags = [it for it in ("--keep", "--trust-dead-letters") if self.draw.random() < 0.5]
-            report = wait(lambda: self.node.ask("iceberg", "replay", TOPIC, *flags))
+            report = wait(attempt)
             self.note(f"  {flags}: {report['written']} written, {report['present']} present, {report['failed']} failed")
 
     def dismiss(self) -> None:
@@ -369,9 +379,11 @@ class Scenario:
         return report
 
     def lacking(self) -> set[int]:
-        """The records that the topic has and that could be rows, but are none."""
-        missing = self.history.missing(self.table.read()) & self.node.serials()
-        return {it for it in missing if self.history.records[it].kind != "misfit"}
+        """The records that the topic has and that could be rows, but are none. A loss that the user has accepted stays."""
+        table = self.table.read()
+        missing = self.history.missing(table) & self.node.serials()
+        accepted = {it for it in missing & self.history.accepted if any(gap.is_accepted and gap.has(*self.history.records[it][2:4]) for gap in table.gaps)}
+        return {it for it in missing - accepted if self.history.records[it].kind != "misfit"}
 
     def verify(self) -> None:
         self.check()
