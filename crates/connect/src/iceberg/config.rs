@@ -30,7 +30,7 @@ const INTERVAL: Setting = Setting::new(
     Kind::Int,
     "The leader reads the topics' settings so often.",
 )
-.or("5000")
+.or("3000")
 .between(10, i32::MAX as i64);
 
 pub(crate) const SETTINGS: &[Setting] =

@@ -31,7 +31,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The leader measures the tables' delay once in so many rounds, because that costs a fetch from each broker.
-const ROUNDS_PER_MEASUREMENT: u32 = 3;
+const ROUNDS_PER_MEASUREMENT: u32 = 5;
 
 /// The loop of a worker that has a catalog.
 pub(crate) struct Tables {
