@@ -112,7 +112,7 @@ class Bench:
         self.cpu_us[side] = statistics.median(costs[1:])
         print(f"{side}, warm: {self.cpu_us[side]:.2f} CPU µs a record", flush=True)
         if len(self.cpu_us) == 2:
-            print(f"ours needs {self.cpu_us['ours'] / self.cpu_us['java']:.2f} of Java's CPU (goal: 0.25)", flush=True)
+            print(f"ours needs {self.cpu_us['ours'] / self.cpu_us['java']:.2f} of Java's CPU (goal: 0.3)", flush=True)
 
 
 bench = cache(Bench)

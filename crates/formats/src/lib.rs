@@ -27,6 +27,7 @@ mod codec;
 mod decimal;
 mod error;
 pub mod framing;
+mod intern;
 #[doc(hidden)]
 pub mod internal {
     pub mod show;
@@ -34,6 +35,7 @@ pub mod internal {
     #[cfg(feature = "avro")]
     pub use crate::avro::wire::put_long;
     pub use crate::codec::keep_all_values;
+    pub use crate::intern::intern;
     pub use crate::json::plan::{ONE_OF, is_inline};
     pub use crate::json::surrogates::replaced_surrogates;
     pub use crate::json::template::JsonTemplate;

@@ -112,7 +112,7 @@ impl Lake {
 
     async fn produce_in_future(&self, topic: &str) {
         let producer = Producer::new(ProducerConfig::new(self.broker.bootstrap())).unwrap();
-        let time = UNIX_EPOCH.elapsed().unwrap() + Duration::from_mins(30);
+        let time = UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(30 * 60);
         let record =
             Record::to(topic).value("{}").timestamp_ms(time.as_millis().try_into().unwrap());
         producer.send(record).await.unwrap().await.unwrap();
@@ -211,6 +211,27 @@ async fn the_advice_of_a_failed_replay_makes_the_cluster_healthy() {
     lake.await_health(&["iceberg_gaps [orders (dead_letter)]"]).await;
     lake.ok(advice[1]);
     lake.await_health(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_gap_returns_after_a_rollback_of_the_commit_that_stored_it() {
+    let lake = Lake::start().await;
+    lake.create("orders", "").await;
+    assert_eq!(lake.run("produce orders", "no JSON\n").0, 0);
+    until(json!(1), async || lake.status("orders")["gaps"]["count"].clone()).await;
+    lake.ok("connector stop iceberg-orders");
+    until(json!(false), async || lake.status("orders")["is_served"].clone()).await;
+    let metadata = lake.directory.path().join("lake/headwater/orders/metadata");
+    for file in std::fs::read_dir(&metadata).unwrap().map(|it| it.unwrap().path()) {
+        if std::fs::read_to_string(&file).is_ok_and(|it| it.contains("dead_letter")) {
+            std::fs::remove_file(file).unwrap();
+        }
+    }
+    std::fs::remove_file(metadata.join("version-hint.text")).unwrap();
+    lake.ok("connector resume iceberg-orders");
+    lake.produce("orders", 10..20);
+    lake.await_rows("orders", 20).await;
+    assert_eq!(lake.status("orders")["gaps"]["offsets"], json!({"dead_letter": 1}));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

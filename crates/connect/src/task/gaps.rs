@@ -5,6 +5,7 @@
 
 use super::mark::Mark;
 use super::positions::named;
+use super::writer::has_same_source;
 use headwater_connector::internal::{Loss, Notice};
 use headwater_connector::{SinkPosition, SinkTask};
 use headwater_consumer::{ConsumerHandle, Record as Raw, TopicPartition};
@@ -59,7 +60,7 @@ impl Gaps {
 
     /// It must precede the sink's `put` of these records.
     pub fn note_records(&mut self, sink: &mut dyn SinkTask, raws: &[Raw]) {
-        for raws in raws.chunk_by(|a, b| a.source() == b.source()) {
+        for raws in raws.chunk_by(has_same_source) {
             let Some(partition) = raws.first().map(Raw::source) else { continue };
             let Some(place) = self.partitions.get_mut(partition) else { continue };
             let compacted_end = self.consumer.compacted_end(partition);

@@ -15,7 +15,7 @@ use super::status::now_ms;
 use super::supervisor::{End, Target, Task, Usage};
 use super::table;
 use super::tolerance::{DeadLetters, Tolerance};
-use super::writer::{Open, Reports, Writer};
+use super::writer::{Open, Reports, Writer, has_same_source};
 use crate::connector_config::{ConnectorConfig, TOPICS};
 use futures_util::FutureExt;
 use headwater_client::ErrorCode;
@@ -344,7 +344,7 @@ impl Run<'_> {
     /// first fetch. Returns whether there were any.
     fn hold_back(&mut self, raws: &mut Vec<Raw>) -> bool {
         let (mut seen, mut held) = (BTreeSet::new(), Partitions::new());
-        for first in raws.chunk_by(|a, b| a.source() == b.source()).filter_map(<[Raw]>::first) {
+        for first in raws.chunk_by(has_same_source).filter_map(<[Raw]>::first) {
             let partition = first.source();
             // The metadata may change between two runs of one partition, so only the first run decides.
             if !seen.insert(partition) {
@@ -402,7 +402,9 @@ impl Run<'_> {
             let next = next?.min(self.unflushed.get(&partition).copied().unwrap_or(i64::MAX));
             // The next start compares the times of two marks.
             let time_ms = now_ms().max(mark.time_ms.saturating_add(1));
-            let new = Mark { next, taken: mark.taken.min(next), time_ms, ..mark };
+            // A topic's table also stores the offsets without a row. After a rollback it must pass them again.
+            let taken = if self.writer.gaps.is_some() { next } else { mark.taken.min(next) };
+            let new = Mark { next, taken, time_ms, ..mark };
             (next != mark.next).then_some((partition, new))
         };
         let moved: Marks = nexts.into_iter().filter_map(moved).collect();

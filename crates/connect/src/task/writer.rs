@@ -11,6 +11,7 @@ use headwater_connector::{
     ByteString, Checkpoints, Error, Record, Rejected, Reporter, SinkTask, async_trait,
 };
 use headwater_consumer::{Checkpoint, Record as Raw, TopicIdentity, TopicPartition};
+use headwater_formats::internal::intern;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -56,6 +57,11 @@ impl Checkpoints for Series {
     }
 }
 
+/// The records of a batch share their source, so most need no comparison of names.
+pub(super) fn has_same_source(left: &Raw, right: &Raw) -> bool {
+    std::ptr::eq(left.source(), right.source()) || left.source() == right.source()
+}
+
 pub(super) struct Writer<'a> {
     pub tolerance: Tolerance<'a>,
     pub sink: Box<dyn SinkTask>,
@@ -78,19 +84,19 @@ impl Writer<'_> {
         let (mut records, mut origins) = (Vec::with_capacity(raws.len()), Vec::new());
         let (mut topic, mut failure) = (ByteString::new(), None);
         let mut series = self.series(raws).into_iter();
-        let (mut source, mut checkpoints) = (None, None);
+        let (mut previous, mut checkpoints) = (None, None);
         self.usage.age();
         if let Some(gaps) = &mut self.gaps {
             gaps.note_records(&mut *self.sink, raws);
         }
         self.tolerance.task.status.read.fetch_add(raws.len() as u64, Ordering::Relaxed);
         for (index, raw) in raws.iter().enumerate() {
-            if *topic != *raw.topic() {
-                topic = raw.topic().into();
-                self.usage.note(self.tolerance.task, &topic);
-            }
-            if source.replace(raw.source()) != Some(raw.source()) {
+            if !previous.replace(raw).is_some_and(|last| has_same_source(last, raw)) {
                 checkpoints = series.next().flatten();
+                if *topic != *raw.topic() {
+                    topic = intern(raw.topic()).unwrap_or_else(|| raw.topic().into());
+                    self.usage.note(self.tolerance.task, &topic);
+                }
             }
             let mut retries = Retries::default();
             let decoded = loop {
@@ -127,7 +133,7 @@ impl Writer<'_> {
         }
         let unwritten = failure.as_ref().map_or(0, |(rest, _)| rest.len());
         let written = raws.get(..raws.len() - unwritten).unwrap_or_default();
-        for last in written.chunk_by(|a, b| a.source() == b.source()).filter_map(<[Raw]>::last) {
+        for last in written.chunk_by(has_same_source).filter_map(<[Raw]>::last) {
             if let Some(open) = self.open.get_mut(last.source()) {
                 open.mark.record = Some(Checkpoint::after(open.identity, last));
             }
@@ -144,7 +150,7 @@ impl Writer<'_> {
             let series = Series { mark: Mark { time_ms, ..open.mark }, records };
             Some(Arc::new(series) as Arc<dyn Checkpoints>)
         };
-        raws.chunk_by(|a, b| a.source() == b.source()).map(of).collect()
+        raws.chunk_by(has_same_source).map(of).collect()
     }
 
     async fn put(&mut self, records: &[Record], origins: &[&Raw]) -> Result<(), Error> {
@@ -177,7 +183,7 @@ impl Writer<'_> {
         let taken = origins.iter().enumerate().filter(|(index, _)| !skipped.contains(index));
         let mut taken = taken.map(|(_, raw)| raw).peekable();
         while let Some(raw) = taken.next() {
-            if taken.peek().is_none_or(|next| next.source() != raw.source())
+            if taken.peek().is_none_or(|next| !has_same_source(next, raw))
                 && let Some(open) = self.open.get_mut(raw.source())
             {
                 open.mark.taken = raw.offset().saturating_add(1);

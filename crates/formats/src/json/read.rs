@@ -3,6 +3,7 @@
 use super::number::{digits, integer, is_exact};
 use super::plan::{ANY, Dialect, Kind, Node, Plan};
 use super::scan::{Scanner, Token};
+use crate::intern::intern;
 use crate::limits::{JSON_FILLED_PER_BYTE_MAX, VALUE_DEPTH_MAX};
 use crate::{Decimal, ErrorKind, FormatError, Value};
 use base64::Engine;
@@ -211,8 +212,11 @@ impl<'a, 'text> Reader<'a, 'text> {
         let mut more = self.scanner.open(b'}', depth)?;
         while more {
             let key = self.scanner.key()?;
+            // The keys of inner objects are often ids, which would fill the table.
+            let name = if depth == 0 { intern(&key) } else { None };
+            let name = Value::String(name.unwrap_or_else(|| self.share(key)));
             let value = self.value(values, depth + 1).map_err(|it| it.at_index(entries.len()))?;
-            entries.push((Value::String(self.share(key)), value));
+            entries.push((name, value));
             more = self.scanner.more(b'}')?;
         }
         Ok(Value::Map(without_repeats(entries)))
