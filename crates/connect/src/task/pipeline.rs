@@ -270,18 +270,18 @@ impl Pipeline {
         Ok(())
     }
 
-    /// `topic` is the record's own, as a text that the records share.
+    /// Fills a record that has only its topic. A record is too large to be returned cheaply.
     pub(super) async fn decode(
         &mut self,
-        topic: &ByteString,
         raw: &headwater_consumer::Record,
-    ) -> Result<Record, Fault> {
+        record: &mut Record,
+    ) -> Result<(), Fault> {
+        let topic = &record.topic;
         for step in [&mut self.key, &mut self.value] {
             step.converter.read_headers(raw.headers().map(|it| (it.key, it.value)));
         }
         let (key, value) = raw.clone().into_parts();
-        let has_value_bytes = value.is_some();
-        let key = match self.key.converter.decode(topic, key.as_ref()).await {
+        record.key = match self.key.converter.decode(topic, key.as_ref()).await {
             Ok(key) => key,
             Err(error) => {
                 // The box keeps the future of each record small.
@@ -290,15 +290,15 @@ impl Pipeline {
                 return Err(self.key.fault(&error));
             }
         };
-        let value = self.value.converter.decode(topic, value.as_ref()).await;
-        let value = value.map_err(|error| self.value.fault(&error))?;
-        let mut record = Record::new(topic.clone(), key, value);
+        let decoded = self.value.converter.decode(topic, value.as_ref()).await;
+        record.value = decoded.map_err(|error| self.value.fault(&error))?;
         if let Some(keys) = &mut self.keys {
-            record.has_value_bytes = has_value_bytes;
+            record.has_value_bytes = value.is_some();
             if let Value::Bytes(key) = &record.key.value {
                 record.decoded_key = keys.decode(topic, key).await;
             }
         }
+        record.headers.clear();
         for header in raw.headers() {
             let name = lossy_utf8(header.key);
             let bytes = header.value.map(Bytes::copy_from_slice);
@@ -309,7 +309,7 @@ impl Pipeline {
         record.partition = Some(raw.partition());
         record.timestamp = Some(raw.timestamp()).filter(|it| *it >= 0);
         record.origin = Some(Origin::new(topic.clone(), raw.partition(), raw.offset()));
-        Ok(record)
+        Ok(())
     }
 }
 

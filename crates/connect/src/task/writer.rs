@@ -8,7 +8,7 @@ use super::supervisor::Usage;
 use super::tolerance::{DeadLetters, Retries, Tolerance};
 use crate::connector_config::CLASS;
 use headwater_connector::{
-    ByteString, Checkpoints, Error, Record, Rejected, Reporter, SinkTask, async_trait,
+    ByteString, Checkpoints, Data, Error, Record, Rejected, Reporter, SinkTask, async_trait,
 };
 use headwater_consumer::{Checkpoint, Record as Raw, TopicIdentity, TopicPartition};
 use headwater_formats::internal::intern;
@@ -81,7 +81,8 @@ impl Writer<'_> {
         raws: &'r [Raw],
         records_max: usize,
     ) -> Result<Option<(&'r [Raw], Error)>, Error> {
-        let (mut records, mut origins) = (Vec::with_capacity(raws.len()), Vec::new());
+        let (mut records, mut origins) =
+            (Vec::with_capacity(raws.len()), Vec::with_capacity(raws.len()));
         let (mut topic, mut failure) = (ByteString::new(), None);
         let mut series = self.series(raws).into_iter();
         let (mut previous, mut checkpoints) = (None, None);
@@ -98,22 +99,35 @@ impl Writer<'_> {
                     self.usage.note(self.tolerance.task, &topic);
                 }
             }
+            let mut record = Record::new(topic.clone(), Data::NULL, Data::NULL);
             let mut retries = Retries::default();
             let decoded = loop {
-                match self.pipeline.decode(&topic, raw).await {
+                match self.pipeline.decode(raw, &mut record).await {
                     Err(it) if it.is_transient => self.tolerance.retry(&it, &mut retries).await?,
                     decoded => break decoded,
                 }
             };
-            match decoded.and_then(|record| self.pipeline.transform(record)) {
-                Ok(Some(mut record)) => {
-                    if let Some(checkpoints) = checkpoints.clone() {
-                        record.origin = record.origin.map(|it| it.with_checkpoints(checkpoints));
-                    }
+            let outcome = match decoded {
+                Ok(()) if self.pipeline.has_transforms() => {
+                    self.pipeline.transform(record).map(|kept| records.extend(kept))
+                }
+                Ok(()) => {
                     records.push(record);
+                    Ok(())
+                }
+                failed => failed,
+            };
+            match outcome {
+                Ok(()) => {
+                    // A transform may have dropped the record.
+                    let Some(Record { origin, .. }) = records.get_mut(origins.len()) else {
+                        continue;
+                    };
+                    if let Some(checkpoints) = checkpoints.clone() {
+                        *origin = origin.take().map(|it| it.with_checkpoints(checkpoints));
+                    }
                     origins.push(raw);
                 }
-                Ok(None) => {}
                 Err(fault) => {
                     if let Err(error) = self.letters.reject(raw, &fault).await? {
                         failure = Some((raws.get(index..).unwrap_or_default(), error));

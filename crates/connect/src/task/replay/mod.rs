@@ -20,8 +20,8 @@ use headwater_client::admin::ListGroupOffsets;
 use headwater_client::{AdminClient, ErrorCode, TopicId};
 use headwater_connector::internal::{DeadLetter, Replay, Replayed};
 use headwater_connector::{
-    ByteString, Error, Json, Origin, Progress, Properties, Record, Sink, SinkContext, SinkPosition,
-    TopicPartition, json,
+    ByteString, Data, Error, Json, Origin, Progress, Properties, Record, Sink, SinkContext,
+    SinkPosition, TopicPartition, json,
 };
 use headwater_consumer::Record as Raw;
 use headwater_operations::internal::iceberg::{
@@ -218,10 +218,11 @@ impl<'a> Run<'a> {
         headers: usize,
         (partition, offset, timestamp): (i32, i64, Option<i64>),
     ) -> Result<Result<Record, String>, Error> {
-        Ok(match self.pipeline.decode(&self.topic, raw).await {
+        let mut record = Record::new(self.topic.clone(), Data::NULL, Data::NULL);
+        Ok(match self.pipeline.decode(raw, &mut record).await {
             Err(fault) if fault.is_transient => return Err(Error::transient(fault.message)),
             Err(fault) => Err(fault.message),
-            Ok(mut record) => {
+            Ok(()) => {
                 record.headers.truncate(headers);
                 (record.partition, record.timestamp) = (Some(partition), timestamp);
                 record.origin = Some(Origin::new(self.topic.clone(), partition, offset));
