@@ -10,16 +10,22 @@ use serde_json::{Value, json};
 use std::net::TcpListener;
 use std::process::Command;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 const AUTHORIZER: &str =
     "--set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// Ports that stay reserved, and on which a broker can listen.
 fn consecutive_ports(count: u16) -> Vec<Port> {
+    // `Port::bind` would share a port that another test has reserved. A socket without SO_REUSEADDR does not.
+    let reserve = |number: u16| {
+        TcpSocket::new_v4().unwrap().bind(([127, 0, 0, 1], number).into()).ok()?;
+        Port::bind(number).ok()
+    };
     let attempt = || {
         let first = Port::take().unwrap();
         let number = first.number;
-        let others = (1..count).map(|it| Port::bind(number.checked_add(it)?).ok());
+        let others = (1..count).map(|it| reserve(number.checked_add(it)?));
         std::iter::once(Some(first)).chain(others).collect::<Option<Vec<_>>>()
     };
     std::iter::repeat_with(attempt).flatten().next().unwrap()
