@@ -247,6 +247,7 @@ impl Positions {
                     .filter(|it| it.next >= 0)
                     .map(|it| of_sink(it, scope, origin)),
                 is_empty: own.get(&named(partition)) == Some(&SinkPosition::missing()),
+                stores_gaps: self.only_topic.is_some(),
                 group: groups.get(partition).map(|it| of_group(it, scope, origin)),
                 earlier: memory.committed.get(partition).map(|it| Stored::new(it.next, Some(*it))),
                 truncated: memory.truncated.get(partition).copied(),

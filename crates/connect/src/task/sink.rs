@@ -402,9 +402,7 @@ impl Run<'_> {
             let next = next?.min(self.unflushed.get(&partition).copied().unwrap_or(i64::MAX));
             // The next start compares the times of two marks.
             let time_ms = now_ms().max(mark.time_ms.saturating_add(1));
-            // A topic's table also stores the offsets without a row. After a rollback it must pass them again.
-            let taken = if self.writer.gaps.is_some() { next } else { mark.taken.min(next) };
-            let new = Mark { next, taken, time_ms, ..mark };
+            let new = Mark { next, taken: mark.taken.min(next), time_ms, ..mark };
             (next != mark.next).then_some((partition, new))
         };
         let moved: Marks = nexts.into_iter().filter_map(moved).collect();

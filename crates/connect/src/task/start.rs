@@ -46,6 +46,8 @@ pub(super) struct Facts {
     pub own: Option<Stored>,
     /// The sink has none of the partition's records.
     pub is_empty: bool,
+    /// The sink also stores the offsets that it skips, as a topic's table does.
+    pub stores_gaps: bool,
     pub group: Option<Stored>,
     /// This task's last commit. A recreated topic or a restore takes it away from the group.
     pub earlier: Option<Stored>,
@@ -237,7 +239,9 @@ impl Facts {
             // An earlier release has committed it, after it had read the records that are gone now.
             None => own.next < self.log.start,
         };
-        if !(is_valid && has_only_skipped && own.next < group.next) {
+        // A rollback has taken those gaps away, so the sink must pass their offsets again.
+        let lacks_gaps = self.stores_gaps && own.mark.is_some() && self.log.start < group.next;
+        if !(is_valid && has_only_skipped && own.next < group.next) || lacks_gaps {
             let overrides_group = group.mark.is_none() && group.next < own.next;
             return Choice { overrides_group, ..choice };
         }
@@ -310,6 +314,7 @@ mod tests {
             default,
             own,
             is_empty: false,
+            stores_gaps: false,
             group,
             earlier,
             truncated,
@@ -320,6 +325,15 @@ mod tests {
 
     fn outcome(facts: Facts) -> (i64, StartReason) {
         facts.decide().map(|it| (it.mark.next, it.reason)).unwrap()
+    }
+
+    #[test]
+    fn a_table_passes_the_skipped_offsets_again_that_it_has_not_stored() {
+        for (own, end, expected) in [(at(50), 60, 50), (plain(50), 60, 60), (at(5), 8, 10)] {
+            let group = marked(end, |it| it.taken = own.unwrap().next);
+            let start = Facts { stores_gaps: true, ..facts(own, group) }.decide().unwrap();
+            assert_eq!((start.mark.next, start.expired.start), (expected, end.min(10)));
+        }
     }
 
     #[test]
