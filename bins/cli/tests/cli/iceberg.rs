@@ -235,6 +235,32 @@ async fn a_gap_returns_after_a_rollback_of_the_commit_that_stored_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replay_creates_the_table_of_a_topic_that_had_only_dead_letters() {
+    let lake = Lake::start().await;
+    lake.ok("topic create orders --partitions 1 -c headwater.iceberg.mode=value_json");
+    assert_eq!(lake.run("produce orders", &"no JSON\n".repeat(10)).0, 0);
+    until(json!(10), async || lake.status("orders")["dead_letters"].clone()).await;
+    lake.ok("config alter --topic orders --set headwater.iceberg.mode=key_value");
+    until(0, async || lake.run("iceberg replay orders", "").0).await;
+    let (code, report) = lake.json("iceberg verify orders");
+    assert_eq!((code, &report["rows"], &report["gaps"]), (0, &json!(10), &json!([])), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_rows_within_an_accepted_merged_gap_are_filled_after_their_file_is_lost() {
+    let lake = Lake::start().await;
+    lake.create("orders", "").await;
+    assert_eq!(lake.run("produce orders", &"no JSON\n{\"id\":1}\n".repeat(1100)).0, 0);
+    lake.await_rows("orders", 1110).await;
+    lake.ok("iceberg verify orders --accept --execute");
+    let gaps = lake.json("iceberg verify orders").1["gaps"].clone();
+    assert!(gaps.as_array().unwrap().iter().any(|it| it["is_merged"] == true));
+    std::fs::remove_dir_all(lake.directory.path().join("lake/headwater/orders/data")).unwrap();
+    let report = lake.json("iceberg verify orders --fill --execute").1;
+    assert_eq!(report["filled"], 1110);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_file_is_named_and_its_rows_are_filled() {
     let lake = Lake::start().await;
     lake.create("orders", "").await;

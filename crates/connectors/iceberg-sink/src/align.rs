@@ -217,6 +217,8 @@ pub(crate) async fn find_external(
     if others.is_empty() {
         return Ok(BTreeMap::new());
     }
+    // Each start searches again, so a damaged file must not stop a cluster that has taken the table over.
+    let is_forced = is_forced || !own.clone().into_positions().is_empty();
     let mut offsets = find(table, shared, context, &BTreeMap::new(), is_forced).await?;
     offsets.retain(|partition, next| {
         let key = key_of(shared, *partition);

@@ -249,9 +249,9 @@ impl<'a> Verification<'a> {
         let Part { partition, generation, .. } = *part;
         let known = self.before.gaps.within(partition, generation, offsets.clone());
         let mut next = offsets.start;
-        for (start, end) in
-            known.iter().map(|it| (it.start, it.end)).chain([(offsets.end, offsets.end)])
-        {
+        // A damaged file may have had rows within a merged gap.
+        let exact = known.iter().filter(|it| !it.is_merged);
+        for (start, end) in exact.map(|it| (it.start, it.end)).chain([(offsets.end, offsets.end)]) {
             let new = Gap::new(partition, generation, next..start, Reason::DamagedFile);
             for (file, _) in &self.found.damaged {
                 new.clip(exclusive(&file.offsets))
@@ -304,6 +304,8 @@ impl<'a> Verification<'a> {
             let is_damaged = self.is_damaged(offset);
             let reason = if is_damaged { Reason::DamagedFile } else { Reason::Unknown };
             let known = self.before.gaps.within(partition, generation, offsets.clone()).pop();
+            // Whoever has accepted a merged gap has not given up the rows within it.
+            let known = known.filter(|it| !(is_damaged && it.is_merged));
             let gap = known.unwrap_or(Gap::new(partition, generation, offsets, reason));
             self.found.explained += u64::from(is_damaged && gap.reason == Reason::DamagedFile);
             self.found.fillable += u64::from(!gap.is_accepted);
