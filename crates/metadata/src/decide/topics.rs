@@ -59,6 +59,7 @@ pub(super) fn create(
         results.push(match result {
             Err(error) => Err(error),
             Ok(plan) => {
+                dead_letters::mark_early(out, &topic.name)?;
                 dead_letters::mark(out, &topic.name)?;
                 Ok(emit_topic(out, topic, plan, context)?)
             }

@@ -13,16 +13,21 @@ use headwater_security::acl::derived::{
     dead_letters_of, early_mark_of, mark_of, topic_of_dead_letters,
 };
 
+/// Call it for a topic that starts empty. A mirror or a restore may bring the dead letters of a deleted topic.
+pub(in crate::decide) fn mark_early(out: &mut Emitter, topic: &str) -> Result<(), CommandError> {
+    let is_early =
+        topic_of_dead_letters(topic).is_some_and(|it| out.image().topic_named(it).is_none());
+    let early = early_mark_of(topic).filter(|_| is_early && !out.image().acls().is_empty());
+    match early.map(|it| create_acl(out.image(), &it)) {
+        Some(Ok(Some(record))) => emit(out, &record),
+        _ => Ok(()),
+    }
+}
+
 /// Call it for a new topic.
 pub(in crate::decide) fn mark(out: &mut Emitter, topic: &str) -> Result<(), CommandError> {
     if out.image().acls().is_empty() {
         return Ok(());
-    }
-    let is_early =
-        topic_of_dead_letters(topic).is_some_and(|it| out.image().topic_named(it).is_none());
-    let early = early_mark_of(topic).filter(|_| is_early);
-    if let Some(Ok(Some(record))) = early.map(|it| create_acl(out.image(), &it)) {
-        emit(out, &record)?;
     }
     let name = dead_letters_of(topic);
     if let Some(early) = early_mark_of(&name).filter(|it| out.image().acls().contains(it)) {

@@ -109,6 +109,8 @@ fn only_another_topics_dead_letters_are_marked() {
         ("letters", &["Headwater:awaits-topic"][..]),
         ("letters create", &[]),
         ("letters mirror", &[]),
+        ("mirror mirror-letters", &[]),
+        ("mirror-letters create", &["Headwater:recreated"]),
         ("create letters delete", &[]),
         ("create letters delete return", &[]),
         ("create letters delete create", &["Headwater:recreated"]),
@@ -123,6 +125,15 @@ fn only_another_topics_dead_letters_are_marked() {
             match step {
                 "letters" => create(&mut cluster, "orders.iceberg-dlq"),
                 "create" => create(&mut cluster, "orders"),
+                "mirror-letters" => {
+                    let topic = NewTopic { partitions: 1, ..new_topic("orders.iceberg-dlq") };
+                    let change = MirrorChange::AddTopics(vec![SourceTopic {
+                        topic,
+                        source_id: Uuid([78; 16]),
+                        epoch: LeaderEpoch(40),
+                    }]);
+                    assert_eq!(run(&mut cluster, change), Ok(vec![ErrorCode::None]));
+                }
                 "delete" => {
                     deleted = cluster.image.topic_named("orders").unwrap().id;
                     delete_orders(&mut cluster).unwrap();
