@@ -23,7 +23,7 @@ struct Life {
 struct Cost {
     bytes: u64,
     largest_bytes: u64,
-    cpu_ms: u64,
+    cpu: Duration,
 }
 
 impl Life {
@@ -42,10 +42,10 @@ impl Life {
     async fn run(&mut self, clock: &Clock, commits: i64, interval_ms: i64, cost: &mut Cost) {
         for _ in 0..commits {
             clock.advance(interval_ms);
-            let (record, before_ms) = (timed(self.next, clock.now_ms()), cpu_ms());
+            let (record, before) = (timed(self.next, clock.now_ms()), process_cpu());
             assert!(write(&mut self.writer.task, &[record]).await.unwrap().is_empty());
             self.writer.settle().await.unwrap();
-            cost.cpu_ms += cpu_ms() - before_ms;
+            cost.cpu += process_cpu() - before;
             let bytes = self.note_files(interval_ms);
             (cost.bytes, cost.largest_bytes) = (cost.bytes + bytes, cost.largest_bytes.max(bytes));
             self.next += 1;
@@ -75,11 +75,8 @@ impl Life {
     }
 }
 
-/// The CPU time of this process. It is 0 outside Linux.
-fn cpu_ms() -> u64 {
-    let text = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let ticks = text.rsplit(')').next().unwrap().split_whitespace().skip(11).take(2);
-    ticks.map(|it| it.parse::<u64>().unwrap() * 10).sum()
+fn process_cpu() -> Duration {
+    rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime).try_into().unwrap()
 }
 
 /// `ICEBERG_HOURS=120` runs five days, and `ICEBERG_DAYS=3650` begins with as many partitions. The CPU figures count
@@ -106,14 +103,16 @@ async fn an_old_tables_commit_writes_at_most_300_kb() {
     }
     let (second, last) = (&costs[1], costs.last().unwrap());
     for (name, cost) in [("a new table".to_owned(), &new), (format!("hour {hours}"), last)] {
-        let (bytes, cpu_ms) =
-            (cost.bytes as i64 / COMMITS_AN_HOUR, cost.cpu_ms as f64 / COMMITS_AN_HOUR as f64);
+        let (bytes, cpu_ms) = (
+            cost.bytes as i64 / COMMITS_AN_HOUR,
+            cost.cpu.as_secs_f64() * 1e3 / COMMITS_AN_HOUR as f64,
+        );
         println!(
             "{name}: a commit writes {bytes} bytes, at most {}, in {cpu_ms:.1} ms of CPU",
             cost.largest_bytes
         );
     }
-    println!("the old table needs {:.2} times the CPU", last.cpu_ms as f64 / new.cpu_ms as f64);
+    println!("the old table needs {:.2} times the CPU", last.cpu.div_duration_f64(new.cpu));
     assert!(last.bytes <= COMMIT_BYTES_MAX * COMMITS_AN_HOUR as u64, "{last:?}");
     assert!(last.bytes * 100 <= second.bytes * 110, "{costs:?}");
     assert!(life.count("snapshots") as i64 <= COMMITS_AN_HOUR + 15);
