@@ -250,14 +250,19 @@ async fn a_replay_creates_the_table_of_a_topic_that_had_only_dead_letters() {
 async fn the_rows_within_an_accepted_merged_gap_are_filled_after_their_file_is_lost() {
     let lake = Lake::start().await;
     lake.create("orders", "").await;
-    assert_eq!(lake.run("produce orders", &"no JSON\n{\"id\":1}\n".repeat(1100)).0, 0);
-    lake.await_rows("orders", 1110).await;
+    assert_eq!(lake.run("produce orders", &"no JSON\n{\"id\":1}\n".repeat(200)).0, 0);
+    lake.await_rows("orders", 210).await;
+    let data = lake.directory.path().join("lake/headwater/orders/data");
+    let first_files = Vec::from_iter(std::fs::read_dir(data).unwrap().map(|it| it.unwrap().path()));
+    // These gaps are further apart, so the earlier ones are merged.
+    assert_eq!(lake.run("produce orders", &"{\"id\":2}\n{\"id\":3}\nno JSON\n".repeat(900)).0, 0);
+    lake.await_rows("orders", 2010).await;
     lake.ok("iceberg verify orders --accept --execute");
     let gaps = lake.json("iceberg verify orders").1["gaps"].clone();
     assert!(gaps.as_array().unwrap().iter().any(|it| it["is_merged"] == true));
-    std::fs::remove_dir_all(lake.directory.path().join("lake/headwater/orders/data")).unwrap();
+    first_files.iter().for_each(|it| std::fs::remove_file(it).unwrap());
     let report = lake.json("iceberg verify orders --fill --execute").1;
-    assert_eq!(report["filled"], 1110);
+    assert_eq!(report["filled"], 210);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
