@@ -130,17 +130,19 @@ WHERE {conditions}"
     /// The expression that is equal for the rows of one key.
     ///
     /// A row lacks its canonical key if it is older than that column, or if the registry was down. It then takes that of
-    /// a row with the same bytes, or else with the same bytes after the schema.
+    /// a row with the same bytes. A change event may also take that of a row with the same bytes after the schema.
     fn key(&self) -> String {
         let content = format!("regexp_replace(hex(_kafka.key), '{SCHEMA_PATTERN}', '')");
         if self.kafka.child(CANONICAL_KEY).is_some() {
             let key = format!("{KAFKA_COLUMN}.{CANONICAL_KEY}");
             // Outside CDC, another schema may be another type of key.
-            let undecoded = if self.is_cdc() { &content } else { "hex(_kafka.key)" };
+            let undecoded = match self.is_cdc() {
+                true => format!("hex(max({key}) OVER (PARTITION BY {content})),\n      {content}"),
+                false => "hex(_kafka.key)".to_owned(),
+            };
             format!(
                 "coalesce(hex({key}),
       hex(max({key}) OVER (PARTITION BY _kafka.key)),
-      hex(max({key}) OVER (PARTITION BY {content})),
       {undecoded})"
             )
         } else if self.kafka.child(GENERATION).is_none() && self.operation().is_some() {
