@@ -192,7 +192,7 @@ impl Faults {
     /// Lists the removal of a member that a fault has left behind, unless that fault's test is over.
     pub fn record_removal(&self, cause: Cause, text: String) {
         let mut state = self.state.lock();
-        if cause.may_expel && cause.epoch == state.epoch {
+        if cause.epoch == state.epoch {
             state.journal.add_seeded(Kind::ExpelMember.name(), text);
         } else {
             tracing::info!(text, "removed a member");
@@ -333,7 +333,7 @@ mod tests {
     use clap::FromArgMatches;
 
     #[test]
-    fn a_removal_counts_only_in_the_test_of_its_fault_and_with_its_kind() {
+    fn a_removal_counts_only_in_the_test_of_its_fault() {
         let matches = crate::options::command().get_matches_from(["", "--faults", "7"]);
         let options = Options::from_arg_matches(&matches).unwrap();
         let faults = Faults::new(&options, std::sync::mpsc::channel().0).unwrap();
@@ -348,7 +348,7 @@ mod tests {
         };
         let (earlier, current) = (begin("all"), begin("all"));
         assert!(!is_listed(earlier) && is_listed(current));
-        assert!(!is_listed(begin("all,-expel_member")));
-        assert_eq!(faults.summary().unwrap(), "1 of 3 tests met a fault of seed 7");
+        assert!(is_listed(begin("all,-expel_member")));
+        assert_eq!(faults.summary().unwrap(), "2 of 3 tests met a fault of seed 7");
     }
 }

@@ -9,6 +9,10 @@ use std::time::{Duration, Instant};
 /// Clients send a heartbeat every 3 s by default, or every 5 s with the consumer protocol.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 
+/// Without the kind `expel_member`, a member may be silent so much longer, because it may only be slow. That is still
+/// far less than the usual session timeouts of 30 and 45 s.
+const SLOWNESS_MAX: Duration = Duration::from_secs(9);
+
 /// A member has recovered if it reaches its coordinator this long after the fault. An earlier request proves less:
 /// librdkafka may reach the next coordinator, and still close without leaving.
 const RECOVERY: Duration = Duration::from_secs(10);
@@ -33,7 +37,7 @@ pub(crate) enum Sign {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Cause {
     pub epoch: u64,
-    /// Whether its kinds include `expel_member`. If not, a silent member stays, because it may only be slow.
+    /// Whether its kinds include `expel_member`.
     pub may_expel: bool,
 }
 
@@ -105,14 +109,20 @@ impl Watch {
         let mut gone = Vec::new();
         self.0.retain(|member, (state, cause)| match *state {
             State::Disturbed { .. } => true,
-            State::Recovering { due: Some(due), .. } if now < due => true,
-            State::Recovering { until, due } if due.is_none() || !cause.may_expel => now < until,
+            State::Recovering { until, due: None } => now < until,
+            State::Recovering { due: Some(due), .. } if now < due + cause.patience() => true,
             State::Recovering { .. } | State::Left => {
                 gone.push((member.clone(), *cause));
                 false
             }
         });
         gone
+    }
+}
+
+impl Cause {
+    fn patience(self) -> Duration {
+        if self.may_expel { Duration::ZERO } else { SLOWNESS_MAX }
     }
 }
 
@@ -172,10 +182,10 @@ mod tests {
     }
 
     #[test]
-    fn without_the_kind_only_a_member_that_tries_to_leave_is_gone() {
+    fn without_the_kind_a_member_may_be_silent_for_longer() {
         let cause = Cause { epoch: 2, may_expel: false };
-        assert_eq!(gone_after(cause, &[]), None);
-        assert_eq!(gone_after(cause, &[(13, AtCoordinator)]), None);
+        assert_eq!(gone_after(cause, &[]), Some(25));
+        assert_eq!(gone_after(cause, &[(24, AtCoordinator)]), None);
         assert_eq!(gone_after(cause, &[(18, Leaves)]), Some(18));
     }
 }
