@@ -3,6 +3,7 @@
 import asyncio
 import json
 import socket
+import struct
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -124,15 +125,24 @@ def test_a_member_that_cannot_leave_after_a_fault_is_removed(kafka: Cluster, pro
         assert "did not return after a fault" in removed.text and removed.at_ms - moved.at_ms < SESSION_TIMEOUT_MS / 2
 
 
+def metadata_error(cluster: Cluster) -> int:
+    """Sends one request of version 1. librdkafka would repeat it when it drops its bootstrap connection."""
+    host, port = cluster.bootstrap_servers.rsplit(":", 1)
+    name = struct.pack(">h", len(TOPIC)) + TOPIC.encode()
+    request = struct.pack(">hhih4si", 3, 1, 0, 4, b"test", 1) + name
+    with socket.create_connection((host, int(port)), PATIENCE_S) as connection, connection.makefile("rb") as stream:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        response = stream.read(int.from_bytes(stream.read(4), "big"))
+    return int.from_bytes(response[:response.index(name)][-2:], "big")
+
+
 @pytest.mark.parametrize(("options", "is_known"), [
     ({}, True), ({"auto_topics": "kafka"}, False), ({"faults": 7}, False), ({"faults": 7, "auto_topics": "instant"}, True),
 ])
 def test_the_first_metadata_response_lacks_a_new_topic_as_in_kafka(options: dict[str, object], is_known: bool) -> None:
     with Cluster(**options) as cluster:
-        producer = new_producer(cluster)
-        error = producer.list_topics(TOPIC, PATIENCE_S).topics[TOPIC].error
-        assert (error and error.code()) == (None if is_known else KafkaError.UNKNOWN_TOPIC_OR_PART)
-        eventually(lambda: producer.list_topics(TOPIC, PATIENCE_S).topics[TOPIC].partitions)
+        assert metadata_error(cluster) == (0 if is_known else KafkaError.UNKNOWN_TOPIC_OR_PART)
+        eventually(lambda: metadata_error(cluster) == 0)
 
 
 @pytest.mark.kafka(brokers=3, settings={"default.replication.factor": 1})
