@@ -29,6 +29,7 @@ pub(crate) fn key_of(shared: &Shared, partition: i32) -> TopicPartition {
 }
 
 /// The first offset of each partition that the table lacks. `ends` has the offsets from which partitions went back.
+/// `limits` has the log's ends when it first lacked records of the table. They count only where retention has left no proof.
 ///
 /// A missing or damaged file is an error unless `is_forced`, because only its rows can tell which records it has.
 pub(crate) async fn find(
@@ -36,6 +37,7 @@ pub(crate) async fn find(
     shared: &Shared,
     context: &SinkContext,
     ends: &BTreeMap<i32, i64>,
+    limits: &BTreeMap<i32, i64>,
     is_forced: bool,
 ) -> Result<BTreeMap<i32, i64>, Error> {
     let (source, mut found) = (source(context)?, BTreeMap::new());
@@ -65,6 +67,11 @@ pub(crate) async fn find(
                  `headwater iceberg take-over {} --force --execute`",
                 file.location, shared.config.topic
             )));
+        }
+        let has_proof = last.is_some() || lower > log.start;
+        if let Some(limit) = limits.get(&partition).filter(|it| !has_proof && **it < lower) {
+            found.insert(partition, *limit);
+            continue;
         }
         let rest = last.map_or(lower, |it| it + 1)..end;
         found.insert(
@@ -219,7 +226,8 @@ pub(crate) async fn find_external(
     }
     // Each start searches again, so a damaged file must not stop a cluster that has taken the table over.
     let is_forced = is_forced || !own.clone().into_positions().is_empty();
-    let mut offsets = find(table, shared, context, &BTreeMap::new(), is_forced).await?;
+    let none = BTreeMap::new();
+    let mut offsets = find(table, shared, context, &none, &none, is_forced).await?;
     offsets.retain(|partition, next| {
         let key = key_of(shared, *partition);
         // A position without a checkpoint comes from a person.

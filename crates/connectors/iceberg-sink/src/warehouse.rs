@@ -6,6 +6,7 @@
 mod catalog;
 mod document;
 mod life;
+mod losses;
 mod owner;
 mod take_over;
 mod versions;

@@ -192,20 +192,31 @@ impl BuiltIn {
             positions.retain(|key, _| exists(key.1));
         }
         let ends = topics.ends(&Vec::from_iter(positions.keys().cloned())).await?;
+        let (mut reason, mut lost) = (None, Vec::new());
         for (key, stored) in positions {
-            let position = stored.for_worker();
-            let end = ends.get(&key).copied().filter(|it| *it < stored.next);
-            let lost_from = topics.divergence(&key, &position).await?.or(end);
+            let (position, end) = (stored.for_worker(), ends.get(&key).copied());
+            let lost_from = topics.divergence(&key, &position).await?;
+            let lost_from = lost_from.or(end.filter(|it| *it < stored.next));
             if lost_from.is_some() || topics.has_diverged(&key, &position).await? {
-                let (topic, partition) = key;
-                let from = lost_from.map(|it| format!(" from offset {it} on")).unwrap_or_default();
-                return Ok(Some(format!(
-                    "it has records of {topic}-{partition}{from} that this cluster lacks, so the cluster is a backup or \
-                     has lost records"
-                )));
+                reason.get_or_insert_with(|| self.lacks_records(key.1, lost_from));
+                lost.extend(end.map(|end| (stored, end)));
             }
         }
-        Ok(None)
+        if !lost.is_empty()
+            && let Err(error) = self.note_losses(table, &lost).await
+        {
+            tracing::warn!(%error, "the warehouse has no note that this cluster lacks records of a table");
+        }
+        Ok(reason)
+    }
+
+    pub(super) fn lacks_records(&self, partition: i32, from: Option<i64>) -> String {
+        let from = from.map(|it| format!(" from offset {it} on")).unwrap_or_default();
+        format!(
+            "it has records of {}-{partition}{from} that this cluster lacks, so the cluster is a backup or has lost \
+             records",
+            self.topic
+        )
     }
 
     /// The error is transient, because a deposed leader looks like a backup for a moment, and a request may follow.

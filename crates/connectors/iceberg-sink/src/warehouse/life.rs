@@ -39,7 +39,7 @@ impl Sign {
 /// The tags of a cluster's files, by name.
 pub(super) type Tags = BTreeMap<String, String>;
 
-fn digest(text: &str) -> String {
+pub(super) fn digest(text: &str) -> String {
     let hash = |seed| murmur3::murmur3_32_of_slice(text.as_bytes(), seed);
     format!("{:08x}{:08x}", hash(0), hash(1))
 }
@@ -145,7 +145,7 @@ impl Warehouse {
         Ok(files)
     }
 
-    fn beside(&self, name: &str) -> String {
+    pub(super) fn beside(&self, name: &str) -> String {
         format!("{}/{DIRECTORY}/{name}", self.root)
     }
 }

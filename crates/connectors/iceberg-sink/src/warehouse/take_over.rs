@@ -126,7 +126,13 @@ impl Claim<'_> {
             Err(_) => Owner::default(),
         };
         let standing = self.catalog.writer.standing(&owner);
-        let missing = self.catalog.missing_records(&owner, &table.metadata).await?;
+        let mut missing = self.catalog.missing_records(&owner, &table.metadata).await?;
+        if missing.is_none() {
+            let positions =
+                self.catalog.writer.to_prove(&owner, &table.metadata).unwrap_or_default();
+            let lost = self.catalog.noted_losses(&table.metadata, positions, self.source()).await?;
+            missing = lost.keys().next().map(|it| self.catalog.lacks_records(*it, None));
+        }
         let (is_behind, belongs) =
             (missing.is_some(), format!("it belongs to {}", owner.describe()));
         let reason = if standing == Standing::Owner { missing } else { Some(belongs) };
@@ -199,7 +205,10 @@ impl Claim<'_> {
         is_plan: bool,
     ) -> Result<std::collections::BTreeMap<i32, i64>, Error> {
         let is_forced = self.asked.is_some_and(|it| it.is_forced);
-        let offsets = align::find(table, self.shared, self.context, &owner.ends, is_forced).await?;
+        let positions = table.offsets().unwrap_or_default().into_positions();
+        let limits = self.catalog.noted_losses(&table.metadata, positions, self.source()).await?;
+        let offsets =
+            align::find(table, self.shared, self.context, &owner.ends, &limits, is_forced).await?;
         if is_plan {
             return Ok(offsets);
         }
@@ -208,6 +217,9 @@ impl Claim<'_> {
         self.catalog.token.store(0, Ordering::Relaxed);
         // Another task of this cluster may have been faster.
         stored.or_else(|error| table.check_ids(self.shared).map_err(|_| error))?;
+        if !limits.is_empty() {
+            self.catalog.forget_losses(&table.metadata).await;
+        }
         Ok(offsets)
     }
 

@@ -214,6 +214,31 @@ async fn a_cluster_keeps_its_table_when_it_moves_but_a_snapshot_of_its_disk_does
 }
 
 #[tokio::test]
+async fn a_backup_stays_refused_after_its_log_has_passed_the_table() {
+    #[derive(Debug)]
+    struct Numbered;
+    impl headwater_connector::Checkpoints for Numbered {
+        fn after(&self, offset: i64) -> Option<String> {
+            Some(offset.to_string())
+        }
+    }
+    let (lake, settings, primary) = filled(0..3).await;
+    let mut task = primary.worker.start(&settings, primary.context()).await.unwrap();
+    testing::open(&mut *task, &[("t".into(), 0)], StartReason::Continued).await.unwrap();
+    let mut records = Cluster { log: (0..4).collect(), ..primary }.records();
+    records[3].origin = records[3].origin.take().map(|it| it.with_checkpoints(Arc::new(Numbered)));
+    write(&mut task, &records).await.unwrap();
+
+    Cluster::new("primary", "p", 0..2).is_refused(&settings).await;
+    // This cluster cannot compare records, as after retention.
+    let grown = Cluster::new("primary", "p", [0, 1, 10, 11, 12]);
+    grown.is_refused(&settings).await;
+    assert_eq!(grown.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
+    grown.run(&settings).await.unwrap();
+    assert_ids(&table(&lake), [0, 1, 2, 3, 10, 11, 12]);
+}
+
+#[tokio::test]
 async fn a_request_is_void_once_the_owner_has_shown_life() {
     let (lake, settings, primary) = filled(0..3).await;
     let standby = Cluster::new("standby", "s", [0, 1, 10]).with_request("1");
