@@ -10,7 +10,7 @@ use crate::metadata::Metadata;
 use crate::store::READ_BYTES_MAX;
 use crate::table::{Shared, Table};
 use crate::{now_ms, random};
-use headwater_connector::{Error, Json, Properties, Topics, json};
+use headwater_connector::{Error, Json, Properties, TopicPartition, Topics, json};
 use serde::Deserialize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -198,7 +198,7 @@ impl BuiltIn {
             let lost_from = topics.divergence(&key, &position).await?;
             let lost_from = lost_from.or(end.filter(|it| *it < stored.next));
             if lost_from.is_some() || topics.has_diverged(&key, &position).await? {
-                reason.get_or_insert_with(|| self.lacks_records(key.1, lost_from));
+                reason.get_or_insert_with(|| Self::lacks_records(&key, lost_from));
                 lost.extend(end.map(|end| (stored, end)));
             }
         }
@@ -210,12 +210,11 @@ impl BuiltIn {
         Ok(reason)
     }
 
-    pub(super) fn lacks_records(&self, partition: i32, from: Option<i64>) -> String {
+    pub(super) fn lacks_records((topic, partition): &TopicPartition, from: Option<i64>) -> String {
         let from = from.map(|it| format!(" from offset {it} on")).unwrap_or_default();
         format!(
-            "it has records of {}-{partition}{from} that this cluster lacks, so the cluster is a backup or has lost \
-             records",
-            self.topic
+            "it has records of {topic}-{partition}{from} that this cluster lacks, so the cluster is a backup or has lost \
+             records"
         )
     }
 

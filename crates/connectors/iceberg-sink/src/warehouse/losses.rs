@@ -57,13 +57,13 @@ impl BuiltIn {
             return Ok(lost);
         }
         let logs = source.logs().await?;
-        for ((_, partition), position) in positions.iter().filter(|it| logs.contains_key(&it.0.1)) {
+        for ((_, partition), position) in positions {
+            let end = position.checkpoint.as_ref().and_then(|it| ends.get(it));
+            let Some((end, log)) = end.zip(logs.get(&partition)) else { continue };
             // A deposed leader looks like a backup for a moment, so a proof counts more than the file.
-            if let Some(end) = position.checkpoint.as_ref().and_then(|it| ends.get(it))
-                && !source.has_position(*partition, &position.for_worker()).await?
-            {
-                lost.insert(*partition, *end);
-            }
+            let is_proven = position.next <= log.end
+                && source.has_position(partition, &position.for_worker()).await?;
+            lost.extend((!is_proven).then_some((partition, *end)));
         }
         Ok(lost)
     }

@@ -131,7 +131,10 @@ impl Claim<'_> {
             let positions =
                 self.catalog.writer.to_prove(&owner, &table.metadata).unwrap_or_default();
             let lost = self.catalog.noted_losses(&table.metadata, positions, self.source()).await?;
-            missing = lost.keys().next().map(|it| self.catalog.lacks_records(*it, None));
+            missing = lost
+                .keys()
+                .next()
+                .map(|it| BuiltIn::lacks_records(&align::key_of(self.shared, *it), None));
         }
         let (is_behind, belongs) =
             (missing.is_some(), format!("it belongs to {}", owner.describe()));

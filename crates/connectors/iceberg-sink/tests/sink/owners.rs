@@ -198,9 +198,13 @@ async fn no_cluster_gets_a_table_without_a_request() {
     let staging = with(&settings, &[("headwater.iceberg.topic.id", "other")]);
     Cluster::new("primary", "staging", 10..15).is_refused(&staging).await;
     Cluster::new("primary", "backup", 0..5).is_refused(&settings).await;
-    Cluster::new("primary", "p", 0..1).is_refused(&settings).await;
     Cluster::new("restored", "r", 0..5).is_refused(&settings).await;
     assert!(before == files(lake.path()));
+    // A cluster that lacks records only adds its note of that.
+    Cluster::new("primary", "p", 0..1).is_refused(&settings).await;
+    let mut after = files(lake.path());
+    after.retain(|path, _| !path.to_str().unwrap().contains("/.headwater-owners/lost-"));
+    assert!(before == after);
 }
 
 #[tokio::test]
@@ -215,20 +219,7 @@ async fn a_cluster_keeps_its_table_when_it_moves_but_a_snapshot_of_its_disk_does
 
 #[tokio::test]
 async fn a_backup_stays_refused_after_its_log_has_passed_the_table() {
-    #[derive(Debug)]
-    struct Numbered;
-    impl headwater_connector::Checkpoints for Numbered {
-        fn after(&self, offset: i64) -> Option<String> {
-            Some(offset.to_string())
-        }
-    }
-    let (lake, settings, primary) = filled(0..3).await;
-    let mut task = primary.worker.start(&settings, primary.context()).await.unwrap();
-    testing::open(&mut *task, &[("t".into(), 0)], StartReason::Continued).await.unwrap();
-    let mut records = Cluster { log: (0..4).collect(), ..primary }.records();
-    records[3].origin = records[3].origin.take().map(|it| it.with_checkpoints(Arc::new(Numbered)));
-    write(&mut task, &records).await.unwrap();
-
+    let (lake, settings, _) = filled(0..4).await;
     Cluster::new("primary", "p", 0..2).is_refused(&settings).await;
     // This cluster cannot compare records, as after retention.
     let grown = Cluster::new("primary", "p", [0, 1, 10, 11, 12]);
