@@ -29,7 +29,7 @@ pub(crate) fn key_of(shared: &Shared, partition: i32) -> TopicPartition {
 }
 
 /// The first offset of each partition that the table lacks. `ends` has the offsets from which partitions went back.
-/// `limits` has the log's ends when it first lacked records of the table. They count only where retention has left no proof.
+/// `limits` has the offsets from which the log was seen to lack the table's records. They count only where retention has left no proof.
 ///
 /// A missing or damaged file is an error unless `is_forced`, because only its rows can tell which records it has.
 pub(crate) async fn find(

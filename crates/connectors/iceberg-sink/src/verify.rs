@@ -305,9 +305,11 @@ impl<'a> Verification<'a> {
             let reason = if is_damaged { Reason::DamagedFile } else { Reason::Unknown };
             let known = self.before.gaps.within(partition, generation, offsets.clone()).pop();
             // Whoever has accepted a merged gap has not given up the rows within it.
-            let known = known.filter(|it| !(is_damaged && it.is_merged));
+            let is_doubtful = is_damaged && known.is_some_and(|it| it.is_merged);
+            let known = known.filter(|_| !is_doubtful);
             let gap = known.unwrap_or(Gap::new(partition, generation, offsets, reason));
-            self.found.explained += u64::from(is_damaged && gap.reason == Reason::DamagedFile);
+            self.found.explained +=
+                u64::from(is_damaged && !is_doubtful && gap.reason == Reason::DamagedFile);
             self.found.fillable += u64::from(!gap.is_accepted);
             self.found.to_fill.add(Gap { generation: 0, reason: Reason::Unknown, ..gap });
             self.found.gaps.add(Gap { is_merged: false, ..gap });

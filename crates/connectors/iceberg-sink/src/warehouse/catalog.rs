@@ -180,30 +180,30 @@ impl BuiltIn {
         let Some(topics) = self.topics.as_ref().filter(|_| !positions.is_empty()) else {
             return Ok(None);
         };
+        let (mut reason, mut lost) = (None, Vec::new());
         if let Some(count) = topics.partitions(&self.topic).await? {
             let exists = |partition: i32| usize::try_from(partition).is_ok_and(|it| it < count);
             if let Some(((topic, partition), _)) =
                 positions.iter().find(|(key, it)| !exists(key.1) && it.next > 0)
             {
-                return Ok(Some(format!(
+                reason = Some(format!(
                     "it has records of {topic}-{partition}, which this cluster lacks, so the cluster is a backup"
-                )));
+                ));
             }
             positions.retain(|key, _| exists(key.1));
         }
         let ends = topics.ends(&Vec::from_iter(positions.keys().cloned())).await?;
-        let (mut reason, mut lost) = (None, Vec::new());
         for (key, stored) in positions {
             let (position, end) = (stored.for_worker(), ends.get(&key).copied());
             let lost_from = topics.divergence(&key, &position).await?;
             let lost_from = lost_from.or(end.filter(|it| *it < stored.next));
             if lost_from.is_some() || topics.has_diverged(&key, &position).await? {
                 reason.get_or_insert_with(|| Self::lacks_records(&key, lost_from));
-                lost.extend(end.map(|end| (stored, end)));
+                lost.extend(lost_from.or(end).map(|offset| (stored, offset)));
             }
         }
         if !lost.is_empty()
-            && let Err(error) = self.note_losses(table, &lost).await
+            && let Err(error) = self.note_losses(table, lost).await
         {
             tracing::warn!(%error, "the warehouse has no note that this cluster lacks records of a table");
         }
