@@ -304,7 +304,7 @@ impl<'a> Verification<'a> {
             let is_damaged = self.is_damaged(offset);
             let reason = if is_damaged { Reason::DamagedFile } else { Reason::Unknown };
             let known = self.before.gaps.within(partition, generation, offsets.clone()).pop();
-            // Whoever has accepted a merged gap has not given up the rows within it.
+            // The acceptance of a merged gap does not cover the rows within it.
             let is_doubtful = is_damaged && known.is_some_and(|it| it.is_merged);
             let known = known.filter(|_| !is_doubtful);
             let gap = known.unwrap_or(Gap::new(partition, generation, offsets, reason));
