@@ -10,6 +10,7 @@ use headwater_s3_sink::internal::explain;
 use object_store::aws::AmazonS3;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::{ListResult, ObjectStore, PutMode};
+use std::fs::Metadata;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -124,6 +125,20 @@ impl Objects for Store {
         Ok(self.sizes(directory, prefix).await?.into_iter().map(|it| it.0).collect())
     }
 
+    /// A bucket lists by a prefix. A local listing also reads the names of all manifests.
+    async fn is_last(&self, file: &str, tag: &str, next: &str) -> Result<bool, Error> {
+        let (Place::File(folders, file), Place::File(_, next)) =
+            (self.place(file).await?, self.place(next).await?)
+        else {
+            return Ok(false);
+        };
+        let look = move || {
+            folders.locate(&file)?;
+            Ok(if metadata_of(&next)?.is_some() { None } else { metadata_of(&file)? })
+        };
+        Ok(blocking(look).await?.is_some_and(|it| tag_of(&it) == tag))
+    }
+
     async fn read(&self, location: &str) -> Result<Option<Vec<u8>>, Error> {
         self.find(location).await
     }
@@ -179,21 +194,24 @@ fn describe_files(
     let mut files = Vec::new();
     for name in folders.names(directory)? {
         let Some(name) = Some(name?).filter(|it| it.starts_with(prefix)) else { continue };
-        let path = directory.join(&name);
-        match path.symlink_metadata() {
-            Ok(it) => files.push((
-                Listed {
-                    name,
-                    modified_ms: it.mtime().saturating_mul(1000),
-                    tag: format!("{} {} {} {}", it.ino(), it.len(), it.mtime(), it.mtime_nsec()),
-                },
-                it.len(),
-            )),
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(super::cannot_read(&path, &error)),
+        if let Some(it) = metadata_of(&directory.join(&name))? {
+            let modified_ms = it.mtime().saturating_mul(1000);
+            files.push((Listed { name, modified_ms, tag: tag_of(&it) }, it.len()));
         }
     }
     Ok(files)
+}
+
+fn metadata_of(path: &Path) -> Result<Option<Metadata>, Error> {
+    match path.symlink_metadata() {
+        Ok(it) => Ok(Some(it)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(super::cannot_read(path, &error)),
+    }
+}
+
+fn tag_of(file: &Metadata) -> String {
+    format!("{} {} {} {}", file.ino(), file.len(), file.mtime(), file.mtime_nsec())
 }
 
 /// Writes a temporary file durably, and lets `publish` give it its name.

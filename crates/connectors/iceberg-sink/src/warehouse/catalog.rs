@@ -53,17 +53,17 @@ impl BuiltIn {
         let cached = self.cached.lock().await.clone().filter(|it| it.metadata.location == location);
         let known = cached.as_ref().map(|it| &it.version);
         let Some(current) = self.warehouse.current(table, known).await? else { return Ok(None) };
-        let (number, version) = (current.version.number, current.version);
+        let version = current.version.clone();
         let loaded = match current.bytes {
             Some(bytes) => {
-                let metadata = self.warehouse.decode(table, number, &bytes)?;
+                let metadata = self.warehouse.decode(table, version.number, &bytes)?;
                 Some(Arc::new(Loaded { version, metadata }))
             }
             None => cached,
         };
         self.cached.lock().await.clone_from(&loaded);
         if !current.is_hinted {
-            versions.update_hint(number).await;
+            versions.update_hint(current.version).await;
         }
         Ok(loaded)
     }

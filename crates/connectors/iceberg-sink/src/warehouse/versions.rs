@@ -3,6 +3,8 @@
 //! Old versions are removed, so a slow writer may create one of them again. Therefore the current version is the
 //! highest one in a listing, and another listing confirms each read and each write. `version-hint.text` serves readers
 //! that open the table by its path. It may lag, but it is never ahead.
+//!
+//! Versions are removed oldest first. So a version is still current if it has no successor and its own file is unchanged.
 
 #[cfg(test)]
 mod tests;
@@ -37,6 +39,8 @@ pub(super) fn logged_count(ages_ms: impl Iterator<Item = i64>) -> usize {
 pub(crate) trait Objects: Sync {
     /// The files in a directory whose names begin with `prefix`.
     async fn describe(&self, directory: &str, prefix: &'static str) -> Result<Vec<Listed>, Error>;
+    /// Whether `next` is missing, and `file` has this tag after that. A store whose listings are cheap gives false.
+    async fn is_last(&self, file: &str, tag: &str, next: &str) -> Result<bool, Error>;
     async fn read(&self, location: &str) -> Result<Option<Vec<u8>>, Error>;
     /// Creates a file atomically. Returns false if it exists, or if another write of it is under way.
     async fn create(&self, location: &str, bytes: Bytes) -> Result<bool, Error>;
@@ -68,6 +72,10 @@ struct Listing {
 impl Listing {
     fn newest(&self) -> u64 {
         self.versions.keys().next_back().copied().unwrap_or(0)
+    }
+
+    fn current(&self) -> Option<Version> {
+        self.recent(self.newest())
     }
 
     /// The version of this number, if it is so recent that no writer can have removed it before.
@@ -108,6 +116,11 @@ impl Versions<'_> {
         for _ in 0..TRIES_MAX {
             let hint = self.objects.read(&self.hint()).await?;
             let hinted = hint.and_then(|it| str::from_utf8(&it).ok()?.trim().parse().ok());
+            if let Some(known) = known.filter(|it| hinted == Some(it.number))
+                && self.is_last(known).await?
+            {
+                return Ok(Some(Current { version: known.clone(), bytes: None, is_hinted: true }));
+            }
             let (hinted, listing) = (hinted.unwrap_or(0), self.list().await?);
             let number = listing.newest();
             if hinted > number {
@@ -115,7 +128,7 @@ impl Versions<'_> {
                     format!("{} is missing, but {} names it", self.location(hinted), self.hint());
                 continue;
             }
-            let Some(version) = listing.recent(number) else { return Ok(None) };
+            let Some(version) = listing.current() else { return Ok(None) };
             let (location, is_hinted) = (self.location(number), hinted == number);
             if number > 1 && !is_hinted && listing.recent(number - 1).is_none() {
                 problem = format!(
@@ -159,7 +172,7 @@ impl Versions<'_> {
         if !is_ours {
             return Ok(None);
         }
-        self.update_hint(listing.newest()).await;
+        self.update_hint(listing.current().unwrap_or_else(|| version.clone())).await;
         for file in listing.outdated() {
             if let Err(error) =
                 self.objects.remove(&format!("{}/{}", self.directory, file.name)).await
@@ -172,23 +185,31 @@ impl Versions<'_> {
     }
 
     /// A failure is only logged, because each load by a task repairs the hint.
-    pub async fn update_hint(&self, number: u64) {
-        if let Err(error) = self.write_hint(number).await {
+    pub async fn update_hint(&self, version: Version) {
+        if let Err(error) = self.write_hint(version).await {
             tracing::warn!(%error, "readers of the table's path see an earlier version");
         }
     }
 
-    async fn write_hint(&self, mut number: u64) -> Result<(), Error> {
+    async fn write_hint(&self, mut version: Version) -> Result<(), Error> {
         for _ in 0..TRIES_MAX {
-            self.objects.replace(&self.hint(), number.to_string().into()).await?;
+            self.objects.replace(&self.hint(), version.number.to_string().into()).await?;
             // This write may have replaced the hint of a later commit.
-            let newest = self.list().await?.newest();
-            if newest <= number {
+            if self.is_last(&version).await? {
                 break;
             }
-            number = newest;
+            match self.list().await?.current() {
+                Some(newest) if newest.number > version.number => version = newest,
+                _ => break,
+            }
         }
         Ok(())
+    }
+
+    /// After false, only a listing can tell.
+    async fn is_last(&self, Version { number, tag }: &Version) -> Result<bool, Error> {
+        let next = self.location(number.saturating_add(1));
+        self.objects.is_last(&self.location(*number), tag, &next).await
     }
 
     async fn list(&self) -> Result<Listing, Error> {

@@ -22,6 +22,9 @@ struct State {
     /// The commits with a certain outcome, and whether they were applied.
     answers: BTreeMap<u64, bool>,
     recreated: usize,
+    is_bucket: bool,
+    /// The versions that the writers have committed.
+    known: Vec<Version>,
 }
 
 impl State {
@@ -61,6 +64,13 @@ impl Objects for Faulty {
         Ok(self.request().await?.files.iter().map(listed).collect())
     }
 
+    async fn is_last(&self, file: &str, tag: &str, next: &str) -> Result<bool, Error> {
+        let has_next = self.request().await?.files.contains_key(next);
+        let state = self.request().await?;
+        let is_same = state.files.get(file).is_some_and(|it| it.1.to_string() == tag);
+        Ok(!state.is_bucket && !has_next && is_same)
+    }
+
     async fn read(&self, location: &str) -> Result<Option<Vec<u8>>, Error> {
         Ok(self.request().await?.files.get(location).map(|it| it.0.to_vec()))
     }
@@ -89,18 +99,21 @@ impl Objects for Faulty {
 async fn append(store: &Faulty, id: u64) -> Result<(), Error> {
     let versions = Versions { objects: store, directory: String::new() };
     let count = store.0.lock().firsts.len() as u64;
-    let (base, mut bytes) = match versions.current(None).await? {
+    let known = store.0.lock().known.iter().rev().nth([0, 0, 1, 12][id as usize % 4]).cloned();
+    let (base, mut bytes) = match versions.current(known.as_ref()).await? {
         Some(Current { version, bytes, .. }) => {
-            let bytes = bytes.unwrap();
-            assert_eq!(store.0.lock().firsts[&versions.location(version.number)], bytes);
-            (Some(version), bytes)
+            let first = store.0.lock().firsts[&versions.location(version.number)].to_vec();
+            assert!(bytes.map_or(known.as_ref() == Some(&version), |it| it == first));
+            (Some(version), first)
         }
         None => (None, Vec::new()),
     };
     assert!(base.as_ref().map_or(0, |it| it.number) >= count, "the version is outdated");
     bytes.extend(id.to_le_bytes());
-    let is_applied = versions.commit(base.as_ref(), bytes.into()).await?.is_some();
-    store.0.lock().answers.insert(id, is_applied);
+    let committed = versions.commit(base.as_ref(), bytes.into()).await?;
+    let mut state = store.0.lock();
+    state.answers.insert(id, committed.is_some());
+    state.known.extend(committed);
     Ok(())
 }
 
@@ -109,6 +122,7 @@ fn run(seed: u64) -> usize {
     let (store, mut random) = (Faulty::default(), SplitMix64::new(seed));
     let mut writers = [0, 1, 2].map(|id| (append(&store, id).boxed_local(), 0));
     let step_ms = if seed % 4 == 3 { 1 } else { AGE_MIN_MS };
+    store.0.lock().is_bucket = seed % 3 == 0;
     for step in 3..3000 {
         let mut state = store.0.lock();
         (state.fate, state.now_ms) = (random.draw() % 30, state.now_ms + step_ms);
