@@ -2,25 +2,29 @@
 
 use super::clock::{Clock, DAY_MS, HOUR_MS, MINUTE_MS};
 use super::*;
+use std::ffi::OsString;
 
 const BY_DAY: &str =
     "tables.record-layout=envelope tables.default-partition-by=day(_kafka.timestamp)";
 /// The default of a topic's table.
 const INTERVAL_MS: i64 = 30_000;
 const COMMITS_AN_HOUR: i64 = HOUR_MS / INTERVAL_MS;
+/// A table counts as new for so many commits.
+const YOUNG_COMMITS: i64 = 20;
 const COMMIT_BYTES_MAX: u64 = 300_000;
 
 /// A table that gets one row in each commit.
 struct Life {
     lake: Lake,
     writer: Writer,
-    files: BTreeSet<PathBuf>,
+    files: BTreeSet<OsString>,
     next: i64,
 }
 
 /// The cost of some commits with their maintenance.
 #[derive(Debug, Default)]
 struct Cost {
+    commits: u32,
     bytes: u64,
     largest_bytes: u64,
     cpu: Duration,
@@ -42,23 +46,29 @@ impl Life {
     async fn run(&mut self, clock: &Clock, commits: i64, interval_ms: i64, cost: &mut Cost) {
         for _ in 0..commits {
             clock.advance(interval_ms);
-            let (record, before) = (timed(self.next, clock.now_ms()), process_cpu());
-            assert!(write(&mut self.writer.task, &[record]).await.unwrap().is_empty());
-            self.writer.settle().await.unwrap();
-            cost.cpu += process_cpu() - before;
-            let bytes = self.note_files(interval_ms);
-            (cost.bytes, cost.largest_bytes) = (cost.bytes + bytes, cost.largest_bytes.max(bytes));
-            self.next += 1;
+            self.commit(clock, interval_ms, cost).await;
         }
+    }
+
+    async fn commit(&mut self, clock: &Clock, interval_ms: i64, cost: &mut Cost) {
+        let (record, before) = (timed(self.next, clock.now_ms()), process_cpu());
+        assert!(write(&mut self.writer.task, &[record]).await.unwrap().is_empty());
+        self.writer.settle().await.unwrap();
+        cost.cpu += process_cpu() - before;
+        let bytes = self.note_files(interval_ms);
+        (cost.bytes, cost.largest_bytes) = (cost.bytes + bytes, cost.largest_bytes.max(bytes));
+        (self.next, cost.commits) = (self.next + 1, cost.commits + 1);
     }
 
     /// Gives the size of the new metadata files. It also ages the earlier versions, because the store has its own clock.
     fn note_files(&mut self, interval_ms: i64) -> u64 {
         let (directory, mut bytes) = (self.lake.directory.join("metadata"), 0);
-        let all =
-            BTreeSet::from_iter(fs::read_dir(directory).unwrap().map(|it| it.unwrap().path()));
-        for path in &all {
-            if !self.files.contains(path) {
+        let all = BTreeSet::from_iter(
+            fs::read_dir(&directory).unwrap().map(|it| it.unwrap().file_name()),
+        );
+        for name in &all {
+            let path = directory.join(name);
+            if !self.files.contains(name) {
                 bytes += path.metadata().unwrap().len();
             } else if path.extension().is_some_and(|it| it == "json") {
                 let file = fs::File::open(path).unwrap();
@@ -79,8 +89,8 @@ fn process_cpu() -> Duration {
     rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime).try_into().unwrap()
 }
 
-/// `ICEBERG_HOURS=120` runs five days, and `ICEBERG_DAYS=3650` begins with as many partitions. The CPU figures count
-/// only if the test runs alone.
+/// `ICEBERG_HOURS=120` runs five days, and `ICEBERG_DAYS=3650` begins with as many partitions. The figures are those
+/// of the last tenth of the hours. The CPU times count only if the test runs alone.
 #[tokio::test]
 async fn an_old_tables_commit_writes_at_most_300_kb() {
     let number = |name, usual: i64| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
@@ -89,30 +99,37 @@ async fn an_old_tables_commit_writes_at_most_300_kb() {
     let pairs = if days > 0 { BY_DAY } else { "tables.record-layout=envelope" };
     let (mut life, mut costs) = (Life::new(Lake::new(pairs)).await, Vec::new());
     life.backfill(&clock, days).await;
-    for _ in 0..hours {
+    let (paired, mut new) = ((hours / 10).max(1), Cost::default());
+    for hour in 0..hours {
         let mut cost = Cost::default();
-        life.run(&clock, COMMITS_AN_HOUR, INTERVAL_MS, &mut cost).await;
+        for _ in 0..COMMITS_AN_HOUR / YOUNG_COMMITS {
+            if hour < hours - paired {
+                life.run(&clock, YOUNG_COMMITS, INTERVAL_MS, &mut cost).await;
+                continue;
+            }
+            // The old table takes turns with a new one, whose creation does not count.
+            let mut young = Life::new(Lake::new(pairs)).await;
+            young.commit(&clock, INTERVAL_MS, &mut Cost::default()).await;
+            for _ in 0..YOUNG_COMMITS {
+                life.run(&clock, 1, INTERVAL_MS, &mut cost).await;
+                young.commit(&clock, INTERVAL_MS, &mut new).await;
+            }
+        }
         costs.push(cost);
     }
-    // The first commits of several new tables, without their creation.
-    let mut new = Cost::default();
-    for _ in 0..COMMITS_AN_HOUR / 20 {
-        let mut life = Life::new(Lake::new(pairs)).await;
-        life.run(&clock, 1, INTERVAL_MS, &mut Cost::default()).await;
-        life.run(&clock, 20, INTERVAL_MS, &mut new).await;
+    let old = costs.iter().rev().take(paired as usize).fold(Cost::default(), |all, it| Cost {
+        commits: all.commits + it.commits,
+        bytes: all.bytes + it.bytes,
+        largest_bytes: all.largest_bytes.max(it.largest_bytes),
+        cpu: all.cpu + it.cpu,
+    });
+    for (name, it) in [("a new table", &new), ("the old table", &old)] {
+        let (bytes, most, cpu) =
+            (it.bytes / u64::from(it.commits), it.largest_bytes, it.cpu / it.commits);
+        println!("{name}: a commit writes {bytes} bytes, at most {most}, in {cpu:.2?} of CPU");
     }
+    println!("the old table needs {:.2} times the CPU", old.cpu.div_duration_f64(new.cpu));
     let (second, last) = (&costs[1], costs.last().unwrap());
-    for (name, cost) in [("a new table".to_owned(), &new), (format!("hour {hours}"), last)] {
-        let (bytes, cpu_ms) = (
-            cost.bytes as i64 / COMMITS_AN_HOUR,
-            cost.cpu.as_secs_f64() * 1e3 / COMMITS_AN_HOUR as f64,
-        );
-        println!(
-            "{name}: a commit writes {bytes} bytes, at most {}, in {cpu_ms:.1} ms of CPU",
-            cost.largest_bytes
-        );
-    }
-    println!("the old table needs {:.2} times the CPU", last.cpu.div_duration_f64(new.cpu));
     assert!(last.bytes <= COMMIT_BYTES_MAX * COMMITS_AN_HOUR as u64, "{last:?}");
     assert!(last.bytes * 100 <= second.bytes * 110, "{costs:?}");
     assert!(life.count("snapshots") as i64 <= COMMITS_AN_HOUR + 15);
