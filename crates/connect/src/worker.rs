@@ -4,7 +4,7 @@ use crate::builtin::{FileSink, FileSource, Generator};
 use crate::config::{Mode, WorkerConfig, joined};
 use crate::error::StartError;
 use crate::herder::{Crew, Herder, Submission, TargetState};
-use crate::iceberg::{Life, TableMetrics, Tables, WAREHOUSE};
+use crate::iceberg::{Life, TableMetrics, Tables, WAREHOUSE, check_stopped_tables};
 use crate::offsets::OffsetFile;
 use crate::plugins::Plugins;
 use crate::rest::{CatalogApi, Loggers};
@@ -202,7 +202,7 @@ impl Worker {
         let catalog = warehouse.and_then(|it| CatalogApi::new(&config, it, herder.clone()));
         let service = crate::rest::service(
             herder.clone(),
-            runtime,
+            runtime.clone(),
             forwarder,
             cluster_id,
             loggers,
@@ -224,6 +224,7 @@ impl Worker {
             let admin = AdminClient::on(config.connect.client().with_own_connections());
             let (catalog, herder) = (rules.catalog.clone(), worker.herder.clone());
             worker.tables.spawn(Life { catalog, warehouse, admin, herder }.run().boxed());
+            worker.tables.spawn(check_stopped_tables(worker.herder.clone(), runtime).boxed());
         }
         let connectors = worker.herder.connectors().len();
         tracing::info!(url = worker.url, connectors, "the worker has started");

@@ -48,6 +48,8 @@ pub struct TakeOver {
     pub is_plan: bool,
     /// It precedes a change of the offsets by a person, so it must be short.
     pub is_for_offsets: bool,
+    /// It only looks whether the cluster lacks records of the table, and notes that as a task's start would.
+    pub is_check: bool,
 }
 
 /// The result of a take-over.
@@ -90,7 +92,7 @@ pub trait TableSource: Debug + Send + Sync {
         Ok(None)
     }
 
-    /// Whether the position's checkpoint proves that it belongs to this log.
+    /// Whether the position's checkpoint proves that it belongs to this log. One beyond the log's end does not.
     async fn has_position(&self, partition: i32, position: &SinkPosition) -> Result<bool, Error>;
 
     /// Gives the positions with which the worker starts exactly at these offsets.

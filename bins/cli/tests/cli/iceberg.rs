@@ -11,6 +11,7 @@ use headwater_producer::{Producer, ProducerConfig, Record};
 use serde_json::{Value, json};
 use std::fmt::Debug;
 use std::ops::Range;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use tempfile::TempDir;
@@ -72,6 +73,16 @@ impl Lake {
     async fn restart_worker(self) -> Self {
         let Self { worker, broker, directory } = self;
         worker.shutdown().await;
+        Self { worker: start_worker(&broker, &directory).await, broker, directory }
+    }
+
+    /// Calls `meanwhile` while the worker and the broker are down.
+    async fn restart(self, meanwhile: impl FnOnce(&mut TestBroker)) -> Self {
+        let Self { worker, mut broker, directory } = self;
+        worker.shutdown().await;
+        broker.stop();
+        meanwhile(&mut broker);
+        broker.restart();
         Self { worker: start_worker(&broker, &directory).await, broker, directory }
     }
 
@@ -194,6 +205,42 @@ async fn a_gap_is_reported_across_a_restart_and_a_pause_until_it_is_accepted() {
     lake.await_health(&[]).await;
     lake.await_metric("incomplete_tables 0").await;
     assert!(!lake.ok("iceberg status").contains("WARNING"));
+}
+
+fn copy_directory(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status().unwrap().success());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_leaves_a_gap_even_if_the_connector_is_stopped_until_retention_has_passed() {
+    let lake = Lake::start().await;
+    let backup = lake.directory.path().join("backup");
+    lake.create("orders", "").await;
+    lake.ok("connector stop iceberg-orders");
+    until(json!(false), async || lake.status("orders")["is_served"].clone()).await;
+    let lake = lake.restart(|broker| copy_directory(broker.log_dir(), &backup)).await;
+    lake.ok("connector resume iceberg-orders");
+    lake.produce("orders", 10..20);
+    lake.await_rows("orders", 20).await;
+
+    let restore = |broker: &mut TestBroker| {
+        broker.lose_disk();
+        copy_directory(&backup, broker.log_dir());
+    };
+    let lake = lake.restart(restore).await;
+    lake.produce("orders", 100..120);
+    let has_note = async || {
+        let files = std::fs::read_dir(lake.directory.path().join("lake/.headwater-owners"));
+        let mut files = files.unwrap().map(|it| std::fs::read_to_string(it.unwrap().path()));
+        files.any(|it| it.is_ok_and(|it| it.contains(r#""offset":10"#)))
+    };
+    until(true, has_note).await;
+    lake.ok("topic delete-records orders -p 0 --to-offset 25 --execute");
+    lake.ok("connector resume iceberg-orders");
+    until(json!(true), async || lake.status("orders")["is_refused"].clone()).await;
+    lake.ok("iceberg take-over orders --force --execute");
+    lake.await_rows("orders", 25).await;
+    assert_eq!(lake.status("orders")["gaps"]["offsets"], json!({"retention": 15}));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

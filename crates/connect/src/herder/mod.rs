@@ -156,6 +156,10 @@ impl Herder {
         self.shared.configs.read(|it| it.is_held(name))
     }
 
+    pub(crate) fn is_stopped(&self, name: &str) -> bool {
+        self.shared.configs.read(|it| it.target(name) == TargetState::Stopped)
+    }
+
     pub(crate) fn budget(&self) -> Arc<MemoryBudget> {
         self.shared.budget.clone()
     }

@@ -11,6 +11,7 @@ mod config;
 mod life;
 mod location;
 mod metrics;
+mod stopped;
 
 pub(crate) use catalog::{Catalog, WAREHOUSE, WAREHOUSE_ID, add_catalog, keep_warehouse};
 pub(crate) use config::{
@@ -19,6 +20,7 @@ pub(crate) use config::{
 pub(crate) use life::{Identity, Life};
 pub(crate) use location::Location;
 pub(crate) use metrics::TableMetrics;
+pub(crate) use stopped::check_stopped_tables;
 
 use crate::config::WorkerConfig;
 use crate::herder::{Herder, HerderError};

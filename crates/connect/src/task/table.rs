@@ -110,6 +110,27 @@ impl Runtime {
         options: TakeOverOptions,
         progress: Progress,
     ) -> Result<Json, Error> {
+        let (is_forced, is_plan) = (options.force, !options.execute);
+        let options = TakeOver { is_forced, is_plan, ..TakeOver::default() };
+        let taken = self.ask_sink(config, options, progress).await?;
+        let mut report = TakeOverReport::default();
+        (report.owner, report.is_refused, report.offsets) =
+            (taken.owner, taken.is_refused, taken.offsets);
+        Ok(json!(report))
+    }
+
+    /// Lets the sink of a topic's table note the records that this cluster lacks, as a task's start would.
+    pub async fn check_table(&self, config: &Properties) -> Result<(), Error> {
+        let options = TakeOver { is_check: true, ..TakeOver::default() };
+        self.ask_sink(config, options, Progress::default()).await.map(drop)
+    }
+
+    async fn ask_sink(
+        &self,
+        config: &Properties,
+        options: TakeOver,
+        progress: Progress,
+    ) -> Result<TakenOver, Error> {
         let (config, _) = self.0.read(config)?;
         let taking = async {
             let Plugin::Sink(sink) = &config.plugin else {
@@ -117,15 +138,9 @@ impl Runtime {
             };
             let mut context = context(&self.0, &config).await?;
             context.progress = progress;
-            let (is_forced, is_plan) = (options.force, !options.execute);
-            let options = TakeOver { is_forced, is_plan, is_for_offsets: false };
             sink.take_over(&config.own, context, options).await
         };
-        let taken = guarded(taking).await.map_err(|error| hide_error(&config.secrets, &error))?;
-        let mut report = TakeOverReport::default();
-        (report.owner, report.is_refused, report.offsets) =
-            (taken.owner, taken.is_refused, taken.offsets);
-        Ok(json!(report))
+        guarded(taking).await.map_err(|error| hide_error(&config.secrets, &error))
     }
 
     /// A person who sets the offsets of a topic's connector also asks for its table.
@@ -275,7 +290,10 @@ impl TableSource for Topic {
         let Some(record) = mark.and_then(|it| it.record) else { return Ok(false) };
         // Another log may have records in place of the markers that the sink has passed after this one.
         let (mut log, passed) = (self.log.lock().await, record.next_offset()..position.next);
-        if log.as_mut().ok_or_else(unopened)?.first(partition, passed).await?.is_some() {
+        let log = log.as_mut().ok_or_else(unopened)?;
+        if log.partitions.get(&partition).is_none_or(|it| it.end < position.next)
+            || log.first(partition, passed).await?.is_some()
+        {
             return Ok(false);
         }
         let at = TopicPartition::new(&*self.name, partition);

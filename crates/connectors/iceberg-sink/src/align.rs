@@ -225,13 +225,15 @@ pub(crate) async fn find_external(
         return Ok(BTreeMap::new());
     }
     // Each start searches again, so a damaged file must not stop a cluster that has taken the table over.
-    let is_forced = is_forced || !own.clone().into_positions().is_empty();
-    let none = BTreeMap::new();
-    let mut offsets = find(table, shared, context, &none, &none, is_forced).await?;
+    let (is_taken, none) = (others.values().all(|it| own.is_later_than(it)), BTreeMap::new());
+    let mut offsets = find(table, shared, context, &none, &none, is_forced || is_taken).await?;
+    // Only a commit tells the next start of the decision.
+    let must_commit = is_forced && !is_taken;
     offsets.retain(|partition, next| {
         let key = key_of(shared, *partition);
         // A position without a checkpoint comes from a person.
-        let may_change = |it: &Position| it.checkpoint.is_some() && it.next != *next;
+        let may_change =
+            |it: &Position| it.checkpoint.is_some() && (must_commit || it.next != *next);
         others.values().any(|it| it.get(&key).is_some()) && own.get(&key).is_none_or(may_change)
     });
     Ok(offsets)

@@ -143,7 +143,7 @@ async fn continue_table(
     let applies = match (&context.table_source, asked) {
         (None, _) => false,
         _ if shared.catalog.is_built_in() => true,
-        (Some(_), Some(asked)) => !asked.is_for_offsets,
+        (Some(_), Some(asked)) => !asked.is_for_offsets && !asked.is_check,
         // Unrelated clusters may fill one table of an external catalog.
         (Some(source), None) => !source.requests(false).await?.is_empty(),
     };

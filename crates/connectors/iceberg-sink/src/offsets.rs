@@ -137,6 +137,11 @@ impl Offsets {
         all
     }
 
+    /// Whether these offsets were committed after the others.
+    pub fn is_later_than(&self, other: &Self) -> bool {
+        self.last_sequence > other.last_sequence
+    }
+
     /// The sequence number of our first snapshot, if we have written the table.
     pub fn first_sequence(table: &Metadata, scope: &Scope) -> Option<i64> {
         let stored: Self = serde_json::from_str(table.properties.get(&scope.key)?).ok()?;

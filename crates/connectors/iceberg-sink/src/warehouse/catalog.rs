@@ -2,6 +2,7 @@
 
 use super::Warehouse;
 use super::document::{self, Change};
+use super::losses::Lost;
 use super::owner::{Owner, PROPERTY, Writer};
 use super::versions::Version;
 use crate::append::ATTEMPTS_MAX;
@@ -169,12 +170,12 @@ impl BuiltIn {
         self.writer.admit(table, self.token()).map_err(|it| self.not_ours(table, &it))
     }
 
-    /// Names a partition whose log lacks records that the owner has committed.
+    /// Names a partition whose log lacks records that the owner has committed, and gives each such loss.
     pub(super) async fn missing_records(
         &self,
         owner: &Owner,
         table: &Metadata,
-    ) -> Result<Option<String>, Error> {
+    ) -> Result<Option<(String, Vec<Lost>)>, Error> {
         // Damaged offsets prove nothing. The task fails when it reads them.
         let mut positions = self.writer.to_prove(owner, table).unwrap_or_default();
         let Some(topics) = self.topics.as_ref().filter(|_| !positions.is_empty()) else {
@@ -199,15 +200,11 @@ impl BuiltIn {
             let lost_from = lost_from.or(end.filter(|it| *it < stored.next));
             if lost_from.is_some() || topics.has_diverged(&key, &position).await? {
                 reason.get_or_insert_with(|| Self::lacks_records(&key, lost_from));
-                lost.extend(lost_from.or(end).map(|offset| (stored, offset)));
+                let loss = |offset| Lost { partition: key.1, position: stored, offset };
+                lost.extend(lost_from.or(end).map(loss));
             }
         }
-        if !lost.is_empty()
-            && let Err(error) = self.note_losses(table, lost).await
-        {
-            tracing::warn!(%error, "the warehouse has no note that this cluster lacks records of a table");
-        }
-        Ok(reason)
+        Ok(reason.map(|it| (it, lost)))
     }
 
     pub(super) fn lacks_records((topic, partition): &TopicPartition, from: Option<i64>) -> String {
@@ -239,6 +236,6 @@ impl Table {
         let Catalog::BuiltIn(catalog) = &shared.catalog else { return Ok(()) };
         let table = &self.metadata;
         let missing = catalog.missing_records(&catalog.admit(table)?, table).await?;
-        missing.map_or(Ok(()), |reason| Err(catalog.not_ours(table, &reason)))
+        missing.map_or(Ok(()), |(reason, _)| Err(catalog.not_ours(table, &reason)))
     }
 }

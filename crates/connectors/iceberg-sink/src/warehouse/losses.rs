@@ -1,105 +1,162 @@
 //! Remembers that a cluster's log lacks records that its table has.
 //!
 //! While the table waits for a take-over, the log may grow past the table's position, and retention may remove the
-//! records that differ. Then only this file shows that the cluster is a backup.
+//! records that differ. Then only a note in the warehouse shows that the cluster is a backup.
 
 use super::life::digest;
-use super::{Addresses, BuiltIn, Objects};
-use crate::metadata::Metadata;
+use super::owner::Owner;
+use super::{Addresses, BuiltIn, Claim, Objects};
+use crate::align;
 use crate::offsets::Position;
-use headwater_connector::internal::TableSource;
+use crate::table::Table;
 use headwater_connector::{Error, TopicPartition, json};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const VERSION: u32 = 1;
 
+/// A position of the table that the log lacks.
+pub(super) struct Lost {
+    pub partition: i32,
+    pub position: Position,
+    /// The logs differ from here on, or from an earlier offset.
+    pub offset: i64,
+}
+
 /// The file's content. A later release may only add fields.
-#[derive(Deserialize, Serialize)]
-struct Losses {
-    version: u32,
-    losses: Vec<Loss>,
+#[derive(Deserialize)]
+struct Notes {
+    losses: Vec<Note>,
 }
 
 #[derive(Deserialize, Serialize)]
-struct Loss {
+pub(super) struct Note {
     /// A copy at other addresses must not stop the original.
     addresses: Addresses,
     /// It names the table's position that the log has lacked.
     checkpoint: String,
-    /// The point of divergence, or else the log's end when the loss was first seen.
+    /// The first offset of the log that the table lacks, as far as that is known.
     offset: i64,
 }
 
-impl BuiltIn {
-    /// Takes the positions that the log lacks, each with its [`Loss::offset`].
+impl Claim<'_> {
+    /// Notes the losses that are new, while the log still has the records that show where they begin.
     pub(super) async fn note_losses(
         &self,
-        table: &Metadata,
-        lost: Vec<(Position, i64)>,
+        table: &Table,
+        owner: &Owner,
+        mut lost: Vec<Lost>,
     ) -> Result<(), Error> {
-        let mut losses = self.read_losses(table).await?;
-        let count = losses.len();
-        for (position, offset) in lost {
-            let is_new = !losses.iter().any(|it| self.is_of(it, &position));
-            let Some(checkpoint) = position.checkpoint.filter(|_| is_new) else { continue };
-            losses.push(Loss { addresses: self.writer.addresses.clone(), checkpoint, offset });
+        let (catalog, mut notes) = (self.catalog, self.catalog.read_notes(table).await?);
+        lost.retain(|it| {
+            it.position.checkpoint.is_some()
+                && !notes.iter().any(|note| catalog.is_of(note, &it.position))
+        });
+        if lost.is_empty() {
+            return Ok(());
         }
-        if losses.len() == count { Ok(()) } else { self.write_losses(table, losses).await }
+        let count = notes.len();
+        notes.extend(lost.iter().map(|it| Note {
+            addresses: catalog.writer.addresses.clone(),
+            checkpoint: it.position.checkpoint.clone().unwrap_or_default(),
+            offset: it.offset,
+        }));
+        // The search may fail, or wait for a transaction.
+        catalog.write_notes(table, &notes).await?;
+        let found = self.search(table, owner, &BTreeMap::new()).await?;
+        for (note, it) in notes.iter_mut().skip(count).zip(&lost) {
+            note.offset = found.get(&it.partition).map_or(it.offset, |next| it.offset.min(*next));
+        }
+        catalog.write_notes(table, &notes).await
     }
 
-    /// The noted offset for each position that the log has lacked, and still cannot prove.
-    pub(super) async fn noted_losses(
+    /// Names a partition whose log has lacked the table's records, and still cannot show that it has them.
+    pub(super) async fn noted_loss(
         &self,
-        table: &Metadata,
-        positions: BTreeMap<TopicPartition, Position>,
-        source: Option<&dyn TableSource>,
-    ) -> Result<BTreeMap<i32, i64>, Error> {
-        let mut lost = BTreeMap::new();
-        let Some(source) = source.filter(|_| !positions.is_empty()) else { return Ok(lost) };
-        let mut losses = self.read_losses(table).await?;
-        let count = losses.len();
-        let logs = if losses.is_empty() { BTreeMap::new() } else { source.logs().await? };
-        for ((_, partition), position) in positions {
-            let loss = losses.iter().find(|it| self.is_of(it, &position));
-            let Some((loss, log)) = loss.zip(logs.get(&partition)) else { continue };
-            // A deposed leader looks like a backup for a moment, so a proof ends the note.
-            if position.next <= log.end
-                && source.has_position(partition, &position.for_worker()).await?
-            {
-                losses.retain(|it| !self.is_of(it, &position));
-            } else {
-                lost.insert(partition, loss.offset);
+        table: &Table,
+        owner: &Owner,
+    ) -> Result<Option<String>, Error> {
+        let catalog = self.catalog;
+        let positions = catalog.writer.to_prove(owner, &table.metadata).unwrap_or_default();
+        if positions.is_empty() || self.source().is_none() {
+            return Ok(None);
+        }
+        let mut notes = catalog.read_notes(table).await?;
+        let limits = catalog.noted_offsets(&notes, &positions);
+        if limits.is_empty() {
+            return Ok(None);
+        }
+        let (found, count) = (self.search(table, owner, &limits).await?, notes.len());
+        let mut reason = None;
+        for (key, position) in positions.iter().filter(|(key, _)| limits.contains_key(&key.1)) {
+            match found.get(&key.1).copied() {
+                // A deposed leader looks like a backup for a moment.
+                Some(next) if next >= position.next => {
+                    notes.retain(|it| !catalog.is_of(it, position))
+                }
+                next => reason = reason.or_else(|| Some(BuiltIn::lacks_records(key, next))),
             }
         }
-        if losses.len() < count {
-            self.write_losses(table, losses).await?;
+        if notes.len() < count {
+            catalog.write_notes(table, &notes).await?;
         }
-        Ok(lost)
+        Ok(reason)
     }
 
-    pub(super) async fn forget_losses(&self, table: &Metadata) {
-        self.warehouse.store.delete(vec![self.losses_file(table)]).await;
+    /// The offsets at which a forced take-over would continue.
+    async fn search(
+        &self,
+        table: &Table,
+        owner: &Owner,
+        limits: &BTreeMap<i32, i64>,
+    ) -> Result<BTreeMap<i32, i64>, Error> {
+        align::find(table, self.shared, self.context, &owner.ends, limits, true).await
+    }
+}
+
+impl BuiltIn {
+    /// The noted offset for each of these positions that the log has lacked, by partition.
+    pub(super) fn noted_offsets(
+        &self,
+        notes: &[Note],
+        positions: &BTreeMap<TopicPartition, Position>,
+    ) -> BTreeMap<i32, i64> {
+        let noted = |(key, position): (&TopicPartition, &Position)| {
+            Some((key.1, notes.iter().find(|it| self.is_of(it, position))?.offset))
+        };
+        positions.iter().filter_map(noted).collect()
     }
 
-    fn is_of(&self, loss: &Loss, position: &Position) -> bool {
-        position.checkpoint.as_ref() == Some(&loss.checkpoint)
-            && loss.addresses.matches(&self.writer.addresses)
+    fn is_of(&self, note: &Note, position: &Position) -> bool {
+        position.checkpoint.as_ref() == Some(&note.checkpoint)
+            && note.addresses.matches(&self.writer.addresses)
     }
 
-    async fn read_losses(&self, table: &Metadata) -> Result<Vec<Loss>, Error> {
-        let file = self.losses_file(table);
-        let Some(bytes) = self.warehouse.store.find(&file).await? else { return Ok(Vec::new()) };
+    pub(super) async fn read_notes(&self, table: &Table) -> Result<Vec<Note>, Error> {
+        let file = self.notes_file(table);
+        let bytes = match self.warehouse.store.find(&file).await {
+            // A policy for release 0.1.3 may not cover this directory. Then the worker has written no note either.
+            Err(error) if !error.is_transient() => {
+                tracing::warn!(%error, "a restore of this cluster may go unnoticed after the topic's retention");
+                None
+            }
+            bytes => bytes?,
+        };
+        let Some(bytes) = bytes else { return Ok(Vec::new()) };
         let damaged = |_| Error::transient(format_args!("{file} is damaged: remove it"));
-        Ok(serde_json::from_slice::<Losses>(&bytes).map_err(damaged)?.losses)
+        Ok(serde_json::from_slice::<Notes>(&bytes).map_err(damaged)?.losses)
     }
 
-    async fn write_losses(&self, table: &Metadata, losses: Vec<Loss>) -> Result<(), Error> {
-        let content = json!(Losses { version: VERSION, losses }).to_string();
-        self.warehouse.store.replace(&self.losses_file(table), content.into()).await
+    pub(super) async fn write_notes(&self, table: &Table, notes: &[Note]) -> Result<(), Error> {
+        let (store, file) = (&self.warehouse.store, self.notes_file(table));
+        if notes.is_empty() {
+            store.delete(vec![file]).await;
+            return Ok(());
+        }
+        store.replace(&file, json!({"version": VERSION, "losses": notes}).to_string().into()).await
     }
 
-    fn losses_file(&self, table: &Metadata) -> String {
-        self.warehouse.beside(&format!("lost-{}.json", digest(&table.table_uuid)))
+    fn notes_file(&self, table: &Table) -> String {
+        self.warehouse.beside(&format!("lost-{}.json", digest(&table.metadata.table_uuid)))
     }
 }

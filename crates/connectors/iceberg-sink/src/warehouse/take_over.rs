@@ -49,10 +49,13 @@ pub(crate) struct Claim<'a> {
 impl Claim<'_> {
     /// Without `asked`, a refusal is an error.
     pub async fn run(&self, table: &mut Table) -> Result<TakenOver, Error> {
-        let TakeOver { is_forced, is_plan, .. } = self.asked.unwrap_or_default();
+        let TakeOver { is_forced, is_plan, is_check, .. } = self.asked.unwrap_or_default();
         let (mut taken, mut was_watched) = (TakenOver::default(), false);
         for _ in 0..ATTEMPTS_MAX {
             let (owner, refusal) = self.judge(table).await?;
+            if is_check {
+                return Ok(taken);
+            }
             let writer = self.writer(refusal.is_some()).await?;
             let mut needs_offsets = writer.needs_offsets(&owner) && owner.token == 0;
             if let Some(refusal) = refusal {
@@ -126,16 +129,15 @@ impl Claim<'_> {
             Err(_) => Owner::default(),
         };
         let standing = self.catalog.writer.standing(&owner);
-        let mut missing = self.catalog.missing_records(&owner, &table.metadata).await?;
-        if missing.is_none() {
-            let positions =
-                self.catalog.writer.to_prove(&owner, &table.metadata).unwrap_or_default();
-            let lost = self.catalog.noted_losses(&table.metadata, positions, self.source()).await?;
-            missing = lost
-                .keys()
-                .next()
-                .map(|it| BuiltIn::lacks_records(&align::key_of(self.shared, *it), None));
-        }
+        let missing = match self.catalog.missing_records(&owner, &table.metadata).await? {
+            Some((reason, lost)) => {
+                if let Err(error) = self.note_losses(table, &owner, lost).await {
+                    tracing::warn!(%error, "the warehouse has no exact note of the records that this cluster lacks");
+                }
+                Some(reason)
+            }
+            None => self.noted_loss(table, &owner).await?,
+        };
         let (is_behind, belongs) =
             (missing.is_some(), format!("it belongs to {}", owner.describe()));
         let reason = if standing == Standing::Owner { missing } else { Some(belongs) };
@@ -209,7 +211,7 @@ impl Claim<'_> {
     ) -> Result<std::collections::BTreeMap<i32, i64>, Error> {
         let is_forced = self.asked.is_some_and(|it| it.is_forced);
         let positions = table.offsets().unwrap_or_default().into_positions();
-        let limits = self.catalog.noted_losses(&table.metadata, positions, self.source()).await?;
+        let limits = self.catalog.noted_offsets(&self.catalog.read_notes(table).await?, &positions);
         let offsets =
             align::find(table, self.shared, self.context, &owner.ends, &limits, is_forced).await?;
         if is_plan {
@@ -221,12 +223,12 @@ impl Claim<'_> {
         // Another task of this cluster may have been faster.
         stored.or_else(|error| table.check_ids(self.shared).map_err(|_| error))?;
         if !limits.is_empty() {
-            self.catalog.forget_losses(&table.metadata).await;
+            self.catalog.write_notes(table, &[]).await?;
         }
         Ok(offsets)
     }
 
-    fn source(&self) -> Option<&dyn TableSource> {
+    pub(super) fn source(&self) -> Option<&dyn TableSource> {
         self.context.table_source.as_deref()
     }
 

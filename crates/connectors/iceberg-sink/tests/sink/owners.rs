@@ -21,6 +21,8 @@ struct Cluster {
     address: &'static str,
     disk: &'static str,
     log: Vec<i64>,
+    /// Retention has removed the records before this offset.
+    start: i64,
     requests: Vec<Request>,
     /// An owner that shows life whenever this cluster asks its own brokers, and the table that it wants.
     beside: Option<(Arc<Cluster>, Settings, &'static str)>,
@@ -37,6 +39,7 @@ impl Cluster {
             address,
             disk: address,
             log,
+            start: 0,
             requests,
             beside: None,
             worker,
@@ -136,7 +139,7 @@ impl TableSource for Cluster {
     }
 
     async fn logs(&self) -> Result<BTreeMap<i32, Range<i64>>, Error> {
-        Ok([(0, 0..self.log.len() as i64)].into())
+        Ok([(0, self.start..self.log.len() as i64)].into())
     }
 
     async fn records(&self, _: i32, offsets: Range<i64>) -> Result<Vec<(i64, Option<i64>)>, Error> {
@@ -203,7 +206,7 @@ async fn no_cluster_gets_a_table_without_a_request() {
     // A cluster that lacks records only adds its note of that.
     Cluster::new("primary", "p", 0..1).is_refused(&settings).await;
     let mut after = files(lake.path());
-    after.retain(|path, _| !path.to_str().unwrap().contains("/.headwater-owners/lost-"));
+    after.remove(&notes(&lake)[0]);
     assert!(before == after);
 }
 
@@ -227,6 +230,54 @@ async fn a_backup_stays_refused_after_its_log_has_passed_the_table() {
     assert_eq!(grown.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
     grown.run(&settings).await.unwrap();
     assert_ids(&table(&lake), [0, 1, 2, 3, 10, 11, 12]);
+}
+
+#[tokio::test]
+async fn the_gap_of_a_backup_begins_at_its_first_new_record() {
+    for is_stopped in [false, true] {
+        let (_lake, settings, _) = filled(0..6).await;
+        let backup = Cluster::new("primary", "p", [0, 1, 10, 11]);
+        match is_stopped {
+            true => {
+                _ = backup
+                    .take_over(&settings, TakeOver { is_check: true, ..Default::default() })
+                    .await
+            }
+            false => backup.is_refused(&settings).await,
+        }
+        let grown = Cluster { start: 7, ..Cluster::new("primary", "p", (0..2).chain(10..16)) };
+        grown.is_refused(&settings).await;
+        assert_eq!(grown.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
+    }
+}
+
+fn notes(lake: &tempfile::TempDir) -> Vec<std::path::PathBuf> {
+    let all = files(lake.path()).into_keys();
+    all.filter(|it| it.to_str().unwrap().contains("/.headwater-owners/lost-")).collect()
+}
+
+#[tokio::test]
+async fn the_owner_continues_after_a_deposed_leader_has_shown_a_short_log() {
+    let (lake, settings, _) = filled(0..4).await;
+    Cluster::new("primary", "p", 0..2).is_refused(&settings).await;
+    Cluster::new("primary", "p", 0..5).run(&settings).await.unwrap();
+    assert_ids(&table(&lake), 0..5);
+    assert!(notes(&lake).is_empty());
+}
+
+#[tokio::test]
+async fn a_damaged_note_is_an_error_but_a_worker_without_access_continues() {
+    let (lake, settings, _) = filled(0..4).await;
+    Cluster::new("primary", "p", 0..2).is_refused(&settings).await;
+    let (note, owner) = (notes(&lake).remove(0), Cluster::new("primary", "p", 0..5));
+    std::fs::write(&note, "{").unwrap();
+    let error = owner.run(&settings).await.unwrap_err().to_string();
+    assert!(error.contains(&format!("{} is damaged", note.display())), "{error}");
+    // The tests may run as root, whom no permission stops.
+    std::fs::remove_file(&note).unwrap();
+    std::fs::create_dir(&note).unwrap();
+    owner.run(&settings).await.unwrap();
+    assert_ids(&table(&lake), 0..5);
 }
 
 #[tokio::test]
@@ -388,4 +439,28 @@ async fn a_failover_without_the_consumer_group_repeats_no_row_in_an_external_cat
         standby.run(&settings).await.unwrap();
         assert_ids(&mock.table("db.t"), [0, 1, 2, 10, 11]);
     }
+}
+
+#[tokio::test]
+async fn a_failback_in_an_external_catalog_passes_a_missing_file_only_with_force() {
+    let mock = Mock::start().await;
+    let settings = with(
+        &settings(mock.port, ENVELOPE),
+        &[("headwater.iceberg.topic.id", "id"), ("topics", "t")],
+    );
+    let primary = Cluster { worker: mock.sink(), ..Cluster::new("primary", "p", 0..3) };
+    primary.run(&settings).await.unwrap();
+    let before = files(mock.folder.path());
+    let standby = Cluster::new("standby", "s", 0..5).with_request("1");
+    Cluster { worker: mock.sink(), reader: "second", ..standby }.run(&settings).await.unwrap();
+    for path in files(mock.folder.path()).into_keys().filter(|it| !before.contains_key(it)) {
+        if path.extension().is_some_and(|it| it == "parquet") {
+            std::fs::remove_file(path).unwrap();
+        }
+    }
+    let primary = Cluster { log: (0..5).collect(), ..primary }.with_request("2");
+    let error = primary.run(&settings).await.unwrap_err().to_string();
+    assert!(error.contains("it is missing: restore it, or continue"), "{error}");
+    primary.take_over(&settings, TakeOver { is_forced: true, ..TakeOver::default() }).await;
+    primary.run(&settings).await.unwrap();
 }

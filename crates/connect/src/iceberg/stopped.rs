@@ -1,0 +1,51 @@
+//! Checks the built-in tables whose connectors are stopped.
+//!
+//! A task notices at its start that the cluster was restored from a backup. A stopped connector has no task, and by the
+//! time it resumes, retention may have removed the records that show the restore.
+
+use super::config::{HELD, is_managed};
+use crate::herder::Herder;
+use crate::task::Runtime;
+use headwater_connector::Properties;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The leader looks so often for tables that need a check.
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
+/// A worker can outlive a restore of its brokers, so it repeats each check.
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+const RETRY_INTERVAL: Duration = Duration::from_secs(20);
+
+/// Runs until it is dropped.
+pub(crate) async fn check_stopped_tables(herder: Herder, runtime: Runtime) {
+    let mut due = BTreeMap::new();
+    loop {
+        let stopped = stopped_tables(&herder);
+        due.retain(|name, _| stopped.contains_key(name));
+        for (connector, config) in stopped {
+            if due.get(&connector).is_some_and(|it| Instant::now() < *it) {
+                continue;
+            }
+            let pause = match runtime.check_table(&config).await {
+                Ok(()) => CHECK_INTERVAL,
+                Err(error) => {
+                    tracing::warn!(connector, %error, "the worker cannot check the table of a stopped connector");
+                    if error.is_transient() { RETRY_INTERVAL } else { CHECK_INTERVAL }
+                }
+            };
+            due.insert(connector, Instant::now() + pause);
+        }
+        sleep(ROUND_INTERVAL).await;
+    }
+}
+
+/// The configs by connector. Only the leader has any.
+fn stopped_tables(herder: &Herder) -> BTreeMap<String, Properties> {
+    let names =
+        herder.connectors().into_iter().filter(|it| herder.is_leader() && herder.is_stopped(it));
+    let all = names.filter_map(|name| Some((herder.connector(&name)?.config, name)));
+    all.filter(|(it, _)| is_managed(it) && !it.contains_key(HELD))
+        .map(|(it, name)| (name, it))
+        .collect()
+}
