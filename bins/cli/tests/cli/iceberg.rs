@@ -232,7 +232,7 @@ async fn a_restore_leaves_a_gap_even_if_the_connector_is_stopped_until_retention
     let has_note = async || {
         let files = std::fs::read_dir(lake.directory.path().join("lake/.headwater-owners"));
         let mut files = files.unwrap().map(|it| std::fs::read_to_string(it.unwrap().path()));
-        files.any(|it| it.is_ok_and(|it| it.contains(r#""offset":10"#)))
+        files.any(|it| it.is_ok_and(|it| it.contains(r#""is_exact":true"#)))
     };
     until(true, has_note).await;
     lake.ok("topic delete-records orders -p 0 --to-offset 25 --execute");

@@ -6,6 +6,7 @@
 use super::config::{HELD, is_managed};
 use crate::herder::Herder;
 use crate::task::Runtime;
+use futures_util::{StreamExt, stream};
 use headwater_connector::Properties;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,28 +17,28 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// A worker can outlive a restore of its brokers, so it repeats each check.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(20);
+const CHECKS_AT_ONCE: usize = 8;
 
 /// Runs until it is dropped.
 pub(crate) async fn check_stopped_tables(herder: Herder, runtime: Runtime) {
     let mut due = BTreeMap::new();
     loop {
-        let stopped = stopped_tables(&herder);
-        due.retain(|name, _| stopped.contains_key(name));
-        for (connector, config) in stopped {
-            if due.get(&connector).is_some_and(|it| Instant::now() < *it) {
-                continue;
-            }
-            let pause = match runtime.check_table(&config).await {
-                Ok(()) => CHECK_INTERVAL,
-                Err(error) => {
-                    tracing::warn!(connector, %error, "the worker cannot check the table of a stopped connector");
-                    if error.is_transient() { RETRY_INTERVAL } else { CHECK_INTERVAL }
-                }
-            };
-            due.insert(connector, Instant::now() + pause);
-        }
+        let mut stopped = stopped_tables(&herder);
+        due.retain(|name, at| stopped.contains_key(name) && Instant::now() < *at);
+        stopped.retain(|name, _| !due.contains_key(name));
+        let checks = stream::iter(stopped).map(|it| check(&runtime, it));
+        due.extend(checks.buffer_unordered(CHECKS_AT_ONCE).collect::<Vec<_>>().await);
         sleep(ROUND_INTERVAL).await;
     }
+}
+
+/// Gives the time of the connector's next check.
+async fn check(runtime: &Runtime, (connector, config): (String, Properties)) -> (String, Instant) {
+    let Err(error) = runtime.check_table(&config).await else {
+        return (connector, Instant::now() + CHECK_INTERVAL);
+    };
+    tracing::warn!(connector, %error, "the worker cannot check the table of a stopped connector");
+    (connector, Instant::now() + if error.is_transient() { RETRY_INTERVAL } else { CHECK_INTERVAL })
 }
 
 /// The configs by connector. Only the leader has any.

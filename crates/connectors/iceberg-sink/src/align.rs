@@ -20,7 +20,7 @@ const STEP_MAX: i64 = 1 << 17;
 /// The fact that shows the search's progress.
 const COMPARED: &str = "compared_records";
 
-fn source(context: &SinkContext) -> Result<&dyn TableSource, Error> {
+pub(crate) fn source(context: &SinkContext) -> Result<&dyn TableSource, Error> {
     context.table_source.as_deref().ok_or_else(|| Error::fatal("the table belongs to no topic"))
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn key_of(shared: &Shared, partition: i32) -> TopicPartition {
     (shared.config.topic.as_str().into(), partition)
 }
 
-/// The first offset of each partition that the table lacks. `ends` has the offsets from which partitions went back.
+/// The first offset that the table lacks in each of these logs. `ends` has the offsets from which partitions went back.
 /// `limits` has the offsets from which the log was seen to lack the table's records. They count only where retention has left no proof.
 ///
 /// A missing or damaged file is an error unless `is_forced`, because only its rows can tell which records it has.
@@ -36,13 +36,14 @@ pub(crate) async fn find(
     table: &Table,
     shared: &Shared,
     context: &SinkContext,
+    logs: BTreeMap<i32, Range<i64>>,
     ends: &BTreeMap<i32, i64>,
     limits: &BTreeMap<i32, i64>,
     is_forced: bool,
 ) -> Result<BTreeMap<i32, i64>, Error> {
     let (source, mut found) = (source(context)?, BTreeMap::new());
     let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch);
-    for (partition, log) in source.logs().await? {
+    for (partition, log) in logs {
         let key = key_of(shared, partition);
         let stored = Vec::from_iter(readers.values().filter_map(|it| it.get(&key)));
         let end = ends.get(&partition).copied();
@@ -224,17 +225,20 @@ pub(crate) async fn find_external(
     if others.is_empty() {
         return Ok(BTreeMap::new());
     }
-    // Each start searches again, so a damaged file must not stop a cluster that has taken the table over.
-    let (is_taken, none) = (others.values().all(|it| own.is_later_than(it)), BTreeMap::new());
-    let mut offsets = find(table, shared, context, &none, &none, is_forced || is_taken).await?;
-    // Only a commit tells the next start of the decision.
-    let must_commit = is_forced && !is_taken;
-    offsets.retain(|partition, next| {
+    let mut logs = source(context)?.logs().await?;
+    logs.retain(|partition, _| {
         let key = key_of(shared, *partition);
         // A position without a checkpoint comes from a person.
-        let may_change =
-            |it: &Position| it.checkpoint.is_some() && (must_commit || it.next != *next);
-        others.values().any(|it| it.get(&key).is_some()) && own.get(&key).is_none_or(may_change)
+        own.get(&key).is_none_or(|it| it.checkpoint.is_some())
+            && others.values().any(|it| it.get(&key).is_some())
     });
+    // Each start searches again, so a damaged file must not stop a cluster that has taken the table over.
+    let (is_taken, none) = (others.values().all(|it| own.is_later_than(it)), BTreeMap::new());
+    let mut offsets =
+        find(table, shared, context, logs, &none, &none, is_forced || is_taken).await?;
+    // Only a commit tells the next start that somebody has used force.
+    if is_taken || !is_forced {
+        offsets.retain(|at, next| own.get(&key_of(shared, *at)).is_none_or(|it| it.next != *next));
+    }
     Ok(offsets)
 }

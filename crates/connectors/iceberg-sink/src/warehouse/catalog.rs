@@ -175,13 +175,13 @@ impl BuiltIn {
         &self,
         owner: &Owner,
         table: &Metadata,
-    ) -> Result<Option<(String, Vec<Lost>)>, Error> {
+    ) -> Result<Option<(String, Lost)>, Error> {
         // Damaged offsets prove nothing. The task fails when it reads them.
         let mut positions = self.writer.to_prove(owner, table).unwrap_or_default();
         let Some(topics) = self.topics.as_ref().filter(|_| !positions.is_empty()) else {
             return Ok(None);
         };
-        let (mut reason, mut lost) = (None, Vec::new());
+        let (mut reason, mut lost) = (None, Lost::new());
         if let Some(count) = topics.partitions(&self.topic).await? {
             let exists = |partition: i32| usize::try_from(partition).is_ok_and(|it| it < count);
             if let Some(((topic, partition), _)) =
@@ -200,8 +200,7 @@ impl BuiltIn {
             let lost_from = lost_from.or(end.filter(|it| *it < stored.next));
             if lost_from.is_some() || topics.has_diverged(&key, &position).await? {
                 reason.get_or_insert_with(|| Self::lacks_records(&key, lost_from));
-                let loss = |offset| Lost { partition: key.1, position: stored, offset };
-                lost.extend(lost_from.or(end).map(loss));
+                lost.insert(key.1, lost_from.or(end).unwrap_or(stored.next));
             }
         }
         Ok(reason.map(|it| (it, lost)))

@@ -139,13 +139,17 @@ impl Warehouse {
     }
 
     async fn files_of(&self, cluster_id: &str) -> Result<Vec<Listed>, Error> {
-        let mut files = self.store.describe(&format!("{}/{DIRECTORY}", self.root), LIFE).await?;
+        let mut files = self.store.describe(&self.owners_directory(), LIFE).await?;
         let prefix = format!("{LIFE}{}-", digest(cluster_id));
         files.retain(|it| it.name.starts_with(&prefix));
         Ok(files)
     }
 
     pub(super) fn beside(&self, name: &str) -> String {
-        format!("{}/{DIRECTORY}/{name}", self.root)
+        format!("{}/{name}", self.owners_directory())
+    }
+
+    pub(super) fn owners_directory(&self) -> String {
+        format!("{}/{DIRECTORY}", self.root)
     }
 }

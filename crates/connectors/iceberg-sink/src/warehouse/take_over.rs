@@ -129,15 +129,18 @@ impl Claim<'_> {
             Err(_) => Owner::default(),
         };
         let standing = self.catalog.writer.standing(&owner);
-        let missing = match self.catalog.missing_records(&owner, &table.metadata).await? {
-            Some((reason, lost)) => {
-                if let Err(error) = self.note_losses(table, &owner, lost).await {
-                    tracing::warn!(%error, "the warehouse has no exact note of the records that this cluster lacks");
-                }
-                Some(reason)
+        let (seen, lost) = self.catalog.missing_records(&owner, &table.metadata).await?.unzip();
+        let noted = match self.update_notes(table, &owner, &lost.unwrap_or_default()).await {
+            // The refusal tells more, and the task's next start tries again.
+            Err(error) if seen.is_some() && !self.asked.is_some_and(|it| it.is_check) => {
+                tracing::warn!(%error, "the warehouse has no exact note of the records that this cluster lacks");
+                None
             }
-            None => self.noted_loss(table, &owner).await?,
+            noted => noted?,
         };
+        let lacks =
+            |(at, from)| BuiltIn::lacks_records(&align::key_of(self.shared, at), Some(from));
+        let missing = seen.or_else(|| noted.map(lacks));
         let (is_behind, belongs) =
             (missing.is_some(), format!("it belongs to {}", owner.describe()));
         let reason = if standing == Standing::Owner { missing } else { Some(belongs) };
@@ -210,10 +213,10 @@ impl Claim<'_> {
         is_plan: bool,
     ) -> Result<std::collections::BTreeMap<i32, i64>, Error> {
         let is_forced = self.asked.is_some_and(|it| it.is_forced);
-        let positions = table.offsets().unwrap_or_default().into_positions();
-        let limits = self.catalog.noted_offsets(&self.catalog.read_notes(table).await?, &positions);
+        let limits = self.catalog.noted_offsets(table).await?;
+        let (context, logs) = (self.context, align::source(self.context)?.logs().await?);
         let offsets =
-            align::find(table, self.shared, self.context, &owner.ends, &limits, is_forced).await?;
+            align::find(table, self.shared, context, logs, &owner.ends, &limits, is_forced).await?;
         if is_plan {
             return Ok(offsets);
         }

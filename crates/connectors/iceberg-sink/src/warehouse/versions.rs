@@ -98,7 +98,7 @@ impl Listing {
             KEPT_MIN..KEPT_MAX => self.versions.get(&(number + 1)).is_none_or(is_old),
             _ => true,
         };
-        let versions = self.versions.iter().filter(|it| is_outdated(it.0)).map(|it| it.1);
+        let versions = self.versions.iter().take_while(|it| is_outdated(it.0)).map(|it| it.1);
         versions.chain(self.temporary.iter().filter(|it| age_ms(it) >= TEMPORARY_MS)).collect()
     }
 }

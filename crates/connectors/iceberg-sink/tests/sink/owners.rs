@@ -23,6 +23,10 @@ struct Cluster {
     log: Vec<i64>,
     /// Retention has removed the records before this offset.
     start: i64,
+    /// A read of records times out.
+    is_stuck: bool,
+    /// The log has other records than the table's checkpoint.
+    has_diverged: bool,
     requests: Vec<Request>,
     /// An owner that shows life whenever this cluster asks its own brokers, and the table that it wants.
     beside: Option<(Arc<Cluster>, Settings, &'static str)>,
@@ -40,6 +44,8 @@ impl Cluster {
             disk: address,
             log,
             start: 0,
+            is_stuck: false,
+            has_diverged: false,
             requests,
             beside: None,
             worker,
@@ -123,6 +129,10 @@ impl Topics for Cluster {
     async fn ends(&self, keys: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         Ok(keys.iter().map(|it| (it.clone(), self.log.len() as i64)).collect())
     }
+
+    async fn has_diverged(&self, _: &TopicPartition, _: &SinkPosition) -> Result<bool, Error> {
+        Ok(self.has_diverged)
+    }
 }
 
 #[async_trait]
@@ -143,6 +153,9 @@ impl TableSource for Cluster {
     }
 
     async fn records(&self, _: i32, offsets: Range<i64>) -> Result<Vec<(i64, Option<i64>)>, Error> {
+        if self.is_stuck {
+            return Err(Error::transient("timeout"));
+        }
         Ok(offsets.map(|it| (it, Some(self.log[it as usize]))).collect())
     }
 
@@ -235,8 +248,10 @@ async fn a_backup_stays_refused_after_its_log_has_passed_the_table() {
 #[tokio::test]
 async fn the_gap_of_a_backup_begins_at_its_first_new_record() {
     for is_stopped in [false, true] {
-        let (_lake, settings, _) = filled(0..6).await;
-        let backup = Cluster::new("primary", "p", [0, 1, 10, 11]);
+        let (_lake, settings, primary) = filled(0..6).await;
+        // The worker of the stopped connector outlives the restore.
+        let worker = if is_stopped { primary.worker } else { IcebergSink::default() };
+        let backup = Cluster { worker, ..Cluster::new("primary", "p", [0, 1, 10, 11]) };
         match is_stopped {
             true => {
                 _ = backup
@@ -245,10 +260,53 @@ async fn the_gap_of_a_backup_begins_at_its_first_new_record() {
             }
             false => backup.is_refused(&settings).await,
         }
-        let grown = Cluster { start: 7, ..Cluster::new("primary", "p", (0..2).chain(10..16)) };
+        let grown = Cluster { start: 7, log: (0..2).chain(10..16).collect(), ..backup };
         grown.is_refused(&settings).await;
         assert_eq!(grown.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
     }
+}
+
+#[tokio::test]
+async fn a_failed_search_is_repeated_and_until_then_the_whole_log_is_in_doubt() {
+    for (is_repeated, next) in [(true, 2), (false, 1)] {
+        let (_lake, settings, _) = filled(0..4).await;
+        let backup = Cluster { start: 1, ..Cluster::new("primary", "p", (0..2).chain(10..16)) };
+        let diverged = Cluster { has_diverged: true, ..backup.clone() };
+        Cluster { is_stuck: true, ..diverged.clone() }.is_refused(&settings).await;
+        if is_repeated {
+            diverged.is_refused(&settings).await;
+        }
+        let later = Cluster { start: 7, ..backup };
+        later.is_refused(&settings).await;
+        assert_eq!(
+            later.take_over(&settings, TakeOver::default()).await.offsets,
+            [(0, next)].into()
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_task_completes_the_interrupted_take_over_of_a_backup() {
+    let (lake, settings, _) = filled(0..4).await;
+    let backup = Cluster::new("primary", "p", [0, 1, 10]);
+    backup.is_refused(&settings).await;
+    let stuck = Cluster { is_stuck: true, ..backup.clone() };
+    assert!(stuck.worker.take_over(&settings, stuck.context(), TakeOver::default()).await.is_err());
+    backup.run(&settings).await.unwrap();
+    assert_ids(&table(&lake), [0, 1, 2, 3, 10]);
+    assert!(notes(&lake).is_empty());
+}
+
+#[tokio::test]
+async fn a_copy_beside_its_running_original_keeps_one_note() {
+    let (lake, settings, mut primary) = filled(0..3).await;
+    for id in 3..6 {
+        Cluster::new("primary", "copy", 0..2).is_refused(&settings).await;
+        primary.log.push(id);
+        primary.run(&settings).await.unwrap();
+    }
+    let text = std::fs::read_to_string(&notes(&lake)[0]).unwrap();
+    assert_eq!(text.matches(r#""offset":2"#).count(), 1, "{text}");
 }
 
 fn notes(lake: &tempfile::TempDir) -> Vec<std::path::PathBuf> {
@@ -266,7 +324,7 @@ async fn the_owner_continues_after_a_deposed_leader_has_shown_a_short_log() {
 }
 
 #[tokio::test]
-async fn a_damaged_note_is_an_error_but_a_worker_without_access_continues() {
+async fn an_unreadable_note_is_an_error_but_a_worker_without_access_to_the_directory_continues() {
     let (lake, settings, _) = filled(0..4).await;
     Cluster::new("primary", "p", 0..2).is_refused(&settings).await;
     let (note, owner) = (notes(&lake).remove(0), Cluster::new("primary", "p", 0..5));
@@ -276,6 +334,10 @@ async fn a_damaged_note_is_an_error_but_a_worker_without_access_continues() {
     // The tests may run as root, whom no permission stops.
     std::fs::remove_file(&note).unwrap();
     std::fs::create_dir(&note).unwrap();
+    let error = owner.run(&settings).await.unwrap_err().to_string();
+    assert!(error.contains(&format!("{} cannot be opened", note.display())), "{error}");
+    std::fs::remove_dir_all(note.parent().unwrap()).unwrap();
+    std::fs::write(note.parent().unwrap(), "").unwrap();
     owner.run(&settings).await.unwrap();
     assert_ids(&table(&lake), 0..5);
 }
