@@ -122,7 +122,7 @@ pub(super) struct Usage {
     pub fixed_bytes: usize,
     /// These can go to a file.
     pub evictable_bytes: usize,
-    /// The indexes and Bloom filters of sorted runs. A store works without most of them, so they never stop an application.
+    /// The indexes and Bloom filters. A store works without most of them, so they never stop an application.
     pub index_bytes: usize,
 }
 

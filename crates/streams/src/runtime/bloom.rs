@@ -33,14 +33,20 @@ impl KeyHash {
 
 impl Bloom {
     pub fn new(hashes: &[KeyHash]) -> Self {
-        let mut words = vec![[0; WORD_BYTES]; (hashes.len() * BITS_PER_KEY).div_ceil(64)];
-        for hash in hashes {
-            let index = hash.word(words.len());
-            if let Some(word) = words.get_mut(index) {
-                *word = (u64::from_le_bytes(*word) | hash.mask()).to_le_bytes();
-            }
+        let mut filter = Self(vec![0; Self::bytes_for(hashes.len())]);
+        hashes.iter().for_each(|hash| filter.insert(*hash));
+        filter
+    }
+
+    pub fn bytes_for(keys: usize) -> usize {
+        (keys * BITS_PER_KEY).div_ceil(64) * WORD_BYTES
+    }
+
+    pub fn insert(&mut self, hash: KeyHash) {
+        let (words, _) = self.0.as_chunks_mut::<WORD_BYTES>();
+        if let Some(word) = words.get_mut(hash.word(words.len())) {
+            *word = (u64::from_le_bytes(*word) | hash.mask()).to_le_bytes();
         }
-        Self(words.into_flattened())
     }
 
     pub fn may_contain(&self, hash: KeyHash) -> bool {

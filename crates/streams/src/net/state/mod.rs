@@ -12,6 +12,7 @@ mod run_file;
 mod runs;
 mod store;
 mod transaction;
+mod tree_filter;
 
 pub(super) use folder::{Claim, Folder};
 pub(super) use leaders::find_leaders;
@@ -339,7 +340,7 @@ impl State {
                 }
                 None => usage.fixed_bytes += store.memtable.bytes(),
             }
-            usage.index_bytes += store.runs.memory_bytes;
+            usage.index_bytes += store.index_bytes();
         }
         self.account.set(usage);
     }
@@ -441,10 +442,9 @@ impl State {
 
     /// For the indexes and Bloom filters of one store.
     fn index_bytes_max(&self) -> usize {
-        let has_runs = |entry: &&Entry| {
-            entry.table.is_some() && matches!(entry.store.memtable, Memtable::Hashed(_))
-        };
-        self.account.index_bytes_max() / self.stores.iter().filter(has_runs).count().max(1)
+        let sharing =
+            self.stores.iter().filter(|it| it.table.is_some() && it.store.wants_indexes());
+        self.account.index_bytes_max() / sharing.count().max(1)
     }
 
     fn failed(&self, cause: impl std::fmt::Display) -> StreamsError {

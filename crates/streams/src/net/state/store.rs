@@ -6,6 +6,7 @@
 use super::run::Entry;
 use super::run_file::{FreeSpace, RunFile};
 use super::runs::{LIMITS, Limits, Runs};
+use super::tree_filter::TreeFilter;
 use crate::StoreError;
 use crate::core::ByteStore;
 use crate::runtime::memtable::Memtable;
@@ -36,6 +37,7 @@ pub(super) struct Store {
     limits: Limits,
     /// `None` if the B-tree has no entries.
     saved: Option<Saved>,
+    filter: TreeFilter,
     expired_below: Vec<u8>,
     skips: u64,
     pub has_changes: bool,
@@ -51,6 +53,7 @@ impl Store {
             runs_bytes_min: RUNS_BYTES_MIN,
             limits: LIMITS,
             saved: None,
+            filter: TreeFilter::default(),
             expired_below: Vec::new(),
             skips: 0,
             has_changes: false,
@@ -60,6 +63,15 @@ impl Store {
 
     pub fn wants_saving(&self) -> bool {
         self.skips > SKIPS_MAX
+    }
+
+    /// The memory of its Bloom filters and indexes.
+    pub fn index_bytes(&self) -> usize {
+        self.runs.memory_bytes + self.filter.bytes()
+    }
+
+    pub fn wants_indexes(&self) -> bool {
+        matches!(self.memtable, Memtable::Hashed(_)) || self.filter.is_wanted()
     }
 
     /// Whether `get` can answer without a file.
@@ -77,9 +89,13 @@ impl Store {
     ) -> Result<(), Error> {
         self.runs = Runs::open(read, run_file, name, index_bytes)?;
         let table = match read.open_table(Tree::new(name)) {
-            Err(TableError::TableDoesNotExist(_)) => return Ok(()),
+            Err(TableError::TableDoesNotExist(_)) => {
+                self.filter = TreeFilter::default();
+                return Ok(());
+            }
             table => table?,
         };
+        self.filter.refresh(&table, index_bytes.saturating_sub(self.runs.memory_bytes))?;
         let mut keys =
             table.range::<&[u8]>(..)?.rev().map(|entry| entry.map(|(key, _)| key.value().to_vec()));
         let last = keys.next().transpose()?;
@@ -113,7 +129,7 @@ impl Store {
         Ok(())
     }
 
-    fn save_to_tree(&self, write: &WriteTransaction, name: &str) -> Result<(), Error> {
+    fn save_to_tree(&mut self, write: &WriteTransaction, name: &str) -> Result<(), Error> {
         let mut table = write.open_table(Tree::new(name))?;
         if let Some(saved) = &self.saved {
             for entry in saved.table.range(..&*self.expired_below)? {
@@ -122,9 +138,10 @@ impl Store {
         }
         self.runs.scan(&[], self.memtable.unsaved(&[]), |(key, value)| {
             match value {
-                Some(value) => table.insert(key, value)?,
-                None => table.remove(key)?,
-            };
+                Some(value) if table.insert(key, value)?.is_none() => self.filter.add(key),
+                Some(_) => {}
+                None => drop(table.remove(key)?),
+            }
             Ok(true)
         })?;
         self.runs.delete(write, name)
@@ -158,8 +175,13 @@ impl Store {
             if let Some(exists) = self.runs.get(key, value)? {
                 return Ok(exists);
             }
-            let found =
-                self.saved_within(key, Some(key)).map_or(Ok(None), |table| table.get(key))?;
+            let tree = self.saved_within(key, Some(key));
+            let is_in_range = tree.is_some() || self.saved.is_none();
+            let tree = tree.filter(|_| self.filter.may_contain(key));
+            let found = tree.map_or(Ok(None), |table| table.get(key))?;
+            if found.is_none() && is_in_range {
+                self.filter.count_miss();
+            }
             Ok(found.map(|found| value.extend_from_slice(found.value())).is_some())
         };
         get().map_err(|cause| self.damaged(&cause))

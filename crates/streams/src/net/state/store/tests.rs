@@ -142,7 +142,31 @@ const SMALL_SHARDS: Limits = Limits { shard_bytes: 1_500, merge_bytes: 0 };
 
 #[test]
 fn a_b_tree_reads_like_a_plain_map() {
-    compare_with_a_plain_map(&[Memtable::ordered], LIMITS, 0);
+    for index_bytes in [0, 400, usize::MAX] {
+        compare_with_a_plain_map(&[Memtable::ordered], LIMITS, index_bytes);
+    }
+}
+
+#[test]
+fn a_b_tree_gets_a_filter_after_lookups_of_new_keys_if_it_has_the_memory() {
+    for (looks, index_bytes, is_filtered) in
+        [(true, 40_000, true), (false, 40_000, false), (true, 9_000, false)]
+    {
+        let file = File { index_bytes, ..File::new() };
+        let mut store = file.open(Memtable::ordered(), LIMITS);
+        for number in 0..10_000 {
+            assert!(!looks || value(&mut store, &scattered(number)).is_none());
+            store.put(&scattered(number), Some(b"x")).unwrap();
+            if number % 1_000 == 999 {
+                file.save(&mut store);
+                assert!(store.index_bytes() <= index_bytes);
+            }
+        }
+        assert!((0..10_000).all(|number| value(&mut store, &scattered(number)).is_some()));
+        let passed =
+            (10_000..12_000).filter(|it| store.filter.may_contain(&scattered(*it))).count();
+        assert_eq!(passed < 100, is_filtered, "{passed}");
+    }
 }
 
 #[test]
