@@ -116,11 +116,14 @@ def cpu_beside_a_foreign_key_join() -> None:
 
 @case
 def cpu_of_ten_times_the_rows() -> None:
-    costs = []
-    for orders in (RECORDS // 5, RECORDS * 2):
+    """The two sizes take turns, each time on a new platform."""
+    def costs(orders: int) -> list[float]:
         with shop(4, orders) as site:
-            costs.append([site.cost(VIEW, select)[0] for select in (JOIN, JOINED_GROUPS, ABOVE_MEAN)])
-    for name, few, many in zip(("a join", "a join with groups", "rows above the mean"), *costs):
+            return [site.cost(VIEW, select)[0] for select in (JOIN, JOINED_GROUPS, ABOVE_MEAN)]
+
+    runs = [(costs(RECORDS // 5), costs(RECORDS * 2)) for _ in range(RUNS)]
+    for place, name in enumerate(("a join", "a join with groups", "rows above the mean")):
+        few, many = (statistics.median(run[size][place] for run in runs) for size in (0, 1))
         print(f"figure: {name}: {few:.1f} µs of CPU an order, and {many:.1f} with ten times the rows, ratio {10 * many / few:.1f}")
 
 
