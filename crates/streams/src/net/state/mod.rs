@@ -394,6 +394,10 @@ impl State {
                 store.attach(&read, &self.run_file, name, index_bytes)?;
             }
         }
+        // The B-trees get the memory that the runs leave.
+        let used_bytes = self.stores.iter().map(|it| it.store.runs.memory_bytes).sum();
+        let mut free_bytes = self.account.index_bytes_max().saturating_sub(used_bytes);
+        self.stores.iter_mut().try_for_each(|it| it.store.refresh_filter(&mut free_bytes))?;
         self.count_memory();
         Ok(())
     }
@@ -442,9 +446,10 @@ impl State {
 
     /// For the indexes and Bloom filters of one store.
     fn index_bytes_max(&self) -> usize {
-        let sharing =
-            self.stores.iter().filter(|it| it.table.is_some() && it.store.wants_indexes());
-        self.account.index_bytes_max() / sharing.count().max(1)
+        let has_runs = |entry: &&Entry| {
+            entry.table.is_some() && matches!(entry.store.memtable, Memtable::Hashed(_))
+        };
+        self.account.index_bytes_max() / self.stores.iter().filter(has_runs).count().max(1)
     }
 
     fn failed(&self, cause: impl std::fmt::Display) -> StreamsError {

@@ -70,8 +70,14 @@ impl Store {
         self.runs.memory_bytes + self.filter.bytes()
     }
 
-    pub fn wants_indexes(&self) -> bool {
-        matches!(self.memtable, Memtable::Hashed(_)) || self.filter.is_wanted()
+    /// Call it after [`Store::attach`]. It takes the memory of the B-tree's filter out of `free_bytes`.
+    pub fn refresh_filter(&mut self, free_bytes: &mut usize) -> Result<(), Error> {
+        match &self.saved {
+            Some(saved) => self.filter.refresh(&saved.table, *free_bytes)?,
+            None => self.filter = TreeFilter::default(),
+        }
+        *free_bytes = free_bytes.saturating_sub(self.filter.bytes());
+        Ok(())
     }
 
     /// Whether `get` can answer without a file.
@@ -89,13 +95,9 @@ impl Store {
     ) -> Result<(), Error> {
         self.runs = Runs::open(read, run_file, name, index_bytes)?;
         let table = match read.open_table(Tree::new(name)) {
-            Err(TableError::TableDoesNotExist(_)) => {
-                self.filter = TreeFilter::default();
-                return Ok(());
-            }
+            Err(TableError::TableDoesNotExist(_)) => return Ok(()),
             table => table?,
         };
-        self.filter.refresh(&table, index_bytes.saturating_sub(self.runs.memory_bytes))?;
         let mut keys =
             table.range::<&[u8]>(..)?.rev().map(|entry| entry.map(|(key, _)| key.value().to_vec()));
         let last = keys.next().transpose()?;

@@ -9,6 +9,7 @@ use redb::{Error, ReadOnlyTable, ReadableTableMetadata};
 const KEYS_PER_MISS: usize = 16;
 /// The task waits for the scan, so a larger tree gets no filter.
 const KEYS_MAX: usize = 4_000_000;
+const SCANNED_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Default)]
 pub(super) struct TreeFilter {
@@ -18,15 +19,13 @@ pub(super) struct TreeFilter {
     room: usize,
     /// The lookups that have found nothing since the last scan.
     misses: usize,
+    /// A scan has ended at its limit.
+    is_too_large: bool,
 }
 
 impl TreeFilter {
     pub fn bytes(&self) -> usize {
         self.bloom.0.len()
-    }
-
-    pub fn is_wanted(&self) -> bool {
-        self.misses > 0 || self.bytes() > 0
     }
 
     pub fn may_contain(&self, key: &[u8]) -> bool {
@@ -54,17 +53,25 @@ impl TreeFilter {
         }
         (self.bloom, self.room) = (Bloom::default(), 0);
         let keys = usize::try_from(tree.len()?).unwrap_or(usize::MAX);
-        if keys > KEYS_MAX
+        if self.is_too_large
+            || keys > KEYS_MAX
             || self.misses <= keys / KEYS_PER_MISS
             || Bloom::bytes_for(2 * keys) > bytes_max
         {
             return Ok(());
         }
         let mut bloom = Bloom(vec![0; Bloom::bytes_for(2 * keys)]);
+        let mut bytes = 0;
         for entry in tree.range::<&[u8]>(..)? {
-            bloom.insert(KeyHash::of(entry?.0.value()));
+            let (key, value) = entry?;
+            bytes += key.value().len() + value.value().len();
+            if bytes > SCANNED_BYTES_MAX {
+                self.is_too_large = true;
+                return Ok(());
+            }
+            bloom.insert(KeyHash::of(key.value()));
         }
-        *self = Self { bloom, room: keys, misses: 0 };
+        (self.bloom, self.room, self.misses) = (bloom, keys, 0);
         Ok(())
     }
 }

@@ -36,7 +36,8 @@ impl File {
     }
 
     fn attach(&self, store: &mut Store) -> Result<(), Error> {
-        store.attach(&self.database.begin_read().unwrap(), &self.runs, NAME, self.index_bytes)
+        store.attach(&self.database.begin_read().unwrap(), &self.runs, NAME, self.index_bytes)?;
+        store.refresh_filter(&mut { self.index_bytes })
     }
 
     fn begin_save(&self, store: &mut Store) -> WriteTransaction {
