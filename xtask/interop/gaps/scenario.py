@@ -447,7 +447,7 @@ class Scenario:
     def check_current_rows(self, status: dict[str, Any], table: Contents) -> None:
         """With gaps too, the statement must give each key's last value among the table's rows."""
         wanted = self.history.last_values(table.rows())
-        statement = status["current_rows"] or self.node.status()["current_rows"]
+        statement = status["current_rows"] or self.running()["current_rows"]
         if not statement and not self.is_compacted and not any(row.number is not None for row in table.rows()):
             return
         assert statement, "the status has no statement for the current rows"
