@@ -37,6 +37,8 @@ pub struct Request {
     pub from: Option<String>,
     /// The id that the topic had there, if the request knows it.
     pub topic_id: Option<String>,
+    /// The ends of the partitions right after a restore from tiered storage.
+    pub ends: BTreeMap<i32, i64>,
 }
 
 /// The options of an explicit take-over.

@@ -213,13 +213,17 @@ impl Topic {
     async fn stored_request(&self) -> Result<Option<Request>, Error> {
         let offsets = self.offsets_of(REQUEST_GROUP).await?;
         self.identity.is_denied.store(offsets.is_none(), Relaxed);
-        let offset = offsets.and_then(|mut it| it.remove(&PartitionKey::new(&self.name, 0)));
-        let stored =
-            offset.and_then(|it| serde_json::from_str::<TakeOverRequest>(&it.metadata).ok());
+        let (mut stored, mut ends) = (None, BTreeMap::new());
+        for (key, it) in offsets.into_iter().flatten().filter(|it| it.0.topic == self.name) {
+            let request = serde_json::from_str::<TakeOverRequest>(&it.metadata).ok();
+            ends.extend(request.iter().filter(|it| it.has_end).map(|_| (key.partition, it.offset)));
+            stored = if key.partition == 0 { request } else { stored };
+        }
         Ok(stored.filter(|it| it.cluster_id == self.cluster_id()).map(|it| Request {
             id: format!("{}@{}", it.cluster_id, it.time_ms),
             from: (!it.is_restore).then_some(it.cluster_id),
             topic_id: None,
+            ends,
         }))
     }
 }
@@ -240,6 +244,7 @@ impl TableSource for Topic {
             id: format!("{}/{}/{}", self.cluster_id(), self.id, it.stop_epoch.0),
             from: Some(it.source_cluster_id),
             topic_id: it.source_id.filter(|id| !id.is_zero()).map(|id| id.to_string()),
+            ends: BTreeMap::new(),
         });
         let mut requests = Vec::from_iter(stopped);
         let is_built_in =

@@ -218,10 +218,7 @@ impl Sink for IcebergSink {
         context: SinkContext,
         options: TakeOver,
     ) -> Result<TakenOver, Error> {
-        // No task watches the log of a stopped connector, so a check also proves this process's own positions.
-        let process = if options.is_check { Arc::default() } else { Arc::clone(&self.process) };
-        let sink = Self { process, ..self.clone() };
-        let shared = sink.connect(settings, &context.reader, Some(&context)).await?;
+        let shared = self.connect(settings, &context.reader, Some(&context)).await?;
         Box::pin(continue_table(&shared, &context, Some(options))).await
     }
 

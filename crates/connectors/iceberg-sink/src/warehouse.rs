@@ -7,6 +7,7 @@ mod catalog;
 mod document;
 mod life;
 mod losses;
+mod notes;
 mod owner;
 mod take_over;
 mod versions;

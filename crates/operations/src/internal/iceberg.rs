@@ -29,8 +29,8 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 const MIRRORED: &str = "headwater.iceberg.mirrored";
 const DEFAULT_TARGET_LAG_MS: u64 = 60_000;
 
-/// The offsets of this group ask the workers to take tables over. Each belongs to partition 0 of a table's topic, and
-/// has a [`TakeOverRequest`] as its metadata. No topic has a `#`, so no table's connector uses the group.
+/// The offsets of this group ask the workers to take tables over. Partition 0 of a table's topic has the
+/// [`TakeOverRequest`] as its metadata. No topic has a `#`, so no table's connector uses the group.
 pub const REQUEST_GROUP: &str = "connect-iceberg-#take-over";
 
 /// One request asks for the settings of this many topics.
@@ -130,6 +130,9 @@ pub struct TakeOverRequest {
     pub time_ms: u64,
     /// The store may have come from any cluster.
     pub is_restore: bool,
+    /// The offset beside it is the restored log's end. The topic's other partitions have such an offset too.
+    #[serde(default)]
+    pub has_end: bool,
 }
 
 /// The body of a request to take a table over.

@@ -308,7 +308,8 @@ impl BackupPlan {
             denied.push(format!("{TABLES} are not restored, because they need the {OFFSETS}"));
         }
         created.and(warn_if_denied(committed, OFFSETS, denied))?;
-        tables::request_restored(admin, &Vec::from_iter(names.values().cloned())).await?;
+        let restored = Vec::from_iter(names.values().cloned());
+        tables::request_restored(admin, broker, &restored, &self.empty_topics).await?;
         if !is_whole || !self.problems.is_empty() || !denied.is_empty() {
             return Ok(());
         }

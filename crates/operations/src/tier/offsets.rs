@@ -137,7 +137,7 @@ pub(super) async fn restore(
 }
 
 /// The ends that the partitions of restored topics had before this cluster wrote to them.
-async fn restored_ends(
+pub(super) async fn restored_ends(
     admin: &AdminClient,
     broker: BrokerId,
     keys: BTreeSet<PartitionKey>,

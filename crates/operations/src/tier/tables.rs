@@ -3,7 +3,7 @@
 //! A table's connector starts as soon as its topic has a mode, and normally needs no group offsets. But only those name
 //! a cluster before the lost one, whose id the table's positions may carry. Such a topic gets its mode after the offsets.
 
-use super::offsets::Groups;
+use super::offsets::{Groups, restored_ends};
 use crate::Error;
 use crate::internal::iceberg::{self, MODE, REQUEST_GROUP, TakeOverRequest};
 use headwater_client::AdminClient;
@@ -12,7 +12,7 @@ use headwater_client::core::admin::{
     ConfigResource, PartitionKey,
 };
 use headwater_tier::internal::SavedTopic;
-use headwater_types::ErrorCode;
+use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The modes that are set after the offsets, by topic.
@@ -49,33 +49,64 @@ pub(super) async fn enable(admin: &AdminClient, modes: &Modes) -> Result<(), Err
     outcomes.into_values().find_map(Result::err).map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// Asks the workers to take over the tables of these restored topics.
-pub(super) async fn request_restored(admin: &AdminClient, topics: &[String]) -> Result<(), Error> {
-    request(admin, topics, true).await
+/// Asks the workers to take over the tables of these restored topics, of which some were created `empty`.
+///
+/// The request has the restored logs' ends, because retention may remove the next records before a worker sees them.
+pub(super) async fn request_restored(
+    admin: &AdminClient,
+    broker: BrokerId,
+    topics: &[String],
+    empty: &[String],
+) -> Result<(), Error> {
+    let topics = with_tables(admin, topics).await?;
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let listed = admin.list_topics().await?;
+    let keys = listed.iter().filter(|it| topics.contains(&it.name));
+    let keys =
+        keys.flat_map(|it| (0..).take(it.partitions).map(|at| PartitionKey::new(&it.name, at)));
+    let (empty, others): (BTreeSet<_>, _) = keys.partition(|it| empty.contains(&it.topic));
+    let mut ends = restored_ends(admin, broker, others).await?;
+    ends.extend(empty.into_iter().map(|it| (it, 0)));
+    request(admin, &topics, Some(ends)).await
 }
 
 /// Asks the workers to take over the tables that this cluster, or a later state of it, has written.
 pub(super) async fn request_resumed(admin: &AdminClient) -> Result<(), Error> {
     let topics = Vec::from_iter(admin.list_topics().await?.into_iter().map(|it| it.name));
-    request(admin, &topics, false).await
+    request(admin, &with_tables(admin, &topics).await?, None).await
+}
+
+/// Those of the topics whose tables this cluster may write.
+async fn with_tables(admin: &AdminClient, topics: &[String]) -> Result<BTreeSet<String>, Error> {
+    let settings = iceberg::settings(admin, topics).await.into_iter();
+    let topics = Vec::from_iter(settings.filter(|it| matches!(it.1, Ok(Some(_)))).map(|it| it.0));
+    let held = iceberg::held(admin, &topics).await?;
+    Ok(topics.into_iter().filter(|it| !held.contains_key(it)).collect())
 }
 
 /// A caller without the permission leaves no request. A refused table then names the command that takes it over.
-async fn request(admin: &AdminClient, topics: &[String], is_restore: bool) -> Result<(), Error> {
-    let settings = iceberg::settings(admin, topics).await.into_iter();
-    let mut topics =
-        Vec::from_iter(settings.filter(|it| matches!(it.1, Ok(Some(_)))).map(|it| it.0));
-    let held = iceberg::held(admin, &topics).await?;
-    topics.retain(|it| !held.contains_key(it));
+async fn request(
+    admin: &AdminClient,
+    topics: &BTreeSet<String>,
+    restored_ends: Option<BTreeMap<PartitionKey, i64>>,
+) -> Result<(), Error> {
     if topics.is_empty() {
         return Ok(());
     }
     let cluster_id = admin.client().cluster().cluster_id().unwrap_or_default().to_owned();
     let time_ms = headwater_client::environment::wall_time().as_millis().try_into().unwrap_or(0);
-    let request = TakeOverRequest { version: 1, cluster_id, time_ms, is_restore };
-    let metadata = serde_json::json!(request).to_string();
-    let offset = CommittedOffset { offset: 0, leader_epoch: None, metadata };
-    let offsets = topics.iter().map(|it| (PartitionKey::new(it, 0), offset.clone())).collect();
+    let is_restore = restored_ends.is_some();
+    let entry = |end: Option<i64>| {
+        let (cluster_id, has_end) = (cluster_id.clone(), end.is_some());
+        let request = TakeOverRequest { version: 1, cluster_id, time_ms, is_restore, has_end };
+        let metadata = serde_json::json!(request).to_string();
+        CommittedOffset { offset: end.unwrap_or(0), leader_epoch: None, metadata }
+    };
+    let mut offsets =
+        BTreeMap::from_iter(topics.iter().map(|it| (PartitionKey::new(it, 0), entry(None))));
+    offsets.extend(restored_ends.into_iter().flatten().map(|(key, end)| (key, entry(Some(end)))));
     let call = AlterGroupOffsets { group: REQUEST_GROUP.to_owned(), offsets };
     let denials =
         [ErrorCode::GroupAuthorizationFailed, ErrorCode::TopicAuthorizationFailed].map(Some);

@@ -2,7 +2,7 @@
 
 use super::Warehouse;
 use super::document::{self, Change};
-use super::losses::Lost;
+use super::notes::ByPartition;
 use super::owner::{Owner, PROPERTY, Writer};
 use super::versions::Version;
 use crate::append::ATTEMPTS_MAX;
@@ -175,13 +175,19 @@ impl BuiltIn {
         &self,
         owner: &Owner,
         table: &Metadata,
-    ) -> Result<Option<(String, Lost)>, Error> {
+        is_stopped: bool,
+    ) -> Result<Option<(String, ByPartition)>, Error> {
+        let positions = match is_stopped && owner.source == self.writer.source {
+            // No task has watched the log, whichever process has committed.
+            true => owner.positions(table),
+            false => self.writer.to_prove(owner, table),
+        };
         // Damaged offsets prove nothing. The task fails when it reads them.
-        let mut positions = self.writer.to_prove(owner, table).unwrap_or_default();
+        let mut positions = positions.unwrap_or_default();
         let Some(topics) = self.topics.as_ref().filter(|_| !positions.is_empty()) else {
             return Ok(None);
         };
-        let (mut reason, mut lost) = (None, Lost::new());
+        let (mut reason, mut lost) = (None, ByPartition::new());
         if let Some(count) = topics.partitions(&self.topic).await? {
             let exists = |partition: i32| usize::try_from(partition).is_ok_and(|it| it < count);
             if let Some(((topic, partition), _)) =
@@ -234,7 +240,7 @@ impl Table {
     pub async fn check_owner(&self, shared: &Shared) -> Result<(), Error> {
         let Catalog::BuiltIn(catalog) = &shared.catalog else { return Ok(()) };
         let table = &self.metadata;
-        let missing = catalog.missing_records(&catalog.admit(table)?, table).await?;
+        let missing = catalog.missing_records(&catalog.admit(table)?, table, false).await?;
         missing.map_or(Ok(()), |(reason, _)| Err(catalog.not_ours(table, &reason)))
     }
 }

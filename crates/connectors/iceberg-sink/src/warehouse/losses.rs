@@ -1,43 +1,27 @@
 //! Remembers that a cluster's log lacks records that its table has.
 //!
 //! While the table waits for a take-over, the log may grow past the table's position, and retention may remove the
-//! records that differ. Then only a note in the warehouse shows that the cluster is a backup.
+//! records that differ. Then only a note in the warehouse shows the loss, and where it begins.
 
 use super::life::digest;
+use super::notes::{ByPartition, Look, Note};
 use super::owner::{Owner, Standing};
-use super::{Addresses, BuiltIn, Claim, Objects};
+use super::{BuiltIn, Claim, Objects};
 use crate::align;
-use crate::offsets::Position;
+use crate::offsets::{Offsets, Position};
 use crate::table::Table;
 use headwater_connector::{Error, json};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 const PREFIX: &str = "lost-";
 const VERSION: u32 = 1;
 
-/// The partitions whose logs lack the table's position. Each differs from the given offset on, or from an earlier one.
-pub(super) type Lost = BTreeMap<i32, i64>;
-
-/// The file's content. A later release may only add fields.
+/// The file's content.
 #[derive(Deserialize)]
 struct Notes {
     losses: Vec<Note>,
-}
-
-/// A cluster has one for each partition at most.
-#[derive(Clone, PartialEq, Deserialize, Serialize)]
-pub(super) struct Note {
-    /// A copy at other addresses must not stop the original.
-    addresses: Addresses,
-    #[serde(default)]
-    partition: i32,
-    /// It names the table's position that the log has lacked.
-    checkpoint: String,
-    /// The first offset of the log that the table lacks. Until a search has found that, it is the log's start.
-    offset: i64,
-    #[serde(default)]
-    is_exact: bool,
 }
 
 impl Claim<'_> {
@@ -47,89 +31,85 @@ impl Claim<'_> {
         &self,
         table: &Table,
         owner: &Owner,
-        lost: &Lost,
+        mut lost: ByPartition,
     ) -> Result<Option<(i32, i64)>, Error> {
-        let (catalog, positions) = (self.catalog, positions(table));
+        let (catalog, writer) = (self.catalog, &self.catalog.writer);
+        let (standing, all) =
+            (writer.standing(owner), owner.positions(&table.metadata).unwrap_or_default());
+        let positions = BTreeMap::from_iter(
+            all.into_iter().filter(|it| it.1.next > 0).map(|(key, it)| (key.1, it)),
+        );
+        let (is_foreign, is_same_log) =
+            (standing == Standing::Foreign, owner.source == writer.source);
         // Any task may complete a take-over that has begun.
-        let applies =
-            owner.source == catalog.writer.source && owner.token == 0 && !positions.is_empty();
+        let applies = (is_foreign || is_same_log) && owner.token == 0 && !positions.is_empty();
         let Some(source) = self.source().filter(|_| applies) else { return Ok(None) };
         let mut stored = catalog.read_notes(table).await?;
-        let (mut own, others): (Vec<_>, Vec<_>) =
-            stored.iter().cloned().partition(|it| catalog.is_own(it));
-        if own.is_empty() && lost.is_empty() {
+        if stored.is_empty() && lost.is_empty() && !is_foreign {
             return Ok(None);
         }
-        let mut logs = source.logs().await?;
-        let is_copy = catalog.writer.standing(owner) != Standing::Owner;
-        for (&partition, position) in positions.iter().filter(|it| lost.contains_key(it.0)) {
-            let Some(checkpoint) = position.checkpoint.clone() else { continue };
-            // The original of a copy may still commit.
-            let is_known = |it: &&mut Note| {
-                it.partition == partition && (is_copy || it.checkpoint == checkpoint)
-            };
-            if let Some(note) = own.iter_mut().find(is_known) {
-                note.checkpoint = checkpoint;
-                continue;
-            }
-            let offset = logs.get(&partition).map_or(0, |it| it.start).min(position.next - 1);
-            let addresses = catalog.writer.addresses.clone();
-            own.push(Note { addresses, partition, checkpoint, offset, is_exact: false });
+        let logs = source.logs().await?;
+        if is_foreign {
+            lost = self.foreign_losses(owner, &positions, &logs).await?;
         }
-        own.retain(|it| it.is_of(&positions) && logs.contains_key(&it.partition));
+        let look = Look { writer, standing, positions: &positions, logs: &logs, lost: &lost };
+        let mut own = look.notes(&stored, owner.addresses.as_ref());
         let mut save = async |own: &[Note]| {
-            let all = [&others, own].concat();
-            match std::mem::replace(&mut stored, all) == stored {
-                true => Ok(()),
-                false => catalog.write_notes(table, &stored).await,
+            let others = stored.iter().filter(|it| !it.is_of(writer));
+            let all = Vec::from_iter(others.chain(own).cloned());
+            if all.len() != stored.len() || !own.iter().all(|it| stored.contains(it)) {
+                catalog.write_notes(table, &all).await?;
             }
+            stored = all;
+            Ok::<_, Error>(())
         };
         // The search may fail, or wait for a transaction.
         save(&own).await?;
-        let is_open = |it: &&Note| !it.is_exact || !lost.contains_key(&it.partition);
-        let limits =
-            BTreeMap::from_iter(own.iter().filter(is_open).map(|it| (it.partition, it.offset)));
-        logs.retain(|it, _| limits.contains_key(it));
+        let (limits, mut searched) = (look.in_doubt(&own), logs.clone());
+        searched.retain(|it, _| limits.contains_key(it));
         let found =
-            align::find(table, self.shared, self.context, logs, &owner.ends, &limits, true).await?;
-        own.retain_mut(|note| {
-            let (partition, lost_from) = (&note.partition, lost.get(&note.partition));
-            let Some((&next, position)) = found.get(partition).zip(positions.get(partition)) else {
-                return true;
-            };
-            if !std::mem::replace(&mut note.is_exact, true) {
-                note.offset = next.min(position.next - 1).min(*lost_from.unwrap_or(&next));
-            }
-            // A deposed leader looks like a backup for a moment.
-            lost_from.is_some() || next < position.next
-        });
+            align::find(table, self.shared, self.context, searched, &owner.ends, &limits, true)
+                .await?;
+        look.settle(&mut own, &found);
         save(&own).await?;
         Ok(own.first().map(|it| (it.partition, it.offset)))
     }
-}
 
-fn positions(table: &Table) -> BTreeMap<i32, Position> {
-    let all = table.offsets().unwrap_or_default().into_positions();
-    all.into_iter().filter(|it| it.1.next > 0).map(|(key, it)| (key.1, it)).collect()
-}
-
-impl Note {
-    fn is_of(&self, positions: &BTreeMap<i32, Position>) -> bool {
-        positions.get(&self.partition).and_then(|it| it.checkpoint.as_ref())
-            == Some(&self.checkpoint)
+    /// The losses of a cluster that has got the topic through a mirror or from tiered storage.
+    async fn foreign_losses(
+        &self,
+        owner: &Owner,
+        positions: &BTreeMap<i32, Position>,
+        logs: &BTreeMap<i32, Range<i64>>,
+    ) -> Result<ByPartition, Error> {
+        let (writer, mut lost) = (&self.catalog.writer, ByPartition::new());
+        let open = writer.open_requests(owner);
+        for (partition, position) in positions {
+            let Some(log) = logs.get(partition) else { continue };
+            let requests = writer.requests.iter().filter(|it| open.contains(&it.id));
+            let mut end =
+                requests.filter_map(|it| it.ends.get(partition).copied()).fold(log.end, i64::min);
+            if let Some(topics) = &self.context.topics {
+                let key = align::key_of(self.shared, *partition);
+                end =
+                    topics.divergence(&key, &position.for_worker()).await?.unwrap_or(end).min(end);
+            }
+            lost.extend((end < position.next).then_some((*partition, end)));
+        }
+        Ok(lost)
     }
 }
 
 impl BuiltIn {
-    /// The noted offset of each partition whose log has lacked the table's position.
-    pub(super) async fn noted_offsets(&self, table: &Table) -> Result<Lost, Error> {
-        let (notes, positions) = (self.read_notes(table).await?, positions(table));
-        let own = notes.iter().filter(|it| self.is_own(it) && it.is_of(&positions));
-        Ok(own.map(|it| (it.partition, it.offset)).collect())
-    }
-
-    fn is_own(&self, note: &Note) -> bool {
-        note.addresses.matches(&self.writer.addresses)
+    /// The noted offset of each partition whose log has lacked a position of the table.
+    pub(super) async fn noted_offsets(&self, table: &Table) -> Result<ByPartition, Error> {
+        let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch).into_values();
+        let checkpoints = Vec::from_iter(
+            readers.flat_map(Offsets::into_positions).filter_map(|it| it.1.checkpoint),
+        );
+        let mut notes = self.read_notes(table).await?;
+        notes.retain(|it| it.is_of(&self.writer) && checkpoints.contains(&it.checkpoint));
+        Ok(notes.iter().map(|it| (it.partition, it.offset)).collect())
     }
 
     async fn read_notes(&self, table: &Table) -> Result<Vec<Note>, Error> {
@@ -158,8 +138,7 @@ impl BuiltIn {
     pub(super) async fn write_notes(&self, table: &Table, notes: &[Note]) -> Result<(), Error> {
         let (store, file) = (&self.warehouse.store, self.notes_file(table));
         if notes.is_empty() {
-            store.delete(vec![file]).await;
-            return Ok(());
+            return store.remove(&file).await;
         }
         store.replace(&file, json!({"version": VERSION, "losses": notes}).to_string().into()).await
     }

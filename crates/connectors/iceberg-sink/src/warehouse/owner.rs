@@ -118,6 +118,13 @@ impl Owner {
         json!(self).to_string()
     }
 
+    pub fn positions(
+        &self,
+        table: &Metadata,
+    ) -> Result<BTreeMap<TopicPartition, Position>, String> {
+        positions(table, &self.reader)
+    }
+
     /// Whether the table has rows of a topic that was deleted before `source` was created.
     pub fn has_deleted_topic(&self) -> bool {
         self.is_recreated.unwrap_or_else(|| {
@@ -263,7 +270,7 @@ impl Writer {
         owner: &Owner,
         table: &Metadata,
     ) -> Result<BTreeMap<TopicPartition, Position>, String> {
-        let mut positions = positions(table, &owner.reader)?;
+        let mut positions = owner.positions(table)?;
         positions.retain(|key, _| {
             owner.source == self.source
                 && owner.processes.get(&key.1).is_some_and(|it| *it != self.process)

@@ -129,10 +129,12 @@ impl Claim<'_> {
             Err(_) => Owner::default(),
         };
         let standing = self.catalog.writer.standing(&owner);
-        let (seen, lost) = self.catalog.missing_records(&owner, &table.metadata).await?.unzip();
-        let noted = match self.update_notes(table, &owner, &lost.unwrap_or_default()).await {
+        let is_check = self.asked.is_some_and(|it| it.is_check);
+        let (seen, lost) =
+            self.catalog.missing_records(&owner, &table.metadata, is_check).await?.unzip();
+        let noted = match self.update_notes(table, &owner, lost.unwrap_or_default()).await {
             // The refusal tells more, and the task's next start tries again.
-            Err(error) if seen.is_some() && !self.asked.is_some_and(|it| it.is_check) => {
+            Err(error) if !is_check && (seen.is_some() || standing == Standing::Foreign) => {
                 tracing::warn!(%error, "the warehouse has no exact note of the records that this cluster lacks");
                 None
             }

@@ -57,6 +57,7 @@ impl Cluster {
             id: id.to_owned(),
             from: Some("primary".to_owned()),
             topic_id: None,
+            ends: BTreeMap::new(),
         });
         self
     }
@@ -295,6 +296,48 @@ async fn a_task_completes_the_interrupted_take_over_of_a_backup() {
     backup.run(&settings).await.unwrap();
     assert_ids(&table(&lake), [0, 1, 2, 3, 10]);
     assert!(notes(&lake).is_empty());
+}
+
+#[tokio::test]
+async fn a_note_follows_its_cluster_until_the_take_over() {
+    let later = |id, address| Cluster { start: 9, ..Cluster::new(id, address, 100..110) };
+    let (backup, older) = (Cluster::new("primary", "p", 0..3), Cluster::new("primary", "p", 0..1));
+    let copy = Cluster { address: "copy", disk: "copy", ..backup.clone() };
+    let standby = Cluster { reader: "second", ..Cluster::new("standby", "s", 0..3) };
+    let moved = Cluster { disk: "p", ..later("primary", "moved") };
+    for (name, looks, owner_commits, last, next) in [
+        ("an older backup", vec![backup.clone(), older], false, later("primary", "p"), 1),
+        ("a move", vec![backup], false, moved, 3),
+        ("a running original", vec![copy], true, later("primary", "copy"), 3),
+        (
+            "a failover",
+            vec![standby],
+            true,
+            Cluster { reader: "second", ..later("standby", "s") },
+            3,
+        ),
+    ] {
+        let (_lake, settings, mut primary) = filled(0..5).await;
+        for cluster in looks {
+            cluster.is_refused(&settings).await;
+        }
+        if owner_commits {
+            primary.log.push(5);
+            primary.run(&settings).await.unwrap();
+        }
+        last.is_refused(&settings).await;
+        let taken = last.take_over(&settings, TakeOver::default()).await;
+        assert_eq!(taken.offsets, [(0, next)].into(), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_restore_from_the_store_tells_its_end_even_if_no_task_starts_before_retention() {
+    let (_lake, settings, _) = filled(0..5).await;
+    let mut restored =
+        Cluster { start: 9, ..Cluster::new("restored", "r", 100..110) }.with_request("1");
+    restored.requests[0].ends.insert(0, 2);
+    assert_eq!(restored.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
 }
 
 #[tokio::test]

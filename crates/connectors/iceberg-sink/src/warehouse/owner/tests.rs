@@ -19,7 +19,12 @@ fn addresses(hosts: &[&str]) -> Addresses {
 }
 
 fn request(id: &str, from: Option<&str>) -> Request {
-    Request { id: id.to_owned(), from: from.map(str::to_owned), topic_id: None }
+    Request {
+        id: id.to_owned(),
+        from: from.map(str::to_owned),
+        topic_id: None,
+        ends: BTreeMap::new(),
+    }
 }
 
 fn commit(writer: &Writer, table: &mut Metadata, token: u64) -> bool {

@@ -122,7 +122,7 @@ fn run(seed: u64) -> usize {
     let (store, mut random) = (Faulty::default(), SplitMix64::new(seed));
     let mut writers = [0, 1, 2].map(|id| (append(&store, id).boxed_local(), 0));
     let step_ms = if seed % 4 == 3 { 1 } else { AGE_MIN_MS };
-    store.0.lock().is_bucket = seed % 3 == 0;
+    store.0.lock().is_bucket = seed.is_multiple_of(3);
     for step in 3..3000 {
         let mut state = store.0.lock();
         (state.fate, state.now_ms) = (random.draw() % 30, state.now_ms + step_ms);

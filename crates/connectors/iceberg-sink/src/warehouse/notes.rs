@@ -1,0 +1,98 @@
+//! Decides what a cluster notes about the records that its table has and its log lacks. It has no I/O.
+
+use super::owner::{Addresses, Source, Standing, Writer};
+use crate::offsets::Position;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// An offset for each of some partitions.
+pub(super) type ByPartition = BTreeMap<i32, i64>;
+
+/// A cluster has one for each partition at most. A later release may only add fields.
+#[derive(Clone, PartialEq, Deserialize, Serialize)]
+pub(super) struct Note {
+    /// A copy at other addresses must not stop the original.
+    addresses: Addresses,
+    source: Option<Source>,
+    #[serde(default)]
+    pub partition: i32,
+    /// It names the table's position that the log has lacked.
+    pub checkpoint: String,
+    /// The first offset of the log that the table lacks. Until a search has found that, it is the log's start.
+    pub offset: i64,
+    #[serde(default)]
+    is_exact: bool,
+}
+
+impl Note {
+    pub fn is_of(&self, writer: &Writer) -> bool {
+        self.source == writer.source && self.addresses.matches(&writer.addresses)
+    }
+}
+
+/// One cluster's look at its logs and at the table.
+pub(super) struct Look<'a> {
+    pub writer: &'a Writer,
+    pub standing: Standing,
+    pub positions: &'a BTreeMap<i32, Position>,
+    pub logs: &'a BTreeMap<i32, Range<i64>>,
+    /// The partitions that visibly lack their position. Each differs from the given offset on, or from an earlier one.
+    pub lost: &'a ByPartition,
+}
+
+impl Look<'_> {
+    /// The cluster's notes after this look. `former` has the addresses that it may have had before a move.
+    pub fn notes(&self, stored: &[Note], former: Option<&Addresses>) -> Vec<Note> {
+        let Writer { addresses, source, .. } = self.writer;
+        let was_own = |it: &&Note| {
+            it.source == *source && former.is_some_and(|old| old.matches(&it.addresses))
+        };
+        let of = |(&partition, position): (&i32, &Position)| {
+            let (checkpoint, log) = (position.checkpoint.clone()?, self.logs.get(&partition)?);
+            let own = stored.iter().filter(|it| it.is_of(self.writer));
+            // The owner may go on committing beside a copy.
+            let own =
+                own.filter(|it| self.standing != Standing::Owner || it.checkpoint == checkpoint);
+            let moved = stored.iter().filter(was_own).filter(|it| it.checkpoint == checkpoint);
+            let known = own.chain(moved).find(|it| it.partition == partition);
+            let (offset, is_exact) = match (known, self.lost.get(&partition)) {
+                (None, None) => return None,
+                (Some(it), lost) if lost.is_none_or(|from| *from >= it.offset) => {
+                    (it.offset, it.is_exact)
+                }
+                // The loss is new, or the cluster was restored again from an older backup.
+                (_, lost) => (log.start.min(*lost?).min(position.next - 1), false),
+            };
+            let (addresses, source) = (addresses.clone(), source.clone());
+            Some(Note { addresses, source, partition, checkpoint, offset, is_exact })
+        };
+        self.positions.iter().filter_map(of).collect()
+    }
+
+    /// The offsets of the notes that a search must make exact, or may end.
+    pub fn in_doubt(&self, notes: &[Note]) -> ByPartition {
+        // Only a cluster with the owner's ids is refused because of a note.
+        let may_end = |it: &Note| {
+            self.standing != Standing::Foreign && !self.lost.contains_key(&it.partition)
+        };
+        let doubted = notes.iter().filter(|it| !it.is_exact || may_end(it));
+        doubted.map(|it| (it.partition, it.offset)).collect()
+    }
+
+    /// Takes the offsets at which a take-over would continue.
+    pub fn settle(&self, notes: &mut Vec<Note>, found: &ByPartition) {
+        notes.retain_mut(|note| {
+            let (partition, lost) = (&note.partition, self.lost.get(&note.partition));
+            let Some((&next, position)) = found.get(partition).zip(self.positions.get(partition))
+            else {
+                return true;
+            };
+            if !std::mem::replace(&mut note.is_exact, true) {
+                note.offset = next.min(position.next - 1).min(*lost.unwrap_or(&next));
+            }
+            // A deposed leader looks like a backup for a moment.
+            lost.is_some() || next < position.next
+        });
+    }
+}
