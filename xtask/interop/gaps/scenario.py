@@ -295,6 +295,8 @@ class Scenario:
         if self.is_restored and (status["is_refused"] or f"take-over {TOPIC} --force" in (status["error"] or "")):
             self.note(f"  take-over: {self.node.ask('iceberg', 'take-over', TOPIC, '--execute', '--force')}")
         assert (status["state"], status["error"]) == ("RUNNING", None), f"the table is {status['state']}: {status['error']}"
+        # A task counts as running while it starts, and may still be refused.
+        assert status["is_served"], "no task reads the topic yet"
         return status
 
     def caught_up(self) -> dict[str, Any]:
@@ -447,7 +449,7 @@ class Scenario:
     def check_current_rows(self, status: dict[str, Any], table: Contents) -> None:
         """With gaps too, the statement must give each key's last value among the table's rows."""
         wanted = self.history.last_values(table.rows())
-        statement = status["current_rows"] or self.running()["current_rows"]
+        statement = status["current_rows"] or self.node.status()["current_rows"]
         if not statement and not self.is_compacted and not any(row.number is not None for row in table.rows()):
             return
         assert statement, "the status has no statement for the current rows"
