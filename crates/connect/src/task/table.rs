@@ -213,12 +213,14 @@ impl Topic {
     async fn stored_request(&self) -> Result<Option<Request>, Error> {
         let offsets = self.offsets_of(REQUEST_GROUP).await?;
         self.identity.is_denied.store(offsets.is_none(), Relaxed);
-        let (mut stored, mut ends) = (None, BTreeMap::new());
-        for (key, it) in offsets.into_iter().flatten().filter(|it| it.0.topic == self.name) {
-            let request = serde_json::from_str::<TakeOverRequest>(&it.metadata).ok();
-            ends.extend(request.iter().filter(|it| it.has_end).map(|_| (key.partition, it.offset)));
-            stored = if key.partition == 0 { request } else { stored };
-        }
+        let own = offsets.into_iter().flatten().filter(|it| it.0.topic == self.name);
+        let own = BTreeMap::from_iter(own.map(|(key, it)| (key.partition, it)));
+        let text = own.get(&0).map_or("", |it| &it.metadata);
+        let stored = serde_json::from_str::<TakeOverRequest>(text).ok();
+        // The other partitions may still have an earlier request.
+        let has_end = stored.as_ref().is_some_and(|it| it.has_end);
+        let ends = own.iter().filter(|(_, it)| has_end && it.metadata == text);
+        let ends = ends.map(|(partition, it)| (*partition, it.offset)).collect();
         Ok(stored.filter(|it| it.cluster_id == self.cluster_id()).map(|it| Request {
             id: format!("{}@{}", it.cluster_id, it.time_ms),
             from: (!it.is_restore).then_some(it.cluster_id),

@@ -67,7 +67,8 @@ pub(super) async fn request_restored(
     let keys =
         keys.flat_map(|it| (0..).take(it.partitions).map(|at| PartitionKey::new(&it.name, at)));
     let (empty, others): (BTreeSet<_>, _) = keys.partition(|it| empty.contains(&it.topic));
-    let mut ends = restored_ends(admin, broker, others).await?;
+    // Without the ends, the first task that starts finds them.
+    let mut ends = restored_ends(admin, broker, others).await.unwrap_or_default();
     ends.extend(empty.into_iter().map(|it| (it, 0)));
     request(admin, &topics, Some(ends)).await
 }

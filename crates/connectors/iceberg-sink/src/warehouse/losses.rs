@@ -45,7 +45,7 @@ impl Claim<'_> {
         let applies = (is_foreign || is_same_log) && owner.token == 0 && !positions.is_empty();
         let Some(source) = self.source().filter(|_| applies) else { return Ok(None) };
         let mut stored = catalog.read_notes(table).await?;
-        if stored.is_empty() && lost.is_empty() && !is_foreign {
+        if !is_foreign && lost.is_empty() && stored.iter().all(|it| it.source != writer.source) {
             return Ok(None);
         }
         let logs = source.logs().await?;
@@ -55,7 +55,7 @@ impl Claim<'_> {
         let look = Look { writer, standing, positions: &positions, logs: &logs, lost: &lost };
         let mut own = look.notes(&stored, owner.addresses.as_ref());
         let mut save = async |own: &[Note]| {
-            let others = stored.iter().filter(|it| !it.is_of(writer));
+            let others = stored.iter().filter(|it| !it.is_from(writer));
             let all = Vec::from_iter(others.chain(own).cloned());
             if all.len() != stored.len() || !own.iter().all(|it| stored.contains(it)) {
                 catalog.write_notes(table, &all).await?;
@@ -63,6 +63,10 @@ impl Claim<'_> {
             stored = all;
             Ok::<_, Error>(())
         };
+        if own.is_empty() {
+            save(&own).await.unwrap_or_else(warn_of_outdated);
+            return Ok(None);
+        }
         // The search may fail, or wait for a transaction.
         save(&own).await?;
         let (limits, mut searched) = (look.in_doubt(&own), logs.clone());
@@ -100,6 +104,10 @@ impl Claim<'_> {
     }
 }
 
+pub(super) fn warn_of_outdated(error: Error) {
+    tracing::warn!(%error, "an outdated note of a cluster's losses stays in the warehouse");
+}
+
 impl BuiltIn {
     /// The noted offset of each partition whose log has lacked a position of the table.
     pub(super) async fn noted_offsets(&self, table: &Table) -> Result<ByPartition, Error> {
@@ -108,7 +116,11 @@ impl BuiltIn {
             readers.flat_map(Offsets::into_positions).filter_map(|it| it.1.checkpoint),
         );
         let mut notes = self.read_notes(table).await?;
-        notes.retain(|it| it.is_of(&self.writer) && checkpoints.contains(&it.checkpoint));
+        notes.retain(|it| {
+            it.is_from(&self.writer)
+                && it.is_of_log(&self.writer)
+                && checkpoints.contains(&it.checkpoint)
+        });
         Ok(notes.iter().map(|it| (it.partition, it.offset)).collect())
     }
 

@@ -14,7 +14,10 @@ pub(super) type ByPartition = BTreeMap<i32, i64>;
 pub(super) struct Note {
     /// A copy at other addresses must not stop the original.
     addresses: Addresses,
-    source: Option<Source>,
+    pub source: Option<Source>,
+    /// The ids of the cut-overs and restores that had filled the log.
+    #[serde(default)]
+    copies: Vec<String>,
     #[serde(default)]
     pub partition: i32,
     /// It names the table's position that the log has lacked.
@@ -26,9 +29,20 @@ pub(super) struct Note {
 }
 
 impl Note {
-    pub fn is_of(&self, writer: &Writer) -> bool {
+    pub fn is_from(&self, writer: &Writer) -> bool {
         self.source == writer.source && self.addresses.matches(&writer.addresses)
     }
+
+    /// A failback fills the log again, so earlier notes no longer describe it.
+    pub fn is_of_log(&self, writer: &Writer) -> bool {
+        self.source == writer.source && copies(writer).iter().all(|it| self.copies.contains(it))
+    }
+}
+
+fn copies(writer: &Writer) -> Vec<String> {
+    let own = writer.source.as_ref().map(|it| &it.cluster_id);
+    let copies = writer.requests.iter().filter(|it| it.from.is_some() && it.from.as_ref() != own);
+    copies.map(|it| it.id.clone()).collect()
 }
 
 /// One cluster's look at its logs and at the table.
@@ -45,16 +59,15 @@ impl Look<'_> {
     /// The cluster's notes after this look. `former` has the addresses that it may have had before a move.
     pub fn notes(&self, stored: &[Note], former: Option<&Addresses>) -> Vec<Note> {
         let Writer { addresses, source, .. } = self.writer;
-        let was_own = |it: &&Note| {
-            it.source == *source && former.is_some_and(|old| old.matches(&it.addresses))
-        };
+        let stored = || stored.iter().filter(|it| it.is_of_log(self.writer));
+        let was_own = |it: &&Note| former.is_some_and(|old| old.matches(&it.addresses));
         let of = |(&partition, position): (&i32, &Position)| {
             let (checkpoint, log) = (position.checkpoint.clone()?, self.logs.get(&partition)?);
-            let own = stored.iter().filter(|it| it.is_of(self.writer));
+            let own = stored().filter(|it| it.is_from(self.writer));
             // The owner may go on committing beside a copy.
             let own =
                 own.filter(|it| self.standing != Standing::Owner || it.checkpoint == checkpoint);
-            let moved = stored.iter().filter(was_own).filter(|it| it.checkpoint == checkpoint);
+            let moved = stored().filter(was_own).filter(|it| it.checkpoint == checkpoint);
             let known = own.chain(moved).find(|it| it.partition == partition);
             let (offset, is_exact) = match (known, self.lost.get(&partition)) {
                 (None, None) => return None,
@@ -64,8 +77,9 @@ impl Look<'_> {
                 // The loss is new, or the cluster was restored again from an older backup.
                 (_, lost) => (log.start.min(*lost?).min(position.next - 1), false),
             };
-            let (addresses, source) = (addresses.clone(), source.clone());
-            Some(Note { addresses, source, partition, checkpoint, offset, is_exact })
+            let (addresses, source, copies) =
+                (addresses.clone(), source.clone(), copies(self.writer));
+            Some(Note { addresses, source, copies, partition, checkpoint, offset, is_exact })
         };
         self.positions.iter().filter_map(of).collect()
     }

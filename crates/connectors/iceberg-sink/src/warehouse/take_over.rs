@@ -4,6 +4,7 @@
 //! second one sets the offsets for the new owner's log, and removes the token. Any task completes it after a crash.
 
 use super::BuiltIn;
+use super::losses::warn_of_outdated;
 use super::owner::{Addresses, Owner, Standing, Writer};
 use crate::align;
 use crate::append::ATTEMPTS_MAX;
@@ -228,7 +229,7 @@ impl Claim<'_> {
         // Another task of this cluster may have been faster.
         stored.or_else(|error| table.check_ids(self.shared).map_err(|_| error))?;
         if !limits.is_empty() {
-            self.catalog.write_notes(table, &[]).await?;
+            self.catalog.write_notes(table, &[]).await.unwrap_or_else(warn_of_outdated);
         }
         Ok(offsets)
     }

@@ -332,6 +332,16 @@ async fn a_note_follows_its_cluster_until_the_take_over() {
 }
 
 #[tokio::test]
+async fn a_former_owner_that_was_behind_has_no_gap_after_a_failback() {
+    let (_lake, settings, primary) = filled(0..3).await;
+    Cluster::new("standby", "s", 0..5).with_request("1").run(&settings).await.unwrap();
+    primary.is_refused(&settings).await;
+    let mut back = Cluster { start: 5, log: (0..5).collect(), ..primary }.with_request("2");
+    back.requests[0].from = Some("standby".to_owned());
+    assert_eq!(back.take_over(&settings, TakeOver::default()).await.offsets, [(0, 5)].into());
+}
+
+#[tokio::test]
 async fn a_restore_from_the_store_tells_its_end_even_if_no_task_starts_before_retention() {
     let (_lake, settings, _) = filled(0..5).await;
     let mut restored =
