@@ -184,6 +184,10 @@ impl BuiltIn {
         };
         // Damaged offsets prove nothing. The task fails when it reads them.
         let mut positions = positions.unwrap_or_default();
+        // A recreated topic becomes the owner before its first commit.
+        let own = self.writer.source.as_ref().map(|it| &it.topic_id);
+        positions
+            .retain(|_, it| !is_stopped || it.topic_id.is_none() || it.topic_id.as_ref() == own);
         let Some(topics) = self.topics.as_ref().filter(|_| !positions.is_empty()) else {
             return Ok(None);
         };

@@ -23,6 +23,7 @@ struct Cluster {
     log: Vec<i64>,
     /// Retention has removed the records before this offset.
     start: i64,
+    topic_id: Option<&'static str>,
     /// A read of records times out.
     is_stuck: bool,
     /// The log has other records than the table's checkpoint.
@@ -44,6 +45,7 @@ impl Cluster {
             disk: address,
             log,
             start: 0,
+            topic_id: None,
             is_stuck: false,
             has_diverged: false,
             requests,
@@ -124,7 +126,7 @@ impl Topics for Cluster {
     }
 
     async fn id(&self, _: &str) -> Result<Option<String>, Error> {
-        Ok(None)
+        Ok(self.topic_id.map(str::to_owned))
     }
 
     async fn ends(&self, keys: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, i64>, Error> {
@@ -329,6 +331,21 @@ async fn a_note_follows_its_cluster_until_the_take_over() {
         let taken = last.take_over(&settings, TakeOver::default()).await;
         assert_eq!(taken.offsets, [(0, next)].into(), "{name}");
     }
+}
+
+#[tokio::test]
+async fn the_check_of_a_stopped_connector_takes_no_recreated_topic_for_a_backup() {
+    let lake = tempfile::tempdir().unwrap();
+    let settings = built_in(lake.path().to_str().unwrap(), ENVELOPE);
+    let [old, new] =
+        ["old", "new"].map(|id| with(&settings, &[("headwater.iceberg.topic.id", id)]));
+    let primary = Cluster { topic_id: Some("old"), ..Cluster::new("primary", "p", 0..3) };
+    primary.run(&old).await.unwrap();
+    let recreated = Cluster { topic_id: Some("new"), log: vec![10], ..primary };
+    drop(recreated.worker.start(&new, recreated.context()).await.unwrap());
+    recreated.take_over(&new, TakeOver { is_check: true, ..TakeOver::default() }).await;
+    recreated.run(&new).await.unwrap();
+    assert_ids(&table(&lake), [0, 1, 2, 10]);
 }
 
 #[tokio::test]
