@@ -5,7 +5,7 @@
 use crate::runtime::bloom::{Bloom, KeyHash};
 use redb::{Error, ReadOnlyTable, ReadableTableMetadata};
 
-/// A lookup in the file costs about as much as a scan of so many keys.
+/// Each lookup that has found nothing allows a scan of so many keys.
 const KEYS_PER_MISS: usize = 16;
 /// The task waits for the scan, so a larger tree gets no filter.
 const KEYS_MAX: usize = 4_000_000;
