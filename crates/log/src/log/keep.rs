@@ -13,8 +13,9 @@ use std::path::{Path, PathBuf};
 /// The maximum size of the backup that is made of records before they are truncated. It is limited because the
 /// partition is blocked while the backup is written.
 const KEPT_BYTES_MAX: u64 = 256 << 20;
-/// Saving a copy of records before a truncation must leave at least 1/`FREE_SPACE_DIVISOR` of the disk free.
+/// A copy leaves 1/`FREE_SPACE_DIVISOR` of the disk free, or [`FREE_BYTES_MAX`] of a large disk.
 const FREE_SPACE_DIVISOR: u64 = 50;
+const FREE_BYTES_MAX: u64 = 1 << 30;
 /// The number of bytes copied per read.
 const PIECE_BYTES: u64 = 1 << 20;
 
@@ -56,11 +57,8 @@ impl Log {
     }
 
     fn copy_records_to(&self, dir: &Path, from: Offset) -> Result<KeptRecords, ReadError> {
-        let Space { total_bytes, usable_bytes } = self.disk.space(&self.dir)?;
         let reserved = self.reserve().map_or(0, crate::reserve::Reserve::bytes);
-        let capacity = usable_bytes
-            .saturating_sub(reserved.max(total_bytes / FREE_SPACE_DIVISOR))
-            .min(KEPT_BYTES_MAX);
+        let capacity = capacity(self.disk.space(&self.dir)?, reserved);
         self.disk.create_folder(dir)?;
         let path = file_path(dir, from.0, FileKind::Log);
         let file = self.disk.open(&path, OpenMode::Truncate)?;
@@ -102,6 +100,31 @@ impl Log {
                 position += bytes.len() as u64;
             }
             from = read.next;
+        }
+    }
+}
+
+/// The size limit of a copy.
+fn capacity(space: Space, reserved_bytes: u64) -> u64 {
+    let free = (space.total_bytes / FREE_SPACE_DIVISOR).min(FREE_BYTES_MAX);
+    space.usable_bytes.saturating_sub(free.max(reserved_bytes)).min(KEPT_BYTES_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_disk_has_room_for_a_copy_until_its_last_gibibyte() {
+        // The size, the free space, the reserve and the copy, in MiB.
+        for (total, usable, reserved, expected) in [
+            (10_000_000, 150_000, 256, 256),
+            (10_000_000, 1_100, 256, 76),
+            (10_000_000, 4_000, 4_000, 0),
+            (1_000, 30, 0, 10),
+        ] {
+            let space = Space { total_bytes: total << 20, usable_bytes: usable << 20 };
+            assert_eq!(capacity(space, reserved << 20) >> 20, expected);
         }
     }
 }
