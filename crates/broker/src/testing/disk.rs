@@ -12,6 +12,10 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
+/// The reported size is at most so many times the free space. Otherwise a test's health findings would depend on the other
+/// files of its machine.
+const SIZE_TO_FREE_MAX: u64 = 20;
+
 /// The simulated state of a broker's disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DiskState {
@@ -191,7 +195,9 @@ impl Disk for FaultyDisk {
 
     fn space(&self, path: &Path) -> Result<Space, DiskError> {
         let Some(total_bytes) = self.faults.state.lock().size_bytes else {
-            return self.inner.space(path);
+            let Space { total_bytes, usable_bytes } = self.inner.space(path)?;
+            let total_bytes = total_bytes.min(usable_bytes.saturating_mul(SIZE_TO_FREE_MAX));
+            return Ok(Space { total_bytes, usable_bytes });
         };
         Ok(Space { total_bytes, usable_bytes: total_bytes.saturating_sub(self.used_bytes(path)) })
     }
