@@ -5,6 +5,7 @@
 //! build wants every core. A step whose forerunner failed is left out, and everything else still runs,
 //! so that one run tells of every fault.
 
+mod failures;
 mod usage;
 
 use anyhow::{Context, Result, bail};
@@ -104,6 +105,13 @@ pub fn run(before: Vec<Row>, steps: Vec<Step>, logs: &Path) -> Result<bool> {
         }
     });
     let rows = board.rows.into_inner();
+    for row in rows.iter().filter(|row| row.verdict == Verdict::Failed) {
+        let output = std::fs::read(log_path(logs, row.name)).unwrap_or_default();
+        let summary = failures::summary(&String::from_utf8_lossy(&output));
+        if !summary.is_empty() {
+            println!("\n=== {}: the failed tests\n{}", row.name, summary.join("\n"));
+        }
+    }
     print_table(&rows);
     Ok(rows.iter().all(|row| row.has_passed() || row.verdict == Verdict::CannotRun))
 }
