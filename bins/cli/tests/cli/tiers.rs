@@ -51,8 +51,12 @@ fn until(broker: &TestBroker, line: &str, holds: impl Fn(&str) -> bool) -> Strin
 
 /// Topic `t` gets the records 0, 1 and 2, each in a remote segment. Gives the key of its folder.
 fn fill(broker: &TestBroker) -> String {
+    fill_with(broker, "")
+}
+
+fn fill_with(broker: &TestBroker, options: &str) -> String {
     let configs = "--config remote.storage.enable=true --config local.retention.bytes=0";
-    expect(broker, &format!("topic create t --partitions 1 {configs}"), 0, "");
+    expect(broker, &format!("topic create t --partitions 1 {configs}{options}"), 0, "");
     let mut status = String::new();
     for offset in 0..3 {
         assert_eq!(run(broker, "produce t", &format!("{offset}\n")).0, 0);
@@ -134,6 +138,30 @@ fn a_new_cluster_takes_a_store_over_only_on_request() {
     assert_eq!(run(&new, "produce t", "3\n").0, 0);
     assert_eq!(run(&new, "consume t --until-end", ""), (0, "0\n1\n2\n3\n".to_owned()));
     expect(&new, "tier verify", 0, "0 problems");
+}
+
+#[test]
+fn a_repeated_restore_keeps_the_end_from_which_an_iceberg_table_continues() {
+    let store = tempfile::tempdir().unwrap();
+    let mut old = start(store.path());
+    fill_with(&old, " --config headwater.iceberg.mode=key_value");
+    old.stop();
+    // This topic fails, so the operator repeats the command.
+    let damaged = store.path().join("topics/damaged/AQEBAQEBAQEBAQEBAQEBAQ/0");
+    std::fs::create_dir_all(&damaged).unwrap();
+    std::fs::write(damaged.join("left.log"), "records").unwrap();
+
+    let new = start(store.path());
+    let restored_end = || {
+        expect(&new, "tier restore --take-over --force --execute", 1, "manifest.json is missing");
+        let (_, text) = run(&new, "group describe connect-iceberg-#take-over -o json", "");
+        let described: Value = serde_json::from_str(&text).unwrap();
+        described["groups"][0]["partitions"][0]["committed"].clone()
+    };
+    assert_eq!(restored_end(), 3);
+    assert_eq!(run(&new, "produce t", "3\n4\n").0, 0);
+    expect(&new, "topic delete-records t -p 0 --to-offset 5 --execute", 0, "");
+    assert_eq!(restored_end(), 3);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use super::{RestorePlan, request};
 use crate::internal::iceberg;
 use crate::{Error, Status};
 use headwater_client::AdminClient;
+use headwater_client::core::AdminError;
 use headwater_client::core::admin::{CreateTopics, NewTopic};
 use headwater_protocol::extension::mirror::SAVED_PREFIX;
 use headwater_protocol::extension::tier::{action, backup_tag};
@@ -23,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SCHEMAS: &str = "the schemas";
 const OFFSETS: &str = "committed offsets";
 const TABLES: &str = "the modes of Iceberg tables";
+const POSITIONS: &str = "the positions of Iceberg tables";
 const EMPTY_TOPICS: &str = "topics without records in the store";
 
 /// The schemas, offsets and empty topics of a [`RestorePlan`].
@@ -309,7 +311,8 @@ impl BackupPlan {
         }
         created.and(warn_if_denied(committed, OFFSETS, denied))?;
         let restored = Vec::from_iter(names.values().cloned());
-        tables::request_restored(admin, broker, &restored, &self.empty_topics).await?;
+        let requested = tables::request_restored(admin, broker, &restored, &self.empty_topics);
+        warn_if_denied(requested.await, POSITIONS, denied)?;
         if !is_whole || !self.problems.is_empty() || !denied.is_empty() {
             return Ok(());
         }
@@ -396,15 +399,19 @@ fn warn_if_denied(
     part: &str,
     denied: &mut Vec<String>,
 ) -> Result<(), Error> {
-    use ErrorCode::{GroupAuthorizationFailed, TopicAuthorizationFailed};
     let Err(Error::Admin(error)) = &outcome else { return outcome };
-    if !matches!(error.error_code(), Some(GroupAuthorizationFailed | TopicAuthorizationFailed)) {
+    if !is_denial(error) {
         return outcome;
     }
     denied.push(format!(
         "{part} are not restored: {error}. Repeat the command as a user with that permission, before clients start"
     ));
     Ok(())
+}
+
+pub(super) fn is_denial(error: &AdminError) -> bool {
+    use ErrorCode::{GroupAuthorizationFailed, TopicAuthorizationFailed};
+    matches!(error.error_code(), Some(GroupAuthorizationFailed | TopicAuthorizationFailed))
 }
 
 async fn partition_counts(admin: &AdminClient) -> Result<BTreeMap<String, usize>, Error> {

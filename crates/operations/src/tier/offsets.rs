@@ -177,7 +177,7 @@ fn key(names: &Names, (id, partition): &(String, i32)) -> Option<PartitionKey> {
     Some(PartitionKey::new(names.get(id)?, *partition))
 }
 
-fn unless_missing<T: Default>(outcome: Result<T, AdminError>) -> Result<T, AdminError> {
+pub(super) fn unless_missing<T: Default>(outcome: Result<T, AdminError>) -> Result<T, AdminError> {
     outcome.or_else(|error| match error.error_code() {
         Some(ErrorCode::GroupIdNotFound) => Ok(T::default()),
         _ => Err(error),

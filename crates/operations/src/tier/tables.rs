@@ -3,16 +3,17 @@
 //! A table's connector starts as soon as its topic has a mode, and normally needs no group offsets. But only those name
 //! a cluster before the lost one, whose id the table's positions may carry. Such a topic gets its mode after the offsets.
 
-use super::offsets::{Groups, restored_ends};
+use super::backup::is_denial;
+use super::offsets::{Groups, restored_ends, unless_missing};
 use crate::Error;
 use crate::internal::iceberg::{self, MODE, REQUEST_GROUP, TakeOverRequest};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{
     AlterConfigs, AlterGroupOffsets, CommittedOffset, ConfigChange, ConfigOperation,
-    ConfigResource, PartitionKey,
+    ConfigResource, ListGroupOffsets, PartitionKey,
 };
 use headwater_tier::internal::SavedTopic;
-use headwater_types::{BrokerId, ErrorCode};
+use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The modes that are set after the offsets, by topic.
@@ -67,10 +68,33 @@ pub(super) async fn request_restored(
     let keys =
         keys.flat_map(|it| (0..).take(it.partitions).map(|at| PartitionKey::new(&it.name, at)));
     let (empty, others): (BTreeSet<_>, _) = keys.partition(|it| empty.contains(&it.topic));
-    // Without the ends, the first task that starts finds them.
-    let mut ends = restored_ends(admin, broker, others).await.unwrap_or_default();
-    ends.extend(empty.into_iter().map(|it| (it, 0)));
-    request(admin, &topics, Some(ends)).await
+    let mut ends = BTreeMap::from_iter(empty.into_iter().map(|it| (it, 0)));
+    // The tables can continue without the ends, so the request comes before this error.
+    let found = restored_ends(admin, broker, others).await.map(|it| ends.extend(it));
+    // When the command is repeated, the logs may no longer show their restored ends.
+    let stored = stored_ends(admin).await?.into_iter();
+    ends.extend(stored.filter(|it| topics.contains(&it.0.topic)));
+    request(admin, &topics, Some(ends)).await.and(found)
+}
+
+/// The ends that an earlier restore has stored in this cluster.
+async fn stored_ends(admin: &AdminClient) -> Result<BTreeMap<PartitionKey, i64>, Error> {
+    let call = ListGroupOffsets { groups: vec![REQUEST_GROUP.to_owned()], require_stable: false };
+    let offsets = match admin.list_group_offsets(call).await.into_values().next().transpose() {
+        Err(error) if is_denial(&error) => None,
+        offsets => unless_missing(offsets)?,
+    };
+    let cluster_id = cluster_id(admin);
+    let is_end = |it: &CommittedOffset| {
+        let request = serde_json::from_str::<TakeOverRequest>(&it.metadata);
+        request.is_ok_and(|it| it.has_end && it.cluster_id == cluster_id)
+    };
+    let ends = offsets.into_iter().flatten().filter(|it| is_end(&it.1));
+    Ok(ends.map(|(key, it)| (key, it.offset)).collect())
+}
+
+fn cluster_id(admin: &AdminClient) -> String {
+    admin.client().cluster().cluster_id().unwrap_or_default().to_owned()
 }
 
 /// Asks the workers to take over the tables that this cluster, or a later state of it, has written.
@@ -96,7 +120,7 @@ async fn request(
     if topics.is_empty() {
         return Ok(());
     }
-    let cluster_id = admin.client().cluster().cluster_id().unwrap_or_default().to_owned();
+    let cluster_id = cluster_id(admin);
     let time_ms = headwater_client::environment::wall_time().as_millis().try_into().unwrap_or(0);
     let is_restore = restored_ends.is_some();
     let entry = |end: Option<i64>| {
@@ -109,8 +133,6 @@ async fn request(
         BTreeMap::from_iter(topics.iter().map(|it| (PartitionKey::new(it, 0), entry(None))));
     offsets.extend(restored_ends.into_iter().flatten().map(|(key, end)| (key, entry(Some(end)))));
     let call = AlterGroupOffsets { group: REQUEST_GROUP.to_owned(), offsets };
-    let denials =
-        [ErrorCode::GroupAuthorizationFailed, ErrorCode::TopicAuthorizationFailed].map(Some);
     let mut errors = admin.alter_group_offsets(call).await.into_values().filter_map(Result::err);
-    errors.find(|it| !denials.contains(&it.error_code())).map_or(Ok(()), |it| Err(it.into()))
+    errors.find(|it| !is_denial(it)).map_or(Ok(()), |it| Err(it.into()))
 }
