@@ -50,8 +50,6 @@ pub struct TakeOver {
     pub is_plan: bool,
     /// It precedes a change of the offsets by a person, so it must be short.
     pub is_for_offsets: bool,
-    /// It only looks whether the cluster lacks records of the table, and notes that as a task's start would.
-    pub is_check: bool,
 }
 
 /// The result of a take-over.

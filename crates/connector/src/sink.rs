@@ -60,6 +60,16 @@ pub trait Sink: Connector {
         Ok(TakenOver::default())
     }
 
+    /// Whether this cluster lacks records of a topic's table. The sink notes that as a task's start would.
+    #[doc(hidden)]
+    async fn check_table(
+        &self,
+        _settings: &Settings,
+        _context: SinkContext,
+    ) -> Result<bool, Error> {
+        Ok(false)
+    }
+
     /// A person changes the offsets of the stopped connector `name`. A sink that keeps its own offsets changes them
     /// too. `None` in the map resets one partition, and no map resets all.
     async fn alter_offsets(

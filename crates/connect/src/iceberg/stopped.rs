@@ -34,11 +34,12 @@ pub(crate) async fn check_stopped_tables(herder: Herder, runtime: Runtime) {
 
 /// Gives the time of the connector's next check.
 async fn check(runtime: &Runtime, (connector, config): (String, Properties)) -> (String, Instant) {
-    let Err(error) = runtime.check_table(&config).await else {
-        return (connector, Instant::now() + CHECK_INTERVAL);
-    };
-    tracing::warn!(connector, %error, "the worker cannot check the table of a stopped connector");
-    (connector, Instant::now() + if error.is_transient() { RETRY_INTERVAL } else { CHECK_INTERVAL })
+    // A deposed leader looks like a backup for a moment, and only a check before retention can disprove that.
+    let is_in_doubt = runtime.check_table(&config).await.unwrap_or_else(|error| {
+        tracing::warn!(connector, %error, "the worker cannot check the table of a stopped connector");
+        error.is_transient()
+    });
+    (connector, Instant::now() + if is_in_doubt { RETRY_INTERVAL } else { CHECK_INTERVAL })
 }
 
 /// The configs by connector. Only the leader has any.

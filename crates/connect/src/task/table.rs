@@ -11,11 +11,13 @@ use super::{Runtime, Shared, admin_error, hide_error};
 use crate::connector_config::{ConnectorConfig, TOPICS};
 use crate::iceberg::{Identity, is_managed};
 use crate::plugins::Plugin;
+use futures_util::future::BoxFuture;
 use headwater_client::admin::{AlterGroupOffsets, CommittedOffset, ListGroupOffsets, PartitionKey};
 use headwater_client::{AdminClient, Disposition, ErrorCode};
 use headwater_connector::internal::{Presence, Request, TableSource, TakeOver, TakenOver};
 use headwater_connector::{
-    Error, Json, Progress, Properties, SinkContext, SinkPosition, StartReason, async_trait, json,
+    Error, Json, Progress, Properties, Settings, Sink, SinkContext, SinkPosition, StartReason,
+    async_trait, json,
 };
 use headwater_consumer::{Checkpoint, Isolation, TopicIdentity, TopicPartition, Verdict};
 use headwater_operations::internal::iceberg::{
@@ -112,35 +114,39 @@ impl Runtime {
     ) -> Result<Json, Error> {
         let (is_forced, is_plan) = (options.force, !options.execute);
         let options = TakeOver { is_forced, is_plan, ..TakeOver::default() };
-        let taken = self.ask_sink(config, options, progress).await?;
+        let taken = self.ask_sink(config, |sink, settings, mut context| {
+            context.progress = progress;
+            sink.take_over(settings, context, options)
+        });
+        let taken = taken.await?;
         let mut report = TakeOverReport::default();
         (report.owner, report.is_refused, report.offsets) =
             (taken.owner, taken.is_refused, taken.offsets);
         Ok(json!(report))
     }
 
-    /// Lets the sink of a topic's table note the records that this cluster lacks, as a task's start would.
-    pub async fn check_table(&self, config: &Properties) -> Result<(), Error> {
-        let options = TakeOver { is_check: true, ..TakeOver::default() };
-        self.ask_sink(config, options, Progress::default()).await.map(drop)
+    /// Whether this cluster lacks records of a topic's table. The sink notes that as a task's start would.
+    pub async fn check_table(&self, config: &Properties) -> Result<bool, Error> {
+        self.ask_sink(config, |sink, settings, context| sink.check_table(settings, context)).await
     }
 
-    async fn ask_sink(
+    async fn ask_sink<T>(
         &self,
         config: &Properties,
-        options: TakeOver,
-        progress: Progress,
-    ) -> Result<TakenOver, Error> {
+        ask: impl for<'a> FnOnce(
+            &'a dyn Sink,
+            &'a Settings,
+            SinkContext,
+        ) -> BoxFuture<'a, Result<T, Error>>,
+    ) -> Result<T, Error> {
         let (config, _) = self.0.read(config)?;
-        let taking = async {
+        let asking = async {
             let Plugin::Sink(sink) = &config.plugin else {
                 return Err(Error::fatal("only a sink has a table"));
             };
-            let mut context = context(&self.0, &config).await?;
-            context.progress = progress;
-            sink.take_over(&config.own, context, options).await
+            ask(&**sink, &config.own, context(&self.0, &config).await?).await
         };
-        guarded(taking).await.map_err(|error| hide_error(&config.secrets, &error))
+        guarded(asking).await.map_err(|error| hide_error(&config.secrets, &error))
     }
 
     /// A person who sets the offsets of a topic's connector also asks for its table.

@@ -143,7 +143,7 @@ async fn continue_table(
     let applies = match (&context.table_source, asked) {
         (None, _) => false,
         _ if shared.catalog.is_built_in() => true,
-        (Some(_), Some(asked)) => !asked.is_for_offsets && !asked.is_check,
+        (Some(_), Some(asked)) => !asked.is_for_offsets,
         // Unrelated clusters may fill one table of an external catalog.
         (Some(source), None) => !source.requests(false).await?.is_empty(),
     };
@@ -220,6 +220,18 @@ impl Sink for IcebergSink {
     ) -> Result<TakenOver, Error> {
         let shared = self.connect(settings, &context.reader, Some(&context)).await?;
         Box::pin(continue_table(&shared, &context, Some(options))).await
+    }
+
+    async fn check_table(&self, settings: &Settings, context: SinkContext) -> Result<bool, Error> {
+        let shared = self.connect(settings, &context.reader, Some(&context)).await?;
+        let (Catalog::BuiltIn(catalog), Some((name, _))) =
+            (&shared.catalog, shared.config.tables.first())
+        else {
+            return Ok(false);
+        };
+        let Some(table) = Table::load(&shared, name).await? else { return Ok(false) };
+        let claim = Claim { catalog, shared: &shared, context: &context, asked: None };
+        Box::pin(claim.check(&table)).await
     }
 
     async fn alter_positions(

@@ -21,18 +21,29 @@ const VERSION: u32 = 1;
 /// The file's content.
 #[derive(Deserialize)]
 struct Notes {
+    version: u32,
     losses: Vec<Note>,
 }
 
 impl Claim<'_> {
-    /// Notes the losses, and ends the notes of partitions that have the table's records after all. Gives the first
-    /// partition that still has a note, with its offset.
+    /// Updates the notes for a stopped connector. Returns true if the cluster has one.
+    pub async fn check(&self, table: &Table) -> Result<bool, Error> {
+        let Some(owner) = Owner::of(&table.metadata).map_err(Error::fatal)? else {
+            return Ok(false);
+        };
+        let missing = self.catalog.missing_records(&owner, &table.metadata, true).await?;
+        let lost = missing.map(|it| it.1).unwrap_or_default();
+        Ok(!self.update_notes(table, &owner, lost).await?.is_empty())
+    }
+
+    /// Notes the losses, and ends the notes of partitions that have the table's records after all. Gives the offsets of
+    /// the remaining notes.
     pub(super) async fn update_notes(
         &self,
         table: &Table,
         owner: &Owner,
         mut lost: ByPartition,
-    ) -> Result<Option<(i32, i64)>, Error> {
+    ) -> Result<ByPartition, Error> {
         let (catalog, writer) = (self.catalog, &self.catalog.writer);
         let (standing, all) =
             (writer.standing(owner), owner.positions(&table.metadata).unwrap_or_default());
@@ -43,10 +54,10 @@ impl Claim<'_> {
             (standing == Standing::Foreign, owner.source == writer.source);
         // Any task may complete a take-over that has begun.
         let applies = (is_foreign || is_same_log) && owner.token == 0 && !positions.is_empty();
-        let Some(source) = self.source().filter(|_| applies) else { return Ok(None) };
+        let Some(source) = self.source().filter(|_| applies) else { return Ok(ByPartition::new()) };
         let mut stored = catalog.read_notes(table).await?;
         if !is_foreign && lost.is_empty() && stored.iter().all(|it| it.source != writer.source) {
-            return Ok(None);
+            return Ok(ByPartition::new());
         }
         let logs = source.logs().await?;
         if is_foreign {
@@ -57,7 +68,8 @@ impl Claim<'_> {
         let mut save = async |own: &[Note]| {
             let others = stored.iter().filter(|it| !it.is_from(writer));
             let all = Vec::from_iter(others.chain(own).cloned());
-            if all.len() != stored.len() || !own.iter().all(|it| stored.contains(it)) {
+            let is_same = all.len() == stored.len() && own.iter().all(|it| stored.contains(it));
+            if !is_same && !self.asked.is_some_and(|it| it.is_plan) {
                 catalog.write_notes(table, &all).await?;
             }
             stored = all;
@@ -65,7 +77,7 @@ impl Claim<'_> {
         };
         if own.is_empty() {
             save(&own).await.unwrap_or_else(warn_of_outdated);
-            return Ok(None);
+            return Ok(ByPartition::new());
         }
         // The search may fail, or wait for a transaction.
         save(&own).await?;
@@ -76,7 +88,7 @@ impl Claim<'_> {
                 .await?;
         look.settle(&mut own, &found);
         save(&own).await?;
-        Ok(own.first().map(|it| (it.partition, it.offset)))
+        Ok(own.iter().map(|it| (it.partition, it.offset)).collect())
     }
 
     /// The losses of a cluster that has got the topic through a mirror or from tiered storage.
@@ -143,8 +155,10 @@ impl BuiltIn {
             bytes => bytes?,
         };
         let Some(bytes) = bytes else { return Ok(Vec::new()) };
-        let damaged = |_| Error::transient(format_args!("{file} is damaged: remove it"));
-        Ok(serde_json::from_slice::<Notes>(&bytes).map_err(damaged)?.losses)
+        let notes = serde_json::from_slice::<Notes>(&bytes).ok().filter(|it| it.version == VERSION);
+        notes.map(|it| it.losses).ok_or_else(|| {
+            Error::transient(format_args!("{file} is damaged, or from a later release: remove it"))
+        })
     }
 
     pub(super) async fn write_notes(&self, table: &Table, notes: &[Note]) -> Result<(), Error> {

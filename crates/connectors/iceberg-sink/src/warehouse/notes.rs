@@ -16,15 +16,12 @@ pub(super) struct Note {
     addresses: Addresses,
     pub source: Option<Source>,
     /// The ids of the cut-overs and restores that had filled the log.
-    #[serde(default)]
     copies: Vec<String>,
-    #[serde(default)]
     pub partition: i32,
     /// It names the table's position that the log has lacked.
     pub checkpoint: String,
     /// The first offset of the log that the table lacks. Until a search has found that, it is the log's start.
     pub offset: i64,
-    #[serde(default)]
     is_exact: bool,
 }
 

@@ -5,6 +5,7 @@
 
 use super::BuiltIn;
 use super::losses::warn_of_outdated;
+use super::notes::ByPartition;
 use super::owner::{Addresses, Owner, Standing, Writer};
 use crate::align;
 use crate::append::ATTEMPTS_MAX;
@@ -29,6 +30,8 @@ struct Refusal {
     standing: Standing,
     /// The log lacks records that the table has.
     is_behind: bool,
+    /// The offsets from which it lacks them. A plan does not store them.
+    noted: ByPartition,
 }
 
 enum Watch {
@@ -50,19 +53,16 @@ pub(crate) struct Claim<'a> {
 impl Claim<'_> {
     /// Without `asked`, a refusal is an error.
     pub async fn run(&self, table: &mut Table) -> Result<TakenOver, Error> {
-        let TakeOver { is_forced, is_plan, is_check, .. } = self.asked.unwrap_or_default();
+        let TakeOver { is_forced, is_plan, .. } = self.asked.unwrap_or_default();
         let (mut taken, mut was_watched) = (TakenOver::default(), false);
         for _ in 0..ATTEMPTS_MAX {
             let (owner, refusal) = self.judge(table).await?;
-            if is_check {
-                return Ok(taken);
-            }
             let writer = self.writer(refusal.is_some()).await?;
             let mut needs_offsets = writer.needs_offsets(&owner) && owner.token == 0;
-            if let Some(refusal) = refusal {
+            if let Some(refusal) = &refusal {
                 taken.owner = Some(owner.describe());
                 let Some((requests, is_move)) =
-                    self.grounds(table, &writer, &owner, &refusal).await?
+                    self.grounds(table, &writer, &owner, refusal).await?
                 else {
                     return Err(self.refuse(table, &refusal.reason));
                 };
@@ -94,7 +94,8 @@ impl Claim<'_> {
                 continue;
             }
             if next.token != 0 {
-                taken.offsets = self.set_offsets(table, &next, is_plan).await?;
+                let noted = refusal.map(|it| it.noted).unwrap_or_default();
+                taken.offsets = self.set_offsets(table, &next, noted, is_plan).await?;
             }
             if let Some(former) = taken.owner.as_ref().filter(|_| !is_plan) {
                 let (table, offsets) = (&*table.name, &taken.offsets);
@@ -130,24 +131,23 @@ impl Claim<'_> {
             Err(_) => Owner::default(),
         };
         let standing = self.catalog.writer.standing(&owner);
-        let is_check = self.asked.is_some_and(|it| it.is_check);
         let (seen, lost) =
-            self.catalog.missing_records(&owner, &table.metadata, is_check).await?.unzip();
+            self.catalog.missing_records(&owner, &table.metadata, false).await?.unzip();
         let noted = match self.update_notes(table, &owner, lost.unwrap_or_default()).await {
             // The refusal tells more, and the task's next start tries again.
-            Err(error) if !is_check && (seen.is_some() || standing == Standing::Foreign) => {
+            Err(error) if seen.is_some() || standing == Standing::Foreign => {
                 tracing::warn!(%error, "the warehouse has no exact note of the records that this cluster lacks");
-                None
+                ByPartition::new()
             }
             noted => noted?,
         };
         let lacks =
-            |(at, from)| BuiltIn::lacks_records(&align::key_of(self.shared, at), Some(from));
-        let missing = seen.or_else(|| noted.map(lacks));
+            |(&at, &from)| BuiltIn::lacks_records(&align::key_of(self.shared, at), Some(from));
+        let missing = seen.or_else(|| noted.first_key_value().map(lacks));
         let (is_behind, belongs) =
             (missing.is_some(), format!("it belongs to {}", owner.describe()));
         let reason = if standing == Standing::Owner { missing } else { Some(belongs) };
-        Ok((owner, reason.map(|reason| Refusal { reason, standing, is_behind })))
+        Ok((owner, reason.map(|reason| Refusal { reason, standing, is_behind, noted })))
     }
 
     /// The requests that allow a take-over, and whether the owner itself seems to have moved.
@@ -213,10 +213,12 @@ impl Claim<'_> {
         &self,
         table: &mut Table,
         owner: &Owner,
+        noted: ByPartition,
         is_plan: bool,
-    ) -> Result<std::collections::BTreeMap<i32, i64>, Error> {
+    ) -> Result<ByPartition, Error> {
         let is_forced = self.asked.is_some_and(|it| it.is_forced);
-        let limits = self.catalog.noted_offsets(table).await?;
+        let mut limits = self.catalog.noted_offsets(table).await?;
+        limits.extend(noted);
         let (context, logs) = (self.context, align::source(self.context)?.logs().await?);
         let offsets =
             align::find(table, self.shared, context, logs, &owner.ends, &limits, is_forced).await?;

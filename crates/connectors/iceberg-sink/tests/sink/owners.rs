@@ -117,6 +117,10 @@ impl Cluster {
     async fn take_over(&self, settings: &Settings, options: TakeOver) -> TakenOver {
         self.worker.take_over(settings, self.context(), options).await.unwrap()
     }
+
+    async fn lacks_records(&self, settings: &Settings) -> bool {
+        self.worker.check_table(settings, self.context()).await.unwrap()
+    }
 }
 
 #[async_trait]
@@ -256,17 +260,36 @@ async fn the_gap_of_a_backup_begins_at_its_first_new_record() {
         let worker = if is_stopped { primary.worker } else { IcebergSink::default() };
         let backup = Cluster { worker, ..Cluster::new("primary", "p", [0, 1, 10, 11]) };
         match is_stopped {
-            true => {
-                _ = backup
-                    .take_over(&settings, TakeOver { is_check: true, ..Default::default() })
-                    .await
-            }
+            true => assert!(backup.lacks_records(&settings).await),
             false => backup.is_refused(&settings).await,
         }
         let grown = Cluster { start: 7, log: (0..2).chain(10..16).collect(), ..backup };
         grown.is_refused(&settings).await;
         assert_eq!(grown.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
     }
+}
+
+#[tokio::test]
+async fn a_plan_finds_the_gap_of_a_backup_and_changes_no_file() {
+    let (lake, settings, _) = filled(0..5).await;
+    let (before, plan) = (files(lake.path()), TakeOver { is_plan: true, ..TakeOver::default() });
+    let mut restored =
+        Cluster { start: 9, ..Cluster::new("restored", "r", 100..110) }.with_request("1");
+    restored.requests[0].ends.insert(0, 2);
+    for cluster in [Cluster::new("primary", "p", 0..2), restored] {
+        assert_eq!(cluster.take_over(&settings, plan).await.offsets, [(0, 2)].into());
+        assert!(before == files(lake.path()));
+    }
+}
+
+#[tokio::test]
+async fn the_check_of_a_stopped_connector_tells_a_loss_until_the_log_disproves_it() {
+    let (lake, settings, primary) = filled(0..4).await;
+    assert!(!primary.lacks_records(&settings).await);
+    let deposed = Cluster { log: vec![0, 1], ..primary.clone() };
+    assert!(deposed.lacks_records(&settings).await);
+    assert!(!primary.lacks_records(&settings).await);
+    assert!(notes(&lake).is_empty());
 }
 
 #[tokio::test]
@@ -343,7 +366,7 @@ async fn the_check_of_a_stopped_connector_takes_no_recreated_topic_for_a_backup(
     primary.run(&old).await.unwrap();
     let recreated = Cluster { topic_id: Some("new"), log: vec![10], ..primary };
     drop(recreated.worker.start(&new, recreated.context()).await.unwrap());
-    recreated.take_over(&new, TakeOver { is_check: true, ..TakeOver::default() }).await;
+    assert!(!recreated.lacks_records(&new).await);
     recreated.run(&new).await.unwrap();
     assert_ids(&table(&lake), [0, 1, 2, 10]);
 }
@@ -398,9 +421,11 @@ async fn an_unreadable_note_is_an_error_but_a_worker_without_access_to_the_direc
     let (lake, settings, _) = filled(0..4).await;
     Cluster::new("primary", "p", 0..2).is_refused(&settings).await;
     let (note, owner) = (notes(&lake).remove(0), Cluster::new("primary", "p", 0..5));
-    std::fs::write(&note, "{").unwrap();
-    let error = owner.run(&settings).await.unwrap_err().to_string();
-    assert!(error.contains(&format!("{} is damaged", note.display())), "{error}");
+    for text in ["{", r#"{"version": 2, "losses": []}"#] {
+        std::fs::write(&note, text).unwrap();
+        let error = owner.run(&settings).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("{} is damaged", note.display())), "{error}");
+    }
     // The tests may run as root, whom no permission stops.
     std::fs::remove_file(&note).unwrap();
     std::fs::create_dir(&note).unwrap();
@@ -554,17 +579,21 @@ async fn a_users_connector_in_a_drill_uploads_nothing_to_a_built_in_table() {
     assert!(before == files(mock.folder.path()));
 }
 
-#[tokio::test]
-async fn a_failover_without_the_consumer_group_repeats_no_row_in_an_external_catalog() {
+/// A table of an external catalog that the primary has filled with the ids 0 to 2.
+async fn filled_external() -> (Mock, Settings, Cluster) {
     let mock = Mock::start().await;
     let settings = with(
         &settings(mock.port, ENVELOPE),
         &[("headwater.iceberg.topic.id", "id"), ("topics", "t")],
     );
-    Cluster { worker: mock.sink(), ..Cluster::new("primary", "p", 0..3) }
-        .run(&settings)
-        .await
-        .unwrap();
+    let primary = Cluster { worker: mock.sink(), ..Cluster::new("primary", "p", 0..3) };
+    primary.run(&settings).await.unwrap();
+    (mock, settings, primary)
+}
+
+#[tokio::test]
+async fn a_failover_without_the_consumer_group_repeats_no_row_in_an_external_catalog() {
+    let (mock, settings, _) = filled_external().await;
     let standby = Cluster::new("standby", "s", [0, 1, 10, 11]).with_request("1");
     let standby = Cluster { worker: mock.sink(), reader: "second", ..standby };
     for _ in 0..2 {
@@ -575,13 +604,7 @@ async fn a_failover_without_the_consumer_group_repeats_no_row_in_an_external_cat
 
 #[tokio::test]
 async fn a_failback_in_an_external_catalog_passes_a_missing_file_only_with_force() {
-    let mock = Mock::start().await;
-    let settings = with(
-        &settings(mock.port, ENVELOPE),
-        &[("headwater.iceberg.topic.id", "id"), ("topics", "t")],
-    );
-    let primary = Cluster { worker: mock.sink(), ..Cluster::new("primary", "p", 0..3) };
-    primary.run(&settings).await.unwrap();
+    let (mock, settings, primary) = filled_external().await;
     let before = files(mock.folder.path());
     let standby = Cluster::new("standby", "s", 0..5).with_request("1");
     Cluster { worker: mock.sink(), reader: "second", ..standby }.run(&settings).await.unwrap();
