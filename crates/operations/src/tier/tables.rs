@@ -67,13 +67,14 @@ pub(super) async fn request_restored(
     let keys = listed.iter().filter(|it| topics.contains(&it.name));
     let keys =
         keys.flat_map(|it| (0..).take(it.partitions).map(|at| PartitionKey::new(&it.name, at)));
-    let (empty, others): (BTreeSet<_>, _) = keys.partition(|it| empty.contains(&it.topic));
-    let mut ends = BTreeMap::from_iter(empty.into_iter().map(|it| (it, 0)));
+    // When the command is repeated, the logs may no longer show their restored ends.
+    let mut ends = stored_ends(admin).await?;
+    ends.retain(|key, _| topics.contains(&key.topic));
+    let (empty, others): (BTreeSet<_>, _) =
+        keys.filter(|it| !ends.contains_key(it)).partition(|it| empty.contains(&it.topic));
+    ends.extend(empty.into_iter().map(|it| (it, 0)));
     // The tables can continue without the ends, so the request comes before this error.
     let found = restored_ends(admin, broker, others).await.map(|it| ends.extend(it));
-    // When the command is repeated, the logs may no longer show their restored ends.
-    let stored = stored_ends(admin).await?.into_iter();
-    ends.extend(stored.filter(|it| topics.contains(&it.0.topic)));
     request(admin, &topics, Some(ends)).await.and(found)
 }
 
@@ -111,7 +112,7 @@ async fn with_tables(admin: &AdminClient, topics: &[String]) -> Result<BTreeSet<
     Ok(topics.into_iter().filter(|it| !held.contains_key(it)).collect())
 }
 
-/// A caller without the permission leaves no request. A refused table then names the command that takes it over.
+/// A resume without the permission leaves no request. A refused table then names the command that takes it over.
 async fn request(
     admin: &AdminClient,
     topics: &BTreeSet<String>,
@@ -134,5 +135,5 @@ async fn request(
     offsets.extend(restored_ends.into_iter().flatten().map(|(key, end)| (key, entry(Some(end)))));
     let call = AlterGroupOffsets { group: REQUEST_GROUP.to_owned(), offsets };
     let mut errors = admin.alter_group_offsets(call).await.into_values().filter_map(Result::err);
-    errors.find(|it| !is_denial(it)).map_or(Ok(()), |it| Err(it.into()))
+    errors.find(|it| is_restore || !is_denial(it)).map_or(Ok(()), |it| Err(it.into()))
 }
