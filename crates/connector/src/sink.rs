@@ -60,7 +60,7 @@ pub trait Sink: Connector {
         Ok(TakenOver::default())
     }
 
-    /// Whether this cluster lacks records of a topic's table. The sink notes that as a task's start would.
+    /// Notes the records of a topic's table that this cluster lacks. Returns true if it lacks some of its own table.
     #[doc(hidden)]
     async fn check_table(
         &self,

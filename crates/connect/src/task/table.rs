@@ -125,7 +125,7 @@ impl Runtime {
         Ok(json!(report))
     }
 
-    /// Whether this cluster lacks records of a topic's table. The sink notes that as a task's start would.
+    /// Lets the sink note the records that this cluster lacks. Returns true if it lacks some of its own table.
     pub async fn check_table(&self, config: &Properties) -> Result<bool, Error> {
         self.ask_sink(config, |sink, settings, context| sink.check_table(settings, context)).await
     }

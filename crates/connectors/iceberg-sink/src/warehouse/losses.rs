@@ -26,14 +26,15 @@ struct Notes {
 }
 
 impl Claim<'_> {
-    /// Updates the notes for a stopped connector. Returns true if the cluster has one.
+    /// Updates the notes for a stopped connector. Returns true if one of them keeps the cluster from its own table.
     pub async fn check(&self, table: &Table) -> Result<bool, Error> {
         let Some(owner) = Owner::of(&table.metadata).map_err(Error::fatal)? else {
             return Ok(false);
         };
         let missing = self.catalog.missing_records(&owner, &table.metadata, true).await?;
         let lost = missing.map(|it| it.1).unwrap_or_default();
-        Ok(!self.update_notes(table, &owner, lost).await?.is_empty())
+        let noted = self.update_notes(table, &owner, lost).await?;
+        Ok(!noted.is_empty() && self.catalog.writer.standing(&owner) != Standing::Foreign)
     }
 
     /// Notes the losses, and ends the notes of partitions that have the table's records after all. Gives the offsets of
@@ -70,24 +71,23 @@ impl Claim<'_> {
             let all = Vec::from_iter(others.chain(own).cloned());
             let is_same = all.len() == stored.len() && own.iter().all(|it| stored.contains(it));
             if !is_same && !self.asked.is_some_and(|it| it.is_plan) {
-                catalog.write_notes(table, &all).await?;
+                catalog.write_notes(table, &all).await;
             }
             stored = all;
-            Ok::<_, Error>(())
         };
         if own.is_empty() {
-            save(&own).await.unwrap_or_else(warn_of_outdated);
+            save(&own).await;
             return Ok(ByPartition::new());
         }
         // The search may fail, or wait for a transaction.
-        save(&own).await?;
+        save(&own).await;
         let (limits, mut searched) = (look.in_doubt(&own), logs.clone());
         searched.retain(|it, _| limits.contains_key(it));
         let found =
             align::find(table, self.shared, self.context, searched, &owner.ends, &limits, true)
                 .await?;
         look.settle(&mut own, &found);
-        save(&own).await?;
+        save(&own).await;
         Ok(own.iter().map(|it| (it.partition, it.offset)).collect())
     }
 
@@ -114,10 +114,6 @@ impl Claim<'_> {
         }
         Ok(lost)
     }
-}
-
-pub(super) fn warn_of_outdated(error: Error) {
-    tracing::warn!(%error, "an outdated note of a cluster's losses stays in the warehouse");
 }
 
 impl BuiltIn {
@@ -161,12 +157,17 @@ impl BuiltIn {
         })
     }
 
-    pub(super) async fn write_notes(&self, table: &Table, notes: &[Note]) -> Result<(), Error> {
+    /// A failure stops nothing, because a take-over also has the notes in memory, and each check writes them again.
+    pub(super) async fn write_notes(&self, table: &Table, notes: &[Note]) {
         let (store, file) = (&self.warehouse.store, self.notes_file(table));
-        if notes.is_empty() {
-            return store.remove(&file).await;
+        let text = json!({"version": VERSION, "losses": notes}).to_string();
+        let written = match notes.is_empty() {
+            true => store.remove(&file).await,
+            false => store.replace(&file, text.into()).await,
+        };
+        if let Err(error) = written {
+            tracing::warn!(%error, "the note of the records that this cluster lacks is outdated");
         }
-        store.replace(&file, json!({"version": VERSION, "losses": notes}).to_string().into()).await
     }
 
     fn notes_file(&self, table: &Table) -> String {

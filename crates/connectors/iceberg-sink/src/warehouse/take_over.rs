@@ -4,7 +4,6 @@
 //! second one sets the offsets for the new owner's log, and removes the token. Any task completes it after a crash.
 
 use super::BuiltIn;
-use super::losses::warn_of_outdated;
 use super::notes::ByPartition;
 use super::owner::{Addresses, Owner, Standing, Writer};
 use crate::align;
@@ -30,8 +29,8 @@ struct Refusal {
     standing: Standing,
     /// The log lacks records that the table has.
     is_behind: bool,
-    /// The offsets from which it lacks them. A plan does not store them.
-    noted: ByPartition,
+    /// The offsets from which it lacks them. The warehouse may not have them.
+    noted: Result<ByPartition, Error>,
 }
 
 enum Watch {
@@ -87,6 +86,8 @@ impl Claim<'_> {
                 }
                 needs_offsets = !is_move;
             }
+            // Without these offsets, the table could report too small a gap.
+            let noted = refusal.map(|it| it.noted).transpose()?.unwrap_or_default();
             let token = if needs_offsets { (random()? as u64).max(1) } else { 0 };
             let next = writer.claim(&owner, token);
             if !is_plan && !self.catalog.set_owner(table, &next, is_forced).await? {
@@ -94,7 +95,6 @@ impl Claim<'_> {
                 continue;
             }
             if next.token != 0 {
-                let noted = refusal.map(|it| it.noted).unwrap_or_default();
                 taken.offsets = self.set_offsets(table, &next, noted, is_plan).await?;
             }
             if let Some(former) = taken.owner.as_ref().filter(|_| !is_plan) {
@@ -137,13 +137,13 @@ impl Claim<'_> {
             // The refusal tells more, and the task's next start tries again.
             Err(error) if seen.is_some() || standing == Standing::Foreign => {
                 tracing::warn!(%error, "the warehouse has no exact note of the records that this cluster lacks");
-                ByPartition::new()
+                Err(error)
             }
-            noted => noted?,
+            noted => Ok(noted?),
         };
         let lacks =
             |(&at, &from)| BuiltIn::lacks_records(&align::key_of(self.shared, at), Some(from));
-        let missing = seen.or_else(|| noted.first_key_value().map(lacks));
+        let missing = seen.or_else(|| noted.as_ref().ok()?.first_key_value().map(lacks));
         let (is_behind, belongs) =
             (missing.is_some(), format!("it belongs to {}", owner.describe()));
         let reason = if standing == Standing::Owner { missing } else { Some(belongs) };
@@ -231,7 +231,7 @@ impl Claim<'_> {
         // Another task of this cluster may have been faster.
         stored.or_else(|error| table.check_ids(self.shared).map_err(|_| error))?;
         if !limits.is_empty() {
-            self.catalog.write_notes(table, &[]).await.unwrap_or_else(warn_of_outdated);
+            self.catalog.write_notes(table, &[]).await;
         }
         Ok(offsets)
     }

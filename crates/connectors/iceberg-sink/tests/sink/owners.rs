@@ -118,7 +118,7 @@ impl Cluster {
         self.worker.take_over(settings, self.context(), options).await.unwrap()
     }
 
-    async fn lacks_records(&self, settings: &Settings) -> bool {
+    async fn is_behind(&self, settings: &Settings) -> bool {
         self.worker.check_table(settings, self.context()).await.unwrap()
     }
 }
@@ -260,7 +260,7 @@ async fn the_gap_of_a_backup_begins_at_its_first_new_record() {
         let worker = if is_stopped { primary.worker } else { IcebergSink::default() };
         let backup = Cluster { worker, ..Cluster::new("primary", "p", [0, 1, 10, 11]) };
         match is_stopped {
-            true => assert!(backup.lacks_records(&settings).await),
+            true => assert!(backup.is_behind(&settings).await),
             false => backup.is_refused(&settings).await,
         }
         let grown = Cluster { start: 7, log: (0..2).chain(10..16).collect(), ..backup };
@@ -273,10 +273,7 @@ async fn the_gap_of_a_backup_begins_at_its_first_new_record() {
 async fn a_plan_finds_the_gap_of_a_backup_and_changes_no_file() {
     let (lake, settings, _) = filled(0..5).await;
     let (before, plan) = (files(lake.path()), TakeOver { is_plan: true, ..TakeOver::default() });
-    let mut restored =
-        Cluster { start: 9, ..Cluster::new("restored", "r", 100..110) }.with_request("1");
-    restored.requests[0].ends.insert(0, 2);
-    for cluster in [Cluster::new("primary", "p", 0..2), restored] {
+    for cluster in [Cluster::new("primary", "p", 0..2), restored_at_2()] {
         assert_eq!(cluster.take_over(&settings, plan).await.offsets, [(0, 2)].into());
         assert!(before == files(lake.path()));
     }
@@ -285,10 +282,10 @@ async fn a_plan_finds_the_gap_of_a_backup_and_changes_no_file() {
 #[tokio::test]
 async fn the_check_of_a_stopped_connector_tells_a_loss_until_the_log_disproves_it() {
     let (lake, settings, primary) = filled(0..4).await;
-    assert!(!primary.lacks_records(&settings).await);
+    assert!(!primary.is_behind(&settings).await);
     let deposed = Cluster { log: vec![0, 1], ..primary.clone() };
-    assert!(deposed.lacks_records(&settings).await);
-    assert!(!primary.lacks_records(&settings).await);
+    assert!(deposed.is_behind(&settings).await);
+    assert!(!primary.is_behind(&settings).await);
     assert!(notes(&lake).is_empty());
 }
 
@@ -366,7 +363,7 @@ async fn the_check_of_a_stopped_connector_takes_no_recreated_topic_for_a_backup(
     primary.run(&old).await.unwrap();
     let recreated = Cluster { topic_id: Some("new"), log: vec![10], ..primary };
     drop(recreated.worker.start(&new, recreated.context()).await.unwrap());
-    assert!(!recreated.lacks_records(&new).await);
+    assert!(!recreated.is_behind(&new).await);
     recreated.run(&new).await.unwrap();
     assert_ids(&table(&lake), [0, 1, 2, 10]);
 }
@@ -383,11 +380,24 @@ async fn a_former_owner_that_was_behind_has_no_gap_after_a_failback() {
 
 #[tokio::test]
 async fn a_restore_from_the_store_tells_its_end_even_if_no_task_starts_before_retention() {
-    let (_lake, settings, _) = filled(0..5).await;
+    for can_note in [true, false] {
+        let (lake, settings, _) = filled(0..5).await;
+        if !can_note {
+            std::fs::remove_dir_all(lake.path().join(".headwater-owners")).unwrap();
+            std::fs::write(lake.path().join(".headwater-owners"), "").unwrap();
+        }
+        assert!(!restored_at_2().is_behind(&settings).await, "the table is not its own");
+        let forced = TakeOver { is_forced: true, ..TakeOver::default() };
+        assert_eq!(restored_at_2().take_over(&settings, forced).await.offsets, [(0, 2)].into());
+    }
+}
+
+/// A cluster that was restored up to offset 2. Retention has passed the table since.
+fn restored_at_2() -> Cluster {
     let mut restored =
         Cluster { start: 9, ..Cluster::new("restored", "r", 100..110) }.with_request("1");
     restored.requests[0].ends.insert(0, 2);
-    assert_eq!(restored.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
+    restored
 }
 
 #[tokio::test]
