@@ -229,10 +229,25 @@ impl Coverage {
         self.generations.get_mut(&partition)?.last_mut()
     }
 
+    /// The offset up to which the sink has passed the partition, if it last followed this topic.
+    pub fn end_in(&self, partition: i32, topic_id: &str) -> Option<i64> {
+        self.last(partition).filter(|it| it.topic_id == topic_id).map(|it| it.end)
+    }
+
+    /// The generations, the newest first. If a restore has brought back a deleted topic, those of the topic between are
+    /// marked, because today's log has none of their records.
+    fn newest_first(&self, partition: i32) -> impl Iterator<Item = (&Generation, bool)> {
+        let all = self.generations.get(&partition).map_or(&[][..], Vec::as_slice);
+        let today = all.last().map(|it| &it.topic_id);
+        let later = all.iter().skip_while(move |it| Some(&it.topic_id) != today);
+        let between = later.filter(move |it| Some(&it.topic_id) != today && it.start == 0);
+        all.iter().rev().map(move |it| (it, between.clone().any(|new| new.topic_id == it.topic_id)))
+    }
+
     /// The generation of the record that today's log has at this offset.
     pub fn generation_at(&self, partition: i32, offset: i64) -> i64 {
-        let all = self.generations.get(&partition).map_or(&[][..], Vec::as_slice);
-        all.iter().rfind(|it| it.start <= offset).or(all.first()).map_or(0, |it| it.generation)
+        let all = || self.newest_first(partition).filter(|it| !it.1).map(|it| it.0);
+        all().find(|it| it.start <= offset).or_else(|| all().last()).map_or(0, |it| it.generation)
     }
 
     /// The generation of a dead letter whose record has left the topic, and may come from an earlier log.
@@ -246,13 +261,13 @@ impl Coverage {
 
     /// The offsets of today's log that belong to each generation. A generation that is hidden has none.
     pub fn visible(&self, partition: i32) -> Vec<(i64, Range<i64>)> {
-        let (all, mut end) = (self.generations.get(&partition).into_iter().flatten(), NO_END);
-        let part = |it: &Generation| {
-            let offsets = it.start.min(end)..end;
+        let mut end = NO_END;
+        let part = |(it, is_between): (&Generation, bool)| {
+            let offsets = if is_between { end..end } else { it.start.min(end)..end };
             end = offsets.start;
             (it.generation, offsets)
         };
-        all.rev().map(part).collect()
+        self.newest_first(partition).map(part).collect()
     }
 
     /// The number for a new generation. The partitions of one topic share it as far as they can, because keys move

@@ -222,3 +222,14 @@ fn the_stored_form_stays_readable() {
     table.properties.insert(PROPERTY.to_owned(), text.replace("\"version\":1", "\"version\":2"));
     assert!(Coverage::of(&table, &scope, "a").unwrap_err().contains("later release"));
 }
+
+#[test]
+fn a_restored_topic_has_no_offsets_of_the_topic_that_had_replaced_it() {
+    let begin = |id: &str| Change::NewTopic { partition: 0, topic_id: id.to_owned(), next: 0 };
+    let read = |offsets| Change::Read { partition: 0, offsets, missed: Vec::new() };
+    let restore = Change::TakeOver { partition: 0, topic_id: "old".to_owned(), next: 6 };
+    let changes = [begin("old"), read(0..49), begin("new"), read(0..4), restore];
+    let coverage = Coverage::default().with(&changes);
+    assert_eq!(coverage.visible(0), [(2000, 6..NO_END), (1000, 6..6), (0, 0..6)]);
+    assert_eq!([0, 6].map(|it| coverage.generation_at(0, it)), [0, 2000]);
+}
