@@ -43,6 +43,7 @@ pub(crate) async fn find(
 ) -> Result<BTreeMap<i32, i64>, Error> {
     let (source, mut found) = (source(context)?, BTreeMap::new());
     let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch);
+    let coverage = table.coverage(shared).unwrap_or_default();
     for (partition, log) in logs {
         let key = key_of(shared, partition);
         let stored = Vec::from_iter(readers.values().filter_map(|it| it.get(&key)));
@@ -70,8 +71,11 @@ pub(crate) async fn find(
             )));
         }
         let has_proof = last.is_some() || lower > log.start;
-        if let Some(limit) = limits.get(&partition).filter(|it| !has_proof && **it < lower) {
-            found.insert(partition, *limit);
+        // The highest offset may belong to a deleted topic.
+        let passed = shared.config.topic_id.as_ref().and_then(|id| coverage.end_in(partition, id));
+        let limit = limits.get(&partition).copied().into_iter().chain(passed).min();
+        if let Some(limit) = limit.filter(|it| !has_proof && *it < lower) {
+            found.insert(partition, limit);
             continue;
         }
         let rest = last.map_or(lower, |it| it + 1)..end;

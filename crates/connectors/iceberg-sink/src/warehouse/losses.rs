@@ -65,7 +65,7 @@ impl Claim<'_> {
             lost = self.foreign_losses(owner, &positions, &logs).await?;
         }
         let look = Look { writer, standing, positions: &positions, logs: &logs, lost: &lost };
-        let mut own = look.notes(&stored, owner.addresses.as_ref());
+        let mut own = look.notes(&stored, owner);
         let mut save = async |own: &[Note]| {
             let others = stored.iter().filter(|it| !it.is_from(writer));
             let all = Vec::from_iter(others.chain(own).cloned());

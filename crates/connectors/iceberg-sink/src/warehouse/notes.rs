@@ -1,6 +1,6 @@
 //! Decides what a cluster notes about the records that its table has and its log lacks. It has no I/O.
 
-use super::owner::{Addresses, Source, Standing, Writer};
+use super::owner::{Addresses, Owner, Source, Standing, Writer};
 use crate::offsets::Position;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -53,19 +53,27 @@ pub(super) struct Look<'a> {
 }
 
 impl Look<'_> {
-    /// The cluster's notes after this look. `former` has the addresses that it may have had before a move.
-    pub fn notes(&self, stored: &[Note], former: Option<&Addresses>) -> Vec<Note> {
-        let Writer { addresses, source, .. } = self.writer;
-        let stored = || stored.iter().filter(|it| it.is_of_log(self.writer));
-        let was_own = |it: &&Note| former.is_some_and(|old| old.matches(&it.addresses));
+    /// The cluster's notes after this look.
+    pub fn notes(&self, all: &[Note], owner: &Owner) -> Vec<Note> {
+        let Writer { addresses, source, requests, .. } = self.writer;
+        let stored = || all.iter().filter(|it| it.is_of_log(self.writer));
+        // The owner may have moved.
+        let was_own = |it: &&Note| owner.addresses.iter().any(|old| old.matches(&it.addresses));
+        // A copy of a cluster that never got the table lacks the same records.
+        let is_of_original = |it: &&Note| {
+            let id = it.source.as_ref().map(|it| &it.cluster_id);
+            ![source, &owner.source].contains(&&it.source)
+                && requests.iter().any(|request| request.from.as_ref() == id)
+        };
         let of = |(&partition, position): (&i32, &Position)| {
             let (checkpoint, log) = (position.checkpoint.clone()?, self.logs.get(&partition)?);
             let own = stored().filter(|it| it.is_from(self.writer));
             // The owner may go on committing beside a copy.
             let own =
                 own.filter(|it| self.standing != Standing::Owner || it.checkpoint == checkpoint);
-            let moved = stored().filter(was_own).filter(|it| it.checkpoint == checkpoint);
-            let known = own.chain(moved).find(|it| it.partition == partition);
+            let inherited = stored().filter(was_own).chain(all.iter().filter(is_of_original));
+            let inherited = inherited.filter(|it| it.checkpoint == checkpoint);
+            let known = own.chain(inherited).find(|it| it.partition == partition);
             let (offset, is_exact) = match (known, self.lost.get(&partition)) {
                 (None, None) => return None,
                 (Some(it), lost) if lost.is_none_or(|from| *from >= it.offset) => {

@@ -392,6 +392,30 @@ async fn a_restore_from_the_store_tells_its_end_even_if_no_task_starts_before_re
     }
 }
 
+#[tokio::test]
+async fn a_copy_of_a_cluster_that_never_got_the_table_has_its_gap() {
+    let (_lake, settings, _) = filled(0..5).await;
+    Cluster::new("first", "f", 0..2).is_refused(&settings).await;
+    let mut second =
+        Cluster { start: 9, ..Cluster::new("second", "s", 100..110) }.with_request("1");
+    second.requests[0].from = Some("first".to_owned());
+    assert_eq!(second.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
+}
+
+#[tokio::test]
+async fn the_offsets_of_a_deleted_topic_hide_no_gap_of_the_new_one() {
+    let lake = tempfile::tempdir().unwrap();
+    let settings = built_in(lake.path().to_str().unwrap(), ENVELOPE);
+    let [old, new] =
+        ["old", "new"].map(|id| with(&settings, &[("headwater.iceberg.topic.id", id)]));
+    let primary = Cluster { topic_id: Some("old"), ..Cluster::new("primary", "p", 0..9) };
+    primary.run(&old).await.unwrap();
+    Cluster { topic_id: Some("new"), log: vec![10], ..primary }.run(&new).await.unwrap();
+    let restored =
+        Cluster { topic_id: Some("new"), start: 5, ..Cluster::new("other", "o", 10..18) };
+    assert_eq!(restored.take_over(&new, TakeOver::default()).await.offsets, [(0, 1)].into());
+}
+
 /// A cluster that was restored up to offset 2. Retention has passed the table since.
 fn restored_at_2() -> Cluster {
     let mut restored =
