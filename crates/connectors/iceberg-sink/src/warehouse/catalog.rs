@@ -22,7 +22,7 @@ pub(crate) struct BuiltIn {
     pub(super) writer: Writer,
     /// The token of the take-over that the task is completing, or 0.
     pub(super) token: AtomicU64,
-    topic: String,
+    pub(super) topic: String,
     topics: Option<Arc<dyn Topics>>,
     /// The version that the task has last seen. A topic's connector has one table.
     cached: Mutex<Option<Arc<Loaded>>>,

@@ -56,7 +56,11 @@ impl Claim<'_> {
         // Any task may complete a take-over that has begun.
         let applies = (is_foreign || is_same_log) && owner.token == 0 && !positions.is_empty();
         let Some(source) = self.source().filter(|_| applies) else { return Ok(ByPartition::new()) };
-        let mut stored = catalog.read_notes(table).await?;
+        let is_current =
+            |it: &Note| positions.values().any(|at| at.checkpoint.as_ref() == Some(&it.checkpoint));
+        let all = catalog.read_notes(table).await?.into_iter();
+        let (mut stored, used): (Vec<_>, Vec<_>) =
+            all.partition(|it| !it.is_used || is_current(it));
         if !is_foreign && lost.is_empty() && stored.iter().all(|it| it.source != writer.source) {
             return Ok(ByPartition::new());
         }
@@ -71,7 +75,7 @@ impl Claim<'_> {
             let all = Vec::from_iter(others.chain(own).cloned());
             let is_same = all.len() == stored.len() && own.iter().all(|it| stored.contains(it));
             if !is_same && !self.asked.is_some_and(|it| it.is_plan) {
-                catalog.write_notes(table, &all).await;
+                catalog.write_notes(table, &[&all[..], &used].concat()).await;
             }
             stored = all;
         };
@@ -117,19 +121,22 @@ impl Claim<'_> {
 }
 
 impl BuiltIn {
-    /// The noted offset of each partition whose log has lacked a position of the table.
-    pub(super) async fn noted_offsets(&self, table: &Table) -> Result<ByPartition, Error> {
-        let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch).into_values();
-        let checkpoints = Vec::from_iter(
-            readers.flat_map(Offsets::into_positions).filter_map(|it| it.1.checkpoint),
-        );
+    /// The note of each partition whose log has lacked a position of the table.
+    pub(super) async fn own_notes(&self, table: &Table) -> Result<Vec<Note>, Error> {
+        let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch);
+        let is_in = |offsets: &Offsets, note: &Note| {
+            let key = (self.topic.as_str().into(), note.partition);
+            offsets.get(&key).is_some_and(|it| it.checkpoint.as_ref() == Some(&note.checkpoint))
+        };
+        // A former reader's positions stay in the table after a take-over.
+        let is_current = |note: &Note| match readers.get(&table.scope.key).filter(|_| note.is_used)
+        {
+            Some(own) => is_in(own, note),
+            None => readers.values().any(|it| is_in(it, note)),
+        };
         let mut notes = self.read_notes(table).await?;
-        notes.retain(|it| {
-            it.is_from(&self.writer)
-                && it.is_of_log(&self.writer)
-                && checkpoints.contains(&it.checkpoint)
-        });
-        Ok(notes.iter().map(|it| (it.partition, it.offset)).collect())
+        notes.retain(|it| it.is_from(&self.writer) && it.is_of_log(&self.writer) && is_current(it));
+        Ok(notes)
     }
 
     async fn read_notes(&self, table: &Table) -> Result<Vec<Note>, Error> {

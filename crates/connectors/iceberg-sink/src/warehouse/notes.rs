@@ -9,7 +9,7 @@ use std::ops::Range;
 /// An offset for each of some partitions.
 pub(super) type ByPartition = BTreeMap<i32, i64>;
 
-/// A cluster has one for each partition at most. A later release may only add fields.
+/// A cluster has one for each partition at most, beside a used one. A later release may only add fields.
 #[derive(Clone, PartialEq, Deserialize, Serialize)]
 pub(super) struct Note {
     /// A copy at other addresses must not stop the original.
@@ -17,12 +17,18 @@ pub(super) struct Note {
     pub source: Option<Source>,
     /// The ids of the cut-overs and restores that had filled the log.
     copies: Vec<String>,
+    /// The log came from tiered storage.
+    #[serde(default)]
+    is_restored: bool,
     pub partition: i32,
     /// It names the table's position that the log has lacked.
     pub checkpoint: String,
     /// The first offset of the log that the table lacks. Until a search has found that, it is the log's start.
     pub offset: i64,
     is_exact: bool,
+    /// A take-over has used the note. It counts again if a rollback returns the table to `checkpoint`.
+    #[serde(default)]
+    pub is_used: bool,
 }
 
 impl Note {
@@ -59,11 +65,13 @@ impl Look<'_> {
         let stored = || all.iter().filter(|it| it.is_of_log(self.writer));
         // The owner may have moved.
         let was_own = |it: &&Note| owner.addresses.iter().any(|old| old.matches(&it.addresses));
-        // A copy of a cluster that never got the table lacks the same records.
+        let is_restored = requests.iter().any(|it| it.from.is_none());
+        // A copy of a cluster that never got the table lacks the same records. A restore does not name that cluster.
         let is_of_original = |it: &&Note| {
             let id = it.source.as_ref().map(|it| &it.cluster_id);
-            ![source, &owner.source].contains(&&it.source)
-                && requests.iter().any(|request| request.from.as_ref() == id)
+            let is_named = requests.iter().any(|request| request.from.as_ref() == id);
+            (is_named || (is_restored && it.is_restored))
+                && ![source, &owner.source].contains(&&it.source)
         };
         let of = |(&partition, position): (&i32, &Position)| {
             let (checkpoint, log) = (position.checkpoint.clone()?, self.logs.get(&partition)?);
@@ -84,7 +92,17 @@ impl Look<'_> {
             };
             let (addresses, source, copies) =
                 (addresses.clone(), source.clone(), copies(self.writer));
-            Some(Note { addresses, source, copies, partition, checkpoint, offset, is_exact })
+            Some(Note {
+                addresses,
+                source,
+                copies,
+                is_restored,
+                partition,
+                checkpoint,
+                offset,
+                is_exact,
+                is_used: false,
+            })
         };
         self.positions.iter().filter_map(of).collect()
     }

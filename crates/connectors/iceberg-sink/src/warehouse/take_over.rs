@@ -217,7 +217,8 @@ impl Claim<'_> {
         is_plan: bool,
     ) -> Result<ByPartition, Error> {
         let is_forced = self.asked.is_some_and(|it| it.is_forced);
-        let mut limits = self.catalog.noted_offsets(table).await?;
+        let mut notes = self.catalog.own_notes(table).await?;
+        let mut limits = ByPartition::from_iter(notes.iter().map(|it| (it.partition, it.offset)));
         limits.extend(noted);
         let (context, logs) = (self.context, align::source(self.context)?.logs().await?);
         let offsets =
@@ -231,7 +232,8 @@ impl Claim<'_> {
         // Another task of this cluster may have been faster.
         stored.or_else(|error| table.check_ids(self.shared).map_err(|_| error))?;
         if !limits.is_empty() {
-            self.catalog.write_notes(table, &[]).await;
+            notes.iter_mut().for_each(|it| it.is_used = true);
+            self.catalog.write_notes(table, &notes).await;
         }
         Ok(offsets)
     }

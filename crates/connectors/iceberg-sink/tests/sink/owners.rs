@@ -317,7 +317,28 @@ async fn a_task_completes_the_interrupted_take_over_of_a_backup() {
     assert!(stuck.worker.take_over(&settings, stuck.context(), TakeOver::default()).await.is_err());
     backup.run(&settings).await.unwrap();
     assert_ids(&table(&lake), [0, 1, 2, 3, 10]);
-    assert!(notes(&lake).is_empty());
+    // The used note neither refuses the cluster after retention, nor moves a later take-over back.
+    let later = Cluster { start: 3, ..backup };
+    later.run(&settings).await.unwrap();
+    let copy = Cluster { start: 9, ..Cluster::new("primary", "copy", 100..110) };
+    assert_eq!(copy.take_over(&settings, TakeOver::default()).await.offsets, [(0, 3)].into());
+}
+
+#[tokio::test]
+async fn a_take_over_that_was_rolled_back_finds_the_same_gap_after_retention() {
+    for undone_commits in [1, 2] {
+        let (lake, settings, _) = filled(0..5).await;
+        Cluster::new("primary", "p", 0..2).take_over(&settings, TakeOver::default()).await;
+        let metadata = lake.path().join("db/t/metadata");
+        let hint = metadata.join("version-hint.text");
+        let last: u32 = std::fs::read_to_string(&hint).unwrap().trim().parse().unwrap();
+        std::fs::remove_file(hint).unwrap();
+        for back in 0..undone_commits {
+            std::fs::remove_file(metadata.join(format!("v{}.metadata.json", last - back))).unwrap();
+        }
+        let later = Cluster { start: 9, ..Cluster::new("primary", "p", 100..110) };
+        assert_eq!(later.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
+    }
 }
 
 #[tokio::test]
@@ -394,12 +415,20 @@ async fn a_restore_from_the_store_tells_its_end_even_if_no_task_starts_before_re
 
 #[tokio::test]
 async fn a_copy_of_a_cluster_that_never_got_the_table_has_its_gap() {
-    let (_lake, settings, _) = filled(0..5).await;
-    Cluster::new("first", "f", 0..2).is_refused(&settings).await;
-    let mut second =
-        Cluster { start: 9, ..Cluster::new("second", "s", 100..110) }.with_request("1");
-    second.requests[0].from = Some("first".to_owned());
-    assert_eq!(second.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
+    // A request without a source is a restore.
+    for (first_from, second_from, next) in
+        [(Some("primary"), Some("first"), 2), (None, None, 2), (Some("primary"), None, 5)]
+    {
+        let (_lake, settings, _) = filled(0..5).await;
+        let mut first = Cluster::new("first", "f", 0..2).with_request("1");
+        let mut second =
+            Cluster { start: 9, ..Cluster::new("second", "s", 100..110) }.with_request("2");
+        first.requests[0].from = first_from.map(str::to_owned);
+        second.requests[0].from = second_from.map(str::to_owned);
+        first.is_behind(&settings).await;
+        let taken = second.take_over(&settings, TakeOver::default()).await;
+        assert_eq!(taken.offsets, [(0, next)].into());
+    }
 }
 
 #[tokio::test]
@@ -410,7 +439,10 @@ async fn the_offsets_of_a_deleted_topic_hide_no_gap_of_the_new_one() {
         ["old", "new"].map(|id| with(&settings, &[("headwater.iceberg.topic.id", id)]));
     let primary = Cluster { topic_id: Some("old"), ..Cluster::new("primary", "p", 0..9) };
     primary.run(&old).await.unwrap();
-    Cluster { topic_id: Some("new"), log: vec![10], ..primary }.run(&new).await.unwrap();
+    let recreated = Cluster { topic_id: Some("new"), log: vec![10], ..primary };
+    let mut task = recreated.worker.start(&new, recreated.context()).await.unwrap();
+    testing::open(&mut *task, &[("t".into(), 0)], StartReason::Recreated).await.unwrap();
+    write(&mut task, &recreated.records()).await.unwrap();
     let restored =
         Cluster { topic_id: Some("new"), start: 5, ..Cluster::new("other", "o", 10..18) };
     assert_eq!(restored.take_over(&new, TakeOver::default()).await.offsets, [(0, 1)].into());
