@@ -377,7 +377,7 @@ pub const ROUNDS: &[Round] = &[
     Round {
         name: "iceberg-gaps-long",
         bounded: false,
-        each: Some(("SEEDS", &["0..100"])),
+        each: Some(("SEEDS", &["0..100", "100..200"])),
         ..ICEBERG_GAPS
     },
     Round {
