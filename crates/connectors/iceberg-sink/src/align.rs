@@ -5,7 +5,7 @@
 //! from below, and the highest offset that the table ever had bounds it from above.
 
 use crate::commit::{Commit, Positions};
-use crate::gaps::Change;
+use crate::gaps::{self, Change};
 use crate::lookup::{File, find_readable_rows, row_id};
 use crate::offsets::{Offsets, Position};
 use crate::table::{Shared, Table};
@@ -43,7 +43,9 @@ pub(crate) async fn find(
 ) -> Result<BTreeMap<i32, i64>, Error> {
     let (source, mut found) = (source(context)?, BTreeMap::new());
     let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch);
-    let coverage = table.coverage(shared).unwrap_or_default();
+    // In a table of release 0.1.3 it would follow from the offsets of any one reader.
+    let is_stored = table.metadata.properties.contains_key(gaps::PROPERTY);
+    let coverage = table.coverage(shared).ok().filter(|_| is_stored).unwrap_or_default();
     for (partition, log) in logs {
         let key = key_of(shared, partition);
         let stored = Vec::from_iter(readers.values().filter_map(|it| it.get(&key)));

@@ -70,8 +70,12 @@ impl Look<'_> {
         let is_of_original = |it: &&Note| {
             let id = it.source.as_ref().map(|it| &it.cluster_id);
             let is_named = requests.iter().any(|request| request.from.as_ref() == id);
+            let has_owned =
+                it.source == owner.source || it.source.iter().any(|it| owner.former.contains(it));
             (is_named || (is_restored && it.is_restored))
-                && ![source, &owner.source].contains(&&it.source)
+                && self.standing == Standing::Foreign
+                && it.source != *source
+                && !has_owned
         };
         let of = |(&partition, position): (&i32, &Position)| {
             let (checkpoint, log) = (position.checkpoint.clone()?, self.logs.get(&partition)?);

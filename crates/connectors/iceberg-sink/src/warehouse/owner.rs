@@ -73,7 +73,7 @@ pub(super) struct Owner {
     version: u32,
     reader: String,
     pub source: Option<Source>,
-    former: Vec<Source>,
+    pub former: Vec<Source>,
     /// The process that has last moved each partition's offset, since `source` took the table over.
     processes: BTreeMap<i32, u64>,
     /// It is `None` after a commit of release 0.1.3, whose workers show no life.
