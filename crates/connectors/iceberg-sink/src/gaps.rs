@@ -246,6 +246,10 @@ impl Coverage {
 
     /// The generation of the record that today's log has at this offset.
     pub fn generation_at(&self, partition: i32, offset: i64) -> i64 {
+        // The task asks for each record, and nearly all are in the last generation.
+        if let Some(last) = self.last(partition).filter(|it| it.start <= offset) {
+            return last.generation;
+        }
         let all = || self.newest_first(partition).filter(|it| !it.1).map(|it| it.0);
         all().find(|it| it.start <= offset).or_else(|| all().last()).map_or(0, |it| it.generation)
     }
