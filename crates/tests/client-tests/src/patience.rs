@@ -1,6 +1,7 @@
 //! Futures that end in time, or that somebody gives up.
 
 use std::future::poll_fn;
+use std::panic::Location;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
@@ -8,19 +9,24 @@ use std::time::Duration;
 /// Far beyond what anything here takes: a test that waits that long has failed.
 pub const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Ends in failure what would never end.
-pub async fn soon<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(PATIENCE, future).await.expect("it does not end")
+/// Fails the test if the future does not end, and names the caller's line.
+#[track_caller]
+pub fn soon<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    let caller = Location::caller();
+    async move {
+        let ended = tokio::time::timeout(PATIENCE, future).await;
+        ended.unwrap_or_else(|_| panic!("the wait at {caller} does not end"))
+    }
 }
 
 /// Asks again and again until it is so: another process does not tell when it has got there.
-pub async fn until(mut is_so: impl AsyncFnMut() -> bool) {
-    soon(async {
+#[track_caller]
+pub fn until(mut is_so: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
+    soon(async move {
         while !is_so().await {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     })
-    .await;
 }
 
 /// Polls a future until it has had to wait more often than `waits` times, and drops it then.
