@@ -143,13 +143,15 @@ impl Consumer {
         self.demand = count;
     }
 
-    /// Fetches no records of these partitions, unless they are all that the member has.
+    /// Fetches no records of these partitions, unless they are all that the member has. Returns false in that case.
     #[cfg(feature = "net")]
-    pub(super) fn set_paused(&mut self, mut paused: std::collections::BTreeSet<Key>) {
-        if self.member.assignment.is_subset(&paused) {
+    pub(super) fn set_paused(&mut self, mut paused: std::collections::BTreeSet<Key>) -> bool {
+        let has_others = !self.member.assignment.is_subset(&paused);
+        if !has_others {
             paused.clear();
         }
         self.sessions.values_mut().for_each(|session| session.paused.clone_from(&paused));
+        has_others
     }
 
     #[cfg(feature = "net")]
@@ -403,7 +405,7 @@ impl Consumer {
         let limits = FetchLimits {
             records: free.div_ceil(ready.len()).min(self.demand.div_ceil(parts)),
             is_strict: self.options.is_strict,
-            is_probe: others.any(|(_, other)| other.has_records && !other.wanted.is_empty()),
+            is_probe: others.any(|(_, other)| other.has_records && other.has_unpaused()),
             wait_ms: self.settings.fetch_max_wait_ms / turns,
         };
         let session = self.sessions.get_mut(&broker)?;

@@ -95,6 +95,8 @@ pub(crate) struct Jobs {
     running: BTreeMap<JobId, Running>,
     /// The failed records of each partition that wait for their release.
     delayed: BTreeMap<Key, Room>,
+    /// Whether some partition is not paused for its delayed records. They must leave it a slot.
+    has_working_partition: bool,
     results: Results,
     /// No other job starts while this suspect runs.
     isolated: Option<JobId>,
@@ -109,6 +111,7 @@ impl Jobs {
             suspects: Vec::new(),
             running: BTreeMap::new(),
             delayed: BTreeMap::new(),
+            has_working_partition: false,
             results: Results::default(),
             isolated: None,
             phase: Phase::Fetching,
@@ -131,6 +134,7 @@ impl Jobs {
         };
         started.duplicates = self.admit(consumer, records);
         started.not_isolated = self.limit_isolation(consumer, now_ms);
+        self.pause_failing(consumer);
         while self.free_slots() > 0
             && let Some((record, is_suspect)) = self.next(consumer, now_ms)
         {
@@ -147,13 +151,6 @@ impl Jobs {
             self.running.insert(id, Running { record: record.clone(), started_ms: now_ms });
             started.records.push(record);
         }
-        // A partition whose records keep failing must not take the other partitions' share.
-        let partitions = consumer.assigned().clamp(1, DELAYED_PARTS_MAX);
-        let full = self.delayed.iter().filter(|(_, delayed)| {
-            delayed.records >= self.limits.records_max / partitions
-                || delayed.bytes >= WAITING_BYTES_MAX / partitions
-        });
-        consumer.set_paused(full.map(|(&key, _)| key).collect());
         consumer.set_demand(self.demand());
         Ok(started)
     }
@@ -306,16 +303,35 @@ impl Jobs {
         Some((suspect, true))
     }
 
+    /// A partition whose records keep failing must not take the other partitions' share.
+    fn pause_failing(&mut self, consumer: &mut Consumer) {
+        let partitions = consumer.assigned().clamp(1, DELAYED_PARTS_MAX);
+        // They may have taken all slots before the other partitions were assigned.
+        let has_no_slot = self.excess_delayed() >= self.limits.concurrency;
+        let full = self.delayed.iter().filter(|(_, delayed)| {
+            has_no_slot
+                || delayed.records >= self.limits.records_max / partitions
+                || delayed.bytes >= WAITING_BYTES_MAX / partitions
+        });
+        self.has_working_partition = consumer.set_paused(full.map(|(&key, _)| key).collect());
+    }
+
+    /// Each delayed record beyond `records_max` takes a slot. Otherwise a handler that keeps failing would pull the
+    /// whole queue into memory.
+    fn excess_delayed(&self) -> usize {
+        let delayed = self.delayed.values().filter(|_| !self.is_stopping());
+        delayed
+            .map(|delayed| delayed.records)
+            .sum::<usize>()
+            .saturating_sub(self.limits.records_max)
+    }
+
     fn free_slots(&self) -> usize {
         if self.isolated.is_some() {
             return 0;
         }
-        // Each delayed record beyond `records_max` takes a slot. Otherwise a handler that keeps failing would pull the
-        // whole queue into memory.
-        let delayed = self.delayed.values().filter(|_| !self.is_stopping());
-        let delayed: usize = delayed.map(|delayed| delayed.records).sum();
-        let busy = self.running.len() + delayed.saturating_sub(self.limits.records_max);
-        self.limits.concurrency.saturating_sub(busy)
+        let slots = self.limits.concurrency.saturating_sub(self.excess_delayed());
+        slots.max(self.has_working_partition.into()).saturating_sub(self.running.len())
     }
 
     fn demand(&self) -> usize {

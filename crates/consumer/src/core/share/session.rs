@@ -222,11 +222,15 @@ impl Session {
         }
     }
 
+    pub fn has_unpaused(&self) -> bool {
+        self.wanted.keys().any(|key| !self.paused.contains(key))
+    }
+
     /// Whether a fetch may be sent now. Normally all acknowledgements must complete first. But while the broker has
     /// records, fetches and acknowledgements alternate, so that fetches do not starve.
     pub fn can_fetch(&self, now_ms: u64) -> bool {
         self.in_flight.is_none()
-            && self.wanted.keys().any(|key| !self.paused.contains(key))
+            && self.has_unpaused()
             && self.resume_ms <= now_ms
             && ((self.has_records && !self.has_fetched) || self.is_settled())
     }

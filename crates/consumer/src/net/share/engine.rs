@@ -2,7 +2,7 @@
 
 use super::meter::Counts;
 use crate::calls::Connections;
-use crate::core::share::{Acknowledged, Action, Call, Consumer};
+use crate::core::share::{Acknowledged, Action, Call, Consumer, Outcome};
 use crate::core::{ConsumerError, TopicPartition};
 use crate::share_calls::execute;
 use headwater_client::Client;
@@ -138,6 +138,15 @@ impl Shared {
         result
     }
 
+    fn handle_response(&self, outcome: Outcome) {
+        let mut state = self.state.lock();
+        // The worker loop divides its slots among the assigned partitions, which a heartbeat may change.
+        let reader = state.reader.take_if(|_| matches!(outcome, Outcome::Heartbeat(_)));
+        state.core.handle_response(self.client.now_ms(), outcome);
+        drop(state);
+        reader.into_iter().for_each(Waker::wake);
+    }
+
     fn wake(&self) {
         let mut state = self.state.lock();
         let has_news = state.is_finished || state.core.has_something();
@@ -203,7 +212,7 @@ async fn drive(shared: &Shared) {
                     // No branch starves, because the core is polled after each of them.
                     biased;
                     outcome = poll_fn(|cx| in_flight.poll_next(cx)) => {
-                        shared.state.lock().core.handle_response(client.now_ms(), outcome);
+                        shared.handle_response(outcome);
                     }
                     () = shared.changed.notified() => {}
                     () = tokio::time::sleep_until(client.at(until_ms)) => {}

@@ -72,7 +72,8 @@ impl ShareConsumer {
     ///   you set [a prefetch](super::ShareConfig::prefetch).
     /// - `Ok` accepts the record, and a [`JobError`] releases or rejects it. A panic releases it.
     /// - A record is released after [a delay](super::ShareConfig::retry_delay) that grows with its delivery count, and
-    ///   stays locked meanwhile. Up to `max.poll.records` such records do not count against `concurrency`.
+    ///   stays locked meanwhile. Up to `max.poll.records` such records do not count against `concurrency`. They leave
+    ///   one slot to the partitions without such records, until they take 32 MiB.
     /// - Locks are renewed for as long as a handler runs, so a handler that may hang needs its own timeout.
     /// - From [its third delivery](super::ShareConfig::isolate_from_delivery) on, a job runs alone, unless its handler
     ///   has returned in this worker before. So a job that crashes the process does not use up the others' deliveries.

@@ -248,3 +248,24 @@ fn a_hung_job_holds_others_back_for_a_limited_time() {
     assert_eq!(started.not_isolated.unwrap().offset(), 1);
     assert_eq!(worker.fetches(), [2]);
 }
+
+#[test]
+fn a_partition_that_is_assigned_during_an_outage_gets_a_slot() {
+    let mut worker = Worker::new(JobLimits { concurrency: 2, records_max: 2, ..LIMITS });
+    for first in [0, 2] {
+        assert_eq!(worker.deliver(&[(first, first + 1, 1)]), [first, first + 1]);
+        for record in worker.started.drain(..) {
+            worker.jobs.finish(&mut worker.rig.consumer, JobId::of(&record), Release);
+        }
+    }
+    assert!(worker.fetches().is_empty(), "the delayed records take both slots");
+    worker.rig.cluster = cluster(&[1, 2]);
+    worker.rig.consumer.subscribe(0, ["t", "u"].map(String::from));
+    assert!(worker.rig.calls().is_empty());
+    assert!(worker.poll().is_empty());
+    let calls = worker.rig.calls();
+    assert!(
+        matches!(&calls[..], [Call::Fetch(BrokerId(2), it)] if it.max_records == 1),
+        "{calls:?}"
+    );
+}

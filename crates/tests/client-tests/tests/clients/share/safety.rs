@@ -21,7 +21,8 @@ pub async fn all(cluster: &mut Cluster) {
     a_poll_timeout_is_counted(cluster).await;
     a_shutdown_accepts_only_acknowledged_records(cluster).await;
     a_stalled_handler_is_visible(cluster).await;
-    a_failing_partition_stops_no_other(cluster).await;
+    a_failing_partition_stops_no_other(cluster, false).await;
+    a_failing_partition_stops_no_other(cluster, true).await;
     a_broken_connection_starts_no_second_copy(cluster).await;
 }
 
@@ -42,24 +43,32 @@ async fn a_stalled_handler_is_visible(cluster: &Cluster) {
     assert!(count(&meter, "records-unfinished-age-ms-max") >= 200.0);
 }
 
-async fn a_failing_partition_stops_no_other(cluster: &Cluster) {
-    let config = queue(cluster, "failing", &["fail"; 40]).await;
-    queue(cluster, "working", &[]).await;
+/// If the other partition `is_late`, it is assigned after the failed records have taken all slots.
+async fn a_failing_partition_stops_no_other(cluster: &Cluster, is_late: bool) {
+    let [failing, working] = ["failing", "working"].map(|it| format!("{it}-{is_late}"));
+    let config = queue(cluster, &failing, &["fail"; 40]).await;
+    if !is_late {
+        cluster.create_topic(&working, 1).await;
+    }
     let config = config.poll_records_max(8).retry_delay(PATIENCE, PATIENCE);
-    let mut consumer = member(&config, "failing");
-    consumer.subscribe(["failing", "working"]);
+    let mut consumer = member(&config, &failing);
+    consumer.subscribe([&failing, &working]);
     let (meter, finished) = (consumer.meter(), Arc::new(AtomicUsize::new(0)));
     let counted = Arc::clone(&finished);
     let handler = move |record: ShareRecord| {
-        let works = record.topic() == "working";
+        let works = record.topic().starts_with("working");
         counted.fetch_add(usize::from(works), Ordering::Relaxed);
         async move { if works { Ok(()) } else { Err(JobError::retry("unavailable")) } }
     };
     let producer = Producer::new(ProducerConfig::new(cluster.bootstrap())).unwrap();
     let scenario = async {
-        until(async || count(&meter, "records-consumed-total") >= 4.0).await;
+        let failures = if is_late { 10.0 } else { 4.0 };
+        until(async || count(&meter, "records-consumed-total") >= failures).await;
+        if is_late {
+            cluster.create_topic(&working, 1).await;
+        }
         for _ in 0..20 {
-            producer.send(Record::to("working").value("a")).await.unwrap().await.unwrap();
+            producer.send(Record::to(&*working).value("a")).await.unwrap().await.unwrap();
         }
         until(async || finished.load(Ordering::Relaxed) == 20).await;
     };
