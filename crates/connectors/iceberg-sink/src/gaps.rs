@@ -14,6 +14,7 @@ use crate::metadata::Metadata;
 use crate::offsets::{Offsets, Position, Scope};
 use headwater_connector::{Json, StartReason, json};
 use serde::{Deserialize, Serialize};
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -40,6 +41,9 @@ pub(crate) struct Generation {
     /// The log had this end when the table began. Records that compaction removes below it need no attention.
     #[serde(skip_serializing_if = "is_zero")]
     backfill_end: i64,
+    /// The generation that it continues, if a restore has brought back a deleted topic. Those between are hidden.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    continues: Option<i64>,
 }
 
 fn is_zero(number: &i64) -> bool {
@@ -145,7 +149,7 @@ impl Coverage {
                 .ok_or_else(|| format!("{PROPERTY} is damaged, or from a later release"))?,
         };
         let offsets = Offsets::of(table, scope)?;
-        let (is_rolled_back, mut own) = (offsets.is_rolled_back, offsets.into_positions());
+        let (is_rolled_back, mut own) = (offsets.is_rolled_back, offsets.clone().into_positions());
         if all.generations.is_empty() {
             if own.is_empty() {
                 let readers = Offsets::of_all_readers(table, &scope.branch).into_values();
@@ -155,15 +159,19 @@ impl Coverage {
             return Ok(all);
         }
         let has_lost_replay = is_rolled_back && Offsets::has_lost_replay(table, scope);
+        let is_former =
+            LazyCell::new(|| Offsets::latest(table, &scope.branch).is_later_than(&offsets));
         for ((_, partition), position) in own {
             if is_rolled_back {
                 all.roll_back(partition, &position, has_lost_replay);
             }
-            // A worker of an earlier release moves only the offsets.
+            // A worker of an earlier release moves only the offsets. Those from before a failover belong to another log.
             if let Some(last) = all.last_mut(partition)
                 && position.topic_id.as_ref() == Some(&last.topic_id)
+                && last.end < position.next
+                && !*is_former
             {
-                last.end = last.end.max(position.next);
+                last.end = position.next;
             }
         }
         Ok(all)
@@ -229,19 +237,35 @@ impl Coverage {
         self.generations.get_mut(&partition)?.last_mut()
     }
 
-    /// The offset up to which the sink has passed the partition, if it last followed this topic.
+    /// The offset up to which the sink has passed the partition, if it last followed this topic or one that replaced it.
     pub fn end_in(&self, partition: i32, topic_id: &str) -> Option<i64> {
-        self.last(partition).filter(|it| it.topic_id == topic_id).map(|it| it.end)
+        let last = self.last(partition).filter(|it| it.topic_id == topic_id);
+        last.or_else(|| self.replaced(partition, topic_id)).map(|it| it.end)
     }
 
-    /// The generations, the newest first. If a restore has brought back a deleted topic, those of the topic between are
-    /// marked, because today's log has none of their records.
+    /// The generations, the newest first. Those of a topic that had replaced today's for a while are marked, because
+    /// today's log has none of their records.
     fn newest_first(&self, partition: i32) -> impl Iterator<Item = (&Generation, bool)> {
-        let all = self.generations.get(&partition).map_or(&[][..], Vec::as_slice);
-        let today = all.last().map(|it| &it.topic_id);
-        let later = all.iter().skip_while(move |it| Some(&it.topic_id) != today);
-        let between = later.filter(move |it| Some(&it.topic_id) != today && it.start == 0);
-        all.iter().rev().map(move |it| (it, between.clone().any(|new| new.topic_id == it.topic_id)))
+        let all = self.generations.get(&partition).into_iter().flatten().rev();
+        all.scan(i64::MAX, |continued, it| {
+            let is_between = it.generation > *continued;
+            if !is_between {
+                *continued = it.continues.unwrap_or(i64::MAX);
+            }
+            Some((it, is_between))
+        })
+    }
+
+    /// The last generation of this topic, if the table has followed an unrelated topic since.
+    fn replaced(&self, partition: i32, topic_id: &str) -> Option<&Generation> {
+        let mut is_unrelated = false;
+        for (it, is_between) in self.newest_first(partition) {
+            if it.topic_id == topic_id {
+                return (is_between || is_unrelated).then_some(it);
+            }
+            is_unrelated |= !is_between && it.start == 0;
+        }
+        None
     }
 
     /// The generation of the record that today's log has at this offset.
@@ -379,15 +403,19 @@ impl Coverage {
     fn continue_at(&mut self, partition: i32, topic_id: &str, next: i64, generation: i64) {
         let is_same =
             |it: &Generation| next == it.end || (next > it.end && it.topic_id == topic_id);
-        let (is_same, topic_id) = (self.last(partition).is_some_and(is_same), topic_id.to_owned());
-        if is_same {
+        let (continues, is_same) = (
+            self.replaced(partition, topic_id).map(|it| it.generation),
+            self.last(partition).is_some_and(is_same),
+        );
+        let topic_id = topic_id.to_owned();
+        if is_same && continues.is_none() {
             let Some(last) = self.last_mut(partition) else { return };
             (last.topic_id, last.end) = (topic_id, next);
         } else {
             let (start, end) = (next, next);
             self.push(
                 partition,
-                Generation { generation, topic_id, start, end, ..Default::default() },
+                Generation { generation, topic_id, start, end, continues, ..Default::default() },
             );
         }
     }

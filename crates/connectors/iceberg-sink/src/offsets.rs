@@ -113,6 +113,12 @@ impl Offsets {
         scopes.filter_map(|it| Some((it.key.clone(), Self::of(table, &it).ok()?))).collect()
     }
 
+    /// The offsets of the reader that has last written the branch.
+    pub fn latest(table: &Metadata, branch: &str) -> Self {
+        let readers = Self::of_all_readers(table, branch).into_values();
+        readers.max_by_key(|it| it.last_sequence).unwrap_or_default()
+    }
+
     /// The offsets of our last commit, even if it was rolled back.
     pub fn stored(table: &Metadata, scope: &Scope) -> Result<Self, String> {
         let Some(text) = table.properties.get(&scope.key) else { return Ok(Self::default()) };

@@ -227,9 +227,21 @@ fn the_stored_form_stays_readable() {
 fn a_restored_topic_has_no_offsets_of_the_topic_that_had_replaced_it() {
     let begin = |id: &str| Change::NewTopic { partition: 0, topic_id: id.to_owned(), next: 0 };
     let read = |offsets| Change::Read { partition: 0, offsets, missed: Vec::new() };
-    let restore = Change::TakeOver { partition: 0, topic_id: "old".to_owned(), next: 6 };
-    let changes = [begin("old"), read(0..49), begin("new"), read(0..4), restore];
-    let coverage = Coverage::default().with(&changes);
+    let take = |id: &str, next| Change::TakeOver { partition: 0, topic_id: id.to_owned(), next };
+    let both = Coverage::default().with(&[begin("old"), read(0..49), begin("new"), read(0..4)]);
+    assert_eq!(["old", "new", "copy"].map(|it| both.end_in(0, it)), [Some(49), Some(4), None]);
+    let coverage = both.with(&[take("old", 6)]);
     assert_eq!(coverage.visible(0), [(2000, 6..NO_END), (1000, 6..6), (0, 0..6)]);
     assert_eq!([0, 6].map(|it| coverage.generation_at(0, it)), [0, 2000]);
+    // Each gives the generations of the offsets 0 and 3.
+    for (name, changes, expected) in [
+        ("the new topic's end", vec![take("old", 4)], [0, 0]),
+        ("a copy with another id", vec![take("old", 6), take("copy", 6)], [0, 0]),
+        ("a copy between", vec![take("copy", 2), take("old", 6)], [0, 0]),
+        ("the new topic again", vec![take("old", 1), take("new", 4)], [1000, 1000]),
+        ("a failback", vec![take("copy", 2), read(2..9), take("new", 9)], [1000, 2000]),
+    ] {
+        let coverage = both.with(&changes);
+        assert_eq!([0, 3].map(|it| coverage.generation_at(0, it)), expected, "{name}");
+    }
 }
