@@ -4,7 +4,7 @@
 //! records that differ. Then only a note in the warehouse shows the loss, and where it begins.
 
 use super::life::digest;
-use super::notes::{ByPartition, Look, Note};
+use super::notes::{ByPartition, Look, Note, Notes};
 use super::owner::{Owner, Standing};
 use super::{BuiltIn, Claim, Objects};
 use crate::align;
@@ -20,79 +20,78 @@ const VERSION: u32 = 1;
 
 /// The file's content.
 #[derive(Deserialize)]
-struct Notes {
+struct File {
     version: u32,
     losses: Vec<Note>,
 }
 
+#[derive(Default)]
+pub(super) struct Noted {
+    /// The offsets from which the cluster's logs lack the table's records.
+    pub offsets: ByPartition,
+    /// The warehouse has not stored them.
+    is_outdated: bool,
+}
+
 impl Claim<'_> {
-    /// Updates the notes for a stopped connector. Returns true if one of them keeps the cluster from its own table.
+    /// Updates the notes for a stopped connector. Returns true if one of them keeps the cluster from its own table,
+    /// or could not be stored.
     pub async fn check(&self, table: &Table) -> Result<bool, Error> {
         let Some(owner) = Owner::of(&table.metadata).map_err(Error::fatal)? else {
             return Ok(false);
         };
         let missing = self.catalog.missing_records(&owner, &table.metadata, true).await?;
         let lost = missing.map(|it| it.1).unwrap_or_default();
-        let noted = self.update_notes(table, &owner, lost).await?;
-        Ok(!noted.is_empty() && self.catalog.writer.standing(&owner) != Standing::Foreign)
+        let Noted { offsets, is_outdated } = self.update_notes(table, &owner, lost).await?;
+        let is_foreign = self.catalog.writer.standing(&owner) == Standing::Foreign;
+        Ok(is_outdated || !(offsets.is_empty() || is_foreign))
     }
 
-    /// Notes the losses, and ends the notes of partitions that have the table's records after all. Gives the offsets of
-    /// the remaining notes.
+    /// Notes the losses, and ends the notes of partitions that have the table's records after all.
     pub(super) async fn update_notes(
         &self,
         table: &Table,
         owner: &Owner,
         mut lost: ByPartition,
-    ) -> Result<ByPartition, Error> {
+    ) -> Result<Noted, Error> {
         let (catalog, writer) = (self.catalog, &self.catalog.writer);
-        let (standing, all) =
-            (writer.standing(owner), owner.positions(&table.metadata).unwrap_or_default());
+        // Until a take-over is complete, the positions belong to the former owner's log, and may have its name.
+        let all = Offsets::latest(&table.metadata, &table.scope.branch).into_positions();
+        let standing = if owner.token == 0 { writer.standing(owner) } else { Standing::Foreign };
         let positions = BTreeMap::from_iter(
             all.into_iter().filter(|it| it.1.next > 0).map(|(key, it)| (key.1, it)),
         );
         let (is_foreign, is_same_log) =
             (standing == Standing::Foreign, owner.source == writer.source);
-        // Any task may complete a take-over that has begun.
-        let applies = (is_foreign || is_same_log) && owner.token == 0 && !positions.is_empty();
-        let Some(source) = self.source().filter(|_| applies) else { return Ok(ByPartition::new()) };
-        let is_current =
-            |it: &Note| positions.values().any(|at| at.checkpoint.as_ref() == Some(&it.checkpoint));
-        let all = catalog.read_notes(table).await?.into_iter();
-        let (mut stored, used): (Vec<_>, Vec<_>) =
-            all.partition(|it| !it.is_used || is_current(it));
-        if !is_foreign && lost.is_empty() && stored.iter().all(|it| it.source != writer.source) {
-            return Ok(ByPartition::new());
+        let applies = (is_foreign || is_same_log) && !positions.is_empty();
+        let Some(source) = self.source().filter(|_| applies) else { return Ok(Noted::default()) };
+        let mut notes = catalog.read_notes(table).await?;
+        if !is_foreign && lost.is_empty() && !notes.concern(writer) {
+            return Ok(Noted::default());
         }
         let logs = source.logs().await?;
         if is_foreign {
             lost = self.foreign_losses(owner, &positions, &logs).await?;
         }
         let look = Look { writer, standing, positions: &positions, logs: &logs, lost: &lost };
-        let mut own = look.notes(&stored, owner);
+        let (mut own, mut is_outdated) = (look.notes(&notes, owner), false);
         let mut save = async |own: &[Note]| {
-            let others = stored.iter().filter(|it| !it.is_from(writer));
-            let all = Vec::from_iter(others.chain(own).cloned());
-            let is_same = all.len() == stored.len() && own.iter().all(|it| stored.contains(it));
-            if !is_same && !self.asked.is_some_and(|it| it.is_plan) {
-                catalog.write_notes(table, &[&all[..], &used].concat()).await;
+            if notes.replace(writer, own) && !self.asked.is_some_and(|it| it.is_plan) {
+                is_outdated = !catalog.change_notes(table, |it| it.replace(writer, own)).await;
             }
-            stored = all;
         };
-        if own.is_empty() {
-            save(&own).await;
-            return Ok(ByPartition::new());
-        }
         // The search may fail, or wait for a transaction.
         save(&own).await;
-        let (limits, mut searched) = (look.in_doubt(&own), logs.clone());
-        searched.retain(|it, _| limits.contains_key(it));
-        let found =
-            align::find(table, self.shared, self.context, searched, &owner.ends, &limits, true)
-                .await?;
-        look.settle(&mut own, &found);
-        save(&own).await;
-        Ok(own.iter().map(|it| (it.partition, it.offset)).collect())
+        if !own.is_empty() {
+            let (limits, mut searched) = (look.in_doubt(&own), logs.clone());
+            searched.retain(|it, _| limits.contains_key(it));
+            let found =
+                align::find(table, self.shared, self.context, searched, &owner.ends, &limits, true)
+                    .await?;
+            look.settle(&mut own, &found);
+            save(&own).await;
+        }
+        Ok(Noted { offsets: notes.offsets(writer), is_outdated })
     }
 
     /// The losses of a cluster that has got the topic through a mirror or from tiered storage.
@@ -121,25 +120,7 @@ impl Claim<'_> {
 }
 
 impl BuiltIn {
-    /// The note of each partition whose log has lacked a position of the table.
-    pub(super) async fn own_notes(&self, table: &Table) -> Result<Vec<Note>, Error> {
-        let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch);
-        let is_in = |offsets: &Offsets, note: &Note| {
-            let key = (self.topic.as_str().into(), note.partition);
-            offsets.get(&key).is_some_and(|it| it.checkpoint.as_ref() == Some(&note.checkpoint))
-        };
-        // A former reader's positions stay in the table after a take-over.
-        let is_current = |note: &Note| match readers.get(&table.scope.key).filter(|_| note.is_used)
-        {
-            Some(own) => is_in(own, note),
-            None => readers.values().any(|it| is_in(it, note)),
-        };
-        let mut notes = self.read_notes(table).await?;
-        notes.retain(|it| it.is_from(&self.writer) && it.is_of_log(&self.writer) && is_current(it));
-        Ok(notes)
-    }
-
-    async fn read_notes(&self, table: &Table) -> Result<Vec<Note>, Error> {
+    pub(super) async fn read_notes(&self, table: &Table) -> Result<Notes, Error> {
         let (store, file) = (&self.warehouse.store, self.notes_file(table));
         let bytes = match store.find(&file).await {
             // A policy for release 0.1.3 may not cover this directory.
@@ -157,24 +138,38 @@ impl BuiltIn {
             }
             bytes => bytes?,
         };
-        let Some(bytes) = bytes else { return Ok(Vec::new()) };
-        let notes = serde_json::from_slice::<Notes>(&bytes).ok().filter(|it| it.version == VERSION);
-        notes.map(|it| it.losses).ok_or_else(|| {
+        let sequence = table.metadata.last_sequence_number;
+        let Some(bytes) = bytes else { return Ok(Notes { all: Vec::new(), sequence }) };
+        let notes = serde_json::from_slice::<File>(&bytes).ok().filter(|it| it.version == VERSION);
+        notes.map(|it| Notes { all: it.losses, sequence }).ok_or_else(|| {
             Error::transient(format_args!("{file} is damaged, or from a later release: remove it"))
         })
     }
 
-    /// A failure stops nothing, because a take-over also has the notes in memory, and each check writes them again.
-    pub(super) async fn write_notes(&self, table: &Table, notes: &[Note]) {
+    /// Reads the notes again, because another cluster may have written them during a search, and stores the change.
+    ///
+    /// Returns false after a failure. That stops nothing, because a take-over also has the notes in memory, and each
+    /// check writes them again.
+    pub(super) async fn change_notes(
+        &self,
+        table: &Table,
+        change: impl FnOnce(&mut Notes) -> bool,
+    ) -> bool {
         let (store, file) = (&self.warehouse.store, self.notes_file(table));
-        let text = json!({"version": VERSION, "losses": notes}).to_string();
-        let written = match notes.is_empty() {
-            true => store.remove(&file).await,
-            false => store.replace(&file, text.into()).await,
+        let written = async {
+            let mut notes = self.read_notes(table).await?;
+            if !change(&mut notes) {
+                return Ok(());
+            } else if notes.all.is_empty() {
+                return store.remove(&file).await;
+            }
+            let text = json!({"version": VERSION, "losses": notes.all}).to_string();
+            store.replace(&file, text.into()).await
         };
-        if let Err(error) = written {
+        let warn = |error: &Error| {
             tracing::warn!(%error, "the note of the records that this cluster lacks is outdated");
-        }
+        };
+        written.await.inspect_err(warn).is_ok()
     }
 
     fn notes_file(&self, table: &Table) -> String {

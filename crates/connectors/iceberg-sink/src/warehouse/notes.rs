@@ -9,12 +9,15 @@ use std::ops::Range;
 /// An offset for each of some partitions.
 pub(super) type ByPartition = BTreeMap<i32, i64>;
 
-/// A cluster has one for each partition at most, beside a used one. A later release may only add fields.
+/// The file keeps so many notes of each partition. The oldest used one goes first.
+const NOTES_MAX: usize = 16;
+
+/// A cluster has one for each partition at most, beside the used ones. A later release may only add fields.
 #[derive(Clone, PartialEq, Deserialize, Serialize)]
 pub(super) struct Note {
     /// A copy at other addresses must not stop the original.
     addresses: Addresses,
-    pub source: Option<Source>,
+    source: Option<Source>,
     /// The ids of the cut-overs and restores that had filled the log.
     copies: Vec<String>,
     /// The log came from tiered storage.
@@ -22,22 +25,29 @@ pub(super) struct Note {
     is_restored: bool,
     pub partition: i32,
     /// It names the table's position that the log has lacked.
-    pub checkpoint: String,
+    checkpoint: String,
+    /// The table's sequence number at that position. The note also describes each earlier state of the table.
+    #[serde(default)]
+    sequence: i64,
     /// The first offset of the log that the table lacks. Until a search has found that, it is the log's start.
     pub offset: i64,
     is_exact: bool,
-    /// A take-over has used the note. It counts again if a rollback returns the table to `checkpoint`.
+    /// A take-over has used the note. It counts again if a rollback returns the table to `sequence`.
     #[serde(default)]
-    pub is_used: bool,
+    is_used: bool,
 }
 
 impl Note {
-    pub fn is_from(&self, writer: &Writer) -> bool {
+    fn is_from(&self, writer: &Writer) -> bool {
         self.source == writer.source && self.addresses.matches(&writer.addresses)
     }
 
+    fn is_at(&self, owner: &Owner) -> bool {
+        owner.addresses.iter().any(|it| it.matches(&self.addresses))
+    }
+
     /// A failback fills the log again, so earlier notes no longer describe it.
-    pub fn is_of_log(&self, writer: &Writer) -> bool {
+    fn is_of_log(&self, writer: &Writer) -> bool {
         self.source == writer.source && copies(writer).iter().all(|it| self.copies.contains(it))
     }
 }
@@ -46,6 +56,71 @@ fn copies(writer: &Writer) -> Vec<String> {
     let own = writer.source.as_ref().map(|it| &it.cluster_id);
     let copies = writer.requests.iter().filter(|it| it.from.is_some() && it.from.as_ref() != own);
     copies.map(|it| it.id.clone()).collect()
+}
+
+/// The notes of all clusters about one table.
+#[derive(Clone, PartialEq)]
+pub(super) struct Notes {
+    pub all: Vec<Note>,
+    /// The table's sequence number.
+    pub sequence: i64,
+}
+
+impl Notes {
+    fn counts(&self, note: &Note) -> bool {
+        !note.is_used || self.sequence <= note.sequence
+    }
+
+    fn counting(&self) -> impl Iterator<Item = &Note> {
+        self.all.iter().filter(|it| self.counts(it))
+    }
+
+    pub fn concern(&self, writer: &Writer) -> bool {
+        self.counting().any(|it| it.is_used || it.source == writer.source)
+    }
+
+    /// The offset from which each of the writer's logs lacks the table's records.
+    pub fn offsets(&self, writer: &Writer) -> ByPartition {
+        let mut offsets = ByPartition::new();
+        for it in self.counting().filter(|it| it.is_from(writer) && it.is_of_log(writer)) {
+            offsets
+                .entry(it.partition)
+                .and_modify(|at| *at = it.offset.min(*at))
+                .or_insert(it.offset);
+        }
+        offsets
+    }
+
+    /// Replaces the writer's notes. Returns false if that changes nothing.
+    pub fn replace(&mut self, writer: &Writer, own: &[Note]) -> bool {
+        // A used note stays until it is disproved, because the table may be newer than this look.
+        let stays = |it: &Note| it.is_used && own.iter().any(|new| new.partition == it.partition);
+        let is_old = |it: &Note| it.is_from(writer) && self.counts(it) && !stays(it);
+        let (old, mut all): (Vec<_>, Vec<_>) = self.all.iter().cloned().partition(is_old);
+        if old == own {
+            return false;
+        }
+        all.extend_from_slice(own);
+        all.sort_by_key(|it| !it.is_used);
+        let mut excess = BTreeMap::<i32, usize>::new();
+        all.iter().for_each(|it| *excess.entry(it.partition).or_default() += 1);
+        all.retain(|it| {
+            excess.get_mut(&it.partition).filter(|it| **it > NOTES_MAX).map(|it| *it -= 1).is_none()
+        });
+        self.all = all;
+        true
+    }
+
+    /// Marks the notes that a take-over has used, also those from before the writer moved. Returns false if there are none.
+    pub fn mark_used(&mut self, writer: &Writer, former: &Owner) -> bool {
+        let (sequence, before) = (self.sequence, self.clone());
+        let is_own =
+            |it: &Note| it.is_from(writer) || (it.source == writer.source && it.is_at(former));
+        for it in self.all.iter_mut().filter(|it| is_own(it) && before.counts(it)) {
+            (it.is_used, it.sequence) = (true, sequence);
+        }
+        *self != before
+    }
 }
 
 /// One cluster's look at its logs and at the table.
@@ -60,36 +135,42 @@ pub(super) struct Look<'a> {
 
 impl Look<'_> {
     /// The cluster's notes after this look.
-    pub fn notes(&self, all: &[Note], owner: &Owner) -> Vec<Note> {
+    pub fn notes(&self, all: &Notes, owner: &Owner) -> Vec<Note> {
         let Writer { addresses, source, requests, .. } = self.writer;
-        let stored = || all.iter().filter(|it| it.is_of_log(self.writer));
+        let stored = || all.counting().filter(|it| it.is_of_log(self.writer));
         // The owner may have moved.
-        let was_own = |it: &&Note| owner.addresses.iter().any(|old| old.matches(&it.addresses));
+        let was_own = |it: &&Note| it.is_at(owner);
         let is_restored = requests.iter().any(|it| it.from.is_none());
-        // A copy of a cluster that never got the table lacks the same records. A restore does not name that cluster.
+        // A copy of a cluster lacks the same records, unless that cluster has had the table since. A restore does not name
+        // the cluster.
         let is_of_original = |it: &&Note| {
             let id = it.source.as_ref().map(|it| &it.cluster_id);
             let is_named = requests.iter().any(|request| request.from.as_ref() == id);
-            let has_owned =
-                it.source == owner.source || it.source.iter().any(|it| owner.former.contains(it));
-            (is_named || (is_restored && it.is_restored))
+            (is_named || (is_restored && it.is_restored && it.source != owner.source))
                 && self.standing == Standing::Foreign
-                && it.source != *source
-                && !has_owned
+                && it
+                    .source
+                    .iter()
+                    .all(|it| Some(it) != source.as_ref() && !owner.former.contains(it))
         };
+        let is_copy =
+            self.standing != Standing::Owner || !self.writer.open_requests(owner).is_empty();
         let of = |(&partition, position): (&i32, &Position)| {
             let (checkpoint, log) = (position.checkpoint.clone()?, self.logs.get(&partition)?);
+            let is_current =
+                |it: &&Note| it.checkpoint == checkpoint || all.sequence <= it.sequence;
             let own = stored().filter(|it| it.is_from(self.writer));
             // The owner may go on committing beside a copy.
-            let own =
-                own.filter(|it| self.standing != Standing::Owner || it.checkpoint == checkpoint);
-            let inherited = stored().filter(was_own).chain(all.iter().filter(is_of_original));
-            let inherited = inherited.filter(|it| it.checkpoint == checkpoint);
-            let known = own.chain(inherited).find(|it| it.partition == partition);
+            let own = own.filter(|it| self.standing != Standing::Owner || is_current(it));
+            let inherited = stored().filter(was_own).chain(all.counting().filter(is_of_original));
+            let known = lowest(own, partition).or(lowest(inherited.filter(is_current), partition));
+            // A rollback has undone these take-overs, and this cluster may be a copy of theirs.
+            let undone = all.counting().filter(|it| it.is_used && is_copy);
+            let known = lowest(known.into_iter().chain(undone), partition);
             let (offset, is_exact) = match (known, self.lost.get(&partition)) {
                 (None, None) => return None,
                 (Some(it), lost) if lost.is_none_or(|from| *from >= it.offset) => {
-                    (it.offset, it.is_exact)
+                    (it.offset, it.is_exact && it.is_from(self.writer))
                 }
                 // The loss is new, or the cluster was restored again from an older backup.
                 (_, lost) => (log.start.min(*lost?).min(position.next - 1), false),
@@ -103,6 +184,7 @@ impl Look<'_> {
                 is_restored,
                 partition,
                 checkpoint,
+                sequence: all.sequence,
                 offset,
                 is_exact,
                 is_used: false,
@@ -136,4 +218,8 @@ impl Look<'_> {
             lost.is_some() || next < position.next
         });
     }
+}
+
+fn lowest<'a>(notes: impl Iterator<Item = &'a Note>, partition: i32) -> Option<&'a Note> {
+    notes.filter(|it| it.partition == partition).min_by_key(|it| it.offset)
 }

@@ -4,7 +4,7 @@
 //! second one sets the offsets for the new owner's log, and removes the token. Any task completes it after a crash.
 
 use super::BuiltIn;
-use super::notes::ByPartition;
+use super::notes::{ByPartition, Notes};
 use super::owner::{Addresses, Owner, Standing, Writer};
 use crate::align;
 use crate::append::ATTEMPTS_MAX;
@@ -95,7 +95,7 @@ impl Claim<'_> {
                 continue;
             }
             if next.token != 0 {
-                taken.offsets = self.set_offsets(table, &next, noted, is_plan).await?;
+                taken.offsets = self.set_offsets(table, &owner, &next, noted).await?;
             }
             if let Some(former) = taken.owner.as_ref().filter(|_| !is_plan) {
                 let (table, offsets) = (&*table.name, &taken.offsets);
@@ -131,6 +131,10 @@ impl Claim<'_> {
             Err(_) => Owner::default(),
         };
         let standing = self.catalog.writer.standing(&owner);
+        // Any task may complete a take-over that has begun.
+        if standing == Standing::Owner && owner.token != 0 {
+            return Ok((owner, None));
+        }
         let (seen, lost) =
             self.catalog.missing_records(&owner, &table.metadata, false).await?.unzip();
         let noted = match self.update_notes(table, &owner, lost.unwrap_or_default()).await {
@@ -139,7 +143,7 @@ impl Claim<'_> {
                 tracing::warn!(%error, "the warehouse has no exact note of the records that this cluster lacks");
                 Err(error)
             }
-            noted => Ok(noted?),
+            noted => Ok(noted?.offsets),
         };
         let lacks =
             |(&at, &from)| BuiltIn::lacks_records(&align::key_of(self.shared, at), Some(from));
@@ -212,13 +216,13 @@ impl Claim<'_> {
     async fn set_offsets(
         &self,
         table: &mut Table,
+        former: &Owner,
         owner: &Owner,
         noted: ByPartition,
-        is_plan: bool,
     ) -> Result<ByPartition, Error> {
-        let is_forced = self.asked.is_some_and(|it| it.is_forced);
-        let mut notes = self.catalog.own_notes(table).await?;
-        let mut limits = ByPartition::from_iter(notes.iter().map(|it| (it.partition, it.offset)));
+        let TakeOver { is_forced, is_plan, .. } = self.asked.unwrap_or_default();
+        let (writer, mut notes) = (&self.catalog.writer, self.catalog.read_notes(table).await?);
+        let mut limits = notes.offsets(writer);
         limits.extend(noted);
         let (context, logs) = (self.context, align::source(self.context)?.logs().await?);
         let offsets =
@@ -231,9 +235,12 @@ impl Claim<'_> {
         self.catalog.token.store(0, Ordering::Relaxed);
         // Another task of this cluster may have been faster.
         stored.or_else(|error| table.check_ids(self.shared).map_err(|_| error))?;
-        if !limits.is_empty() {
-            notes.iter_mut().for_each(|it| it.is_used = true);
-            self.catalog.write_notes(table, &notes).await;
+        if notes.mark_used(writer, former) {
+            let mark = |it: &mut Notes| {
+                it.sequence = notes.sequence;
+                it.mark_used(writer, former)
+            };
+            self.catalog.change_notes(table, mark).await;
         }
         Ok(offsets)
     }

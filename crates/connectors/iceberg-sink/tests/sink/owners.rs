@@ -1,10 +1,12 @@
 //! Several clusters want one table. Each record has a unique id, so the rows show any loss and any repeat.
 
+mod seeded;
+
 use crate::*;
 use headwater_connector::internal::{
     Presence, READ_ONLY, Request, TableSource, TakeOver, TakenOver,
 };
-use headwater_connector::{SinkPosition, TopicPartition, Topics, async_trait};
+use headwater_connector::{Checkpoints, Origin, SinkPosition, TopicPartition, Topics, async_trait};
 use headwater_types::internal::drill;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -28,6 +30,8 @@ struct Cluster {
     is_stuck: bool,
     /// The log has other records than the table's checkpoint.
     has_diverged: bool,
+    /// The cluster compares its log with the table's checkpoint, if retention has left that record.
+    compares: bool,
     requests: Vec<Request>,
     /// An owner that shows life whenever this cluster asks its own brokers, and the table that it wants.
     beside: Option<(Arc<Cluster>, Settings, &'static str)>,
@@ -48,6 +52,7 @@ impl Cluster {
             topic_id: None,
             is_stuck: false,
             has_diverged: false,
+            compares: false,
             requests,
             beside: None,
             worker,
@@ -101,9 +106,11 @@ impl Cluster {
     }
 
     fn records(&self) -> Vec<Record> {
+        let checkpoints = Arc::new(self.clone());
         let record = |(offset, id): (i64, &i64)| {
             let mut record = from_json(offset, &format!(r#"{{"id": {id}}}"#));
             record.timestamp = Some(*id);
+            record.origin = Some(Origin::new("t", 0, offset).with_checkpoints(checkpoints.clone()));
             record
         };
         (0..).zip(&self.log).map(record).collect()
@@ -123,6 +130,12 @@ impl Cluster {
     }
 }
 
+impl Checkpoints for Cluster {
+    fn after(&self, offset: i64) -> Option<String> {
+        Some(format!("after {:?}", self.log.get(offset as usize)))
+    }
+}
+
 #[async_trait]
 impl Topics for Cluster {
     fn cluster_id(&self) -> Option<String> {
@@ -137,8 +150,9 @@ impl Topics for Cluster {
         Ok(keys.iter().map(|it| (it.clone(), self.log.len() as i64)).collect())
     }
 
-    async fn has_diverged(&self, _: &TopicPartition, _: &SinkPosition) -> Result<bool, Error> {
-        Ok(self.has_diverged)
+    async fn has_diverged(&self, _: &TopicPartition, at: &SinkPosition) -> Result<bool, Error> {
+        let is_other = at.next > self.start && self.after(at.next - 1) != at.checkpoint;
+        Ok(self.has_diverged || (self.compares && is_other))
     }
 }
 
@@ -174,7 +188,8 @@ impl TableSource for Cluster {
         &self,
         offsets: &BTreeMap<i32, i64>,
     ) -> Result<BTreeMap<i32, SinkPosition>, Error> {
-        Ok(offsets.iter().map(|(index, next)| (*index, SinkPosition::new(*next, None))).collect())
+        let position = |next| SinkPosition::new(next, self.after(next - 1));
+        Ok(offsets.iter().map(|(index, next)| (*index, position(*next))).collect())
     }
 }
 
@@ -193,13 +208,42 @@ async fn filled(ids: Range<i64>) -> (tempfile::TempDir, Settings, Cluster) {
     (lake, settings, primary)
 }
 
-fn assert_ids(table: &Json, expected: impl IntoIterator<Item = i64>) {
+/// A table that has these ids from the topic `old`, and its cluster with the topic `new` instead.
+async fn recreated(ids: Range<i64>) -> (tempfile::TempDir, Settings, Cluster) {
+    let lake = tempfile::tempdir().unwrap();
+    let settings = built_in(lake.path().to_str().unwrap(), ENVELOPE);
+    let [old, new] =
+        ["old", "new"].map(|id| with(&settings, &[("headwater.iceberg.topic.id", id)]));
+    let primary = Cluster { topic_id: Some("old"), ..Cluster::new("primary", "p", ids) };
+    primary.run(&old).await.unwrap();
+    (lake, new, Cluster { topic_id: Some("new"), log: vec![10], ..primary })
+}
+
+/// The ids of the rows, in order.
+fn ids(table: &Json) -> Vec<i64> {
     let id = |row: &String| {
         row.split("id: ").nth(1).unwrap().split([',', '}']).next().unwrap().parse().unwrap()
     };
     let mut ids: Vec<i64> = rows_of(table).iter().map(id).collect();
     ids.sort_unstable();
-    assert_eq!(ids, Vec::from_iter(BTreeSet::from_iter(expected)));
+    ids
+}
+
+fn assert_ids(table: &Json, expected: impl IntoIterator<Item = i64>) {
+    assert_eq!(ids(table), Vec::from_iter(BTreeSet::from_iter(expected)));
+}
+
+fn version(lake: &tempfile::TempDir) -> u32 {
+    let hint = std::fs::read_to_string(lake.path().join("db/t/metadata/version-hint.text"));
+    hint.unwrap().trim().parse().unwrap()
+}
+
+fn roll_back(lake: &tempfile::TempDir, commits: u32) {
+    let (metadata, last) = (lake.path().join("db/t/metadata"), version(lake));
+    for back in 0..commits {
+        std::fs::remove_file(metadata.join(format!("v{}.metadata.json", last - back))).unwrap();
+    }
+    std::fs::write(metadata.join("version-hint.text"), (last - commits).to_string()).unwrap();
 }
 
 fn table(lake: &tempfile::TempDir) -> Json {
@@ -329,16 +373,19 @@ async fn a_take_over_that_was_rolled_back_finds_the_same_gap_after_retention() {
     for undone_commits in [1, 2] {
         let (lake, settings, _) = filled(0..5).await;
         Cluster::new("primary", "p", 0..2).take_over(&settings, TakeOver::default()).await;
-        let metadata = lake.path().join("db/t/metadata");
-        let hint = metadata.join("version-hint.text");
-        let last: u32 = std::fs::read_to_string(&hint).unwrap().trim().parse().unwrap();
-        std::fs::remove_file(hint).unwrap();
-        for back in 0..undone_commits {
-            std::fs::remove_file(metadata.join(format!("v{}.metadata.json", last - back))).unwrap();
-        }
+        roll_back(&lake, undone_commits);
         let later = Cluster { start: 9, ..Cluster::new("primary", "p", 100..110) };
         assert_eq!(later.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
     }
+}
+
+#[tokio::test]
+async fn a_backup_keeps_its_note_while_another_one_takes_the_table_over() {
+    let (_lake, settings, _) = filled(0..5).await;
+    Cluster::new("primary", "older", 0..1).is_refused(&settings).await;
+    Cluster::new("primary", "newer", 0..3).take_over(&settings, TakeOver::default()).await;
+    let later = Cluster { start: 9, ..Cluster::new("primary", "older", 100..110) };
+    assert_eq!(later.take_over(&settings, TakeOver::default()).await.offsets, [(0, 1)].into());
 }
 
 #[tokio::test]
@@ -376,13 +423,7 @@ async fn a_note_follows_its_cluster_until_the_take_over() {
 
 #[tokio::test]
 async fn the_check_of_a_stopped_connector_takes_no_recreated_topic_for_a_backup() {
-    let lake = tempfile::tempdir().unwrap();
-    let settings = built_in(lake.path().to_str().unwrap(), ENVELOPE);
-    let [old, new] =
-        ["old", "new"].map(|id| with(&settings, &[("headwater.iceberg.topic.id", id)]));
-    let primary = Cluster { topic_id: Some("old"), ..Cluster::new("primary", "p", 0..3) };
-    primary.run(&old).await.unwrap();
-    let recreated = Cluster { topic_id: Some("new"), log: vec![10], ..primary };
+    let (lake, new, recreated) = recreated(0..3).await;
     drop(recreated.worker.start(&new, recreated.context()).await.unwrap());
     assert!(!recreated.is_behind(&new).await);
     recreated.run(&new).await.unwrap();
@@ -407,7 +448,8 @@ async fn a_restore_from_the_store_tells_its_end_even_if_no_task_starts_before_re
             std::fs::remove_dir_all(lake.path().join(".headwater-owners")).unwrap();
             std::fs::write(lake.path().join(".headwater-owners"), "").unwrap();
         }
-        assert!(!restored_at_2().is_behind(&settings).await, "the table is not its own");
+        // The table is not its own, so only a failed write needs another check soon.
+        assert_eq!(restored_at_2().is_behind(&settings).await, !can_note);
         let forced = TakeOver { is_forced: true, ..TakeOver::default() };
         assert_eq!(restored_at_2().take_over(&settings, forced).await.offsets, [(0, 2)].into());
     }
@@ -433,13 +475,7 @@ async fn a_copy_of_a_cluster_that_never_got_the_table_has_its_gap() {
 
 #[tokio::test]
 async fn the_offsets_of_a_deleted_topic_hide_no_gap_of_the_new_one() {
-    let lake = tempfile::tempdir().unwrap();
-    let settings = built_in(lake.path().to_str().unwrap(), ENVELOPE);
-    let [old, new] =
-        ["old", "new"].map(|id| with(&settings, &[("headwater.iceberg.topic.id", id)]));
-    let primary = Cluster { topic_id: Some("old"), ..Cluster::new("primary", "p", 0..9) };
-    primary.run(&old).await.unwrap();
-    let recreated = Cluster { topic_id: Some("new"), log: vec![10], ..primary };
+    let (_lake, new, recreated) = recreated(0..9).await;
     let mut task = recreated.worker.start(&new, recreated.context()).await.unwrap();
     testing::open(&mut *task, &[("t".into(), 0)], StartReason::Recreated).await.unwrap();
     write(&mut task, &recreated.records()).await.unwrap();
