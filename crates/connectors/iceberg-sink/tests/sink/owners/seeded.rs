@@ -3,6 +3,8 @@
 //! A task of this test also writes the records that retention has removed. So its rows stand for the gaps that a real
 //! task reports, and a record without a row would be a silent loss.
 
+#![expect(clippy::print_stdout, reason = "a failed seed shows its steps")]
+
 use super::*;
 use headwater_types::SplitMix64;
 

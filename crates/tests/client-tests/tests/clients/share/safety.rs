@@ -68,7 +68,7 @@ async fn a_failing_partition_stops_no_other(cluster: &Cluster, is_late: bool) {
             cluster.create_topic(&working, 1).await;
         }
         for _ in 0..20 {
-            producer.send(Record::to(&*working).value("a")).await.unwrap().await.unwrap();
+            producer.send(Record::to(&working).value("a")).await.unwrap().await.unwrap();
         }
         until(async || finished.load(Ordering::Relaxed) == 20).await;
     };
