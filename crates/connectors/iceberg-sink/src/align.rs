@@ -46,7 +46,7 @@ pub(crate) async fn find(
     // In a table of release 0.1.3 it would follow from the offsets of any one reader.
     let is_stored = table.metadata.properties.contains_key(gaps::PROPERTY);
     let coverage = table.coverage(shared).ok().filter(|_| is_stored).unwrap_or_default();
-    for (partition, log) in logs {
+    for (partition, log) in logs.clone() {
         let key = key_of(shared, partition);
         let stored = Vec::from_iter(readers.values().filter_map(|it| it.get(&key)));
         let end = ends.get(&partition).copied();
@@ -85,6 +85,17 @@ pub(crate) async fn find(
             partition,
             pass_lacking(table, shared, source, partition, rest, &damaged).await?,
         );
+    }
+    // Retention may have removed the proof during the search.
+    let is_below = |(at, next): (&i32, &i64)| limits.get(at).is_some_and(|it| next < it);
+    if found.iter().any(is_below) {
+        for (partition, now) in source.logs().await? {
+            if let Some((next, limit)) = found.get_mut(&partition).zip(limits.get(&partition))
+                && logs.get(&partition).is_some_and(|it| it.start < now.start)
+            {
+                *next = now.start.min(*limit).max(*next);
+            }
+        }
     }
     Ok(found)
 }

@@ -29,7 +29,7 @@ pub(super) struct Note {
     /// The table's sequence number at that position. The note also describes each earlier state of the table.
     #[serde(default)]
     sequence: i64,
-    /// The first offset of the log that the table lacks. Until a search has found that, it is the log's start.
+    /// The first offset of the log that the table lacks. Until a search has found that, it is the log's start, or its restored end.
     pub offset: i64,
     is_exact: bool,
     /// A take-over has used the note. It counts again if a rollback returns the table to `sequence`.
@@ -171,6 +171,12 @@ impl Look<'_> {
                 (None, None) => return None,
                 (Some(it), lost) if lost.is_none_or(|from| *from >= it.offset) => {
                     (it.offset, it.is_exact && it.is_from(self.writer))
+                }
+                // A restore from the store knows its end.
+                (_, Some(end))
+                    if requests.iter().any(|it| it.ends.get(&partition) == Some(end)) =>
+                {
+                    (*end, false)
                 }
                 // The loss is new, or the cluster was restored again from an older backup.
                 (_, lost) => (log.start.min(*lost?).min(position.next - 1), false),

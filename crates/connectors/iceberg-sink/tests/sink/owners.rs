@@ -11,6 +11,7 @@ use headwater_types::internal::drill;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const ENVELOPE: &str = "tables.record-layout=envelope tables.schema-force-optional=true";
@@ -25,6 +26,8 @@ struct Cluster {
     log: Vec<i64>,
     /// Retention has removed the records before this offset.
     start: i64,
+    /// Retention removes all records as soon as somebody reads them. It tells whether that has happened.
+    expiry: Option<Arc<AtomicBool>>,
     topic_id: Option<&'static str>,
     /// A read of records times out.
     is_stuck: bool,
@@ -49,6 +52,7 @@ impl Cluster {
             disk: address,
             log,
             start: 0,
+            expiry: None,
             topic_id: None,
             is_stuck: false,
             has_diverged: false,
@@ -170,12 +174,17 @@ impl TableSource for Cluster {
     }
 
     async fn logs(&self) -> Result<BTreeMap<i32, Range<i64>>, Error> {
-        Ok([(0, self.start..self.log.len() as i64)].into())
+        let has_expired = self.expiry.as_ref().is_some_and(|it| it.load(Ordering::Relaxed));
+        let end = self.log.len() as i64;
+        Ok([(0, if has_expired { end } else { self.start }..end)].into())
     }
 
     async fn records(&self, _: i32, offsets: Range<i64>) -> Result<Vec<(i64, Option<i64>)>, Error> {
         if self.is_stuck {
             return Err(Error::transient("timeout"));
+        } else if let Some(has_expired) = &self.expiry {
+            has_expired.store(true, Ordering::Relaxed);
+            return Ok(Vec::new());
         }
         Ok(offsets.map(|it| (it, Some(self.log[it as usize]))).collect())
     }
@@ -453,6 +462,15 @@ async fn a_restore_from_the_store_tells_its_end_even_if_no_task_starts_before_re
         let forced = TakeOver { is_forced: true, ..TakeOver::default() };
         assert_eq!(restored_at_2().take_over(&settings, forced).await.offsets, [(0, 2)].into());
     }
+}
+
+#[tokio::test]
+async fn retention_during_the_search_does_not_move_the_end_of_a_restore() {
+    let (_lake, settings, _) = filled(0..5).await;
+    let expiry = Some(Arc::default());
+    Cluster { start: 0, log: vec![0, 1], expiry, ..restored_at_2() }.is_behind(&settings).await;
+    let taken = restored_at_2().take_over(&settings, TakeOver::default()).await;
+    assert_eq!(taken.offsets, [(0, 2)].into());
 }
 
 #[tokio::test]
