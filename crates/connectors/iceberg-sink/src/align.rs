@@ -42,11 +42,13 @@ pub(crate) async fn find(
     is_forced: bool,
 ) -> Result<BTreeMap<i32, i64>, Error> {
     let (source, mut found) = (source(context)?, BTreeMap::new());
+    // The logs that showed no row below their note, each with the offsets that the table may have all the same.
+    let mut unproven = BTreeMap::new();
     let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch);
     // In a table of release 0.1.3 it would follow from the offsets of any one reader.
     let is_stored = table.metadata.properties.contains_key(gaps::PROPERTY);
     let coverage = table.coverage(shared).ok().filter(|_| is_stored).unwrap_or_default();
-    for (partition, log) in logs.clone() {
+    for (partition, log) in logs {
         let key = key_of(shared, partition);
         let stored = Vec::from_iter(readers.values().filter_map(|it| it.get(&key)));
         let end = ends.get(&partition).copied();
@@ -80,6 +82,9 @@ pub(crate) async fn find(
             found.insert(partition, limit);
             continue;
         }
+        if let Some(limit) = limit.filter(|_| !has_proof && limits.contains_key(&partition)) {
+            unproven.insert(partition, log.start..limit.min(upper));
+        }
         let rest = last.map_or(lower, |it| it + 1)..end;
         found.insert(
             partition,
@@ -87,13 +92,10 @@ pub(crate) async fn find(
         );
     }
     // Retention may have removed the proof during the search.
-    let is_below = |(at, next): (&i32, &i64)| limits.get(at).is_some_and(|it| next < it);
-    if found.iter().any(is_below) {
+    if unproven.values().any(|it| !it.is_empty()) {
         for (partition, now) in source.logs().await? {
-            if let Some((next, limit)) = found.get_mut(&partition).zip(limits.get(&partition))
-                && logs.get(&partition).is_some_and(|it| it.start < now.start)
-            {
-                *next = now.start.min(*limit).max(*next);
+            if let Some((next, offsets)) = found.get_mut(&partition).zip(unproven.get(&partition)) {
+                *next = now.start.min(offsets.end).max(*next);
             }
         }
     }

@@ -474,6 +474,18 @@ async fn retention_during_the_search_does_not_move_the_end_of_a_restore() {
 }
 
 #[tokio::test]
+async fn retention_during_the_search_hides_no_gap_after_a_rollback() {
+    let (lake, settings, mut primary) = filled(0..2).await;
+    primary.log.extend(2..6);
+    primary.run(&settings).await.unwrap();
+    let restored = Cluster::new("restored", "r", 0..4);
+    restored.is_behind(&settings).await;
+    roll_back(&lake, 1);
+    let expiring = Cluster { expiry: Some(Arc::default()), ..restored };
+    assert_eq!(expiring.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
+}
+
+#[tokio::test]
 async fn a_copy_of_a_cluster_that_never_got_the_table_has_its_gap() {
     // A request without a source is a restore.
     for (first_from, second_from, next) in
