@@ -264,8 +264,7 @@ fn a_partition_that_is_assigned_during_an_outage_gets_a_slot() {
     assert!(worker.rig.calls().is_empty());
     assert!(worker.poll().is_empty());
     let calls = worker.rig.calls();
-    assert!(
-        matches!(&calls[..], [Call::Fetch(BrokerId(2), it)] if it.max_records == 1),
-        "{calls:?}"
-    );
+    let [Call::Fetch(BrokerId(2), request)] = &calls[..] else { panic!("{calls:?}") };
+    assert_eq!(request.max_records, 1);
+    assert!(request.max_wait_ms > 0, "the paused partition's records must not shorten the wait");
 }
