@@ -149,8 +149,8 @@ impl Coverage {
                 .ok_or_else(|| format!("{PROPERTY} is damaged, or from a later release"))?,
         };
         let offsets = Offsets::of(table, scope)?;
-        let (is_rolled_back, mut own) = (offsets.is_rolled_back, offsets.clone().into_positions());
         if all.generations.is_empty() {
+            let mut own = offsets.into_positions();
             if own.is_empty() {
                 let readers = Offsets::of_all_readers(table, &scope.branch).into_values();
                 own.extend(readers.flat_map(Offsets::into_positions));
@@ -158,12 +158,12 @@ impl Coverage {
             all.adopt(table, scope, own.iter().map(|(key, it)| (key.1, it)), topic_id);
             return Ok(all);
         }
-        let has_lost_replay = is_rolled_back && Offsets::has_lost_replay(table, scope);
+        let has_lost_replay = offsets.is_rolled_back && Offsets::has_lost_replay(table, scope);
         let is_former =
             LazyCell::new(|| Offsets::latest(table, &scope.branch).is_later_than(&offsets));
-        for ((_, partition), position) in own {
-            if is_rolled_back {
-                all.roll_back(partition, &position, has_lost_replay);
+        for (partition, position) in offsets.positions() {
+            if offsets.is_rolled_back {
+                all.roll_back(partition, position, has_lost_replay);
             }
             // A worker of an earlier release moves only the offsets. Those from before a failover belong to another log.
             if let Some(last) = all.last_mut(partition)

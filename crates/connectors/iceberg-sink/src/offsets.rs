@@ -133,6 +133,12 @@ impl Offsets {
             && token(Self::stored(table, scope)) != token(Self::of(table, scope))
     }
 
+    /// Each partition with its position.
+    pub fn positions(&self) -> impl Iterator<Item = (i32, &Position)> {
+        let topics = self.topics.iter().filter(|it| it.0 != TOKEN_TOPIC);
+        topics.flat_map(|it| it.1).map(|(partition, it)| (*partition, it))
+    }
+
     pub fn into_positions(self) -> BTreeMap<TopicPartition, Position> {
         let mut all = BTreeMap::new();
         for (topic, partitions) in self.topics.into_iter().filter(|it| it.0 != TOKEN_TOPIC) {

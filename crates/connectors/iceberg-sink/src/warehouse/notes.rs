@@ -101,14 +101,21 @@ impl Notes {
             return false;
         }
         all.extend_from_slice(own);
-        all.sort_by_key(|it| !it.is_used);
-        let mut excess = BTreeMap::<i32, usize>::new();
-        all.iter().for_each(|it| *excess.entry(it.partition).or_default() += 1);
-        all.retain(|it| {
-            excess.get_mut(&it.partition).filter(|it| **it > NOTES_MAX).map(|it| *it -= 1).is_none()
-        });
         self.all = all;
+        self.trim();
         true
+    }
+
+    /// Removes each partition's notes beyond [`NOTES_MAX`].
+    fn trim(&mut self) {
+        self.all.sort_by_key(|it| !it.is_used);
+        let mut counts = BTreeMap::<i32, usize>::new();
+        self.all.iter().for_each(|it| *counts.entry(it.partition).or_default() += 1);
+        self.all.retain(|it| {
+            let left = counts.entry(it.partition).or_default();
+            *left -= 1;
+            *left < NOTES_MAX
+        });
     }
 
     /// Marks the notes that a take-over has used, also those from before the writer moved. Returns false if there are none.
@@ -137,36 +144,10 @@ impl Look<'_> {
     /// The cluster's notes after this look.
     pub fn notes(&self, all: &Notes, owner: &Owner) -> Vec<Note> {
         let Writer { addresses, source, requests, .. } = self.writer;
-        let stored = || all.counting().filter(|it| it.is_of_log(self.writer));
-        // The owner may have moved.
-        let was_own = |it: &&Note| it.is_at(owner);
-        let is_restored = requests.iter().any(|it| it.from.is_none());
-        // A copy of a cluster lacks the same records, unless that cluster has had the table since. A restore does not name
-        // the cluster.
-        let is_of_original = |it: &&Note| {
-            let id = it.source.as_ref().map(|it| &it.cluster_id);
-            let is_named = requests.iter().any(|request| request.from.as_ref() == id);
-            (is_named || (is_restored && it.is_restored && it.source != owner.source))
-                && self.standing == Standing::Foreign
-                && it
-                    .source
-                    .iter()
-                    .all(|it| Some(it) != source.as_ref() && !owner.former.contains(it))
-        };
-        let is_copy =
-            self.standing != Standing::Owner || !self.writer.open_requests(owner).is_empty();
+        let is_restored = self.is_restored();
         let of = |(&partition, position): (&i32, &Position)| {
             let (checkpoint, log) = (position.checkpoint.clone()?, self.logs.get(&partition)?);
-            let is_current =
-                |it: &&Note| it.checkpoint == checkpoint || all.sequence <= it.sequence;
-            let own = stored().filter(|it| it.is_from(self.writer));
-            // The owner may go on committing beside a copy.
-            let own = own.filter(|it| self.standing != Standing::Owner || is_current(it));
-            let inherited = stored().filter(was_own).chain(all.counting().filter(is_of_original));
-            let known = lowest(own, partition).or(lowest(inherited.filter(is_current), partition));
-            // A rollback has undone these take-overs, and this cluster may be a copy of theirs.
-            let undone = all.counting().filter(|it| it.is_used && is_copy);
-            let known = lowest(known.into_iter().chain(undone), partition);
+            let known = self.known(all, owner, partition, &checkpoint);
             let (offset, is_exact) = match (known, self.lost.get(&partition)) {
                 (None, None) => return None,
                 (Some(it), lost) if lost.is_none_or(|from| *from >= it.offset) => {
@@ -199,6 +180,47 @@ impl Look<'_> {
         self.positions.iter().filter_map(of).collect()
     }
 
+    /// The stored note that describes this partition's log.
+    fn known<'n>(
+        &self,
+        all: &'n Notes,
+        owner: &Owner,
+        partition: i32,
+        checkpoint: &str,
+    ) -> Option<&'n Note> {
+        let notes = || all.counting().filter(|it| it.partition == partition);
+        let of_log = || notes().filter(|it| it.is_of_log(self.writer));
+        let is_current = |it: &&Note| it.checkpoint == checkpoint || all.sequence <= it.sequence;
+        let is_owner = self.standing == Standing::Owner;
+        // The owner may go on committing beside a copy.
+        let own = of_log().filter(|it| it.is_from(self.writer) && (!is_owner || is_current(it)));
+        // The owner may have moved.
+        let moved = of_log().filter(|it| it.is_at(owner));
+        let inherited = moved.chain(notes().filter(|it| self.is_of_original(it, owner)));
+        // A rollback has undone these take-overs, and this cluster may be a copy of theirs.
+        let is_copy = !is_owner || !self.writer.open_requests(owner).is_empty();
+        let undone = notes().filter(|it| it.is_used && is_copy);
+        let known = lowest(own).or_else(|| lowest(inherited.filter(is_current)));
+        lowest(known.into_iter().chain(undone))
+    }
+
+    /// Whether this cluster may be a copy of the note's cluster. It then lacks the same records, unless that cluster
+    /// has had the table since.
+    fn is_of_original(&self, note: &Note, owner: &Owner) -> bool {
+        let id = note.source.as_ref().map(|it| &it.cluster_id);
+        let is_named = self.writer.requests.iter().any(|it| it.from.as_ref() == id);
+        // A restore does not name the cluster.
+        let may_be_restored = self.is_restored() && note.is_restored && note.source != owner.source;
+        let is_other = |it| Some(it) != self.writer.source.as_ref() && !owner.former.contains(it);
+        self.standing == Standing::Foreign
+            && (is_named || may_be_restored)
+            && note.source.iter().all(is_other)
+    }
+
+    fn is_restored(&self) -> bool {
+        self.writer.requests.iter().any(|it| it.from.is_none())
+    }
+
     /// The offsets of the notes that a search must make exact, or may end.
     pub fn in_doubt(&self, notes: &[Note]) -> ByPartition {
         // Only a cluster with the owner's ids is refused because of a note.
@@ -226,6 +248,6 @@ impl Look<'_> {
     }
 }
 
-fn lowest<'a>(notes: impl Iterator<Item = &'a Note>, partition: i32) -> Option<&'a Note> {
-    notes.filter(|it| it.partition == partition).min_by_key(|it| it.offset)
+fn lowest<'a>(notes: impl Iterator<Item = &'a Note>) -> Option<&'a Note> {
+    notes.min_by_key(|it| it.offset)
 }

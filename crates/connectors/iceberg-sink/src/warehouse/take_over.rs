@@ -221,7 +221,7 @@ impl Claim<'_> {
         noted: ByPartition,
     ) -> Result<ByPartition, Error> {
         let TakeOver { is_forced, is_plan, .. } = self.asked.unwrap_or_default();
-        let (writer, mut notes) = (&self.catalog.writer, self.catalog.read_notes(table).await?);
+        let (writer, notes) = (&self.catalog.writer, self.catalog.read_notes(table).await?);
         let mut limits = notes.offsets(writer);
         limits.extend(noted);
         let (context, logs) = (self.context, align::source(self.context)?.logs().await?);
@@ -235,7 +235,7 @@ impl Claim<'_> {
         self.catalog.token.store(0, Ordering::Relaxed);
         // Another task of this cluster may have been faster.
         stored.or_else(|error| table.check_ids(self.shared).map_err(|_| error))?;
-        if notes.mark_used(writer, former) {
+        if !notes.all.is_empty() {
             let mark = |it: &mut Notes| {
                 it.sequence = notes.sequence;
                 it.mark_used(writer, former)
