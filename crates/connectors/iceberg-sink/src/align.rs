@@ -28,6 +28,21 @@ pub(crate) fn key_of(shared: &Shared, partition: i32) -> TopicPartition {
     (shared.config.topic.as_str().into(), partition)
 }
 
+/// Fails if a search could not store its result, or if unknown offsets could make it repeat rows.
+pub(crate) fn check_offsets(table: &Table, shared: &Shared, is_forced: bool) -> Result<(), Error> {
+    table.offsets()?;
+    let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch);
+    let latest = Offsets::latest(&table.metadata, &table.scope.branch);
+    match readers.iter().find(|(_, it)| it.is_unknown && !latest.is_later_than(it)) {
+        Some((key, _)) if !is_forced => Err(Error::transient(format_args!(
+            "the table's offsets in {key} cannot be read: set the connector's offsets, or accept repeated rows with \
+             `headwater iceberg take-over {} --force --execute`",
+            shared.config.topic
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// The first offset that the table lacks in each of these logs. `ends` has the offsets from which partitions went back.
 /// `limits` has the offsets from which the log was seen to lack the table's records. They count only where retention has left no proof.
 ///
@@ -42,7 +57,7 @@ pub(crate) async fn find(
     is_forced: bool,
 ) -> Result<BTreeMap<i32, i64>, Error> {
     let (source, mut found) = (source(context)?, BTreeMap::new());
-    // The logs that showed no row below their note, each with the offsets that the table may have all the same.
+    // For each log without a matching row, the offsets that the table may still have.
     let mut unproven = BTreeMap::new();
     let readers = Offsets::of_all_readers(&table.metadata, &table.scope.branch);
     // In a table of release 0.1.3 it would follow from the offsets of any one reader.
@@ -244,12 +259,13 @@ pub(crate) async fn find_external(
     if others.is_empty() {
         return Ok(BTreeMap::new());
     }
+    check_offsets(table, shared, is_forced)?;
     let mut logs = source(context)?.logs().await?;
     logs.retain(|partition, _| {
         let key = key_of(shared, *partition);
         // A position without a checkpoint comes from a person.
         own.get(&key).is_none_or(|it| it.checkpoint.is_some())
-            && others.values().any(|it| it.get(&key).is_some())
+            && others.values().any(|it| it.is_unknown || it.get(&key).is_some())
     });
     // Each start searches again, so a damaged file must not stop a cluster that has taken the table over.
     let (is_taken, none) = (others.values().all(|it| own.is_later_than(it)), BTreeMap::new());

@@ -65,6 +65,9 @@ pub(crate) struct Offsets {
     /// The branch no longer has our last snapshot.
     #[serde(skip)]
     pub is_rolled_back: bool,
+    /// Neither the property nor a summary can be read, so there are no positions.
+    #[serde(skip)]
+    pub is_unknown: bool,
     topics: BTreeMap<String, BTreeMap<i32, Position>>,
 }
 
@@ -76,6 +79,12 @@ struct Short {
     next: BTreeMap<String, BTreeMap<i32, (usize, i64)>>,
 }
 
+impl Short {
+    fn decode(text: &str) -> Option<Self> {
+        serde_json::from_str(text).ok().filter(|it: &Self| it.version == VERSION)
+    }
+}
+
 impl Offsets {
     /// The offsets of the rows that the branch has now.
     pub fn of(table: &Metadata, scope: &Scope) -> Result<Self, String> {
@@ -83,9 +92,7 @@ impl Offsets {
         let mut oldest = None;
         for snapshot in table.ancestors(&scope.branch) {
             if let Some(text) = snapshot.summary.get(&scope.key) {
-                let short =
-                    serde_json::from_str(&text).ok().filter(|it: &Short| it.version == VERSION);
-                stored.go_back_to(short.ok_or_else(|| scope.damaged())?);
+                stored.go_back_to(Short::decode(&text).ok_or_else(|| scope.damaged())?);
                 stored.is_rolled_back = snapshot.sequence_number < stored.last_sequence;
                 return Ok(stored);
             }
@@ -105,18 +112,35 @@ impl Offsets {
         Ok(stored)
     }
 
-    /// The offsets of each reader that has written the branch, by their key. It leaves out those that it cannot read.
+    /// The offsets of each reader that has written the branch, by their key.
     pub fn of_all_readers(table: &Metadata, branch: &str) -> BTreeMap<String, Self> {
         let keys = table.properties.keys();
         let readers = keys.filter_map(|it| it.strip_prefix(KEY_PREFIX)?.split_once('.'));
         let scopes = readers.filter(|it| it.1 == branch).map(|it| Scope::new(it.0, branch));
-        scopes.filter_map(|it| Some((it.key.clone(), Self::of(table, &it).ok()?))).collect()
+        let of = |it: &Scope| Self::of(table, it).unwrap_or_else(|_| Self::recover(table, it));
+        scopes.map(|it| (it.key.clone(), of(&it))).collect()
     }
 
-    /// The offsets of the reader that has last written the branch.
+    /// The offsets in the last summary. They have no checkpoints, so they serve only as the bounds of a search.
+    fn recover(table: &Metadata, scope: &Scope) -> Self {
+        let mut offsets = Self { is_unknown: true, ..Self::default() };
+        for snapshot in table.ancestors(&scope.branch) {
+            if let Some(text) = snapshot.summary.get(&scope.key) {
+                let short = Short::decode(&text);
+                offsets.is_unknown = short.is_none();
+                offsets.go_back_to(short.unwrap_or_default());
+                return Self { last_sequence: snapshot.sequence_number, ..offsets };
+            }
+            // The last snapshot that has expired may have had them.
+            offsets.last_sequence = snapshot.sequence_number.saturating_sub(1);
+        }
+        offsets
+    }
+
+    /// The offsets of the reader that has last written the branch, among those that are known.
     pub fn latest(table: &Metadata, branch: &str) -> Self {
         let readers = Self::of_all_readers(table, branch).into_values();
-        readers.max_by_key(|it| it.last_sequence).unwrap_or_default()
+        readers.filter(|it| !it.is_unknown).max_by_key(|it| it.last_sequence).unwrap_or_default()
     }
 
     /// The offsets of our last commit, even if it was rolled back.

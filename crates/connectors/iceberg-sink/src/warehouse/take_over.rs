@@ -52,7 +52,7 @@ pub(crate) struct Claim<'a> {
 impl Claim<'_> {
     /// Without `asked`, a refusal is an error.
     pub async fn run(&self, table: &mut Table) -> Result<TakenOver, Error> {
-        let TakeOver { is_forced, is_plan, .. } = self.asked.unwrap_or_default();
+        let TakeOver { is_forced, is_plan, is_for_offsets, .. } = self.asked.unwrap_or_default();
         let (mut taken, mut was_watched) = (TakenOver::default(), false);
         for _ in 0..ATTEMPTS_MAX {
             let (owner, refusal) = self.judge(table).await?;
@@ -89,7 +89,17 @@ impl Claim<'_> {
             // Without these offsets, the table could report too small a gap.
             let noted = refusal.map(|it| it.noted).transpose()?.unwrap_or_default();
             let token = if needs_offsets { (random()? as u64).max(1) } else { 0 };
-            let next = writer.claim(&owner, token);
+            let mut next = writer.claim(&owner, token);
+            // A failure between the two commits would leave the table without a writer.
+            if next.token != 0
+                && let Err(error) = align::check_offsets(table, self.shared, is_forced)
+            {
+                if !is_for_offsets {
+                    return Err(error);
+                }
+                // A person repairs the offsets next.
+                next.token = 0;
+            }
             if !is_plan && !self.catalog.set_owner(table, &next, is_forced).await? {
                 table.reload(self.shared).await?;
                 continue;

@@ -1,5 +1,6 @@
 //! Several clusters want one table. Each record has a unique id, so the rows show any loss and any repeat.
 
+mod losses;
 mod seeded;
 
 use crate::*;
@@ -28,6 +29,8 @@ struct Cluster {
     start: i64,
     /// Retention removes all records as soon as somebody reads them. It tells whether that has happened.
     expiry: Option<Arc<AtomicBool>>,
+    /// That read still gets the records.
+    expires_late: bool,
     topic_id: Option<&'static str>,
     /// A read of records times out.
     is_stuck: bool,
@@ -38,6 +41,8 @@ struct Cluster {
     requests: Vec<Request>,
     /// An owner that shows life whenever this cluster asks its own brokers, and the table that it wants.
     beside: Option<(Arc<Cluster>, Settings, &'static str)>,
+    /// Another cluster that checks its table whenever this one reads records.
+    meanwhile: Option<(Arc<Cluster>, Settings)>,
     worker: IcebergSink,
 }
 
@@ -53,12 +58,14 @@ impl Cluster {
             log,
             start: 0,
             expiry: None,
+            expires_late: false,
             topic_id: None,
             is_stuck: false,
             has_diverged: false,
             compares: false,
             requests,
             beside: None,
+            meanwhile: None,
             worker,
         }
     }
@@ -180,10 +187,14 @@ impl TableSource for Cluster {
     }
 
     async fn records(&self, _: i32, offsets: Range<i64>) -> Result<Vec<(i64, Option<i64>)>, Error> {
+        if let Some((other, settings)) = &self.meanwhile {
+            other.is_behind(settings).await;
+        }
         if self.is_stuck {
             return Err(Error::transient("timeout"));
-        } else if let Some(has_expired) = &self.expiry {
-            has_expired.store(true, Ordering::Relaxed);
+        } else if let Some(has_expired) = &self.expiry
+            && (has_expired.swap(true, Ordering::Relaxed) || !self.expires_late)
+        {
             return Ok(Vec::new());
         }
         Ok(offsets.map(|it| (it, Some(self.log[it as usize]))).collect())
@@ -267,6 +278,11 @@ fn files(directory: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
     directory.read_dir().unwrap().flat_map(|it| of_entry(it.unwrap().path())).collect()
 }
 
+fn notes(lake: &tempfile::TempDir) -> Vec<std::path::PathBuf> {
+    let all = files(lake.path()).into_keys();
+    all.filter(|it| it.to_str().unwrap().contains("/.headwater-owners/lost-")).collect()
+}
+
 #[tokio::test]
 async fn no_cluster_gets_a_table_without_a_request() {
     let (lake, settings, _) = filled(0..3).await;
@@ -290,282 +306,6 @@ async fn a_cluster_keeps_its_table_when_it_moves_but_a_snapshot_of_its_disk_does
     snapshot.beside(&primary, &settings, "db.t").is_refused(&settings).await;
     snapshot.is_refused(&settings).await;
     Cluster { address: "moved", log: (0..5).collect(), ..primary }.run(&settings).await.unwrap();
-    assert_ids(&table(&lake), 0..5);
-}
-
-#[tokio::test]
-async fn a_backup_stays_refused_after_its_log_has_passed_the_table() {
-    let (lake, settings, _) = filled(0..4).await;
-    Cluster::new("primary", "p", 0..2).is_refused(&settings).await;
-    // This cluster cannot compare records, as after retention.
-    let grown = Cluster::new("primary", "p", [0, 1, 10, 11, 12]);
-    grown.is_refused(&settings).await;
-    assert_eq!(grown.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
-    grown.run(&settings).await.unwrap();
-    assert_ids(&table(&lake), [0, 1, 2, 3, 10, 11, 12]);
-}
-
-#[tokio::test]
-async fn the_gap_of_a_backup_begins_at_its_first_new_record() {
-    for is_stopped in [false, true] {
-        let (_lake, settings, primary) = filled(0..6).await;
-        // The worker of the stopped connector outlives the restore.
-        let worker = if is_stopped { primary.worker } else { IcebergSink::default() };
-        let backup = Cluster { worker, ..Cluster::new("primary", "p", [0, 1, 10, 11]) };
-        match is_stopped {
-            true => assert!(backup.is_behind(&settings).await),
-            false => backup.is_refused(&settings).await,
-        }
-        let grown = Cluster { start: 7, log: (0..2).chain(10..16).collect(), ..backup };
-        grown.is_refused(&settings).await;
-        assert_eq!(grown.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
-    }
-}
-
-#[tokio::test]
-async fn a_plan_finds_the_gap_of_a_backup_and_changes_no_file() {
-    let (lake, settings, _) = filled(0..5).await;
-    let (before, plan) = (files(lake.path()), TakeOver { is_plan: true, ..TakeOver::default() });
-    for cluster in [Cluster::new("primary", "p", 0..2), restored_at_2()] {
-        assert_eq!(cluster.take_over(&settings, plan).await.offsets, [(0, 2)].into());
-        assert!(before == files(lake.path()));
-    }
-}
-
-#[tokio::test]
-async fn the_check_of_a_stopped_connector_tells_a_loss_until_the_log_disproves_it() {
-    let (lake, settings, primary) = filled(0..4).await;
-    assert!(!primary.is_behind(&settings).await);
-    let deposed = Cluster { log: vec![0, 1], ..primary.clone() };
-    assert!(deposed.is_behind(&settings).await);
-    assert!(!primary.is_behind(&settings).await);
-    assert!(notes(&lake).is_empty());
-}
-
-#[tokio::test]
-async fn a_failed_search_is_repeated_and_until_then_the_whole_log_is_in_doubt() {
-    for (is_repeated, next) in [(true, 2), (false, 1)] {
-        let (_lake, settings, _) = filled(0..4).await;
-        let backup = Cluster { start: 1, ..Cluster::new("primary", "p", (0..2).chain(10..16)) };
-        let diverged = Cluster { has_diverged: true, ..backup.clone() };
-        Cluster { is_stuck: true, ..diverged.clone() }.is_refused(&settings).await;
-        if is_repeated {
-            diverged.is_refused(&settings).await;
-        }
-        let later = Cluster { start: 7, ..backup };
-        later.is_refused(&settings).await;
-        assert_eq!(
-            later.take_over(&settings, TakeOver::default()).await.offsets,
-            [(0, next)].into()
-        );
-    }
-}
-
-#[tokio::test]
-async fn a_task_completes_the_interrupted_take_over_of_a_backup() {
-    let (lake, settings, _) = filled(0..4).await;
-    let backup = Cluster::new("primary", "p", [0, 1, 10]);
-    backup.is_refused(&settings).await;
-    let stuck = Cluster { is_stuck: true, ..backup.clone() };
-    assert!(stuck.worker.take_over(&settings, stuck.context(), TakeOver::default()).await.is_err());
-    backup.run(&settings).await.unwrap();
-    assert_ids(&table(&lake), [0, 1, 2, 3, 10]);
-    // The used note neither refuses the cluster after retention, nor moves a later take-over back.
-    let later = Cluster { start: 3, ..backup };
-    later.run(&settings).await.unwrap();
-    let copy = Cluster { start: 9, ..Cluster::new("primary", "copy", 100..110) };
-    assert_eq!(copy.take_over(&settings, TakeOver::default()).await.offsets, [(0, 3)].into());
-}
-
-#[tokio::test]
-async fn a_take_over_that_was_rolled_back_finds_the_same_gap_after_retention() {
-    for undone_commits in [1, 2] {
-        let (lake, settings, _) = filled(0..5).await;
-        Cluster::new("primary", "p", 0..2).take_over(&settings, TakeOver::default()).await;
-        roll_back(&lake, undone_commits);
-        let later = Cluster { start: 9, ..Cluster::new("primary", "p", 100..110) };
-        assert_eq!(later.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
-    }
-}
-
-#[tokio::test]
-async fn a_backup_keeps_its_note_while_another_one_takes_the_table_over() {
-    let (_lake, settings, _) = filled(0..5).await;
-    Cluster::new("primary", "older", 0..1).is_refused(&settings).await;
-    Cluster::new("primary", "newer", 0..3).take_over(&settings, TakeOver::default()).await;
-    let later = Cluster { start: 9, ..Cluster::new("primary", "older", 100..110) };
-    assert_eq!(later.take_over(&settings, TakeOver::default()).await.offsets, [(0, 1)].into());
-}
-
-#[tokio::test]
-async fn a_note_follows_its_cluster_until_the_take_over() {
-    let later = |id, address| Cluster { start: 9, ..Cluster::new(id, address, 100..110) };
-    let (backup, older) = (Cluster::new("primary", "p", 0..3), Cluster::new("primary", "p", 0..1));
-    let copy = Cluster { address: "copy", disk: "copy", ..backup.clone() };
-    let standby = Cluster { reader: "second", ..Cluster::new("standby", "s", 0..3) };
-    let moved = Cluster { disk: "p", ..later("primary", "moved") };
-    for (name, looks, owner_commits, last, next) in [
-        ("an older backup", vec![backup.clone(), older], false, later("primary", "p"), 1),
-        ("a move", vec![backup], false, moved, 3),
-        ("a running original", vec![copy], true, later("primary", "copy"), 3),
-        (
-            "a failover",
-            vec![standby],
-            true,
-            Cluster { reader: "second", ..later("standby", "s") },
-            3,
-        ),
-    ] {
-        let (_lake, settings, mut primary) = filled(0..5).await;
-        for cluster in looks {
-            cluster.is_refused(&settings).await;
-        }
-        if owner_commits {
-            primary.log.push(5);
-            primary.run(&settings).await.unwrap();
-        }
-        last.is_refused(&settings).await;
-        let taken = last.take_over(&settings, TakeOver::default()).await;
-        assert_eq!(taken.offsets, [(0, next)].into(), "{name}");
-    }
-}
-
-#[tokio::test]
-async fn the_check_of_a_stopped_connector_takes_no_recreated_topic_for_a_backup() {
-    let (lake, new, recreated) = recreated(0..3).await;
-    drop(recreated.worker.start(&new, recreated.context()).await.unwrap());
-    assert!(!recreated.is_behind(&new).await);
-    recreated.run(&new).await.unwrap();
-    assert_ids(&table(&lake), [0, 1, 2, 10]);
-}
-
-#[tokio::test]
-async fn a_former_owner_that_was_behind_has_no_gap_after_a_failback() {
-    let (_lake, settings, primary) = filled(0..3).await;
-    Cluster::new("standby", "s", 0..5).with_request("1").run(&settings).await.unwrap();
-    primary.is_refused(&settings).await;
-    let mut back = Cluster { start: 5, log: (0..5).collect(), ..primary }.with_request("2");
-    back.requests[0].from = Some("standby".to_owned());
-    assert_eq!(back.take_over(&settings, TakeOver::default()).await.offsets, [(0, 5)].into());
-}
-
-#[tokio::test]
-async fn a_restore_from_the_store_tells_its_end_even_if_no_task_starts_before_retention() {
-    for can_note in [true, false] {
-        let (lake, settings, _) = filled(0..5).await;
-        if !can_note {
-            std::fs::remove_dir_all(lake.path().join(".headwater-owners")).unwrap();
-            std::fs::write(lake.path().join(".headwater-owners"), "").unwrap();
-        }
-        // The table is not its own, so only a failed write needs another check soon.
-        assert_eq!(restored_at_2().is_behind(&settings).await, !can_note);
-        let forced = TakeOver { is_forced: true, ..TakeOver::default() };
-        assert_eq!(restored_at_2().take_over(&settings, forced).await.offsets, [(0, 2)].into());
-    }
-}
-
-#[tokio::test]
-async fn retention_during_the_search_does_not_move_the_end_of_a_restore() {
-    let (_lake, settings, _) = filled(0..5).await;
-    let expiry = Some(Arc::default());
-    Cluster { start: 0, log: vec![0, 1], expiry, ..restored_at_2() }.is_behind(&settings).await;
-    let taken = restored_at_2().take_over(&settings, TakeOver::default()).await;
-    assert_eq!(taken.offsets, [(0, 2)].into());
-}
-
-#[tokio::test]
-async fn retention_during_the_search_hides_no_gap_after_a_rollback() {
-    let (lake, settings, mut primary) = filled(0..2).await;
-    primary.log.extend(2..6);
-    primary.run(&settings).await.unwrap();
-    let restored = Cluster::new("restored", "r", 0..4);
-    restored.is_behind(&settings).await;
-    roll_back(&lake, 1);
-    let expiring = Cluster { expiry: Some(Arc::default()), ..restored };
-    assert_eq!(expiring.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
-}
-
-#[tokio::test]
-async fn a_copy_of_a_cluster_that_never_got_the_table_has_its_gap() {
-    // A request without a source is a restore.
-    for (first_from, second_from, next) in
-        [(Some("primary"), Some("first"), 2), (None, None, 2), (Some("primary"), None, 5)]
-    {
-        let (_lake, settings, _) = filled(0..5).await;
-        let mut first = Cluster::new("first", "f", 0..2).with_request("1");
-        let mut second =
-            Cluster { start: 9, ..Cluster::new("second", "s", 100..110) }.with_request("2");
-        first.requests[0].from = first_from.map(str::to_owned);
-        second.requests[0].from = second_from.map(str::to_owned);
-        first.is_behind(&settings).await;
-        let taken = second.take_over(&settings, TakeOver::default()).await;
-        assert_eq!(taken.offsets, [(0, next)].into());
-    }
-}
-
-#[tokio::test]
-async fn the_offsets_of_a_deleted_topic_hide_no_gap_of_the_new_one() {
-    let (_lake, new, recreated) = recreated(0..9).await;
-    let mut task = recreated.worker.start(&new, recreated.context()).await.unwrap();
-    testing::open(&mut *task, &[("t".into(), 0)], StartReason::Recreated).await.unwrap();
-    write(&mut task, &recreated.records()).await.unwrap();
-    let restored =
-        Cluster { topic_id: Some("new"), start: 5, ..Cluster::new("other", "o", 10..18) };
-    assert_eq!(restored.take_over(&new, TakeOver::default()).await.offsets, [(0, 1)].into());
-}
-
-/// A cluster that was restored up to offset 2. Retention has passed the table since.
-fn restored_at_2() -> Cluster {
-    let mut restored =
-        Cluster { start: 9, ..Cluster::new("restored", "r", 100..110) }.with_request("1");
-    restored.requests[0].ends.insert(0, 2);
-    restored
-}
-
-#[tokio::test]
-async fn a_copy_beside_its_running_original_keeps_one_note() {
-    let (lake, settings, mut primary) = filled(0..3).await;
-    for id in 3..6 {
-        Cluster::new("primary", "copy", 0..2).is_refused(&settings).await;
-        primary.log.push(id);
-        primary.run(&settings).await.unwrap();
-    }
-    let text = std::fs::read_to_string(&notes(&lake)[0]).unwrap();
-    assert_eq!(text.matches(r#""offset":2"#).count(), 1, "{text}");
-}
-
-fn notes(lake: &tempfile::TempDir) -> Vec<std::path::PathBuf> {
-    let all = files(lake.path()).into_keys();
-    all.filter(|it| it.to_str().unwrap().contains("/.headwater-owners/lost-")).collect()
-}
-
-#[tokio::test]
-async fn the_owner_continues_after_a_deposed_leader_has_shown_a_short_log() {
-    let (lake, settings, _) = filled(0..4).await;
-    Cluster::new("primary", "p", 0..2).is_refused(&settings).await;
-    Cluster::new("primary", "p", 0..5).run(&settings).await.unwrap();
-    assert_ids(&table(&lake), 0..5);
-    assert!(notes(&lake).is_empty());
-}
-
-#[tokio::test]
-async fn an_unreadable_note_is_an_error_but_a_worker_without_access_to_the_directory_continues() {
-    let (lake, settings, _) = filled(0..4).await;
-    Cluster::new("primary", "p", 0..2).is_refused(&settings).await;
-    let (note, owner) = (notes(&lake).remove(0), Cluster::new("primary", "p", 0..5));
-    for text in ["{", r#"{"version": 2, "losses": []}"#] {
-        std::fs::write(&note, text).unwrap();
-        let error = owner.run(&settings).await.unwrap_err().to_string();
-        assert!(error.contains(&format!("{} is damaged", note.display())), "{error}");
-    }
-    // The tests may run as root, whom no permission stops.
-    std::fs::remove_file(&note).unwrap();
-    std::fs::create_dir(&note).unwrap();
-    let error = owner.run(&settings).await.unwrap_err().to_string();
-    assert!(error.contains(&format!("{} cannot be opened", note.display())), "{error}");
-    std::fs::remove_dir_all(note.parent().unwrap()).unwrap();
-    std::fs::write(note.parent().unwrap(), "").unwrap();
-    owner.run(&settings).await.unwrap();
     assert_ids(&table(&lake), 0..5);
 }
 
@@ -655,6 +395,62 @@ async fn only_a_forced_take_over_continues_without_a_missing_file() {
 }
 
 #[tokio::test]
+async fn a_take_over_repeats_no_row_if_the_former_offsets_are_damaged() {
+    for start in [0, 2, 4] {
+        let (lake, settings, _) = filled(0..3).await;
+        edit(&lake, |it| damage_offsets(it, "first"));
+        let standby = Cluster { reader: "second", start, ..Cluster::new("standby", "s", 0..5) };
+        let taken = standby.take_over(&settings, TakeOver::default()).await;
+        assert_eq!(taken.offsets, [(0, 3)].into());
+        standby.run(&settings).await.unwrap();
+        assert_ids(&table(&lake), 0..5);
+    }
+}
+
+#[tokio::test]
+async fn a_take_over_without_readable_offsets_changes_nothing_until_a_person_sets_them() {
+    for (reader, was_interrupted) in [("first", false), ("first", true), ("second", false)] {
+        let (lake, settings, _) = filled(0..3).await;
+        let standby = Cluster { reader, ..Cluster::new("standby", "s", 0..5) };
+        let fails = async |it: &Cluster| {
+            let taken = it.worker.take_over(&settings, it.context(), TakeOver::default()).await;
+            taken.unwrap_err().to_string()
+        };
+        if was_interrupted {
+            fails(&Cluster { is_stuck: true, ..standby.clone() }).await;
+        }
+        edit(&lake, damage_summaries);
+        let (before, error) = (table(&lake), fails(&standby).await);
+        assert!(error.contains("headwater.offsets.first.main"), "{error}");
+        assert_eq!(table(&lake), before);
+
+        let for_offsets = TakeOver { is_for_offsets: true, ..TakeOver::default() };
+        standby.take_over(&settings, for_offsets).await;
+        let offsets = [(("t".into(), 0), Some(3))].into();
+        standby.worker.alter_positions(&settings, "c", reader, Some(&offsets)).await.unwrap();
+        standby.run(&settings).await.unwrap();
+        assert_ids(&table(&lake), 0..5);
+    }
+}
+
+fn edit(lake: &tempfile::TempDir, change: impl FnOnce(&mut Json)) {
+    let mut table = table(lake);
+    change(&mut table);
+    let file = format!("db/t/metadata/v{}.metadata.json", version(lake));
+    std::fs::write(lake.path().join(file), table.to_string()).unwrap();
+}
+
+fn damage_summaries(table: &mut Json) {
+    for snapshot in table["snapshots"].as_array_mut().unwrap() {
+        snapshot["summary"]["headwater.offsets.first.main"] = "{".into();
+    }
+}
+
+fn damage_offsets(table: &mut Json, reader: &str) {
+    *table["properties"].get_mut(format!("headwater.offsets.{reader}.main")).unwrap() = "{".into();
+}
+
+#[tokio::test]
 async fn the_catalog_knows_whether_a_table_has_rows_of_a_deleted_topic() {
     let (_lake, settings, primary) = filled(0..3).await;
     let of_topic = |id| with(&settings, &[("headwater.iceberg.topic.id", id)]);
@@ -725,29 +521,55 @@ async fn filled_external() -> (Mock, Settings, Cluster) {
 
 #[tokio::test]
 async fn a_failover_without_the_consumer_group_repeats_no_row_in_an_external_catalog() {
+    for has_damaged_offsets in [false, true] {
+        let (mock, settings, _) = filled_external().await;
+        if has_damaged_offsets {
+            damage_offsets(mock.state.lock().tables.get_mut("db.t").unwrap(), "first");
+        }
+        let standby = Cluster::new("standby", "s", [0, 1, 10, 11]).with_request("1");
+        let standby = Cluster { worker: mock.sink(), reader: "second", ..standby };
+        for _ in 0..2 {
+            standby.run(&settings).await.unwrap();
+            assert_ids(&mock.table("db.t"), [0, 1, 2, 10, 11]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_force_repeats_rows_in_an_external_catalog_without_readable_offsets() {
     let (mock, settings, _) = filled_external().await;
-    let standby = Cluster::new("standby", "s", [0, 1, 10, 11]).with_request("1");
+    damage_summaries(mock.state.lock().tables.get_mut("db.t").unwrap());
+    let standby = Cluster::new("standby", "s", 0..4).with_request("1");
     let standby = Cluster { worker: mock.sink(), reader: "second", ..standby };
+    let error = standby.run(&settings).await.unwrap_err().to_string();
+    assert!(error.contains("headwater.offsets.first.main cannot be read"), "{error}");
+    standby.take_over(&settings, TakeOver { is_forced: true, ..TakeOver::default() }).await;
     for _ in 0..2 {
         standby.run(&settings).await.unwrap();
-        assert_ids(&mock.table("db.t"), [0, 1, 2, 10, 11]);
+        assert_eq!(ids(&mock.table("db.t")), [0, 0, 1, 1, 2, 2, 3]);
     }
 }
 
 #[tokio::test]
 async fn a_failback_in_an_external_catalog_passes_a_missing_file_only_with_force() {
-    let (mock, settings, primary) = filled_external().await;
-    let before = files(mock.folder.path());
-    let standby = Cluster::new("standby", "s", 0..5).with_request("1");
-    Cluster { worker: mock.sink(), reader: "second", ..standby }.run(&settings).await.unwrap();
-    for path in files(mock.folder.path()).into_keys().filter(|it| !before.contains_key(it)) {
-        if path.extension().is_some_and(|it| it == "parquet") {
-            std::fs::remove_file(path).unwrap();
+    for has_damaged_offsets in [false, true] {
+        let (mock, settings, primary) = filled_external().await;
+        let before = files(mock.folder.path());
+        let standby = Cluster::new("standby", "s", 0..5).with_request("1");
+        Cluster { worker: mock.sink(), reader: "second", ..standby }.run(&settings).await.unwrap();
+        for path in files(mock.folder.path()).into_keys().filter(|it| !before.contains_key(it)) {
+            if path.extension().is_some_and(|it| it == "parquet") {
+                std::fs::remove_file(path).unwrap();
+            }
         }
+        if has_damaged_offsets {
+            damage_offsets(mock.state.lock().tables.get_mut("db.t").unwrap(), "second");
+        }
+        let primary = Cluster { log: (0..5).collect(), ..primary }.with_request("2");
+        let error = primary.run(&settings).await.unwrap_err().to_string();
+        assert!(error.contains("it is missing: restore it, or continue"), "{error}");
+        let forced = TakeOver { is_forced: true, ..TakeOver::default() };
+        assert_eq!(primary.take_over(&settings, forced).await.offsets, [(0, 5)].into());
+        primary.run(&settings).await.unwrap();
     }
-    let primary = Cluster { log: (0..5).collect(), ..primary }.with_request("2");
-    let error = primary.run(&settings).await.unwrap_err().to_string();
-    assert!(error.contains("it is missing: restore it, or continue"), "{error}");
-    primary.take_over(&settings, TakeOver { is_forced: true, ..TakeOver::default() }).await;
-    primary.run(&settings).await.unwrap();
 }
