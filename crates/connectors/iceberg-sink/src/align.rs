@@ -35,7 +35,7 @@ pub(crate) fn check_offsets(table: &Table, shared: &Shared, is_forced: bool) -> 
     let latest = Offsets::latest(&table.metadata, &table.scope.branch);
     match readers.iter().find(|(_, it)| it.is_unknown && !latest.is_later_than(it)) {
         Some((key, _)) if !is_forced => Err(Error::transient(format_args!(
-            "the table's offsets in {key} cannot be read: set the connector's offsets, or accept repeated rows with \
+            "the table's offsets in {key} are unknown: set the connector's offsets, or accept repeated rows with \
              `headwater iceberg take-over {} --force --execute`",
             shared.config.topic
         ))),

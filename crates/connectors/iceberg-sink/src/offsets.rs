@@ -65,7 +65,7 @@ pub(crate) struct Offsets {
     /// The branch no longer has our last snapshot.
     #[serde(skip)]
     pub is_rolled_back: bool,
-    /// Neither the property nor a summary can be read, so there are no positions.
+    /// No summary tells which offsets the branch has, so there are no positions.
     #[serde(skip)]
     pub is_unknown: bool,
     topics: BTreeMap<String, BTreeMap<i32, Position>>,
@@ -121,7 +121,7 @@ impl Offsets {
         scopes.map(|it| (it.key.clone(), of(&it))).collect()
     }
 
-    /// The offsets in the last summary. They have no checkpoints, so they serve only as the bounds of a search.
+    /// The offsets in the last summary. Their checkpoints are empty, so they prove nothing about a log.
     fn recover(table: &Metadata, scope: &Scope) -> Self {
         let mut offsets = Self { is_unknown: true, ..Self::default() };
         for snapshot in table.ancestors(&scope.branch) {
@@ -129,6 +129,10 @@ impl Offsets {
                 let short = Short::decode(&text);
                 offsets.is_unknown = short.is_none();
                 offsets.go_back_to(short.unwrap_or_default());
+                // A position without any checkpoint would end the notes of a cluster that lacks it.
+                for it in offsets.topics.values_mut().flat_map(BTreeMap::values_mut) {
+                    it.checkpoint = Some(String::new());
+                }
                 return Self { last_sequence: snapshot.sequence_number, ..offsets };
             }
             // The last snapshot that has expired may have had them.

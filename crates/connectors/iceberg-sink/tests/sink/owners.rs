@@ -542,7 +542,7 @@ async fn only_force_repeats_rows_in_an_external_catalog_without_readable_offsets
     let standby = Cluster::new("standby", "s", 0..4).with_request("1");
     let standby = Cluster { worker: mock.sink(), reader: "second", ..standby };
     let error = standby.run(&settings).await.unwrap_err().to_string();
-    assert!(error.contains("headwater.offsets.first.main cannot be read"), "{error}");
+    assert!(error.contains("headwater.offsets.first.main are unknown"), "{error}");
     standby.take_over(&settings, TakeOver { is_forced: true, ..TakeOver::default() }).await;
     for _ in 0..2 {
         standby.run(&settings).await.unwrap();

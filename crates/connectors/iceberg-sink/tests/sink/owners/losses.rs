@@ -174,6 +174,15 @@ async fn a_restore_from_the_store_tells_its_end_even_if_no_task_starts_before_re
 }
 
 #[tokio::test]
+async fn damaged_offsets_hide_no_gap_of_a_restore() {
+    let (lake, settings, _) = filled(0..5).await;
+    let restored = Cluster { reader: "second", ..restored_at_2() };
+    restored.is_behind(&settings).await;
+    edit(&lake, |it| damage_offsets(it, "first"));
+    assert_eq!(restored.take_over(&settings, TakeOver::default()).await.offsets, [(0, 2)].into());
+}
+
+#[tokio::test]
 async fn retention_during_the_search_does_not_move_the_end_of_a_restore() {
     let (_lake, settings, _) = filled(0..5).await;
     let expiry = Some(Arc::default());
