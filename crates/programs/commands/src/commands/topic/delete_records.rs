@@ -22,7 +22,7 @@ pub struct DeleteRecords {
     #[arg(long, short, value_name = "NUMBER", value_delimiter = ',')]
     partition: Vec<i32>,
 
-    /// Delete only the records before this offset, which becomes the partition's first
+    /// Delete only the records before this offset, which becomes the partition's first; needs --partition
     #[arg(long, value_name = "OFFSET", requires = "partition", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
 
