@@ -95,6 +95,16 @@ pub trait TableSource: Debug + Send + Sync {
     /// Whether the position's checkpoint proves that it belongs to this log. One beyond the log's end does not.
     async fn has_position(&self, partition: i32, position: &SinkPosition) -> Result<bool, Error>;
 
+    /// The start of the leader epoch of the record at `offset`, if the position's log cannot have had that epoch's records.
+    async fn new_epoch_start(
+        &self,
+        _partition: i32,
+        _offset: i64,
+        _position: &SinkPosition,
+    ) -> Result<Option<i64>, Error> {
+        Ok(None)
+    }
+
     /// Gives the positions with which the worker starts exactly at these offsets.
     async fn restart_at(
         &self,

@@ -129,6 +129,38 @@ impl Lake {
         producer.send(record).await.unwrap().await.unwrap();
     }
 
+    /// All records get the same event time.
+    async fn produce_on_one_day(&self, topic: &str, ids: Range<i32>) {
+        let producer = Producer::new(ProducerConfig::new(self.broker.bootstrap())).unwrap();
+        for id in ids {
+            let value = json!({"id": id}).to_string();
+            let record = Record::to(topic).value(&value);
+            producer.send(record.timestamp_ms(1_700_006_400_000)).await.unwrap().await.unwrap();
+        }
+    }
+
+    async fn back_up(self) -> Self {
+        let backup = self.directory.path().join("backup");
+        self.restart(|broker| copy_directory(broker.log_dir(), &backup)).await
+    }
+
+    async fn restore(self) -> Self {
+        let backup = self.directory.path().join("backup");
+        self.restart(|broker| {
+            broker.lose_disk();
+            copy_directory(&backup, broker.log_dir());
+        })
+        .await
+    }
+
+    /// Returns the offset at which the table continues.
+    async fn take_over(&self, topic: &str) -> Value {
+        until(json!(true), async || self.status(topic)["is_refused"].clone()).await;
+        let (code, report) = self.json(&format!("iceberg take-over {topic} --force --execute"));
+        assert_eq!(code, 0, "{report}");
+        report[0]["offsets"]["0"].clone()
+    }
+
     fn status(&self, topic: &str) -> Value {
         self.json(&format!("iceberg status {topic}")).1.get(0).cloned().unwrap_or_default()
     }
@@ -214,20 +246,15 @@ fn copy_directory(from: &Path, to: &Path) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_leaves_a_gap_even_if_the_connector_is_stopped_until_retention_has_passed() {
     let lake = Lake::start().await;
-    let backup = lake.directory.path().join("backup");
     lake.create("orders", "").await;
     lake.ok("connector stop iceberg-orders");
     until(json!(false), async || lake.status("orders")["is_served"].clone()).await;
-    let lake = lake.restart(|broker| copy_directory(broker.log_dir(), &backup)).await;
+    let lake = lake.back_up().await;
     lake.ok("connector resume iceberg-orders");
     lake.produce("orders", 10..20);
     lake.await_rows("orders", 20).await;
 
-    let restore = |broker: &mut TestBroker| {
-        broker.lose_disk();
-        copy_directory(&backup, broker.log_dir());
-    };
-    let lake = lake.restart(restore).await;
+    let lake = lake.restore().await;
     lake.produce("orders", 100..120);
     let has_note = async || {
         let files = std::fs::read_dir(lake.directory.path().join("lake/.headwater-owners"));
@@ -237,10 +264,50 @@ async fn a_restore_leaves_a_gap_even_if_the_connector_is_stopped_until_retention
     until(true, has_note).await;
     lake.ok("topic delete-records orders -p 0 --to-offset 25 --execute");
     lake.ok("connector resume iceberg-orders");
-    until(json!(true), async || lake.status("orders")["is_refused"].clone()).await;
-    lake.ok("iceberg take-over orders --force --execute");
+    assert_eq!(lake.take_over("orders").await, 10);
     lake.await_rows("orders", 25).await;
     assert_eq!(lake.status("orders")["gaps"]["offsets"], json!({"retention": 15}));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_leaves_a_gap_if_the_first_new_records_go_before_any_worker_looks() {
+    let lake = Lake::start().await;
+    lake.create("orders", "").await;
+    lake.ok("config alter --topic orders --set headwater.iceberg.mode=disabled");
+    until(json!([]), async || lake.json("connector list").1).await;
+    let lake = lake.back_up().await;
+    lake.ok("config alter --topic orders --set headwater.iceberg.mode=value_json");
+    lake.produce("orders", 10..20);
+    lake.await_rows("orders", 20).await;
+
+    let lake = lake.restore().await;
+    lake.produce("orders", 100..120);
+    lake.ok("topic delete-records orders -p 0 --to-offset 15 --execute");
+    lake.ok("config alter --topic orders --set headwater.iceberg.mode=value_json");
+    assert_eq!(lake.take_over("orders").await, 10);
+    lake.await_rows("orders", 35).await;
+    assert_eq!(lake.status("orders")["gaps"]["offsets"], json!({"retention": 5}));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_loses_no_new_record_that_has_the_timestamp_of_a_lost_one() {
+    let lake = Lake::start().await;
+    // One new log ends before the table's offset, and one after it.
+    let topics = [("short", 5), ("long", 15)];
+    for (topic, _) in topics {
+        lake.create(topic, "-c retention.ms=-1").await;
+    }
+    let lake = lake.back_up().await;
+    for (topic, _) in topics {
+        lake.produce_on_one_day(topic, 10..20).await;
+        lake.await_rows(topic, 20).await;
+    }
+    let lake = lake.restore().await;
+    for (topic, count) in topics {
+        lake.produce_on_one_day(topic, 100..100 + count).await;
+        assert_eq!(lake.take_over(topic).await, 10, "{topic}");
+        lake.await_rows(topic, 20 + count as u64).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -93,6 +93,11 @@ async fn leader_epoch(client: &Client, broker: BrokerId, topic: &str, index: i32
     partition.map(|it| it.leader_epoch)
 }
 
+/// The last record that the sink had read at this position.
+pub(super) fn last_record(position: &SinkPosition) -> Option<Checkpoint> {
+    Mark::decode(position.checkpoint.as_ref()?, position.next)?.record
+}
+
 /// Answers a sink's questions about the cluster that its consumer reads.
 #[derive(Debug)]
 pub(super) struct ClusterTopics(pub AdminClient);
@@ -125,16 +130,14 @@ impl Topics for ClusterTopics {
     }
 
     async fn has_diverged(&self, at: &Named, position: &SinkPosition) -> Result<bool, Error> {
-        let mark = position.checkpoint.as_ref().and_then(|it| Mark::decode(it, position.next));
-        let Some(record) = mark.and_then(|it| it.record) else { return Ok(false) };
+        let Some(record) = last_record(position) else { return Ok(false) };
         let verdict =
             record.verify(self.0.client(), &unnamed(at), Isolation::ReadUncommitted).await;
         Ok(!matches!(verdict.map_err(|it| consumer_error(&it))?, Verdict::Valid | Verdict::Unknown))
     }
 
     async fn divergence(&self, at: &Named, position: &SinkPosition) -> Result<Option<i64>, Error> {
-        let mark = position.checkpoint.as_ref().and_then(|it| Mark::decode(it, position.next));
-        let Some(record) = mark.and_then(|it| it.record) else { return Ok(None) };
+        let Some(record) = last_record(position) else { return Ok(None) };
         let found = record.divergence_before(self.0.client(), &unnamed(at), position.next).await;
         let found = found.map_err(|it| consumer_error(&it))?;
         Ok(found.filter(|it| it.is_certain).map(|it| it.offset.min(position.next)))

@@ -215,6 +215,19 @@ impl Topic {
         }
     }
 
+    async fn verify(&self, partition: i32, record: &Checkpoint) -> Result<Verdict, Error> {
+        let at = TopicPartition::new(&*self.name, partition);
+        let verdict = record.verify(self.admin.client(), &at, Isolation::ReadUncommitted).await;
+        verdict.map_err(|it| super::clients::consumer_error(&it))
+    }
+
+    /// Gives `None` for an epoch after the leader's.
+    async fn epoch_end(&self, partition: i32, epoch: i32) -> Result<Option<i64>, Error> {
+        let epochs = [(PartitionKey::new(&self.name, partition), epoch)].into();
+        let end = self.admin.epoch_ends(epochs).await.into_values().next().transpose();
+        Ok(end.map_err(|error| admin_error(&error))?.flatten())
+    }
+
     /// The request that `tier restore` or `tier resume` has left.
     async fn stored_request(&self) -> Result<Option<Request>, Error> {
         let offsets = self.offsets_of(REQUEST_GROUP).await?;
@@ -299,8 +312,7 @@ impl TableSource for Topic {
     }
 
     async fn has_position(&self, partition: i32, position: &SinkPosition) -> Result<bool, Error> {
-        let mark = position.checkpoint.as_ref().and_then(|it| Mark::decode(it, position.next));
-        let Some(record) = mark.and_then(|it| it.record) else { return Ok(false) };
+        let Some(record) = positions::last_record(position) else { return Ok(false) };
         // Another log may have records in place of the markers that the sink has passed after this one.
         let (mut log, passed) = (self.log.lock().await, record.next_offset()..position.next);
         let log = log.as_mut().ok_or_else(unopened)?;
@@ -309,9 +321,31 @@ impl TableSource for Topic {
         {
             return Ok(false);
         }
-        let at = TopicPartition::new(&*self.name, partition);
-        let verdict = record.verify(self.admin.client(), &at, Isolation::ReadUncommitted).await;
-        Ok(verdict.map_err(|it| super::clients::consumer_error(&it))? == Verdict::Valid)
+        Ok(self.verify(partition, &record).await? == Verdict::Valid)
+    }
+
+    async fn new_epoch_start(
+        &self,
+        partition: i32,
+        offset: i64,
+        position: &SinkPosition,
+    ) -> Result<Option<i64>, Error> {
+        let Some(last) = positions::last_record(position) else { return Ok(None) };
+        let mut log = self.log.lock().await;
+        let found = log.as_mut().ok_or_else(unopened)?.first(partition, offset..offset + 1).await?;
+        let epoch = found.and_then(|it| Checkpoint::after(last.identity(), &it).leader_epoch());
+        let Some((epoch, stored)) = epoch.zip(last.leader_epoch()) else { return Ok(None) };
+        if epoch < stored || self.verify(partition, &last).await? != Verdict::Diverged {
+            return Ok(None);
+        }
+        // Two logs differ from the start of an epoch on. A backup reuses the number, so an equal one is new unless a later
+        // epoch has begun before the position.
+        let has_ended = self.epoch_end(partition, epoch).await? < Some(last.next_offset())
+            && self.epoch_end(partition, epoch.saturating_add(1)).await?.is_some();
+        if epoch == stored && has_ended {
+            return Ok(None);
+        }
+        self.epoch_end(partition, epoch - 1).await
     }
 
     async fn restart_at(

@@ -5,7 +5,7 @@
 //! from below, and the highest offset that the table ever had bounds it from above.
 
 use crate::commit::{Commit, Positions};
-use crate::gaps::{self, Change};
+use crate::gaps::{self, Change, GapList};
 use crate::lookup::{File, find_readable_rows, row_id};
 use crate::offsets::{Offsets, Position};
 use crate::table::{Shared, Table};
@@ -17,6 +17,8 @@ use std::ops::Range;
 /// The search goes back by so many offsets at first. Each further step is longer, up to the limit.
 const STEP_MIN: i64 = 256;
 const STEP_MAX: i64 = 1 << 17;
+/// A record that matches a row counts once so many records before it show no difference.
+const CONFIRMED_MIN: usize = 128;
 /// The fact that shows the search's progress.
 const COMPARED: &str = "compared_records";
 
@@ -69,19 +71,35 @@ pub(crate) async fn find(
         let end = ends.get(&partition).copied();
         let mut upper = stored.iter().map(|it| it.next).chain(end).max().unwrap_or(0);
         // Other records may have the same timestamps. If one log has filled the table, its epochs are exact.
+        let mut exact = None;
         if let ([only], None, Some(topics)) = (stored.as_slice(), end, &context.topics) {
-            upper = topics.divergence(&key, &only.for_worker()).await?.unwrap_or(upper);
+            exact = topics.divergence(&key, &only.for_worker()).await?;
+            upper = exact.unwrap_or(upper);
         }
         let mut lower = log.start.min(upper);
-        for position in stored {
+        for position in &stored {
             if (lower..=upper.min(log.end)).contains(&position.next)
                 && source.has_position(partition, &position.for_worker()).await?
             {
                 lower = position.next;
             }
         }
-        let (end, mut damaged) = (upper.min(log.end), Vec::new());
-        let last = last_row(table, context, partition, lower..end, &mut damaged).await?;
+        // Only a built-in table knows the ends of its former logs.
+        let former_end = end.or(Some(0)).filter(|_| table.is_built_in && exact.is_none());
+        let (mut end, mut damaged) = (upper.min(log.end), Vec::new());
+        let last = loop {
+            damaged.clear();
+            let last =
+                last_row(table, context, &coverage.gaps, partition, lower..end, &mut damaged)
+                    .await?;
+            let Some(offset) = last.filter(|it| former_end.is_some_and(|end| end <= *it)) else {
+                break last;
+            };
+            match new_epoch_start(source, partition, offset, &stored).await? {
+                Some(start) if start <= offset => end = start,
+                _ => break last,
+            }
+        };
         if let Some((file, reason)) = damaged.first().filter(|_| !is_forced) {
             return Err(Error::transient(format_args!(
                 "the table's file {} cannot be read, because {reason}: restore it, or continue without it with \
@@ -117,16 +135,33 @@ pub(crate) async fn find(
     Ok(found)
 }
 
+/// Where the epoch of this record begins, if the only log that has given the table such offsets never had the record.
+async fn new_epoch_start(
+    source: &dyn TableSource,
+    partition: i32,
+    offset: i64,
+    stored: &[&Position],
+) -> Result<Option<i64>, Error> {
+    match Vec::from_iter(stored.iter().filter(|it| it.next > offset)).as_slice() {
+        [only] => source.new_epoch_start(partition, offset, &only.for_worker()).await,
+        _ => Ok(None),
+    }
+}
+
 /// The highest of these offsets whose record is in the table.
+///
+/// Two records may have the same offset and timestamp, so a match does not count if the table has another record at one
+/// of the offsets shortly before it.
 async fn last_row(
     table: &Table,
     context: &SinkContext,
+    gaps: &GapList,
     partition: i32,
     mut left: Range<i64>,
     damaged: &mut Vec<(File, String)>,
 ) -> Result<Option<i64>, Error> {
-    let mut step = STEP_MIN;
-    while !left.is_empty() {
+    let (mut step, mut last, mut confirmed, mut needed) = (STEP_MIN, None, 0, damaged.len());
+    while !left.is_empty() && (last.is_none() || confirmed < CONFIRMED_MIN) {
         let start = left.end.saturating_sub(step).max(left.start);
         let records = source(context)?.records(partition, start..left.end).await?;
         let wanted = BTreeSet::from_iter(records.iter().map(|it| (it.0, partition)));
@@ -135,15 +170,29 @@ async fn last_row(
             false => find_readable_rows(table, &wanted).await?,
         };
         damaged.extend(unreadable);
-        let is_row = |it: &&(i64, Option<i64>)| rows.contains(&row_id((it.0, partition), it.1));
-        if let Some((offset, _)) = records.iter().rfind(is_row) {
-            return Ok(Some(*offset));
+        // An earlier log may have a row in the place of a dead letter, or of a row that a damaged file has.
+        let has_other = |offset: i64| {
+            let place = (offset, partition);
+            rows.range((place, None)..).next().is_some_and(|it| it.0 == place)
+                && !gaps.iter().any(|it| it.partition == partition && it.contains(offset))
+                && !damaged.iter().any(|it| it.0.offsets.contains(&offset))
+        };
+        for &(offset, time_ms) in records.iter().rev() {
+            let is_row = rows.contains(&row_id((offset, partition), time_ms));
+            match last {
+                None if is_row => (last, confirmed, needed) = (Some(offset), 0, damaged.len()),
+                Some(_) if confirmed == CONFIRMED_MIN => break,
+                Some(_) if !is_row && has_other(offset) => last = None,
+                _ => confirmed += 1,
+            }
         }
         let before = context.progress.all().get(COMPARED).and_then(serde_json::Value::as_u64);
         context.progress.set(COMPARED, before.unwrap_or(0) + records.len() as u64);
         (left.end, step) = (start, (step * 4).min(STEP_MAX));
     }
-    Ok(None)
+    // The files that only the confirmation has read cannot have a later row.
+    damaged.truncate(if last.is_some() { needed } else { damaged.len() });
+    Ok(last)
 }
 
 /// The first of these offsets that the table has not passed. It has no row to compare with for any of them.

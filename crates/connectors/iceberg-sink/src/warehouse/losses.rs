@@ -70,10 +70,14 @@ impl Claim<'_> {
             return Ok(Noted::default());
         }
         let logs = source.logs().await?;
+        let mut unread = ByPartition::new();
         if is_foreign {
             lost = self.foreign_losses(owner, &positions, &logs).await?;
+        } else {
+            unread = self.unread(table, &lost, &logs).await?;
         }
-        let look = Look { writer, standing, positions: &positions, logs: &logs, lost: &lost };
+        let (positions, lost, unread) = (&positions, &lost, &unread);
+        let look = Look { writer, standing, positions, logs: &logs, lost, unread };
         let (mut own, mut is_outdated) = (look.notes(&notes, owner), false);
         let mut save = async |own: &[Note]| {
             if notes.replace(writer, own) && !self.asked.is_some_and(|it| it.is_plan) {
@@ -92,6 +96,28 @@ impl Claim<'_> {
             save(&own).await;
         }
         Ok(Noted { offsets: notes.offsets(writer), is_outdated })
+    }
+
+    /// A backup has its consumer group's offsets, up to which the table has its records.
+    async fn unread(
+        &self,
+        table: &Table,
+        lost: &ByPartition,
+        logs: &BTreeMap<i32, Range<i64>>,
+    ) -> Result<ByPartition, Error> {
+        let coverage = table.coverage(self.shared).unwrap_or_default();
+        let mut unread = ByPartition::new();
+        for (&partition, log) in logs.iter().filter(|it| it.1.start > 0 && lost.contains_key(it.0))
+        {
+            let committed = align::source(self.context)?.committed(partition).await?;
+            // The table already reports the records that had gone before the backup.
+            let is_reported = |next| {
+                let generation = coverage.generation_at(partition, next);
+                coverage.gaps.covers(partition, generation, next..log.start)
+            };
+            unread.extend(committed.filter(|it| !is_reported(*it)).map(|it| (partition, it)));
+        }
+        Ok(unread)
     }
 
     /// The losses of a cluster that has got the topic through a mirror or from tiered storage.

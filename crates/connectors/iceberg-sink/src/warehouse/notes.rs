@@ -138,6 +138,8 @@ pub(super) struct Look<'a> {
     pub logs: &'a BTreeMap<i32, Range<i64>>,
     /// The partitions that visibly lack their position. Each differs from the given offset on, or from an earlier one.
     pub lost: &'a ByPartition,
+    /// The consumer group's offsets in those of them that have removed records since. They may have been new ones.
+    pub unread: &'a ByPartition,
 }
 
 impl Look<'_> {
@@ -160,7 +162,10 @@ impl Look<'_> {
                     (*end, false)
                 }
                 // The loss is new, or the cluster was restored again from an older backup.
-                (_, lost) => (log.start.min(*lost?).min(position.next - 1), false),
+                (_, lost) => {
+                    let start = self.unread.get(&partition).unwrap_or(&log.start);
+                    (*start.min(lost?).min(&(position.next - 1)), false)
+                }
             };
             let (addresses, source, copies) =
                 (addresses.clone(), source.clone(), copies(self.writer));

@@ -369,6 +369,15 @@ async fn each_record_is_one_row_after_any_series_of_take_overs() {
 }
 
 #[tokio::test]
+async fn a_take_over_takes_no_equal_timestamp_for_the_end_of_the_common_records() {
+    // The new records at the offsets 600 and 899 have the timestamps of lost ones.
+    let (_lake, settings, _) = filled(0..900).await;
+    let new = |it| if it < 20 || it == 600 || it == 899 { it } else { it + 1000 };
+    let standby = Cluster::new("standby", "s", (0..900).map(new));
+    assert_eq!(standby.take_over(&settings, TakeOver::default()).await.offsets, [(0, 20)].into());
+}
+
+#[tokio::test]
 async fn a_task_completes_a_take_over_that_was_interrupted() {
     let (lake, settings, primary) = filled(0..3).await;
     let standby = Cluster::new("standby", "s", [0, 10, 11, 12]);
