@@ -129,13 +129,18 @@ impl Lake {
         producer.send(record).await.unwrap().await.unwrap();
     }
 
-    /// All records get the same event time.
-    async fn produce_on_one_day(&self, topic: &str, ids: Range<i32>) {
+    /// Each id adds `step_ms` to the event time.
+    async fn produce_events(&self, topic: &str, ids: Range<i64>, step_ms: i64) {
         let producer = Producer::new(ProducerConfig::new(self.broker.bootstrap())).unwrap();
         for id in ids {
             let value = json!({"id": id}).to_string();
             let record = Record::to(topic).value(&value);
-            producer.send(record.timestamp_ms(1_700_006_400_000)).await.unwrap().await.unwrap();
+            producer
+                .send(record.timestamp_ms(1_700_006_400_000 + id * step_ms))
+                .await
+                .unwrap()
+                .await
+                .unwrap();
         }
     }
 
@@ -292,21 +297,25 @@ async fn a_restore_leaves_a_gap_if_the_first_new_records_go_before_any_worker_lo
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_loses_no_new_record_that_has_the_timestamp_of_a_lost_one() {
     let lake = Lake::start().await;
-    // One new log ends before the table's offset, and one after it.
-    let topics = [("short", 5), ("long", 15)];
-    for (topic, _) in topics {
+    // The new records end before the table's offset, or after it. The last topic gets the lost events again.
+    let cases = [
+        ("short", 100..105, 0, 10, 25),
+        ("long", 100..115, 0, 10, 35),
+        ("resent", 10..19, 1, 19, 20),
+    ];
+    for (topic, ..) in &cases {
         lake.create(topic, "-c retention.ms=-1").await;
     }
     let lake = lake.back_up().await;
-    for (topic, _) in topics {
-        lake.produce_on_one_day(topic, 10..20).await;
+    for (topic, _, step_ms, ..) in &cases {
+        lake.produce_events(topic, 10..20, *step_ms).await;
         lake.await_rows(topic, 20).await;
     }
     let lake = lake.restore().await;
-    for (topic, count) in topics {
-        lake.produce_on_one_day(topic, 100..100 + count).await;
-        assert_eq!(lake.take_over(topic).await, 10, "{topic}");
-        lake.await_rows(topic, 20 + count as u64).await;
+    for (topic, ids, step_ms, next, rows) in cases {
+        lake.produce_events(topic, ids, step_ms).await;
+        assert_eq!(lake.take_over(topic).await, next, "{topic}");
+        lake.await_rows(topic, rows).await;
     }
 }
 

@@ -338,8 +338,7 @@ impl TableSource for Topic {
         if epoch < stored || self.verify(partition, &last).await? != Verdict::Diverged {
             return Ok(None);
         }
-        // Two logs differ from the start of an epoch on. A backup reuses the number, so an equal one is new unless a later
-        // epoch has begun before the position.
+        // A restored cluster reuses epochs. An equal epoch is shared only if it ended before the position.
         let has_ended = self.epoch_end(partition, epoch).await? < Some(last.next_offset())
             && self.epoch_end(partition, epoch.saturating_add(1)).await?.is_some();
         if epoch == stored && has_ended {

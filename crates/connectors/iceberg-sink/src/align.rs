@@ -4,23 +4,18 @@
 //! after the last record that has a row with its partition, offset and timestamp. A valid checkpoint bounds the search
 //! from below, and the highest offset that the table ever had bounds it from above.
 
+mod search;
+
 use crate::commit::{Commit, Positions};
-use crate::gaps::{self, Change, GapList};
-use crate::lookup::{File, find_readable_rows, row_id};
+use crate::gaps::{self, Change};
+use crate::lookup::File;
 use crate::offsets::{Offsets, Position};
 use crate::table::{Shared, Table};
 use headwater_connector::internal::TableSource;
 use headwater_connector::{Error, SinkContext, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
+use search::{Found, STEP_MAX, Search};
+use std::collections::BTreeMap;
 use std::ops::Range;
-
-/// The search goes back by so many offsets at first. Each further step is longer, up to the limit.
-const STEP_MIN: i64 = 256;
-const STEP_MAX: i64 = 1 << 17;
-/// A record that matches a row counts once so many records before it show no difference.
-const CONFIRMED_MIN: usize = 128;
-/// The fact that shows the search's progress.
-const COMPARED: &str = "compared_records";
 
 pub(crate) fn source(context: &SinkContext) -> Result<&dyn TableSource, Error> {
     context.table_source.as_deref().ok_or_else(|| Error::fatal("the table belongs to no topic"))
@@ -84,22 +79,11 @@ pub(crate) async fn find(
                 lower = position.next;
             }
         }
-        // Only a built-in table knows the ends of its former logs.
+        // Rows below this offset may come from a log that has no stored position. Only a built-in table knows it.
         let former_end = end.or(Some(0)).filter(|_| table.is_built_in && exact.is_none());
-        let (mut end, mut damaged) = (upper.min(log.end), Vec::new());
-        let last = loop {
-            damaged.clear();
-            let last =
-                last_row(table, context, &coverage.gaps, partition, lower..end, &mut damaged)
-                    .await?;
-            let Some(offset) = last.filter(|it| former_end.is_some_and(|end| end <= *it)) else {
-                break last;
-            };
-            match new_epoch_start(source, partition, offset, &stored).await? {
-                Some(start) if start <= offset => end = start,
-                _ => break last,
-            }
-        };
+        let search = Search { table, context, gaps: &coverage.gaps, partition };
+        let Found { last, end, damaged } =
+            search.run(lower..upper.min(log.end), &stored, former_end).await?;
         if let Some((file, reason)) = damaged.first().filter(|_| !is_forced) {
             return Err(Error::transient(format_args!(
                 "the table's file {} cannot be read, because {reason}: restore it, or continue without it with \
@@ -133,66 +117,6 @@ pub(crate) async fn find(
         }
     }
     Ok(found)
-}
-
-/// Where the epoch of this record begins, if the only log that has given the table such offsets never had the record.
-async fn new_epoch_start(
-    source: &dyn TableSource,
-    partition: i32,
-    offset: i64,
-    stored: &[&Position],
-) -> Result<Option<i64>, Error> {
-    match Vec::from_iter(stored.iter().filter(|it| it.next > offset)).as_slice() {
-        [only] => source.new_epoch_start(partition, offset, &only.for_worker()).await,
-        _ => Ok(None),
-    }
-}
-
-/// The highest of these offsets whose record is in the table.
-///
-/// Two records may have the same offset and timestamp, so a match does not count if the table has another record at one
-/// of the offsets shortly before it.
-async fn last_row(
-    table: &Table,
-    context: &SinkContext,
-    gaps: &GapList,
-    partition: i32,
-    mut left: Range<i64>,
-    damaged: &mut Vec<(File, String)>,
-) -> Result<Option<i64>, Error> {
-    let (mut step, mut last, mut confirmed, mut needed) = (STEP_MIN, None, 0, damaged.len());
-    while !left.is_empty() && (last.is_none() || confirmed < CONFIRMED_MIN) {
-        let start = left.end.saturating_sub(step).max(left.start);
-        let records = source(context)?.records(partition, start..left.end).await?;
-        let wanted = BTreeSet::from_iter(records.iter().map(|it| (it.0, partition)));
-        let (rows, unreadable) = match wanted.is_empty() {
-            true => Default::default(),
-            false => find_readable_rows(table, &wanted).await?,
-        };
-        damaged.extend(unreadable);
-        // An earlier log may have a row in the place of a dead letter, or of a row that a damaged file has.
-        let has_other = |offset: i64| {
-            let place = (offset, partition);
-            rows.range((place, None)..).next().is_some_and(|it| it.0 == place)
-                && !gaps.iter().any(|it| it.partition == partition && it.contains(offset))
-                && !damaged.iter().any(|it| it.0.offsets.contains(&offset))
-        };
-        for &(offset, time_ms) in records.iter().rev() {
-            let is_row = rows.contains(&row_id((offset, partition), time_ms));
-            match last {
-                None if is_row => (last, confirmed, needed) = (Some(offset), 0, damaged.len()),
-                Some(_) if confirmed == CONFIRMED_MIN => break,
-                Some(_) if !is_row && has_other(offset) => last = None,
-                _ => confirmed += 1,
-            }
-        }
-        let before = context.progress.all().get(COMPARED).and_then(serde_json::Value::as_u64);
-        context.progress.set(COMPARED, before.unwrap_or(0) + records.len() as u64);
-        (left.end, step) = (start, (step * 4).min(STEP_MAX));
-    }
-    // The files that only the confirmation has read cannot have a later row.
-    damaged.truncate(if last.is_some() { needed } else { damaged.len() });
-    Ok(last)
 }
 
 /// The first of these offsets that the table has not passed. It has no row to compare with for any of them.

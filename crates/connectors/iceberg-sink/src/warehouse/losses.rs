@@ -74,7 +74,9 @@ impl Claim<'_> {
         if is_foreign {
             lost = self.foreign_losses(owner, &positions, &logs).await?;
         } else {
-            unread = self.unread(table, &lost, &logs).await?;
+            let (noted, mut new) = (notes.offsets(writer), lost.clone());
+            new.retain(|partition, from| noted.get(partition).is_none_or(|it| *from < *it));
+            unread = self.unread(table, &new, &logs).await?;
         }
         let (positions, lost, unread) = (&positions, &lost, &unread);
         let look = Look { writer, standing, positions, logs: &logs, lost, unread };
@@ -98,7 +100,7 @@ impl Claim<'_> {
         Ok(Noted { offsets: notes.offsets(writer), is_outdated })
     }
 
-    /// A backup has its consumer group's offsets, up to which the table has its records.
+    /// The group's offsets that retention has passed. The removed records may have been written after the restore.
     async fn unread(
         &self,
         table: &Table,

@@ -138,7 +138,7 @@ pub(super) struct Look<'a> {
     pub logs: &'a BTreeMap<i32, Range<i64>>,
     /// The partitions that visibly lack their position. Each differs from the given offset on, or from an earlier one.
     pub lost: &'a ByPartition,
-    /// The consumer group's offsets in those of them that have removed records since. They may have been new ones.
+    /// The consumer group's offset in those partitions, where retention has passed it.
     pub unread: &'a ByPartition,
 }
 
