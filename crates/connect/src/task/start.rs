@@ -223,10 +223,8 @@ impl Facts {
         match group.mark {
             None => (group.next != own.next).then_some(Reset),
             Some(mark) if mark.generation <= own.generation => None,
-            // A take-over's position has no time. If two tasks complete it at once, the group may have the other's mark.
-            Some(mark) if mark.cause == Continued => {
-                (own.time_ms != 0 || mark.taken != own.next).then_some(Reset)
-            }
+            // If two tasks take a table over at once, the group may have the mark of the one that has failed.
+            Some(mark) if mark.cause == Continued => (!self.stores_gaps).then_some(Reset),
             Some(mark) => Some(mark.cause),
         }
     }
@@ -340,11 +338,18 @@ mod tests {
     }
 
     #[test]
+    fn a_table_takes_the_mark_of_a_failed_take_over_for_no_reset() {
+        for (cause, next, expected) in [(Continued, 20, 50), (Continued, 60, 50), (Reset, 20, 20)] {
+            let group = marked(next, |it| (it.generation, it.cause) = (6, cause));
+            let facts = Facts { stores_gaps: true, ..facts(at(50), group) };
+            assert_eq!(outcome(facts), (expected, cause));
+        }
+    }
+
+    #[test]
     fn each_pair_of_offsets_has_its_start() {
         let other_topic = |it: &mut Mark| it.scope.topic = Uuid([2; 16]);
         let old_release = plain(50).map(|it| Stored { is_of_other_topic: true, ..it });
-        let taken_over = marked(50, |it| it.time_ms = 0);
-        let repeated = |next, taken| marked(next, |it| (it.generation, it.taken) = (6, taken));
         let cases = [
             ("a first start", None, None, 100, Continued),
             ("Java's offset", None, plain(20), 20, Continued),
@@ -358,9 +363,6 @@ mod tests {
             ("a reset past a record", at(50), plain(51), 51, Reset),
             ("a reset to the same place", at(50), plain(50), 50, Continued),
             ("a crash after a reset", at(50), marked(20, |it| it.generation = 6), 20, Reset),
-            ("two take-overs at once", taken_over, repeated(50, 50), 50, Continued),
-            ("skipped records after those", taken_over, repeated(60, 50), 50, Continued),
-            ("a take-over at another offset", taken_over, repeated(20, 20), 20, Reset),
             ("a restored group", at(50), marked(20, |it| it.generation = 4), 50, Continued),
             ("another group", marked(50, |it| it.scope.group = 2), None, 100, Reset),
             ("another cluster", marked(50, |it| it.scope.cluster = 2), plain(20), 20, OtherCluster),
