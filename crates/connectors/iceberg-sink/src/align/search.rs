@@ -43,8 +43,6 @@ struct Series {
     first: i64,
     last: i64,
     timestamps: BTreeSet<Option<i64>>,
-    /// The number of damaged files that the search had met at `last`.
-    damaged: usize,
 }
 
 impl Series {
@@ -58,7 +56,7 @@ impl Series {
 }
 
 impl Search<'_> {
-    /// Epochs count only from `former_end` on, and only where one of the `stored` positions has passed.
+    /// Epochs count only from `former_end` on, and only where exactly one of the `stored` positions has passed.
     pub async fn run(
         &self,
         Range { start, mut end }: Range<i64>,
@@ -82,7 +80,7 @@ impl Search<'_> {
                 end = new;
                 continue;
             }
-            damaged.truncate(series.damaged);
+            damaged.retain(|it| *it.0.offsets.end() > series.last);
             return Ok(Found { last: Some(series.last), end, damaged });
         }
     }
@@ -95,7 +93,8 @@ impl Search<'_> {
         let Self { table, context, gaps, partition } = *self;
         let (mut step, mut series) = (STEP_MIN, None::<Series>);
         while !left.is_empty() && series.as_ref().is_none_or(|it| it.needs(left.end - 1)) {
-            let start = left.end.saturating_sub(step).max(left.start);
+            let lowest = series.as_ref().map_or(0, |it| it.last - CONFIRMING_MAX);
+            let start = left.end.saturating_sub(step).max(left.start).max(lowest);
             let records = source(context)?.records(partition, start..left.end).await?;
             let wanted = BTreeSet::from_iter(records.iter().map(|it| (it.0, partition)));
             let (rows, unreadable) = match wanted.is_empty() {
@@ -114,8 +113,7 @@ impl Search<'_> {
                 if series.as_ref().is_some_and(|it| !it.needs(offset)) {
                     return Ok(series);
                 } else if rows.contains(&row_id((offset, partition), time_ms)) {
-                    let (timestamps, damaged) = (BTreeSet::new(), damaged.len());
-                    let new = Series { first: offset, last: offset, timestamps, damaged };
+                    let new = Series { first: offset, last: offset, timestamps: BTreeSet::new() };
                     let series = series.get_or_insert(new);
                     series.first = offset;
                     series.timestamps.insert(time_ms);

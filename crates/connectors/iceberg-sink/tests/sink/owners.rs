@@ -378,6 +378,17 @@ async fn a_take_over_takes_no_equal_timestamp_for_the_end_of_the_common_records(
 }
 
 #[tokio::test]
+async fn a_take_over_needs_no_file_before_the_last_common_record() {
+    let (lake, settings, mut primary) = filled(0..3).await;
+    let first = files(&lake.path().join("db/t/data"));
+    primary.log.extend(3..6);
+    primary.run(&settings).await.unwrap();
+    first.keys().for_each(|it| std::fs::remove_file(it).unwrap());
+    let standby = Cluster::new("standby", "s", [0, 1, 2, 3, 4, 10]);
+    assert_eq!(standby.take_over(&settings, TakeOver::default()).await.offsets, [(0, 5)].into());
+}
+
+#[tokio::test]
 async fn a_task_completes_a_take_over_that_was_interrupted() {
     let (lake, settings, primary) = filled(0..3).await;
     let standby = Cluster::new("standby", "s", [0, 10, 11, 12]);
