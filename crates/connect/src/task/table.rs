@@ -339,9 +339,10 @@ impl TableSource for Topic {
             return Ok(None);
         }
         // A restored cluster reuses epochs. An equal epoch is shared only if it ended before the position.
-        let has_ended = self.epoch_end(partition, epoch).await? < Some(last.next_offset())
-            && self.epoch_end(partition, epoch.saturating_add(1)).await?.is_some();
-        if epoch == stored && has_ended {
+        if epoch == stored
+            && self.epoch_end(partition, epoch).await? < Some(last.next_offset())
+            && self.epoch_end(partition, epoch.saturating_add(1)).await?.is_some()
+        {
             return Ok(None);
         }
         self.epoch_end(partition, epoch - 1).await
