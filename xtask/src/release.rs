@@ -36,7 +36,7 @@ const PARTS: &[(&str, &str)] = &[
     ("clients", "xtask/interop/install && cargo xtask interop"),
     (
         "console-on-kafka",
-        "xtask/interop/install && cargo build --locked && npm test --prefix crates/console/web -- --project kafka",
+        "xtask/interop/install && cargo build --locked && npm test --prefix crates/services/console/web -- --project kafka",
     ),
     ("docs", "RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps --all-features --locked"),
     ("features", "cargo xtask features --each"),

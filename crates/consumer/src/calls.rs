@@ -2,10 +2,10 @@
 //! simulation send the core's requests through here.
 
 use crate::core::{Call, Farewell, GroupCall, GroupResponse, Outcome, SIDE_HEARTBEAT};
+use crate::membership::calls::{self as classic, forget_if_moved};
+use crate::membership::core::Call as ClassicCall;
 use headwater_client::calls::{Brokers, Link, connection, connection_to, refresh, run};
 use headwater_client::core::{CallError, Destination, Route, SendError, Unsupported, VersionRange};
-use headwater_membership::calls::{self as classic, forget_if_moved};
-use headwater_membership::core::Call as ClassicCall;
 use headwater_protocol::extension::group::{
     ask_for_session_timeout, session_timeout_ms, set_session_timeout,
 };

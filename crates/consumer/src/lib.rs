@@ -19,6 +19,7 @@
 pub mod calls;
 mod compat;
 pub mod core;
+mod membership;
 #[cfg(feature = "net")]
 mod net;
 mod share_calls;
@@ -27,6 +28,11 @@ mod share_calls;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::core::session::{FetchParams, Session, SessionRequest};
+
+    /// Membership in a group of any protocol type, for Streams, the registry and Connect.
+    pub mod membership {
+        pub use crate::membership::*;
+    }
 
     /// The share consumer's state machine, which uses no I/O or clock, and `execute`, which sends its requests.
     pub mod share {

@@ -5,9 +5,9 @@
 #![no_main]
 #![allow(dead_code, reason = "the libraries use the rest")]
 
-#[path = "../../../crates/transforms/src/java/calendar.rs"]
+#[path = "../../../crates/connectors/transforms/src/java/calendar.rs"]
 mod calendar;
-#[path = "../../../crates/transforms/src/java/date_format.rs"]
+#[path = "../../../crates/connectors/transforms/src/java/date_format.rs"]
 mod date_format;
 
 // SQL's patterns take `DAY_MS` from a module of this name.
@@ -35,7 +35,7 @@ fn check_connect(pattern: &str, text: &str, millis: i64) -> Result<(), String> {
     Ok(())
 }
 
-#[path = "../../../crates/sql/expr/src/scalar"]
+#[path = "../../../crates/services/sql/expr/src/scalar"]
 mod scalar {
     mod pattern;
 

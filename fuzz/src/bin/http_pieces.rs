@@ -2,7 +2,7 @@
 
 #![no_main]
 
-#[path = "../../../crates/http/src/scan.rs"]
+#[path = "../../../crates/service-common/http/src/scan.rs"]
 mod scan;
 
 use serde_json::{Deserializer, Value};

@@ -9,7 +9,7 @@
 )]
 
 #[allow(dead_code, reason = "the other target uses the rest")]
-#[path = "../../../crates/formats/tests/formats/garbage.rs"]
+#[path = "../../../crates/common/formats/tests/formats/garbage.rs"]
 mod garbage;
 
 libfuzzer_sys::fuzz_target!(|input: (u8, &str)| {

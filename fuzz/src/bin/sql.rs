@@ -2,7 +2,7 @@
 
 #![no_main]
 
-#[path = "../../../crates/sql/syntax/tests/syntax/garbage.rs"]
+#[path = "../../../crates/services/sql/syntax/tests/syntax/garbage.rs"]
 mod garbage;
 
 libfuzzer_sys::fuzz_target!(|text: &str| {

@@ -20,8 +20,8 @@ struct Target {
 }
 
 const TARGETS: [Target; 3] = [
-    Target { schema: "command", krate: "metadata", services: false },
-    Target { schema: "metadata", krate: "metadata", services: false },
+    Target { schema: "command", krate: "controller/metadata", services: false },
+    Target { schema: "metadata", krate: "controller/metadata", services: false },
     Target { schema: "controller", krate: "controller", services: true },
 ];
 

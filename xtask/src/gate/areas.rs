@@ -230,7 +230,7 @@ fn other_clients() -> Result<Checks> {
     instructions.current_dir(&root);
     let mut browser = Command::new("npm");
     browser.args(["test", "--silent", "--", "--project", "headwater"]);
-    browser.current_dir(root.join("crates/console/web"));
+    browser.current_dir(root.join("crates/services/console/web"));
     browser.env("PLATFORM", built.join("debug/headwater-platform"));
     browser.env("CLI", built.join("debug/headwater"));
     Ok(vec![

@@ -1,315 +1,29 @@
-//! Who may know whom. The arrows are the house's plan; a new one is its own commit with its
-//! reason, and a line here.
+//! Checks that dependencies point down the floors of the architecture page, and that they break none of a few bans.
 
 use super::Finding;
-use super::packages::{Kind, Package};
+use super::packages::{Dependency, Kind, Package};
 
-/// Each crate and the crates of ours that it may depend on. What a test needs is not asked about.
-const EDGES: &[(&str, &[&str])] = &[
-    ("headwater-types", &[]),
-    ("headwater-history", &["types"]),
-    (
-        "headwater-simulation",
-        &[
-            "client",
-            "consumer",
-            "controller",
-            "history",
-            "log",
-            "metadata",
-            "node",
-            "producer",
-            "protocol",
-            "security",
-            "transaction",
-            "types",
-        ],
-    ),
-    ("headwater-protocol", &["types"]),
-    ("headwater-security", &["types"]),
-    ("headwater-settings", &["types"]),
-    ("headwater-log", &["protocol", "types"]),
-    ("headwater-metadata", &["protocol", "security", "settings", "types"]),
-    ("headwater-balancer", &["types"]),
-    ("headwater-replication", &["protocol", "types"]),
-    ("headwater-tier", &["protocol", "types"]),
-    ("headwater-tier-cloud", &["tier"]),
-    ("headwater-coordinator", &["protocol", "types"]),
-    ("headwater-group", &["coordinator", "protocol", "types"]),
-    ("headwater-share", &["coordinator", "protocol", "types"]),
-    ("headwater-transaction", &["coordinator", "protocol", "types"]),
-    ("headwater-client", &["protocol", "security", "types"]),
-    ("headwater-membership", &["client", "protocol", "types"]),
-    ("headwater-consumer", &["client", "membership", "protocol", "types"]),
-    ("headwater-producer", &["client", "protocol", "types"]),
-    ("headwater-exactly-once", &["consumer", "producer"]),
-    ("headwater-streams", &["client", "consumer", "http", "membership", "producer", "types"]),
-    ("headwater-controller", &["client", "log", "metadata", "protocol", "security", "types"]),
-    (
-        "headwater-node",
-        &[
-            "balancer",
-            "client",
-            "coordinator",
-            "group",
-            "log",
-            "metadata",
-            "protocol",
-            "replication",
-            "security",
-            "share",
-            "tier",
-            "transaction",
-            "types",
-        ],
-    ),
-    ("headwater-tiering", &["client", "log", "metadata", "node", "protocol", "tier", "types"]),
-    (
-        "headwater-mirror",
-        &["client", "consumer", "log", "metadata", "node", "protocol", "security", "types"],
-    ),
-    (
-        "headwater-broker",
-        &[
-            "client",
-            "controller",
-            "log",
-            "metadata",
-            "mirror",
-            "node",
-            "protocol",
-            "replication",
-            "security",
-            "tier",
-            "tiering",
-            "types",
-        ],
-    ),
-    // Only its tests use the others.
-    ("headwater-released", &[]),
-    ("headwater-client-tests", &["broker", "client", "consumer", "producer", "protocol"]),
-    ("headwater-launch", &["broker", "metadata", "tier-cloud"]),
-    ("headwater-test-cluster", &["broker", "node", "protocol", "registry", "service", "types"]),
-    ("headwater-server", &["broker", "launch", "service"]),
-    ("headwater-service", &[]),
-    (
-        "headwater-operations",
-        &["balancer", "client", "consumer", "metadata", "protocol", "security", "tier", "types"],
-    ),
-    (
-        "headwater-offline",
-        &["client", "controller", "log", "metadata", "protocol", "security", "types"],
-    ),
-    ("headwater-schemas", &["types"]),
-    ("headwater-formats", &["schemas", "types"]),
-    ("headwater-state-topic", &["client", "consumer", "producer", "types"]),
-    ("headwater-http", &["client", "security", "settings"]),
-    // Only its feature `testing` uses the broker.
-    (
-        "headwater-registry",
-        &[
-            "broker",
-            "client",
-            "consumer",
-            "http",
-            "membership",
-            "schemas",
-            "settings",
-            "state-topic",
-        ],
-    ),
-    ("headwater-registry-client", &["client", "formats", "schemas", "settings", "types"]),
-    (
-        "headwater-parts",
-        &[
-            "broker",
-            "client",
-            "connect",
-            "console",
-            "http",
-            "iceberg-sink",
-            "jdbc-sink",
-            "jdbc-source",
-            "launch",
-            "mongodb-sink",
-            "mongodb-source",
-            "mysql-source",
-            "operations",
-            "postgres-source",
-            "registry",
-            "rest",
-            "s3-sink",
-            "search-sink",
-            "security",
-            "service",
-            "settings",
-            "sql",
-            "sql-test",
-            "test-cluster",
-            "types",
-        ],
-    ),
-    ("headwater-connector", &["formats", "settings", "types"]),
-    ("headwater-transforms", &["connector"]),
-    (
-        "headwater-connect",
-        &[
-            "client",
-            "connector",
-            "consumer",
-            "formats",
-            "http",
-            "membership",
-            "operations",
-            "producer",
-            "registry-client",
-            "security",
-            "settings",
-            "state-topic",
-            "transforms",
-            "types",
-        ],
-    ),
-    ("headwater-postgres", &["connector", "security"]),
-    ("headwater-debezium", &["connector", "formats"]),
-    ("headwater-postgres-source", &["connector", "debezium", "formats", "postgres"]),
-    ("headwater-mysql", &["connector", "security"]),
-    ("headwater-mysql-source", &["connector", "debezium", "formats", "mysql", "security"]),
-    ("headwater-mongodb", &["connector", "formats"]),
-    ("headwater-mongodb-source", &["connector", "debezium", "formats", "mongodb", "security"]),
-    ("headwater-mongodb-sink", &["connector", "formats", "mongodb"]),
-    ("headwater-jdbc", &["connector", "mysql", "postgres"]),
-    ("headwater-jdbc-source", &["client", "connector", "formats", "jdbc", "mysql", "postgres"]),
-    ("headwater-jdbc-sink", &["connector", "formats", "jdbc", "mysql", "postgres"]),
-    ("headwater-s3-sink", &["client", "connector", "formats", "schemas"]),
-    ("headwater-iceberg-sink", &["client", "connector", "formats", "s3-sink", "types"]),
-    ("headwater-postgres-sink", &["connector", "jdbc-sink"]),
-    ("headwater-search-sink", &["client", "connector", "formats"]),
-    ("headwater-sql-syntax", &[]),
-    ("headwater-sql-expr", &["formats", "sql-syntax"]),
-    ("headwater-sql-formats", &["formats", "schemas", "sql-syntax"]),
-    ("headwater-sql-plan", &["formats", "sql-expr", "sql-formats", "sql-syntax", "streams"]),
-    (
-        "headwater-sql-query",
-        &["formats", "sql-expr", "sql-formats", "sql-plan", "sql-syntax", "streams"],
-    ),
-    (
-        "headwater-sql-test",
-        &[
-            "formats",
-            "schemas",
-            "sql-expr",
-            "sql-formats",
-            "sql-plan",
-            "sql-query",
-            "sql-syntax",
-            "streams",
-        ],
-    ),
-    (
-        "headwater-sql",
-        &[
-            "client",
-            "consumer",
-            "formats",
-            "http",
-            "producer",
-            "registry-client",
-            "settings",
-            "sql-expr",
-            "sql-formats",
-            "sql-plan",
-            "sql-query",
-            "sql-syntax",
-            "state-topic",
-            "streams",
-            "types",
-        ],
-    ),
-    ("headwater-sql-shell", &["client", "sql-syntax"]),
-    (
-        "headwater-rest",
-        &["client", "consumer", "http", "operations", "producer", "registry-client", "settings"],
-    ),
-    (
-        "headwater-console",
-        &[
-            "client",
-            "consumer",
-            "formats",
-            "http",
-            "operations",
-            "producer",
-            "protocol",
-            "registry-client",
-            "schemas",
-            "security",
-            "settings",
-            "sql-expr",
-            "sql-syntax",
-            "types",
-        ],
-    ),
-    ("headwater-platform", &["parts"]),
-    ("headwater-cli", &["commands"]),
-    (
-        "headwater-commands",
-        &[
-            "client",
-            "connector",
-            "consumer",
-            "controller",
-            "log",
-            "metadata",
-            "offline",
-            "operations",
-            "producer",
-            "protocol",
-            "registry-client",
-            "security",
-            "service",
-            "sql-shell",
-            "types",
-        ],
-    ),
-    (
-        "headwater-benches",
-        &[
-            "broker",
-            "client",
-            "consumer",
-            "log",
-            "metadata",
-            "node",
-            "protocol",
-            "replication",
-            "security",
-            "types",
-        ],
-    ),
-    (
-        "headwater-fuzz",
-        &[
-            "client",
-            "connector",
-            "controller",
-            "debezium",
-            "formats",
-            "log",
-            "metadata",
-            "protocol",
-            "schemas",
-            "security",
-            "sql-syntax",
-            "streams",
-            "types",
-        ],
-    ),
-    // It judges what other people's clients were told by a real broker.
-    ("headwater-chaos", &["harness", "history", "types"]),
-    ("headwater-broker-bench", &["harness", "types"]),
-    ("xtask", &["harness"]),
+/// The folders of `crates/`, from the lowest floor to the highest. All packages outside `crates/` stand above them.
+const FLOORS: [&[&str]; 9] = [
+    &["common", "protobuf-build"],
+    &["protocol", "replication"],
+    &["client", "group", "log"],
+    &["connectors", "consumer", "controller", "producer", "registry-client"],
+    &["broker", "exactly-once", "service-common"],
+    &["simulation", "streams"],
+    &["services"],
+    &["programs"],
+    &["tests"],
 ];
+
+/// The folders that hold the broker's state.
+const SERVER: [&str; 4] = ["broker", "controller", "group", "replication"];
+
+/// The folders whose crates are ordinary Kafka clients. Only a feature for tests may give them a part of the [`SERVER`].
+const CLIENTS: [&str; 5] = ["connectors", "exactly-once", "service-common", "services", "streams"];
+
+/// It plans the moves of a drain for `headwater-operations`, and holds no state.
+const PLANNER: &str = "headwater-balancer";
 
 /// Crates whose time, chance and wakefulness come from outside: what they list in `Cargo.toml`
 /// cannot bring any of the three.
@@ -334,11 +48,10 @@ const PURE: [&str; 17] = [
 ];
 
 /// Crates with a core and a shell: the shell's needs sit behind a feature.
-const FEATURED: [&str; 7] = [
+const FEATURED: [&str; 6] = [
     "headwater-client",
     "headwater-consumer",
     "headwater-controller",
-    "headwater-membership",
     "headwater-producer",
     "headwater-simulation",
     "headwater-streams",
@@ -368,28 +81,23 @@ const IMPURE: [&str; 17] = [
     "tonic",
 ];
 
-/// Findings about what one package of ours depends on.
-pub fn check(package: &Package) -> Vec<Finding> {
+/// Findings about what one package of ours depends on. Tests may use any crate.
+pub fn check(package: &Package, own: &[Package]) -> Vec<Finding> {
     let mut findings = Vec::new();
     // It has no code, and its dependencies only choose features.
     if package.name == "headwater-demo-features" {
         return findings;
     }
     let place = format!("{}/Cargo.toml", package.folder);
-    let allowed = EDGES.iter().find(|(name, _)| *name == package.name).map(|(_, allowed)| *allowed);
+    if floor(package).is_none() {
+        findings.push(Finding::new(&place, "its folder has no floor: move it into a family"));
+    }
     for dependency in package.dependencies.iter().filter(|one| one.kind == Kind::Normal) {
-        if let Some(short) = dependency.name.strip_prefix("headwater-") {
-            match allowed {
-                None => findings.push(Finding::new(
-                    &place,
-                    format!("`{}` has no place in the layering table", package.name),
-                )),
-                Some(allowed) if !allowed.contains(&short) => findings.push(Finding::new(
-                    &place,
-                    format!("`{}` may not know `{}`", package.name, dependency.name),
-                )),
-                Some(_) => {}
-            }
+        if let Some(used) = own.iter().find(|it| it.name == dependency.name)
+            && let Some(reason) = ban(package, dependency, used)
+        {
+            let message = format!("`{}` may not use `{}`: {reason}", package.name, used.name);
+            findings.push(Finding::new(&place, message));
         }
         if WITHOUT_TERMINAL.contains(&package.name.as_str())
             && TERMINAL.contains(&dependency.name.as_str())
@@ -416,30 +124,89 @@ pub fn check(package: &Package) -> Vec<Finding> {
     findings
 }
 
+/// The reason why `package` may not depend on `used`.
+fn ban(package: &Package, dependency: &Dependency, used: &Package) -> Option<&'static str> {
+    let (from, to) = (top_folder(package)?, top_folder(used).unwrap_or_default());
+    if from != to && floor(used) >= floor(package) {
+        return Some("a folder uses only lower floors");
+    }
+    let is_for_tests = dependency.optional && package.features.iter().any(|it| it == "testing");
+    if CLIENTS.contains(&from) && SERVER.contains(&to) && used.name != PLANNER && !is_for_tests {
+        return Some("a client uses the broker only behind the feature `testing`");
+    }
+    None
+}
+
+/// The entry of `crates/` that holds the package.
+fn top_folder(package: &Package) -> Option<&str> {
+    package.folder.strip_prefix("crates/")?.split('/').next()
+}
+
+fn floor(package: &Package) -> Option<usize> {
+    match top_folder(package) {
+        Some(folder) => FLOORS.iter().position(|floor| floor.contains(&folder)),
+        None => Some(FLOORS.len()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::packages::Dependency;
     use super::super::sample_package;
     use super::*;
 
+    fn own() -> Vec<Package> {
+        let folders = [
+            "crates/broker",
+            "crates/broker/node",
+            "crates/client",
+            "crates/controller/metadata",
+            "crates/log",
+            "crates/programs/commands",
+            "crates/service-common/operations",
+            "crates/services/registry",
+            "crates/services/rest",
+            "crates/unknown",
+            "bins/cli",
+        ];
+        let name = |folder: &str| format!("headwater-{}", folder.rsplit('/').next().unwrap());
+        let mut own = folders.map(|folder| sample_package(&name(folder), folder));
+        own[7].features.push("testing".to_owned());
+        own.into()
+    }
+
     fn with(name: &str, kind: Kind, optional: bool, dependency: &str) -> Vec<Finding> {
-        let mut package = sample_package(name, "crates/x");
+        let mut package = own().into_iter().find(|it| it.name == name).unwrap();
         package.dependencies.push(Dependency {
             name: dependency.to_owned(),
             kind,
             optional,
             is_packaged: true,
         });
-        check(&package)
+        check(&package, &own())
     }
 
     #[test]
-    fn arrows_point_one_way() {
+    fn a_folder_uses_only_itself_and_lower_floors() {
         assert_eq!(with("headwater-node", Kind::Normal, false, "headwater-log"), []);
-        let findings = with("headwater-log", Kind::Normal, false, "headwater-node");
-        assert_eq!(findings.len(), 1);
-        assert!(findings[0].message.contains("may not know `headwater-node`"));
+        assert_eq!(with("headwater-broker", Kind::Normal, false, "headwater-node"), []);
+        assert_eq!(with("headwater-cli", Kind::Normal, false, "headwater-commands"), []);
+        for used in ["headwater-node", "headwater-client", "headwater-cli"] {
+            let findings = with("headwater-log", Kind::Normal, false, used);
+            assert_eq!(findings.len(), 1);
+            assert!(findings[0].message.contains(&format!("may not use `{used}`")));
+        }
         assert_eq!(with("headwater-log", Kind::Development, false, "headwater-node"), []);
+    }
+
+    #[test]
+    fn a_service_uses_the_broker_only_for_tests() {
+        assert_eq!(with("headwater-registry", Kind::Normal, true, "headwater-broker"), []);
+        assert_eq!(with("headwater-registry", Kind::Normal, false, "headwater-broker").len(), 1);
+        assert_eq!(with("headwater-rest", Kind::Normal, true, "headwater-node").len(), 1);
+        assert_eq!(
+            with("headwater-operations", Kind::Normal, false, "headwater-metadata").len(),
+            1
+        );
     }
 
     #[test]
@@ -449,9 +216,9 @@ mod tests {
     }
 
     #[test]
-    fn a_new_crate_needs_its_line_in_the_table() {
-        let findings = with("headwater-unknown", Kind::Normal, false, "headwater-types");
-        assert!(findings[0].message.contains("no place in the layering table"));
+    fn a_new_folder_needs_a_floor() {
+        let findings = with("headwater-unknown", Kind::Normal, false, "bytes");
+        assert!(findings[0].message.contains("has no floor"));
     }
 
     #[test]

@@ -63,7 +63,7 @@ pub fn run() -> Result<()> {
     };
     let mut texts: links::Files = listed(&root, "*")?.into_iter().map(with_text).collect();
     for package in &own {
-        findings.extend(layering::check(package));
+        findings.extend(layering::check(package, &own));
         findings.extend(manifest::check(package, &texts));
         findings.extend(publishing::check(package, &own, &texts));
         findings.extend(targets::check(package, &texts));

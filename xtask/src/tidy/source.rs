@@ -10,20 +10,21 @@ use super::Finding;
 const LINES_MAX: usize = 800;
 
 /// Folders whose code gets its time, threads and peers from outside.
-const CORES: [&str; 21] = [
-    "crates/types/src/",
-    "crates/history/src/",
+const CORES: [&str; 22] = [
+    "crates/common/types/src/",
+    "crates/simulation/history/src/",
     "crates/protocol/src/",
     "crates/log/src/",
-    "crates/metadata/src/",
+    "crates/controller/metadata/src/",
     "crates/replication/src/",
-    "crates/coordinator/src/",
+    "crates/group/runtime/src/",
     "crates/group/src/",
-    "crates/share/src/",
-    "crates/transaction/src/",
-    "crates/node/src/",
+    "crates/broker/share/src/",
+    "crates/broker/transaction/src/",
+    "crates/broker/node/src/",
     "crates/client/src/core/",
     "crates/consumer/src/core/",
+    "crates/consumer/src/membership/core/",
     "crates/controller/src/core/",
     "crates/producer/src/core/",
     "crates/simulation/src/",
@@ -216,9 +217,9 @@ mod tests {
         assert_eq!(findings("crates/client/src/net/mod.rs", line), none());
         let found = findings("crates/client/src/core/retry.rs", line);
         assert!(found[0].starts_with("crates/client/src/core/retry.rs:2: `Instant::now`"));
-        assert_eq!(findings("crates/node/src/a.rs", "// Instant::now\n"), none());
+        assert_eq!(findings("crates/broker/node/src/a.rs", "// Instant::now\n"), none());
         let in_tests = format!("#[cfg(test)]\nmod tests {{\n{line}}}\n");
-        assert_eq!(findings("crates/node/src/a.rs", &in_tests), none());
+        assert_eq!(findings("crates/broker/node/src/a.rs", &in_tests), none());
     }
 
     #[test]
@@ -226,8 +227,8 @@ mod tests {
         let line = "std::thread::spawn(work);\n";
         assert_eq!(findings("crates/log/src/disk/real.rs", line), none());
         assert_eq!(findings("crates/log/src/log.rs", line).len(), 1);
-        assert_eq!(findings("crates/node/src/a.rs", "use std::net::TcpStream;\n").len(), 1);
-        assert_eq!(findings("crates/node/src/a.rs", "use std::net::SocketAddr;\n"), none());
+        assert_eq!(findings("crates/broker/node/src/a.rs", "use std::net::TcpStream;\n").len(), 1);
+        assert_eq!(findings("crates/broker/node/src/a.rs", "use std::net::SocketAddr;\n"), none());
     }
 
     #[test]

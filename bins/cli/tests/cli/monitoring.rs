@@ -34,8 +34,15 @@ The command finds the services by their default topic names, and by Connect's `G
 ";
 
 /// The crates that have a `src/metrics.md`, in the order of the page.
-const DESCRIBED: [&str; 7] =
-    ["broker", "programs/parts", "http", "registry", "connect", "sql", "rest"];
+const DESCRIBED: [&str; 7] = [
+    "broker",
+    "programs/parts",
+    "service-common/http",
+    "services/registry",
+    "services/connect",
+    "services/sql",
+    "services/rest",
+];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -174,7 +181,7 @@ fn the_reference_page_is_fresh_for_findings() {
 /// The compiler reports a check that no rule uses.
 #[test]
 fn only_the_table_of_checks_names_a_finding() {
-    let sources = sources(&root().join("crates/operations/src/cluster"));
+    let sources = sources(&root().join("crates/service-common/operations/src/cluster"));
     let names = sources.iter().flat_map(|text| text.split(" kind: \"").skip(1));
     let mut named: Vec<_> = names.map(|rest| rest.split('"').next().unwrap()).collect();
     named.sort_unstable();

@@ -1,6 +1,6 @@
 //! `CREATE TABLES FROM CONNECTOR` with a real database.
 
-#![cfg(all(feature = "postgres-source", feature = "postgres-sink", feature = "s3-sink"))]
+#![cfg(all(feature = "postgres-source", feature = "jdbc-sink", feature = "s3-sink"))]
 
 use crate::old_data::postgres::{PASSWORD, psql};
 use crate::support::*;

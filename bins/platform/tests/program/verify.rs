@@ -1,6 +1,6 @@
 //! Verification of the PostgreSQL source, while its tables change.
 
-#![cfg(all(feature = "postgres-source", feature = "postgres-sink", feature = "s3-sink"))]
+#![cfg(all(feature = "postgres-source", feature = "jdbc-sink", feature = "s3-sink"))]
 
 use crate::old_data::postgres::{PASSWORD, psql};
 use crate::support::*;

@@ -8,5 +8,6 @@ mod checkpoints;
 #[path = "../common/mod.rs"]
 mod common;
 mod examples;
+mod membership;
 mod recreated;
 mod typed;

@@ -37,6 +37,7 @@ mod remedies;
 mod schema_file;
 mod service_state;
 mod spellings;
+mod sql_shell;
 mod store_paths;
 mod text_file;
 mod time;

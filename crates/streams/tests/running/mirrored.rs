@@ -1,6 +1,6 @@
 //! An application on mirrored topics.
 
-#[path = "../../../operations/tests/shared/mirror.rs"]
+#[path = "../../../service-common/operations/tests/shared/mirror.rs"]
 mod mirror;
 
 use crate::shop::{Customer, PARTITIONS, QUICK, Shop, until};

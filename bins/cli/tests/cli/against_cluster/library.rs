@@ -1,7 +1,7 @@
 //! The operations as a program calls them, without the command line.
 
 #[allow(dead_code, reason = "its main function")]
-#[path = "../../../../../crates/operations/examples/drain.rs"]
+#[path = "../../../../../crates/service-common/operations/examples/drain.rs"]
 mod example;
 
 use super::Cluster;

@@ -5,7 +5,7 @@
 //! revokes the reassigned ones afterwards, and rejoins so that others can get them (KIP-429). A member is cooperative
 //! only if all its assignors are.
 //!
-//! The `headwater_membership` crate implements the classic group protocol. This module adds the consumer's
+//! The module `membership` implements the classic group protocol. This module adds the consumer's
 //! subscriptions and partition assignments.
 
 use super::assignor::{self, Members, Subscription};
@@ -14,9 +14,9 @@ use crate::core::error::ConsumerError;
 use crate::core::offsets::Identity;
 use crate::core::partition::TopicPartition;
 use crate::core::settings::{GroupSettings, Settings};
+use crate::membership::core::{self as classic, Candidate, Change};
 use bytes::Bytes;
 use headwater_client::core::{AdminError, Backoff, CallError, Cluster, MetadataRequestFor};
-use headwater_membership::core::{self as classic, Candidate, Change};
 use headwater_protocol::ApiKey;
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;

@@ -4,9 +4,9 @@ use crate::commands::{config, profile};
 use crate::exit::{Failure, Failures};
 use crate::login::{self, SQL};
 use crate::options::{Format, Global};
+use crate::sql_shell::{Output, Server, Shell, ShellError};
 use crate::text_file;
 use clap::Args;
-use headwater_sql_shell::{Output, Server, Shell, ShellError};
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Read};
 use std::path::PathBuf;
 

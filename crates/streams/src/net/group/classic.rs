@@ -17,9 +17,9 @@ use headwater_client::protocol::messages::streams_group_heartbeat::{
 use headwater_client::protocol::wire::{Reader, Writer};
 use headwater_client::{AdminError, Str};
 use headwater_consumer::core::membership::unless_passing;
+use headwater_consumer::internal::membership::calls::coordinate;
+use headwater_consumer::internal::membership::core::{self as classic, Candidate, Change};
 use headwater_consumer::{Bytes, ConsumerError};
-use headwater_membership::calls::coordinate;
-use headwater_membership::core::{self as classic, Candidate, Change};
 use std::convert::Infallible;
 use std::sync::Arc;
 

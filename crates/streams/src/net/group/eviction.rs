@@ -11,8 +11,8 @@ use headwater_client::protocol::messages::streams_group_describe::StreamsGroupDe
 use headwater_client::protocol::messages::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use headwater_client::{Address, Client, Destination, ErrorCode, Str};
 use headwater_consumer::calls::streams_heartbeat;
-use headwater_membership::calls::coordinate;
-use headwater_membership::core::Call;
+use headwater_consumer::internal::membership::calls::coordinate;
+use headwater_consumer::internal::membership::core::Call;
 use headwater_producer::{ProducerConfig, TransactionalConfig, TransactionalProducer};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
