@@ -64,7 +64,7 @@ spec:
                 matchLabels: {app: headwater}
       containers:
         - name: headwater
-          image: registry.example/headwater:0.1.4
+          image: registry.example/headwater:0.1.5
           env:
             - name: NAMESPACE
               valueFrom:

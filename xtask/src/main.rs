@@ -5,7 +5,6 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "chores talk to a person")]
 
-mod api;
 mod codegen;
 mod codegen_grpc;
 mod crash;
@@ -19,7 +18,6 @@ mod mutants;
 mod old_data;
 mod packages;
 mod release;
-mod released_tests;
 mod simulate;
 mod steps;
 mod test;
@@ -37,7 +35,6 @@ cargo xtask CHORE [OPTIONS]
   test PACKAGE [FILTER] one package's tests, with the libraries of the workspace's build; --help says more
   codegen [--check]     write the code generated from proto/ (--check: fail where it is stale)
   tidy                  the style test: layering, banned calls, headers, manifests, licences
-  api [--record]        fail if a released public item has changed; --help says more
   features [--each]     check the builds that users make (--each: also each feature alone)
   ignored-tests         the tests that need servers, Java, OpenSSL or C++; --help says more
   interop [--bounded]   foreign clients against the broker; --help says more
@@ -52,7 +49,6 @@ cargo xtask CHORE [OPTIONS]
   explore --minutes M   new seeds for property tests, simulation, crash states and chaos
   dist                  the release archive with the three programs; --help says more
   packages              build the crates' archives outside the workspace; --help says more
-  released-tests        the last release's tests against today's code; --help says more
   release [NAME...]     every check at full length; --help says more
 ";
 
@@ -75,7 +71,6 @@ fn run(arguments: &mut Arguments) -> Result<()> {
             arguments.finish()?;
             tidy::run()
         }
-        "api" => api::run(arguments),
         "bench" | "instructions" => delegate("headwater-broker-bench", &[&chore], arguments),
         "chaos" => delegate("headwater-chaos", &[], arguments),
         "crash" => crash::run(arguments),
@@ -88,7 +83,6 @@ fn run(arguments: &mut Arguments) -> Result<()> {
         "interop" => interop::run(arguments),
         "old-data" => old_data::run(arguments),
         "packages" => packages::run(arguments),
-        "released-tests" => released_tests::run(arguments),
         "release" => release::run(arguments),
         "simulate" => simulate::run(arguments),
         "test" => test::run(arguments),

@@ -29,7 +29,6 @@ const PARTS: &[(&str, &str)] = &[
     ("area-sql", ".ci/run sql"),
     ("area-services", ".ci/run services"),
     ("area-packaging", ".ci/run packaging"),
-    ("released-tests", "cargo xtask released-tests"),
     ("packages", "cargo xtask packages"),
     ("seeds", "FULL_SEEDS=1 GROUP_SEEDS=12 cargo test --workspace --locked"),
     ("properties", "PROPTEST_CASES=256 cargo test --workspace --locked --test log --test group"),

@@ -38,8 +38,10 @@ const COPIES: [(&str, &str); 6] = [
 ];
 
 /// The same for licence files.
-const LICENCES: [(&str, &str); 2] =
-    [("LICENSE", "LICENSE"), ("crates/services/console/pages/licenses.txt", "licenses/console.txt")];
+const LICENCES: [(&str, &str); 2] = [
+    ("LICENSE", "LICENSE"),
+    ("crates/services/console/pages/licenses.txt", "licenses/console.txt"),
+];
 
 /// Each shell, and the path where it looks for completions.
 const COMPLETIONS: [(&str, &str); 3] = [
