@@ -90,7 +90,6 @@ fn check_hosts(server: &ServerConfig) -> Result<(), StartError> {
 ///
 /// # Errors
 /// The error with which a start would fail.
-#[doc(alias = "check_log_folders")]
 pub fn check_log_dirs(server: &ServerConfig) -> Result<(), StartError> {
     dry_run_on_copy(server).map(drop)
 }

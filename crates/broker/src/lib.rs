@@ -69,7 +69,6 @@ mod changes;
 mod clock;
 mod command_budget;
 mod commits;
-mod compat;
 mod connection;
 mod connection_memory;
 mod connection_quotas;
@@ -129,9 +128,6 @@ pub use start::StartError;
 #[doc(hidden)]
 pub use trust::check_security;
 pub use volumes::use_kafka_volume;
-
-// Former names, kept for programs written against earlier releases.
-pub use self::check_log_dirs as check_log_folders;
 
 /// Internal API for other Headwater crates. Any release may change it.
 #[doc(hidden)]

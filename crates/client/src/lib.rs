@@ -15,7 +15,6 @@
 //! also for connections between nodes.
 
 pub mod calls;
-mod compat;
 pub mod core;
 pub mod metrics;
 #[cfg(feature = "net")]

@@ -26,10 +26,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-// Former names, kept for compatibility with existing programs.
-pub use self::Connections as Lanes;
-pub use self::execute as carry_out;
-
 /// The first version of Fetch that names topics by id.
 const FETCH_BY_ID_FROM: i16 = 13;
 /// The first version of Fetch that reports a diverging epoch.
@@ -43,7 +39,6 @@ const SESSION_CONFIG: &str = "consumer.session.timeout.ms";
 /// Separate connections for each kind of request. Brokers respond in order, so a long poll would block the requests
 /// after it.
 #[derive(Clone, Debug)]
-#[doc(alias = "Lanes")]
 pub struct Connections<B> {
     /// The connections for requests that brokers answer at once, such as Metadata and ListOffsets.
     pub plain: B,
@@ -56,7 +51,6 @@ pub struct Connections<B> {
 }
 
 /// Sends a call and waits for its outcome.
-#[doc(alias = "carry_out")]
 pub async fn execute<B: Brokers>(connections: Connections<B>, call: Call) -> Outcome {
     execute_within(connections, call, None).await
 }

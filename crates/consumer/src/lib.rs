@@ -17,7 +17,6 @@
 //!   while it is closing.
 
 pub mod calls;
-mod compat;
 pub mod core;
 mod membership;
 #[cfg(feature = "net")]

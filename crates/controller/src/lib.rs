@@ -68,10 +68,6 @@ pub use headwater_metadata as metadata;
 /// Offsets, epochs, ids and Kafka's error codes.
 pub use headwater_types as types;
 
-// Aliases that keep the former names working for programs written against earlier releases.
-pub use self::ChunkJob as PieceJob;
-pub use self::DriverEnvironment as Surroundings;
-
 pub mod messages {
     //! The messages between members of a quorum, for programs with their own transport.
     pub use crate::generated::controller::{

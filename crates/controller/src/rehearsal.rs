@@ -9,10 +9,6 @@ use headwater_metadata::image::{Image, Vote};
 use headwater_types::Uuid;
 use std::sync::Arc;
 
-// Aliases that keep the former names working for programs written against earlier releases.
-pub use self::DryRunError as RehearsalError;
-pub use self::dry_run as rehearse;
-
 /// The last cluster state stored in a quorum member's metadata directory.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -30,7 +26,6 @@ pub struct LastKnown {
 ///
 /// # Errors
 /// Startup would reject the metadata directory.
-#[doc(alias = "rehearse")]
 pub fn dry_run(mut options: ControllerOptions) -> Result<Option<LastKnown>, DryRunError> {
     let new =
         (Uuid::from_random(NoopEnvironment.random_id()), options.initialize.cluster_id.clone());
@@ -53,7 +48,6 @@ pub fn dry_run(mut options: ControllerOptions) -> Result<Option<LastKnown>, DryR
 /// The reason why startup would reject a metadata directory.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-#[doc(alias = "RehearsalError")]
 pub enum DryRunError {
     /// The metadata directory's record of its quorum cannot be used.
     #[error(transparent)]

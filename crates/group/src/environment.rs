@@ -4,7 +4,6 @@ use headwater_protocol::wire::Str;
 use headwater_types::TopicId;
 
 /// The coordinator's read-only view of cluster metadata and settings.
-#[doc(alias = "World")]
 pub trait ClusterView {
     /// The broker's settings.
     fn settings(&self) -> &Settings;

@@ -68,10 +68,6 @@ pub use streams::StreamsHeartbeatAnswer;
 
 use groups::GroupCoordinator;
 
-// Aliases that keep the former names working for programs written against earlier releases.
-pub use self::ClusterView as World;
-pub use self::GroupStats as GroupFigures;
-
 /// Internal API for Headwater's own crates. It may change in any release.
 #[doc(hidden)]
 pub mod internal {

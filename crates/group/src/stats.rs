@@ -6,7 +6,6 @@ use headwater_protocol::wire::Str;
 
 /// The current state of one group. Some of it may not be committed yet.
 #[derive(Clone, Copy, Debug)]
-#[doc(alias = "GroupFigures")]
 pub struct GroupStats<'a> {
     /// The group id.
     pub group: &'a Str,

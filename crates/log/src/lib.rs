@@ -86,7 +86,6 @@
 mod batch;
 pub mod check;
 mod checkpoint;
-mod compat;
 mod config;
 mod disk;
 pub mod dump;
@@ -123,17 +122,6 @@ pub use log_dir::{
     CheckpointGuard, CleanShutdown, FoundPartition, FutureLog, LogDir, LogDirError, LogDirOptions,
     LogDirSummary, MetadataLog, PartitionCheckpoint, inspect_log_dir,
 };
-
-// Former names, kept so that programs written against earlier releases still compile.
-pub use self::CheckpointGuard as CheckpointTurn;
-pub use self::CleanShutdown as CleanStop;
-pub use self::DirEntry as FolderEntry;
-pub use self::LogDir as LogFolder;
-pub use self::LogDirError as FolderError;
-pub use self::LogDirOptions as FolderOptions;
-pub use self::LogDirSummary as FolderSurvey;
-pub use self::create_dir_durably as create_folder_durably;
-pub use self::inspect_log_dir as survey_folder;
 
 /// Items for Headwater's own crates. Any release may change them.
 #[doc(hidden)]

@@ -38,7 +38,6 @@
 //! copying. If `send` itself causes a small request to an idle broker, it does that work and saves the task switch.
 
 pub mod calls;
-mod compat;
 pub mod core;
 #[cfg(feature = "net")]
 mod net;
@@ -67,6 +66,3 @@ pub use headwater_protocol::records::{BatchError, Codec, Compression, RecordHead
 pub use headwater_protocol::wire::DecodeError;
 #[cfg(feature = "net")]
 pub use net::*;
-
-// Former names, kept for compatibility with existing programs.
-pub use self::RecordMetadata as RecordPlace;

@@ -65,7 +65,6 @@ pub struct FollowerFetch {
 
 /// The leader's response to a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "FetchAnswer")]
 pub enum LeaderResponse {
     /// The fetch succeeded. Any returned records follow on from the follower's log end.
     Records {
@@ -161,7 +160,6 @@ impl Follower {
 
     /// Handles the leader's response to `fetch`. `log` is the current state of the follower's log, and `end_of` looks
     /// up an epoch's end offset in it.
-    #[doc(alias = "answered")]
     pub fn handle_response(
         &mut self,
         fetch: &FollowerFetch,

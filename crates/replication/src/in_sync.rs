@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The metadata of a partition's ISR, apart from its members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(alias = "InSyncTerms")]
 pub struct IsrMetadata {
     /// Increases with each change that the controller makes to the partition.
     pub partition_epoch: i32,
@@ -24,7 +23,6 @@ pub struct IsrMetadata {
 
 /// The limits that decide when a replica must leave the ISR, and when it may join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "InSyncLimits")]
 pub struct IsrLimits {
     /// A replica is removed from the ISR if it has not fetched for longer than this, in ms.
     pub silence_max_ms: u64,
@@ -37,7 +35,6 @@ pub struct IsrLimits {
 
 /// An ISR change that a leader requests from the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "InSyncWish")]
 pub struct IsrProposal {
     /// The sender's leader epoch.
     pub leader_epoch: LeaderEpoch,
@@ -49,7 +46,6 @@ pub struct IsrProposal {
 
 /// The controller's response to an ISR change request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "InSyncAnswer")]
 pub enum IsrResponse {
     /// The controller has committed this ISR.
     Decided {

@@ -220,7 +220,6 @@ impl Leader {
     }
 
     /// Like `new`, with the ISR's metadata.
-    #[doc(alias = "with_terms")]
     pub fn with_isr_metadata(start: LeaderStart, isr_metadata: IsrMetadata) -> Self {
         let mut leader = Self {
             broker_id: start.me,
@@ -274,7 +273,6 @@ impl Leader {
 
     /// The maximal ISR, which the high watermark waits for: the committed ISR, plus replicas whose addition is pending
     /// or has an unknown outcome.
-    #[doc(alias = "counted")]
     pub fn maximal_isr(&self) -> impl Iterator<Item = BrokerId> {
         self.isr.maximal().iter().copied()
     }
@@ -321,7 +319,6 @@ impl Leader {
     ///
     /// # Errors
     /// Leader and follower are in different epochs. The follower retries once it has newer metadata.
-    #[doc(alias = "fetched")]
     pub fn handle_fetch(
         &mut self,
         by: FollowerRun,
@@ -357,7 +354,6 @@ impl Leader {
     }
 
     /// Records a fetch at `at_ms` that omitted this partition, because the follower's position has not changed.
-    #[doc(alias = "heard")]
     pub fn record_idle_fetch(&mut self, by: FollowerRun, at_ms: u64) {
         if let Some(follower) = self.followers.get_mut(&by.replica)
             && follower.broker_epoch == Some(by.broker_epoch)
@@ -435,7 +431,6 @@ impl Leader {
     ///
     /// `may_join` returns whether the metadata allows a broker with the given broker epoch (-1 for any) to join the
     /// ISR. This method may also advance the high watermark.
-    #[doc(alias = "review_in_sync")]
     pub fn propose_isr_change(
         &mut self,
         now_ms: u64,
@@ -488,7 +483,6 @@ impl Leader {
 
     /// Handles the controller's response to an ISR change request with these epochs, or the loss of that response.
     /// Returns the new high watermark if it moved.
-    #[doc(alias = "in_sync_answered")]
     pub fn handle_isr_response(
         &mut self,
         leader_epoch: LeaderEpoch,

@@ -21,7 +21,6 @@
 //!   `min.insync.replicas` replicas are in sync.
 //! - A follower truncates to the last epoch that both logs have, never to its own high watermark.
 
-mod compat;
 mod follower;
 mod in_sync;
 mod leader;
@@ -37,10 +36,3 @@ pub use leader::{
 };
 pub use markers::RemovedMarkers;
 pub use role::Role;
-
-// Aliases that keep the former names working for programs written against earlier releases.
-pub use self::IsrLimits as InSyncLimits;
-pub use self::IsrMetadata as InSyncTerms;
-pub use self::IsrProposal as InSyncWish;
-pub use self::IsrResponse as InSyncAnswer;
-pub use self::LeaderResponse as FetchAnswer;

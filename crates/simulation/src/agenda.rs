@@ -3,9 +3,6 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-// Aliases under the former names, kept for backward compatibility.
-pub use self::EventQueue as Agenda;
-
 /// Virtual time in microseconds: either an instant since the start of the simulation, or a duration.
 pub type Micros = u64;
 
@@ -16,7 +13,6 @@ pub const SECOND: Micros = 1_000 * MS;
 
 /// A queue of events ordered by time. Events with the same time keep their insertion order.
 #[derive(Debug)]
-#[doc(alias = "Agenda")]
 pub struct EventQueue<E> {
     now: Micros,
     added: u64,

@@ -4,9 +4,6 @@ use crate::agenda::Micros;
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
-// Aliases under the former names, kept for backward compatibility.
-pub use self::ConfirmedOwnership as Agreed;
-
 /// The partitions that the members of each group believe they own.
 ///
 /// Responses may be delayed, so a member's assignment may be stale for a while. A conflict is therefore reported only
@@ -22,7 +19,6 @@ pub struct Claims {
 
 /// A coordinator's response that treats a member as the owner of a partition.
 #[derive(Clone, Copy, Debug)]
-#[doc(alias = "Agreed")]
 pub struct ConfirmedOwnership<'a> {
     /// The group id.
     pub group: &'a str,
@@ -49,7 +45,6 @@ impl Claims {
     }
 
     /// Records that a member gave up a partition.
-    #[doc(alias = "let_go")]
     pub fn release(&mut self, group: &str, key: Key, member: &str) {
         let owned = self.owners.get_mut(group).and_then(|owned| owned.get_mut(&key));
         if let Some(owners) = owned {

@@ -284,7 +284,6 @@ impl Network {
 
     /// Cuts a machine's power. It stops responding, and its connections vanish silently. Each peer notices that some
     /// time after it next sends.
-    #[doc(alias = "darken")]
     pub fn power_off(&mut self, machine: MachineId) {
         self.powered_off.insert(machine);
         for (id, side) in self.pipes_of(Party::Machine(machine)) {
@@ -293,7 +292,6 @@ impl Network {
     }
 
     /// A machine has power again.
-    #[doc(alias = "lighten")]
     pub fn power_on(&mut self, machine: MachineId) {
         self.powered_off.remove(&machine);
     }

@@ -256,7 +256,6 @@ impl Oracle {
     }
 
     /// Records that a topic's deletion was requested. From now on it may be gone.
-    #[doc(alias = "topic_going")]
     pub fn topic_deleting(&mut self, name: &str) {
         let Some(topic) = self.topics.remove(name) else { return };
         self.gone.insert(topic.id);
@@ -270,7 +269,6 @@ impl Oracle {
     }
 
     /// The id of a topic whose deletion was asked for and not confirmed.
-    #[doc(alias = "going")]
     pub fn deleting(&self, name: &str) -> Option<TopicId> {
         self.deleting.get(name).copied()
     }
@@ -287,7 +285,6 @@ impl Oracle {
 
     /// Records that a producer has received acknowledgements for this partition up to, but not including, the offset
     /// `before`.
-    #[doc(alias = "told")]
     pub fn record_acknowledged(&mut self, key: Key, before: i64) {
         let told = self.acknowledged.entry(key).or_default();
         if told.last().is_none_or(|(known, _)| *known < before) {
@@ -296,13 +293,11 @@ impl Oracle {
     }
 
     /// The offset after the last record of this partition that was acknowledged to a producer, or 0 if there is none.
-    #[doc(alias = "told_before")]
     pub fn acknowledged_before(&self, key: Key) -> i64 {
         self.acknowledged.get(&key).and_then(|told| told.last()).map_or(0, |(before, _)| *before)
     }
 
     /// When a record was acknowledged to a producer, if it was.
-    #[doc(alias = "told_at")]
     pub fn acknowledged_at(&self, key: Key, offset: i64) -> Option<Micros> {
         let told = self.acknowledged.get(&key)?;
         told.get(told.partition_point(|(before, _)| *before <= offset)).map(|(_, at)| *at)
@@ -503,7 +498,6 @@ impl Oracle {
     }
 
     /// Checks an observation against the invariants.
-    #[doc(alias = "see")]
     pub fn observe(&mut self, observation: &Observation<'_>) {
         let mut broken = Vec::new();
         self.invariants.check(observation, &mut broken);
@@ -528,7 +522,6 @@ impl Oracle {
     }
 
     /// Records a fault that may delay responses until `until`.
-    #[doc(alias = "trouble")]
     pub fn record_disruption(&mut self, until: Micros) {
         self.disrupted_until = self.disrupted_until.max(until);
     }

@@ -92,7 +92,6 @@ impl Trace {
     }
 
     /// Logs a line about a machine, if text is enabled for that machine.
-    #[doc(alias = "say_of")]
     pub fn log_for(&mut self, machine: MachineId, at: Micros, words: impl FnOnce() -> String) {
         if self.only.is_none_or(|only| only == machine) {
             self.log(at, || format!("{}: {}", machine.host(), words()));
@@ -127,7 +126,6 @@ impl Trace {
     }
 
     /// Adds a line to the trace, unless the trace keeps only its hash.
-    #[doc(alias = "say")]
     pub fn log(&mut self, at: Micros, words: impl FnOnce() -> String) {
         if !self.keeps_text {
             return;

@@ -22,7 +22,6 @@ const SPACE_RECOVERED_AFTER_MS: u64 = 10_000;
 
 /// An event to report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "Fact")]
 pub enum NodeEvent {
     /// A log was recovered after an unclean shutdown, and is in service.
     LogRecovered {
@@ -239,7 +238,6 @@ pub enum DiscardReason {
 /// committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(alias = "CutRecords")]
 pub struct TruncatedRecords {
     /// The affected replica.
     pub replica: Replica,

@@ -194,17 +194,6 @@ pub use storage::log_dir::BrokerLogDir;
 pub use transactions::{Timed, TransactionMetrics};
 pub use worker::{FrameError, Worker};
 
-// Former names, kept for compatibility with existing programs.
-pub use self::BrokerLogDir as Folder;
-pub use self::CleanerMetrics as CleaningFigures;
-pub use self::LogOffsets as Ends;
-pub use self::NodeEvent as Fact;
-pub use self::PendingAppend as Promise;
-pub use self::Requester as Asker;
-pub use self::Timer as Due;
-pub use self::TransactionMetrics as TransactionFigures;
-pub use self::TruncatedRecords as CutRecords;
-
 /// Items for Headwater's own crates. Any release may change them.
 #[doc(hidden)]
 pub mod internal {

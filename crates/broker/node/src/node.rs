@@ -149,7 +149,6 @@ impl Node {
     }
 
     /// The log directories.
-    #[doc(alias = "folders")]
     pub fn log_dirs(&self) -> &[Arc<BrokerLogDir>] {
         self.storage.log_dirs.all()
     }
@@ -252,13 +251,11 @@ impl Node {
     }
 
     /// The events since the last call that the operator should know about.
-    #[doc(alias = "take_facts")]
     pub fn take_events(&self) -> Vec<NodeEvent> {
         self.events.take()
     }
 
     /// The committed records that replicas have truncated since the last call. The operator should be warned of them.
-    #[doc(alias = "take_cuts")]
     pub fn take_truncations(&self) -> Vec<crate::TruncatedRecords> {
         self.events.take_truncations()
     }
@@ -310,7 +307,6 @@ impl Node {
 
     /// Runs the group coordinator's due work for one `__consumer_offsets` partition, as requested by
     /// [`Timer::Groups`](crate::Timer::Groups).
-    #[doc(alias = "attend")]
     pub fn poll_groups(&self, partition: i32, now: Now, out: &mut Outbox) {
         self.groups.coordinator.poll(self, partition, now, out);
         // Start syncing any records that the groups have appended, so that the caller need not do it.

@@ -36,7 +36,6 @@ pub struct PeerIdentity {
 
 impl PeerIdentity {
     /// The request that asks a broker for its cluster and its identity.
-    #[doc(alias = "question")]
     pub fn request() -> DescribeClusterRequest {
         let mut request = DescribeClusterRequest::default();
         request.unknown_tagged_fields.insert(IDENTITY_TAG, Bytes::new());

@@ -23,10 +23,6 @@ use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, Partitio
 use headwater_replication::RemovedMarkers;
 use headwater_types::{BrokerId, EndOffset, Uuid};
 
-// Former names, kept for compatibility with existing programs.
-pub use self::refuses_truncation as refuses_cut;
-pub use self::set_refuses_truncation as set_refuses_cut;
-
 /// The first Fetch version that has all the fields that a follower sends.
 pub const REPLICA_FETCH_FROM: i16 = 18;
 
@@ -138,13 +134,11 @@ pub fn is_full(partition: &FetchPartition) -> bool {
 }
 
 /// Tells the leader that it lacks records which the follower knows to be committed.
-#[doc(alias = "set_refuses_cut")]
 pub fn set_refuses_truncation(partition: &mut FetchPartition) {
     partition.unknown_tagged_fields.insert(REFUSES_TRUNCATION_TAG, Bytes::new());
 }
 
 /// Whether the follower refuses to truncate its log, because it has committed records that the leader lacks.
-#[doc(alias = "refuses_cut")]
 pub fn refuses_truncation(partition: &FetchPartition) -> bool {
     partition.unknown_tagged_fields.get(REFUSES_TRUNCATION_TAG).is_some()
 }

@@ -34,7 +34,6 @@ pub trait Shell {
 /// Identifies scheduled work that the node runs outside of any request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
-#[doc(alias = "Due")]
 pub enum Timer {
     /// Runs [`Node::poll_groups`] for the given partition of `__consumer_offsets`.
     Groups(i32),
@@ -67,7 +66,6 @@ pub enum Timer {
 /// The part of the node that waits for the controller's answer.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-#[doc(alias = "Asker")]
 pub enum Requester {
     /// A parked request.
     Request(Ticket),
@@ -122,7 +120,6 @@ fn run_job(job: impl FnOnce() -> JobOutcome, reply_to: Option<Ticket>, out: &mut
 
 impl Node {
     /// Does work that the node has scheduled.
-    #[doc(alias = "run_due")]
     pub fn run_timer(&self, timer: Timer, now: Now, out: &mut Outbox) {
         match timer {
             Timer::Groups(partition) => self.poll_groups(partition, now, out),

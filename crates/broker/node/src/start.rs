@@ -20,16 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-// Aliases for the former names, which already released programs still use.
-pub use self::OpenLogDirsError as OpenFoldersError;
-pub use self::OpenedLogDirs as OpenedFolders;
-pub use self::check_log_dirs as check_folders;
-pub use self::mark_losses_reported as note_begun;
-pub use self::open_log_dirs as open_folders;
-
 /// Why the log directories cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[doc(alias = "OpenFoldersError")]
 pub enum OpenLogDirsError {
     /// One log directory is unusable.
     #[error(transparent)]
@@ -45,7 +37,6 @@ pub enum OpenLogDirsError {
 }
 
 /// The opened log directories, and their cluster id if they have one.
-#[doc(alias = "OpenedFolders")]
 pub struct OpenedLogDirs {
     /// The log directories, in the configured order. A disk completion identifies its log directory by the index in
     /// this list.
@@ -59,7 +50,6 @@ pub struct OpenedLogDirs {
 /// # Errors
 /// Apache Kafka wrote a log directory, the metadata log for its partitions is missing, or a log directory is new and
 /// `log.dirs.create.enable` is false.
-#[doc(alias = "check_folders")]
 pub fn check_log_dirs(server: &ServerConfig, disk: &dyn Disk) -> Result<(), OpenLogDirsError> {
     let survey = |dir: &Path| inspect_log_dir(disk, dir).map_err(LogDirError::from);
     let metadata = survey(&server.metadata_log_dir)?;
@@ -216,7 +206,6 @@ pub fn missing_copies(node: &Node) -> Vec<String> {
 ///
 /// # Errors
 /// A log directory cannot be used, or the directories belong to different clusters.
-#[doc(alias = "open_folders")]
 pub fn open_log_dirs(
     server: &ServerConfig,
     disk: &Arc<dyn Disk>,
@@ -369,7 +358,6 @@ pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
 ///
 /// # Errors
 /// A log directory cannot be written.
-#[doc(alias = "note_begun")]
 pub fn mark_losses_reported(node: &Node) -> Result<(), LogDirError> {
     node.log_dirs().iter().try_for_each(|dir| dir.storage().clear_replacement())
 }

@@ -201,7 +201,6 @@ impl Worker {
     ///
     /// # Errors
     /// There is no such connection.
-    #[doc(alias = "answer")]
     pub fn respond(&mut self, id: ConnectionId, reply: Reply) -> Result<(), FrameError> {
         let connection = self.connections.get_mut(&id).ok_or(FrameError::UnknownConnection)?;
         connection.push_ready(reply);

@@ -11,7 +11,6 @@ use std::path::Path;
 /// # Panics
 /// The check found a problem, or a file cannot be read.
 #[track_caller]
-#[doc(alias = "demand_sound_files")]
 pub fn verify_log_dir(log_dir: &Path) {
     let options = DiskOptions { threads: 1, queued_max: 1, ..DiskOptions::default() };
     let disk = must("check its files", RealDisk::start(options));

@@ -69,9 +69,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 use wait::wait_for;
 
-// Former names, kept for programs written against earlier releases.
-pub use self::verify_log_dir as demand_sound_files;
-
 const NOT_RUNNING: &str = "it is not running";
 
 /// A test fails after waiting this long for its brokers.
@@ -179,7 +176,6 @@ impl TestBroker {
     }
 
     /// Where the broker keeps its data.
-    #[doc(alias = "folder")]
     pub fn log_dir(&self) -> &Path {
         self.log_dir.path()
     }

@@ -5,7 +5,6 @@ use headwater_protocol::wire::Str;
 use headwater_types::ProducerId;
 
 /// The coordinator's interface to its broker.
-#[doc(alias = "World")]
 pub trait ClusterView {
     /// The current settings.
     fn settings(&self) -> Settings;
@@ -74,7 +73,6 @@ pub struct Markers {
 
 /// A notification to the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "News")]
 pub enum Notification {
     /// This decision's transaction marker is committed in all of the transaction's partitions.
     MarkersWritten(Decision),

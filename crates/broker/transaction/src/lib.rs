@@ -42,10 +42,6 @@ pub use record::Record;
 pub use transaction::{Partitions, Producer, Protocol, State, Transaction};
 pub use transactions::Transactions;
 
-// Former names, kept for programs written against earlier releases.
-pub use self::ClusterView as World;
-pub use self::Notification as News;
-
 /// Serves the transactional ids of one partition of `__transaction_state`.
 pub type Shard = headwater_coordinator::Shard<Transactions>;
 

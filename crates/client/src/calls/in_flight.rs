@@ -14,7 +14,6 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub type SyncBoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'a>>;
 
 /// A set of futures that yields their results as they complete. Dropping it cancels them all.
-#[doc(alias = "UnderWay")]
 pub struct InFlightCalls<T> {
     futures: Vec<BoxFuture<'static, T>>,
 }

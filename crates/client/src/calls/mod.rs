@@ -29,9 +29,6 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-// Former names, kept for programs written against earlier releases.
-pub use self::InFlightCalls as UnderWay;
-
 /// The target of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peer {

@@ -69,7 +69,6 @@ pub struct SendOptions {
 
 /// A response without its header.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "Answer")]
 pub struct RawResponse {
     /// The API.
     pub api: ApiKey,
@@ -304,7 +303,6 @@ impl<T> Connection<T> {
     }
 
     /// The time until which the broker has throttled this connection.
-    #[doc(alias = "quiet_until_ms")]
     pub fn throttled_until_ms(&self) -> u64 {
         self.throttled_until_ms
     }

@@ -63,6 +63,3 @@ pub use retry::{Advice, Backoff, BackoffPolicy, advice_for};
 pub use route::{Destination, Route, Unroutable};
 pub use trace::TraceContext;
 pub use versions::{BrokerVersions, FinalizedFeature, SupportedFeature, Unsupported, VersionRange};
-
-// Former names, kept for programs written against earlier releases.
-pub use self::RawResponse as Answer;

@@ -208,7 +208,6 @@ impl<O: Operation> Run<O> {
     }
 
     /// Reports a request's outcome: the broker, version and response, or an error.
-    #[doc(alias = "answered")]
     pub fn handle_response(
         &mut self,
         now_ms: u64,

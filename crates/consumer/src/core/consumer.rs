@@ -252,7 +252,6 @@ impl Consumer {
     }
 
     /// Handles the outcome of a call.
-    #[doc(alias = "answered")]
     pub fn handle_response(&mut self, now_ms: u64, outcome: Outcome) {
         let retry_ms = now_ms.saturating_add(self.settings.backoff.max_ms);
         let errors = match outcome {

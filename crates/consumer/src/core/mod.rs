@@ -51,6 +51,3 @@ pub use record::{Batch, Record, RecordHeader};
 pub(crate) use retry_delay::RetryDelay;
 pub use settings::{GroupProtocol, GroupSettings, Isolation, OffsetReset, Settings, StartAt};
 pub use unreadable::Unreadable;
-
-// Former names, kept for compatibility with existing programs.
-pub use self::GroupResponse as GroupAnswer;

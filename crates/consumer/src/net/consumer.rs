@@ -297,7 +297,6 @@ impl Consumer {
     }
 
     /// Whether the consumer has a group and `enable.auto.commit`.
-    #[doc(alias = "commits_by_itself")]
     pub fn is_auto_commit_enabled(&self) -> bool {
         self.handle.shared.state.lock().core.is_auto_commit_enabled()
     }

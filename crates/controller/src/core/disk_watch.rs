@@ -71,7 +71,6 @@ impl DiskWatch {
 
     /// Returns the disk's health, given the ids of the in-flight probe and of the oldest in-flight fsync. The caller
     /// must never reuse an id.
-    #[doc(alias = "look")]
     pub fn check(&mut self, probe: Option<u64>, sync: Option<u64>) -> DiskHealth {
         let wait = self.probe.update(probe).max(self.sync.update(sync) / SYNC_ALLOWANCE);
         self.waits.push_front(wait);

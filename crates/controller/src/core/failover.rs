@@ -21,7 +21,6 @@ pub(super) struct EarlyElection {
 impl<T> Core<T> {
     /// If this node is the leader, transfers leadership to another live voter. Prefers voters with a healthy disk, and
     /// among those the one with the longest log. Returns whether it found a successor.
-    #[doc(alias = "hand_over")]
     pub fn transfer_leadership(&mut self) -> bool {
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader {

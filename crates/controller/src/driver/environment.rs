@@ -10,7 +10,6 @@ use headwater_metadata::internal::OpenOutcome;
 /// The services that a driver needs from its host program.
 ///
 /// The methods with a default are called only if the quorum has other members.
-#[doc(alias = "Surroundings")]
 pub trait DriverEnvironment {
     /// Identifies the caller that waits for a command's response.
     type Ticket;

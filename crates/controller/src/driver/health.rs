@@ -39,14 +39,12 @@ impl Readiness {
 impl<T> Driver<T> {
     /// Records the latest health of this node's disks. If they hang while other nodes' disks are healthy, this node
     /// loses the quorum's leadership, and its broker is fenced.
-    #[doc(alias = "note_disk")]
     pub fn set_disk_health(&mut self, health: DiskHealth) {
         self.core.set_disk_health(health);
     }
 
     /// The reason why this node is not ready as a quorum member, if any. `None` does not imply that the quorum has a
     /// leader.
-    #[doc(alias = "obstacle")]
     pub fn not_ready_reason(&self) -> Option<&str> {
         if !self.has_peers() {
             return self

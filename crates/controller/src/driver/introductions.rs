@@ -44,7 +44,6 @@ impl<T> Driver<T> {
 
     /// The report with which this node introduces itself to all controllers, or `None` if no introduction is needed.
     /// Call this once every two ticks, and pass the responses to [`Driver::take_report`].
-    #[doc(alias = "question")]
     pub fn introduction(&self) -> Option<Report> {
         let is_settled = match self.core.leadership() {
             // A leader without peers keeps introducing itself, because it may have formed a cluster separate from the
@@ -65,7 +64,6 @@ impl<T> Driver<T> {
 
     /// Responds to a node that introduces itself. A leader also proposes the next step towards the node's membership,
     /// which [`Driver::work`] carries out. A driver from [`Driver::open`] returns `None`.
-    #[doc(alias = "answer_to")]
     pub fn handle_introduction(&mut self, request: &Report) -> Option<Report> {
         self.handle_introduction_from(None, request)
     }

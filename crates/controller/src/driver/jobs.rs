@@ -30,7 +30,6 @@ impl DiskJob {
 
 /// Reads a snapshot chunk for another member. It uses no mutable state of the driver, so it may run on any thread.
 #[derive(Debug)]
-#[doc(alias = "PieceJob")]
 pub struct ChunkJob {
     pub(super) source: SnapshotSource,
     pub(super) mark: SnapshotMark,

@@ -63,10 +63,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-// Aliases that keep the former names working for programs written against earlier releases.
-pub use self::ChunkJob as PieceJob;
-pub use self::DriverEnvironment as Surroundings;
-
 /// A sole voter writes a snapshot on the controller's own thread if the cluster has at most this many partitions. Such
 /// a snapshot takes a few milliseconds.
 const SNAPSHOT_INLINE_PARTITIONS: usize = 5_000;
@@ -438,7 +434,6 @@ impl<T> Driver<T> {
 
     /// If this node is the leader, starts a leadership transfer, and returns whether it found a successor. The transfer
     /// completes later, through [`Driver::work`] and the members' messages.
-    #[doc(alias = "hand_over")]
     pub fn transfer_leadership(&mut self) -> bool {
         self.core.transfer_leadership()
     }
@@ -737,7 +732,6 @@ impl<T> Driver<T> {
     }
 
     /// Whether a job on another thread owns the storage. The driver must get that job's result before it is closed.
-    #[doc(alias = "is_folder_away")]
     pub fn is_storage_busy(&self) -> bool {
         self.storage.is_none()
     }

@@ -15,7 +15,6 @@ const ATTEMPTS_MAX: usize = 10;
 
 impl<T> Driver<T> {
     /// Returns the job that reads a requested snapshot chunk for another member.
-    #[doc(alias = "read_piece")]
     pub fn read_snapshot_chunk(&mut self, request: &SnapshotRequest) -> ChunkJob {
         self.core.handle_snapshot_request(request.from);
         let mark = request.snapshot.clone().unwrap_or_default();
@@ -32,7 +31,6 @@ impl<T> Driver<T> {
     ///
     /// # Errors
     /// Any error is fatal for the controller.
-    #[doc(alias = "take_piece")]
     pub fn handle_snapshot_chunk(
         &mut self,
         from: u64,

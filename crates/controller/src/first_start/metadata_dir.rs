@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 /// The directory of the metadata partition, before a driver opens it.
 #[derive(Debug)]
-#[doc(alias = "VoterFolder")]
 pub struct MetadataDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -20,7 +19,6 @@ pub struct MetadataDir {
 
 /// The reason why a metadata directory cannot be used to form or join a quorum.
 #[derive(Debug, thiserror::Error)]
-#[doc(alias = "FolderError")]
 pub enum MetadataDirError {
     /// The directory's `voter-set` file is damaged, or cannot be read or written.
     #[error(transparent)]

@@ -34,11 +34,6 @@ use headwater_metadata::image::Endpoint;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 
-// Aliases that keep the former names working for programs written against earlier releases.
-pub use self::MetadataDir as VoterFolder;
-pub use self::MetadataDirError as FolderError;
-pub use self::MetadataDirRecord as FolderRecord;
-
 /// The initial voters with which this node may bootstrap a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FirstVoters {

@@ -98,7 +98,6 @@ impl Stage {
 
 /// The identity and first-start state of a metadata directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "FolderRecord")]
 pub struct MetadataDirRecord {
     /// A random id, generated when the directory was first used.
     pub folder: Uuid,

@@ -233,7 +233,6 @@ impl ControllerHandle {
     }
 
     /// Records the latest health of this node's disks: see [`Driver::set_disk_health`](crate::Driver::set_disk_health).
-    #[doc(alias = "note_disk")]
     pub fn set_disk_health(&self, health: DiskHealth) {
         *lock(&self.shared.disk) = health;
     }
@@ -244,7 +243,6 @@ impl ControllerHandle {
     }
 
     /// See [`Driver::not_ready_reason`](crate::Driver::not_ready_reason).
-    #[doc(alias = "obstacle")]
     pub fn not_ready_reason(&self) -> Option<String> {
         lock(&self.shared.not_ready_reason).clone()
     }

@@ -389,7 +389,6 @@ impl Storage {
     }
 
     /// The directory of the metadata partition.
-    #[doc(alias = "folder")]
     pub fn metadata_dir(&self) -> &Path {
         &self.metadata_dir
     }

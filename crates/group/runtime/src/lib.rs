@@ -33,7 +33,6 @@
 //! - Offsets committed in an open transaction are in the log, but the shard does not apply them until the commit marker
 //!   (`open_transactions.rs`).
 
-mod compat;
 mod load;
 mod machine;
 mod open_transactions;

@@ -126,7 +126,6 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Notifies the machine of an external change.
-    #[doc(alias = "learn")]
     pub fn notify(
         &mut self,
         now: Now,

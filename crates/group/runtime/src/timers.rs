@@ -21,7 +21,6 @@ impl<K> Default for Timers<K> {
 
 impl<K: Ord + Clone> Timers<K> {
     /// Schedules timer `name` for `at_ms` on the monotonic clock, unless it is already set for an earlier time.
-    #[doc(alias = "remind")]
     pub fn schedule(&mut self, name: K, at_ms: u64) {
         match self.by_name.get_mut(&name) {
             Some(before_ms) if *before_ms <= at_ms => return,

@@ -85,7 +85,6 @@ impl<'a, M: Machine> Turn<'a, M> {
     }
 
     /// Reports an event for the broker to log.
-    #[doc(alias = "tell")]
     pub fn report(&mut self, event: M::Event) {
         self.events.push(event);
     }

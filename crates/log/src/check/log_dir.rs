@@ -26,7 +26,6 @@ pub(super) fn parse_dir_name(name: &str) -> Option<(String, PartitionIndex)> {
 
 /// A partition's state according to its log directory's checkpoints and clean shutdown marker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(alias = "Surroundings")]
 pub struct CheckpointedState {
     /// The log directory was shut down cleanly, so no broker is writing to it.
     pub clean_stop: bool,
@@ -40,7 +39,6 @@ pub struct CheckpointedState {
 
 /// The identity of a log directory, from `meta.properties`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "FolderIdentity")]
 pub struct LogDirIdentity {
     /// The id of the node that the log directory belongs to.
     pub node: BrokerId,
@@ -52,7 +50,6 @@ pub struct LogDirIdentity {
 
 /// The result of checking a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "FolderReport")]
 pub struct LogDirReport {
     /// The directory's identity from `meta.properties`. `None` if that file is missing, because this is not a log
     /// directory or no broker has used it.
@@ -96,7 +93,6 @@ impl LogDirReport {
     }
 
     /// A partition's checkpointed state.
-    #[doc(alias = "surroundings")]
     pub fn checkpointed_state(&self, topic: &str, partition: PartitionIndex) -> CheckpointedState {
         let get = |offsets: &Option<Offsets>| {
             offsets.as_ref()?.get(&(topic.to_owned(), partition.0)).copied()
@@ -115,7 +111,6 @@ impl LogDirReport {
 ///
 /// # Errors
 /// The file exists but cannot be read or parsed.
-#[doc(alias = "folder_identity")]
 pub fn log_dir_identity(
     disk: &dyn Disk,
     log_dir: &Path,
@@ -135,7 +130,6 @@ pub fn log_dir_identity(
 ///
 /// # Errors
 /// The directory cannot be read.
-#[doc(alias = "check_folder")]
 pub fn check_log_dir(disk: &dyn Disk, log_dir: &Path) -> Result<LogDirReport, DiskError> {
     let mut report = LogDirReport {
         identity: None,

@@ -35,19 +35,10 @@ pub use repair::{NewEnd, RepairPlan, RepairStep, plan_repair};
 use crate::disk::{Disk, DiskError};
 use std::path::Path;
 
-// Former names, kept so that programs written against earlier releases still compile.
-pub use self::CheckpointedState as Surroundings;
-pub use self::LogDirIdentity as FolderIdentity;
-pub use self::LogDirReport as FolderReport;
-pub use self::check_log_dir as check_folder;
-pub use self::check_whole_log_dir as check_whole_folder;
-pub use self::log_dir_identity as folder_identity;
-
 /// Checks a log directory and all its partitions, and returns the findings.
 ///
 /// # Errors
 /// The directory or a file in it cannot be read.
-#[doc(alias = "check_whole_folder")]
 pub fn check_whole_log_dir(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Finding>, DiskError> {
     let report = check_log_dir(disk, log_dir)?;
     let mut findings = report.findings.clone();

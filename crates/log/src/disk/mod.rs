@@ -231,7 +231,6 @@ pub enum OpenMode {
 
 /// An entry of a directory listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "FolderEntry")]
 pub struct DirEntry {
     /// Its name within the directory.
     pub name: String,
@@ -382,13 +381,11 @@ impl DiskError {
     }
 
     /// Whether the operation may be retried once space is available. A failed sync must never be retried.
-    #[doc(alias = "lacks_only_room")]
     pub fn is_retriable_full(&self) -> bool {
         self.is_full() && !self.is_sync_failure()
     }
 
     /// Whether a sync failed. The written data may then be lost, even if a second sync reports success.
-    #[doc(alias = "is_of_sync")]
     pub fn is_sync_failure(&self) -> bool {
         self.operation == "sync" && !self.is_not_found() && !self.lacks_handles()
     }
@@ -443,7 +440,6 @@ pub fn read_whole(
 ///
 /// # Errors
 /// A directory cannot be created or synced.
-#[doc(alias = "create_folder_durably")]
 pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
     let dirs = path.ancestors().map(|one| if one == Path::new("") { Path::new(".") } else { one });
     let is_missing = |dir: &&Path| disk.list(dir).is_err_and(|error| error.is_not_found());

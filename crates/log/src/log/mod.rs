@@ -272,7 +272,6 @@ impl Log {
     }
 
     /// The log's directory, which may not exist yet.
-    #[doc(alias = "folder")]
     pub fn dir(&self) -> &Path {
         &self.dir
     }

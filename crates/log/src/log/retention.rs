@@ -158,7 +158,6 @@ impl Log {
     ///
     /// # Errors
     /// When a file cannot be read or renamed.
-    #[doc(alias = "take_out_first")]
     pub fn delete_oldest_segment(
         &mut self,
         now_ms: i64,

@@ -40,7 +40,6 @@ pub struct TruncationWatch {
 
 impl TruncationWatch {
     /// Whether a truncation has started since this watch was created. If not, all bytes read so far are valid.
-    #[doc(alias = "was_cut")]
     pub fn was_truncated(&self) -> bool {
         self.count.load(Ordering::SeqCst) != self.before
     }

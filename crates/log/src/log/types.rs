@@ -22,7 +22,6 @@ pub struct LogIdentity {
 
 impl LogIdentity {
     /// The partition directory's name, e.g. `orders-3`.
-    #[doc(alias = "folder_name")]
     pub fn dir_name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
     }

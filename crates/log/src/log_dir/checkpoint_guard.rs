@@ -14,7 +14,6 @@ use parking_lot::MutexGuard;
 /// The lock for writing a log directory's checkpoints. It is taken before the offsets are collected from the logs, so
 /// never take it while holding a log's lock.
 #[derive(Debug)]
-#[doc(alias = "CheckpointTurn")]
 pub struct CheckpointGuard<'a> {
     log_dir: &'a LogDir,
     _held: MutexGuard<'a, ()>,
@@ -50,7 +49,6 @@ impl CheckpointGuard<'_> {
 
 impl LogDir {
     /// Takes the lock for writing checkpoints. Collect the offsets only after this returns.
-    #[doc(alias = "take_checkpoint_turn")]
     pub fn lock_checkpoints(&self) -> CheckpointGuard<'_> {
         let guard = CheckpointGuard { log_dir: self, _held: self.checkpoint_lock.lock() };
         // Forget earlier removals. The caller collects offsets after this point, so it sees only partitions that are

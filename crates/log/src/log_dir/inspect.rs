@@ -30,7 +30,6 @@ pub enum MetadataLog {
 
 /// A summary of a log directory's content.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "FolderSurvey")]
 pub struct LogDirSummary {
     /// The log directory.
     pub folder: PathBuf,
@@ -50,7 +49,6 @@ pub struct LogDirSummary {
 ///
 /// # Errors
 /// The directory cannot be read.
-#[doc(alias = "survey_folder")]
 pub fn inspect_log_dir(disk: &dyn Disk, dir: &Path) -> Result<LogDirSummary, DiskError> {
     let entries = list(disk, dir)?;
     let meta = read_whole(disk, &dir.join(META), SMALL_FILE_BYTES_MAX)?;

@@ -52,7 +52,6 @@ const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// A log directory could not be opened, or is no longer usable.
 #[derive(Debug, thiserror::Error)]
-#[doc(alias = "FolderError")]
 pub enum LogDirError {
     /// Another broker holds its lock.
     #[error("the log directory {} is in use by another broker", folder.display())]
@@ -89,7 +88,6 @@ impl From<LockError> for LogDirError {
 
 /// The options for opening a log directory.
 #[derive(Clone, Debug)]
-#[doc(alias = "FolderOptions")]
 pub struct LogDirOptions {
     /// This node's id.
     pub node: BrokerId,
@@ -113,7 +111,6 @@ impl LogDirOptions {
 
 /// The content of a log directory's clean shutdown marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "CleanStop")]
 pub struct CleanShutdown {
     /// The epoch in which the broker was registered when it stopped, or -1.
     pub broker_epoch: i64,
@@ -155,7 +152,6 @@ impl PartitionCheckpoint {
 
 /// A log directory. Dropping it releases its lock.
 #[derive(Debug)]
-#[doc(alias = "LogFolder")]
 pub struct LogDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -316,7 +312,6 @@ impl LogDir {
 
     /// Whether this log directory is an empty directory or a stale copy that replaces a lost one. The cluster must then
     /// learn that the replicas here have lost records, before any of them is elected leader.
-    #[doc(alias = "begins_anew")]
     pub fn is_replacement(&self) -> bool {
         self.state.lock().meta.is_replacement
     }
@@ -325,7 +320,6 @@ impl LogDir {
     ///
     /// # Errors
     /// When the file cannot be written.
-    #[doc(alias = "note_begun")]
     pub fn clear_replacement(&self) -> Result<(), LogDirError> {
         self.set_replacement(false)
     }
@@ -365,7 +359,6 @@ impl LogDir {
     }
 
     /// The previous run's clean shutdown marker; `None` after a crash, or in a new directory.
-    #[doc(alias = "clean_stop")]
     pub fn clean_shutdown(&self) -> Option<CleanShutdown> {
         self.clean_shutdown
     }

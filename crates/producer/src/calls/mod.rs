@@ -15,9 +15,6 @@ use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::time::Duration;
 
-// Former names, kept for compatibility with existing programs.
-pub use self::request_producer_id as identify;
-
 /// A Produce request that has been sent and awaits its outcome.
 pub struct Sent<L: Link> {
     connection: L,
@@ -122,7 +119,6 @@ fn has_timed_out(answer: &ProduceOutcome) -> bool {
 ///
 /// # Errors
 /// The request failed, or the broker rejected it.
-#[doc(alias = "identify")]
 pub async fn request_producer_id<B: Brokers>(
     brokers: &B,
 ) -> Result<ProducerIdAndEpoch, ProduceError> {

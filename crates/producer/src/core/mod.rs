@@ -35,10 +35,5 @@ pub use producer::{
 pub use record::{Record, RecordMetadata, Written};
 pub use transactional_config::TransactionalConfig;
 
-// Former names, kept for compatibility with existing programs.
-pub use self::ProduceOutcome as Answer;
-pub use self::ProducerIdAndEpoch as Identity;
-pub use self::RecordMetadata as RecordPlace;
-
 #[cfg(test)]
 mod tests;

@@ -32,7 +32,6 @@ use transaction::Transaction;
 
 /// The producer id and epoch of an idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "Identity")]
 pub struct ProducerIdAndEpoch {
     /// Its id.
     pub id: ProducerId,
@@ -109,7 +108,6 @@ pub enum Action<T> {
 
 /// The outcome of a [`Dispatch`].
 #[derive(Debug)]
-#[doc(alias = "Answer")]
 pub enum ProduceOutcome {
     /// The broker answered.
     Response(Broker, ProduceResponse),
@@ -371,7 +369,6 @@ impl<T: Clone> Producer<T> {
     }
 
     /// Handles the response to a Produce request, or that request's failure.
-    #[doc(alias = "answered")]
     pub fn handle_response(&mut self, now_ms: u64, dispatch: Dispatch, answer: ProduceOutcome) {
         if let Some(queue) = self.queues.get_mut(&dispatch.broker) {
             queue.requests = queue.requests.saturating_sub(1);
@@ -444,7 +441,6 @@ impl<T: Clone> Producer<T> {
     }
 
     /// Applies updated cluster metadata.
-    #[doc(alias = "learned")]
     pub fn update_metadata(&mut self, now_ms: u64, cluster: &Cluster) {
         for topic in self.topics.update_metadata(cluster, self.config.backoff, &mut self.random) {
             self.repartition(topic);
@@ -458,7 +454,6 @@ impl<T: Clone> Producer<T> {
     }
 
     /// Handles the outcome of a request for a producer id.
-    #[doc(alias = "identified")]
     pub fn handle_producer_id(
         &mut self,
         now_ms: u64,
@@ -530,7 +525,6 @@ impl<T: Clone> Producer<T> {
     }
 
     /// The current error from fetching metadata or a producer id, if any.
-    #[doc(alias = "trouble")]
     pub fn last_error(&self) -> Option<&Arc<ProduceError>> {
         self.last_error.as_ref()
     }

@@ -87,7 +87,6 @@ fn length_bytes(length: usize) -> usize {
 
 /// Where a record was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "RecordPlace")]
 pub struct RecordMetadata {
     /// The topic's name.
     pub topic: Str,
@@ -116,7 +115,6 @@ pub struct Written {
 
 impl Written {
     /// Returns the partition, offset and timestamp of the record at `index` among these records.
-    #[doc(alias = "place")]
     pub fn metadata(&self, index: u32, timestamp_ms: i64) -> RecordMetadata {
         RecordMetadata {
             topic: self.topic.clone(),

@@ -77,7 +77,6 @@ impl Delivery {
     }
 
     /// The outcome, if it is known already.
-    #[doc(alias = "try_place")]
     pub fn try_metadata(&self) -> Option<Result<RecordMetadata, ProduceError>> {
         self.receive(&mut self.batch.state.lock())
     }

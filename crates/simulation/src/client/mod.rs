@@ -34,11 +34,6 @@ use crate::oracle::Oracle;
 use bytes::Bytes;
 use headwater_client::core::ConnectionError;
 
-// Aliases under the former names, kept for backward compatibility.
-pub use self::NetworkAction as Wish;
-pub use self::RawClient as Single;
-pub use self::WorkloadContext as Desk;
-
 /// The connect timeout.
 const CONNECT_TIME_MAX: Micros = 10 * SECOND;
 
@@ -47,7 +42,6 @@ const BACKOFF: Micros = 50 * MS;
 
 /// A network action that a client requests.
 #[derive(Debug)]
-#[doc(alias = "Wish")]
 pub enum NetworkAction {
     /// Connects to a broker. The connection's id is passed to [`Client::connecting`] at once.
     Connect(MachineId),

@@ -85,7 +85,6 @@ impl Sessions {
 }
 
 /// A client that runs one workload.
-#[doc(alias = "Single")]
 pub struct RawClient {
     sessions: Sessions,
     workload: Box<dyn Workload>,

@@ -57,7 +57,6 @@ pub trait Workload {
 }
 
 /// The context in which a workload runs.
-#[doc(alias = "Desk")]
 pub struct WorkloadContext<'a> {
     now: Micros,
     /// The random number generator.
@@ -82,20 +81,17 @@ impl<'a> WorkloadContext<'a> {
     }
 
     /// Directs the following requests to a machine, and connects to it if necessary.
-    #[doc(alias = "turn_to")]
     pub fn route_to(&mut self, machine: MachineId) {
         self.to = machine;
         self.sessions.ensure_connection(machine, self.now);
     }
 
     /// Directs the following requests to the client's default machine.
-    #[doc(alias = "turn_home")]
     pub fn route_to_default(&mut self) {
         self.route_to(self.sessions.home());
     }
 
     /// Directs the following requests to a partition's leader, or to the default machine if there is no leader.
-    #[doc(alias = "turn_to_leader")]
     pub fn route_to_leader(&mut self, partition: &Partition) {
         match self.oracle.leader(partition.id, partition.index) {
             Some(leader) => self.route_to(leader),

@@ -1,7 +1,6 @@
 //! Converts the node's internal connection keys to the backward-compatible public type that `Line` and `ScheduledTask`
 //! use.
 
-mod names;
 use headwater_node::PeerConnection;
 use headwater_node::internal::ConnectionKey;
 use headwater_types::BrokerId;

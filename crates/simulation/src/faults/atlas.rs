@@ -29,7 +29,6 @@ pub struct Damage {
 
 /// The damage done to a disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(alias = "Rotten")]
 pub struct Corruption {
     /// The damaged files, each with the position of its flipped bit. A removed file has position 0.
     pub files: Vec<(PathBuf, u64)>,

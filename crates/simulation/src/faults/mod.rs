@@ -14,13 +14,8 @@ use crate::agenda::{Micros, SECOND};
 use crate::machine::SLOW_COMMANDS_TIME;
 use crate::network::Side;
 
-// Aliases under the former names, kept for backward compatibility.
-pub use self::Corruption as Rotten;
-pub use self::PLANNED_CRASH_TIMEOUT as DOOM_TIME;
-
 /// A crash can be scheduled for a future disk operation. This is the longest time that the simulation waits for that
 /// operation.
-#[doc(alias = "DOOM_TIME")]
 pub const PLANNED_CRASH_TIMEOUT: Micros = 2 * SECOND;
 /// How long it takes to replace a machine.
 pub const REPLACE_TIME: Micros = SECOND;

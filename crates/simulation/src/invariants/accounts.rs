@@ -8,7 +8,6 @@ use std::path::Path;
 
 /// A broker's usage of one resource, and its limit.
 #[derive(Clone, Copy, Debug)]
-#[doc(alias = "Account")]
 pub struct ResourceUsage {
     /// The name of the resource.
     pub name: &'static str,

@@ -69,15 +69,8 @@ use topic_ids::TopicIds;
 use transactions::{IndexedAborts, OneOutcome, PreparedMarkers, SameEndings, StableOffsets};
 use unsynced::UnsyncedIsListed;
 
-// Aliases under the former names, kept for backward compatibility.
-pub use self::Observation as Sight;
-pub use self::PartitionView as Known;
-pub use self::ResourceUsage as Account;
-pub use self::StoredReplicas as Stored;
-
 /// An observation that the invariants check.
 #[derive(Clone, Copy, Debug)]
-#[doc(alias = "Sight")]
 pub enum Observation<'a> {
     /// A record is known to be committed at an offset, because it was consumed or was acknowledged with `acks=all`.
     Record {
@@ -342,7 +335,6 @@ impl Observation<'_> {
 
 /// A partition's state in the newest metadata.
 #[derive(Clone, Copy, Debug)]
-#[doc(alias = "Known")]
 pub struct PartitionView<'a> {
     /// Its topic's name.
     pub topic: &'a str,
@@ -484,7 +476,6 @@ impl Default for Invariants {
 
 impl Invariants {
     /// Checks an observation against every invariant.
-    #[doc(alias = "see")]
     pub fn check(&mut self, observation: &Observation<'_>, broken: &mut Broken) {
         if observation.key().is_some_and(|key| self.damaged.contains(&key)) {
             return;

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 /// The replicas of one partition.
 #[derive(Debug)]
-#[doc(alias = "Stored")]
 pub struct StoredReplicas<'a> {
     /// The partition.
     pub partition: PartitionView<'a>,

@@ -74,7 +74,6 @@ impl Machine {
     }
 
     /// Whether an fsync has failed or is scheduled to fail, and the disk has not been replaced since.
-    #[doc(alias = "lies")]
     pub fn has_failing_sync(&self) -> bool {
         self.failing_sync.is_some()
     }
@@ -100,7 +99,6 @@ impl Machine {
     }
 
     /// Limits the disk's free space to `room` bytes. `None` removes the limit.
-    #[doc(alias = "limit_room")]
     pub fn limit_free_space(&mut self, room: Option<u64>) {
         self.disk.plan_failures(|plan| plan.capacity_bytes = None);
         let space = self.disk.space(Path::new("/")).unwrap_or_default();

@@ -49,13 +49,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-// Aliases under the former names, kept for backward compatibility.
-pub use self::BackgroundTask as Errand;
-pub use self::ScheduledTask as Todo;
-pub use self::StepEffects as Reaction;
-pub use self::Timer as Alarm;
-pub use self::TxnMarker as Ending;
-
 /// How long an fsync usually takes.
 const SYNC_TIME: Micros = 230;
 /// How long a sync usually takes while the disk is slow.
@@ -82,11 +75,9 @@ pub struct MachineConfig {
 }
 
 /// A task for one of the broker's threads. It may wake a parked request with its outcome.
-#[doc(alias = "Errand")]
 pub type BackgroundTask = Box<dyn FnOnce(&mut Outbox) -> Option<(Ticket, Wake)>>;
 
 /// Scheduled work of a broker.
-#[doc(alias = "Todo")]
 pub enum ScheduledTask {
     /// The node's periodic tick.
     Tick,
@@ -161,7 +152,6 @@ impl std::fmt::Debug for ScheduledTask {
 
 /// A timer of a machine. It runs a [`ScheduledTask`], or starts the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "Alarm")]
 pub enum Timer {
     /// Scheduled work of one incarnation of the broker.
     Todo {
@@ -205,7 +195,6 @@ pub struct Ended {
 
 /// The effects of one step of a machine.
 #[derive(Debug, Default)]
-#[doc(alias = "Reaction")]
 pub struct StepEffects {
     /// Bytes to be sent, and connections to be closed.
     pub outputs: Vec<Output>,
@@ -334,7 +323,6 @@ impl Machine {
     }
 
     /// The broker's incarnation counter, which is incremented each time its process starts or exits.
-    #[doc(alias = "life")]
     pub fn incarnation(&self) -> u32 {
         self.incarnation
     }
@@ -366,7 +354,6 @@ impl Machine {
     }
 
     /// Plans a crash of the broker after `operations` further disk operations.
-    #[doc(alias = "doom")]
     pub fn plan_crash(&mut self, end: End, operations: u64, down: Micros) {
         if self.process.is_some() && self.planned_crash.is_none() {
             let from = self.disk.operations().saturating_add(operations);
@@ -376,14 +363,12 @@ impl Machine {
     }
 
     /// Plans a crash during the broker's next startup, after `operations` disk operations.
-    #[doc(alias = "doom_start")]
     pub fn plan_startup_crash(&mut self, end: End, operations: Option<u64>) {
         let may = !self.has_failing_sync();
         self.planned_startup_crash = operations.filter(|_| may).map(|operations| (end, operations));
     }
 
     /// Cancels and returns a planned crash that has not happened yet.
-    #[doc(alias = "take_doom")]
     pub fn take_planned_crash(&mut self) -> Option<(End, Micros)> {
         self.disk.plan_failures(|plan| plan.all_from = None);
         self.planned_crash.take()
@@ -429,7 +414,6 @@ impl Machine {
     }
 
     /// Handles a timer that has fired.
-    #[doc(alias = "ring")]
     pub fn handle_timer(&mut self, timer: Timer, now: Micros) -> StepEffects {
         let mut step = Step::default();
         match timer {

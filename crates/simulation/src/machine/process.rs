@@ -290,7 +290,6 @@ impl Process {
     }
 
     /// The error of a failed log directory, if there is one.
-    #[doc(alias = "failed_folder")]
     pub fn failed_log_dir(&self) -> Option<String> {
         let failure = |folder: &Arc<BrokerLogDir>| folder.failure().map(ToString::to_string);
         self.node.log_dirs().iter().find_map(failure)

@@ -74,7 +74,6 @@ pub struct Reading {
 }
 
 /// A transaction marker: the producer id, the producer epoch, and `true` for a commit or `false` for an abort.
-#[doc(alias = "Ending")]
 pub type TxnMarker = (ProducerId, ProducerEpoch, bool);
 
 impl Machine {

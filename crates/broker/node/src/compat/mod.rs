@@ -5,7 +5,6 @@
 //! express becomes a [`Timer::FailRequest`](crate::Timer::FailRequest), so its sender gets an error.
 
 mod effect;
-mod names;
 mod peers;
 mod shell;
 mod wake;

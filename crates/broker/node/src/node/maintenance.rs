@@ -72,7 +72,6 @@ impl Node {
     }
 
     /// The current compaction metrics.
-    #[doc(alias = "cleaning_figures")]
     pub fn cleaner_metrics(&self) -> CleanerMetrics {
         self.storage.cleaners.metrics()
     }

@@ -130,7 +130,6 @@ pub enum PartitionError {
 /// An offset alone is not enough. This broker may lose and regain the leadership before it responds, and the offset may
 /// then hold other records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "Promise")]
 pub struct PendingAppend {
     /// The offset of the last appended record.
     pub last: Offset,
@@ -153,7 +152,6 @@ impl From<&Appended> for PendingAppend {
 
 /// A consistent snapshot of a partition's start and end offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(alias = "Ends")]
 pub struct LogOffsets {
     /// The first offset.
     pub log_start: Offset,
@@ -338,7 +336,6 @@ impl Partition {
     }
 
     /// The log directory that holds this partition.
-    #[doc(alias = "folder")]
     pub fn log_dir(&self) -> Arc<BrokerLogDir> {
         self.log_dir.load_full()
     }
@@ -417,7 +414,6 @@ impl Partition {
     ///
     /// # Errors
     /// The records will never be committed: the partition went out of service, or another leader has replaced them.
-    #[doc(alias = "is_kept")]
     pub fn is_append_committed(
         &self,
         pending_append: PendingAppend,
@@ -445,7 +441,6 @@ impl Partition {
     }
 
     /// The replicas that the high watermark waits for. Empty unless this broker leads.
-    #[doc(alias = "counted_replicas")]
     pub fn maximal_isr(&self) -> Vec<BrokerId> {
         let Phase::Serving(serving) = &self.state.lock().phase else { return Vec::new() };
         serving.role.leader().into_iter().flat_map(Leader::maximal_isr).collect()
@@ -481,7 +476,6 @@ impl Partition {
 
     /// Wakes `ticket` once, when the high watermark next advances. Call this again for another wake-up, and call
     /// [`Partition::stop_waiting`] to remove the registration.
-    #[doc(alias = "wait_for_move")]
     pub fn wait_for_high_watermark(&self, ticket: Ticket) {
         self.register_reader(ticket);
     }

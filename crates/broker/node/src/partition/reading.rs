@@ -124,7 +124,6 @@ impl Partition {
     ///
     /// # Errors
     /// This broker does not lead the partition in `current_epoch`, or the log cannot be opened.
-    #[doc(alias = "ends")]
     pub fn offsets(
         &self,
         current_epoch: LeaderEpoch,

@@ -58,7 +58,6 @@ impl Node {
     }
 
     /// Runs one round: retention, checkpoints and the removal of deleted files. May block for a long time.
-    #[doc(alias = "keep_house")]
     pub fn run_housekeeping(&self, now: Now, out: &mut Outbox) -> HousekeepingFailures {
         let retention = self.apply_retention(now, out);
         // Write the checkpoints before removing the directories of deleted partitions. Otherwise a checkpoint could

@@ -27,7 +27,6 @@ use std::task::Waker;
 use std::time::Duration;
 
 /// A log directory, with the state for syncing its partitions together (group commit).
-#[doc(alias = "Folder")]
 pub struct BrokerLogDir {
     storage: LogDir,
     /// A copy of the directory id, so that a thread that holds a partition's lock can read it without waiting for the
@@ -84,7 +83,6 @@ impl BrokerLogDir {
     }
 
     /// The `headwater_log` log directory that this type wraps.
-    #[doc(alias = "log_folder")]
     pub fn storage(&self) -> &LogDir {
         &self.storage
     }

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// One broker's transaction metrics. Counts begin at its startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(alias = "TransactionFigures")]
 pub struct TransactionMetrics {
     /// The number of transactional ids that this broker coordinates.
     pub ids: usize,
@@ -70,7 +69,6 @@ impl LatencyCounter {
 
 impl Node {
     /// This broker's transaction metrics.
-    #[doc(alias = "transaction_figures")]
     pub fn transaction_metrics(&self, now: Now) -> TransactionMetrics {
         let counters = &self.transactions.counters;
         let mut all = TransactionMetrics {

@@ -97,7 +97,6 @@ impl TopicPages {
     }
 
     /// Adds the response to the request from [`TopicPages::next`].
-    #[doc(alias = "answered")]
     pub fn handle_response(&mut self, page: TopicPage) {
         for (name, outcome) in page.topics {
             match (self.found.get_mut(&name), outcome) {

@@ -83,7 +83,6 @@ impl Consumer {
 
     /// Starts an application poll, which marks all earlier records as processed. Returns whether the shell's task has
     /// new work.
-    #[doc(alias = "come")]
     pub fn begin_poll(&mut self) -> bool {
         self.mark_processed();
         self.last_poll_ms = None;
@@ -95,13 +94,11 @@ impl Consumer {
     }
 
     /// Ends an application poll, whether or not it returned records.
-    #[doc(alias = "go")]
     pub fn end_poll(&mut self, now_ms: u64) {
         (self.last_poll_ms, self.polled_ms) = (Some(now_ms), now_ms);
     }
 
     /// Marks all delivered records as processed.
-    #[doc(alias = "settle")]
     pub fn mark_processed(&mut self) {
         for DeliveredPosition { source, generation, position } in self.delivered.drain(..) {
             let Some(assigned) = self.positions.get_mut(&source) else { continue };
@@ -213,14 +210,12 @@ impl Consumer {
 
     /// Confirms that the application has handled the last [`Next::Rebalance`] and has finished with the revoked
     /// partitions.
-    #[doc(alias = "heard")]
     pub fn confirm_rebalance(&mut self) {
         let Some(leaving) = self.ownership.confirm_event() else { return };
         self.commit_revoked(&leaving, self.is_auto_commit_enabled());
     }
 
     /// Whether auto-commit is in effect.
-    #[doc(alias = "commits_by_itself")]
     pub fn is_auto_commit_enabled(&self) -> bool {
         self.settings.auto_commit_ms.is_some() && self.settings.group.is_some()
     }

@@ -73,7 +73,6 @@ impl GroupCall {
 
 /// The response to a `GroupCall`.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(alias = "GroupAnswer")]
 pub enum GroupResponse {
     /// The response to [`GroupCall::ConsumerHeartbeat`].
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),

@@ -12,14 +12,10 @@ use super::error::ConsumerError;
 use super::fetcher::is_transient;
 use headwater_client::core::{AdminError, CallError, Disposition, Unroutable};
 
-// Former names, kept for compatibility with existing programs.
-pub use self::unless_transient as unless_passing;
-
 /// Turns a transient error into `Ok(None)`.
 ///
 /// # Errors
 /// The error is not transient.
-#[doc(alias = "unless_passing")]
 pub fn unless_transient<T>(error: ConsumerError) -> Result<Option<T>, ConsumerError> {
     let passes = match &error {
         ConsumerError::Call(AdminError::Call(call))

@@ -98,7 +98,6 @@ impl StreamsMember {
     }
 
     /// Builds the heartbeat with which the member leaves the group.
-    #[doc(alias = "farewell")]
     pub fn leave_request(&self) -> StreamsGroupHeartbeatRequest {
         let (group_id, member_id) = (self.join.group_id.clone(), self.join.member_id.clone());
         StreamsGroupHeartbeatRequest { group_id, member_id, member_epoch: -1, ..Default::default() }
@@ -115,7 +114,6 @@ impl StreamsMember {
     ///
     /// # Errors
     /// The coordinator has rejected the member. If the caller keeps sending its requests, the member retries.
-    #[doc(alias = "answered")]
     pub fn handle_response(
         &mut self,
         now_ms: u64,

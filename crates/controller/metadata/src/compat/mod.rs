@@ -3,4 +3,3 @@
 
 pub(crate) mod commands;
 pub(crate) mod decide;
-mod names;

@@ -12,7 +12,6 @@ use std::fmt;
 
 /// A warning about one suspicious setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "Doubt")]
 pub struct LintWarning {
     /// Where the setting was specified.
     pub place: SourceLocation,

@@ -80,8 +80,3 @@ pub use topic::{
     TimestampType, TopicConfig,
 };
 pub use warnings::Warning;
-
-// Aliases under the former names, for programs written against earlier releases.
-pub use self::LintWarning as Doubt;
-pub use self::ServerConfigErrors as Faults;
-pub use self::SourceLocation as Place;

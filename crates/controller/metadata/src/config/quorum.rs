@@ -103,7 +103,6 @@ impl ServerConfig {
     }
 
     /// The expected broker count: the number of quorum voters if this node is both broker and controller, otherwise 1.
-    #[doc(alias = "promised_brokers")]
     pub fn expected_brokers(&self) -> usize {
         if self.roles.len() == 1 { 1 } else { self.voters.len().max(1) }
     }

@@ -151,7 +151,6 @@ pub enum ServerConfigError {
 
 /// All config errors that prevent the broker from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "Faults")]
 pub struct ServerConfigErrors {
     /// The error that [`ServerConfigBuilder::build`] returns.
     pub first: ServerConfigError,
@@ -330,7 +329,6 @@ impl ServerConfigBuilder {
     ///
     /// # Errors
     /// Every invalid setting, with its source location.
-    #[doc(alias = "build_or_faults")]
     pub fn build_or_errors(mut self) -> Result<ServerConfig, ServerConfigErrors> {
         let reads_kafka = !self.kafka_environment.is_empty();
         let mut settings: BTreeMap<String, Setting> = BTreeMap::new();

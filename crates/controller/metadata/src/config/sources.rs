@@ -9,7 +9,6 @@ use std::fmt;
 
 /// Where one setting was found; shown in every warning and error about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "Place")]
 pub enum SourceLocation {
     /// A file, with the line number if the format provides one.
     File {

@@ -48,7 +48,6 @@ impl Log {
     }
 
     /// Whether a compaction or a segment removal is working on the log's files in the background.
-    #[doc(alias = "has_work_beside")]
     pub fn has_background_work(&self) -> bool {
         self.cleaning.strong_count() > 0 || self.is_removing()
     }

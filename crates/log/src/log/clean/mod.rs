@@ -253,7 +253,6 @@ impl Cleaning {
     }
 
     /// Disables I/O throttling. By default, compaction yields most of the disk's time to concurrent syncs.
-    #[doc(alias = "hurry")]
     pub fn disable_throttle(&self) {
         self.location.throttle.disable();
     }

@@ -32,7 +32,6 @@ type ResponseCell = Arc<Mutex<Option<Result<RawResponse, ConnectionError>>>>;
 
 /// All connections of one simulated client. The requests of its producer or consumer core are sent through this pool.
 #[derive(Clone, Debug)]
-#[doc(alias = "Wires")]
 pub struct ConnectionPool {
     purpose: Purpose,
     config: Arc<ClientConfig>,
@@ -206,7 +205,6 @@ impl ConnectionPool {
     }
 
     /// Closes all connections and resets the client, because the program restarts.
-    #[doc(alias = "start_again")]
     pub fn restart(&mut self, seed: u64) {
         self.seed = seed;
         let shared = &mut *self.shared.lock();
@@ -223,7 +221,6 @@ impl ConnectionPool {
     }
 
     /// Takes the pending network actions.
-    #[doc(alias = "take_wishes")]
     pub fn take_actions(&self) -> Vec<NetworkAction> {
         let shared = &mut *self.shared.lock();
         for (&pipe, open) in &mut shared.open {
@@ -430,7 +427,6 @@ impl ConnectionPool {
 
 /// A handle to one broker connection in the pool.
 #[derive(Clone, Debug)]
-#[doc(alias = "Wire")]
 pub struct PooledConnection {
     shared: Arc<Mutex<Shared>>,
     pipe: PipeId,

@@ -16,13 +16,7 @@ use crate::network::PipeId;
 use crate::oracle::Oracle;
 use crate::random::Random;
 
-// Aliases under the former names, kept for backward compatibility.
-pub use self::ConnectionPool as Wires;
-pub use self::PooledConnection as Wire;
-pub use self::ProgramContext as Scene;
-
 /// The context in which a program runs.
-#[doc(alias = "Scene")]
 pub struct ProgramContext<'a> {
     /// The current time.
     pub now: Micros,

@@ -93,7 +93,6 @@ impl Process {
     }
 
     /// Delays this broker's AlterPartition commands until `until`.
-    #[doc(alias = "hold_wishes")]
     pub fn delay_alter_partition(&mut self, until: Micros) {
         if let Controller::Member(member) = &mut self.controller {
             member.delay_alter_partition(until);
@@ -123,7 +122,6 @@ impl Process {
     }
 
     /// Starts a controlled shutdown. Returns false for a single node, which needs none.
-    #[doc(alias = "hand_over")]
     pub fn begin_controlled_shutdown(
         &mut self,
         clock: &Clock,

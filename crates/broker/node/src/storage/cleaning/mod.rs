@@ -94,7 +94,6 @@ struct CleaningResult {
 
 /// This broker's compaction metrics, as in Apache Kafka.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-#[doc(alias = "CleaningFigures")]
 pub struct CleanerMetrics {
     /// The dirty ratio of the dirtiest log at the last check, 0 to 1.
     pub dirty_ratio_max: f64,
