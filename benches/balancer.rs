@@ -5,7 +5,7 @@
 #![allow(missing_docs)]
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use headwater_balancer::internal::{
+use headwater_balancer::{
     Balancer, Broker, Cluster, Directory, Log, Partition, Replica, Settings, Topic, balance,
 };
 use headwater_types::{BrokerId, SplitMix64, Uuid};

@@ -5,7 +5,7 @@
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use headwater_group::coordinator::{Loader, Shard};
 use headwater_group::internal::{Api, GroupCoordinator, Record, Request, Response};
-use headwater_group::{Caller, GroupSettings, Settings, Topic, World};
+use headwater_group::{Caller, ClusterView, GroupSettings, Settings, Topic};
 use headwater_protocol::messages::classic_group_records::OffsetCommitValue;
 use headwater_protocol::messages::group_record_keys::OffsetCommitKey;
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
@@ -24,7 +24,7 @@ const PARTITIONS: i32 = 100;
 #[derive(Default)]
 struct NoTopics(Settings);
 
-impl World for NoTopics {
+impl ClusterView for NoTopics {
     fn settings(&self) -> &Settings {
         &self.0
     }

@@ -12,8 +12,9 @@ mod greeting;
 use arguments::Arguments;
 use clap::Parser;
 use headwater_broker::{Broker, ServerConfig};
-use headwater_launch::internal::{Servers, limit_memory};
-use headwater_launch::{Loaded, check_folders, check_new_folders, with_remedy};
+use headwater_launch::{
+    Loaded, Servers, check_folders, check_new_folders, limit_memory, with_remedy,
+};
 use headwater_service::{Signals, logging, open_files, systemd};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -89,7 +90,7 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
         greeting::checked(&server, &check_folders(&server).map_err(bad)?);
         return Ok(Outcome::Stopped);
     }
-    headwater_service::internal::warn_if_unoptimised();
+    headwater_service::warn_if_unoptimised();
     open_files::raise_limit();
     limit_memory(&server, Servers::Broker);
     check_new_folders(&server).map_err(|text| Failure::new(Outcome::CannotStart, text))?;
@@ -106,7 +107,7 @@ async fn serve(server: ServerConfig, log_level: logging::Level) -> Result<Outcom
         Failure::new(Outcome::CannotStart, format!("signals cannot be received: {error}"))
     })?;
     let node_id = server.node_id;
-    let mut options = headwater_launch::internal::broker_options(server.clone());
+    let mut options = headwater_launch::broker_options(server.clone());
     let log_level = Arc::new(log_level);
     let changed = Arc::clone(&log_level);
     options.set_log_level =

@@ -6,7 +6,7 @@
 mod child;
 
 use crate::child::{Process, RUN_TIME_MAX, TimeLimited, reset_sighup_for_children};
-use headwater_broker::testing::demand_sound_files;
+use headwater_broker::testing::verify_log_dir;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -80,7 +80,7 @@ impl Running {
         if code == Some(0) {
             for (_, folder) in self.greeting.lines().filter_map(|line| line.split_once("stores in"))
             {
-                demand_sound_files(Path::new(folder.trim()));
+                verify_log_dir(Path::new(folder.trim()));
             }
         }
         code
@@ -416,7 +416,7 @@ fn the_log_tells_what_has_happened() {
     assert_eq!(running.wait(), Some(0));
     let count = |words: &str| said.lines().filter(|line| line.contains(words)).count();
     assert_eq!(count("the broker has started"), 1, "{said}");
-    let notices = usize::from(!headwater_service::internal::is_optimised());
+    let notices = usize::from(!headwater_service::is_optimised());
     assert_eq!(count("not optimised; use `cargo build --release`"), notices, "{said}");
     assert_eq!(count("a topic was created topic=\"orders\""), 1, "{said}");
     assert_eq!(count("TLS came to a listener"), 1, "three times, and told once: {said}");

@@ -10,9 +10,9 @@ mod child;
 mod scenarios;
 
 use child::TimeLimited;
-use headwater_broker::testing::{TestCluster, demand_sound_files};
+use headwater_broker::testing::{TestCluster, verify_log_dir};
 use headwater_broker::{Broker, ServerConfig};
-use headwater_log::{DiskOptions, FolderOptions, LogFolder, RealDisk};
+use headwater_log::{DiskOptions, LogDir, LogDirOptions, RealDisk};
 use headwater_producer::{Producer, ProducerConfig, Record};
 use headwater_types::{BrokerId, Uuid};
 use serde_json::{Map, Value, json};
@@ -106,7 +106,7 @@ async fn open_whole(format: u32, left_by: &str) {
             );
         }
         broker.shutdown().await.unwrap();
-        demand_sound_files(Path::new(&data));
+        verify_log_dir(Path::new(&data));
     }
 }
 
@@ -135,7 +135,7 @@ fn open_cluster(format: u32, left_by: &str) {
     for node in 1..=3 {
         cluster.broker(node).lose_disk();
         let old = folder.path().join(format!("{left_by}/{node}"));
-        std::fs::rename(old, cluster.broker(node).folder()).unwrap();
+        std::fs::rename(old, cluster.broker(node).log_dir()).unwrap();
     }
     cluster.start_stopped();
     let bootstrap = cluster.bootstrap();
@@ -165,7 +165,7 @@ fn open_cluster(format: u32, left_by: &str) {
             assert_eq!(now, then, "{left_by}, node {node}: {question}");
         }
         cluster.broker(node).stop();
-        demand_sound_files(cluster.broker(node).folder());
+        verify_log_dir(cluster.broker(node).log_dir());
         cluster.start_stopped();
     }
 
@@ -239,8 +239,8 @@ fn the_journal_of_each_format_restores_its_segments() {
         assert_ne!(read(), written);
 
         let disk = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
-        let options = FolderOptions::new(BrokerId(1), None, Uuid([9; 16]));
-        let opened = LogFolder::open(disk, &data, options).unwrap();
+        let options = LogDirOptions::new(BrokerId(1), None, Uuid([9; 16]));
+        let opened = LogDir::open(disk, &data, options).unwrap();
         assert!(opened.damaged_files().is_empty(), "format {format}");
         assert_eq!(read(), written, "format {format}");
     }
@@ -283,7 +283,7 @@ fn format_1_grows_to_three_nodes_while_a_producer_writes() {
     // The first node gets the old folder, and has a controller listener from now on.
     let mut cluster = TestCluster::start(1);
     cluster.broker(1).lose_disk();
-    std::fs::rename(folder.path().join("clean"), cluster.broker(1).folder()).unwrap();
+    std::fs::rename(folder.path().join("clean"), cluster.broker(1).log_dir()).unwrap();
     cluster.start_stopped();
     let first = cluster.bootstrap();
     // The old topic begins a segment with each batch. That would make thousands of files.

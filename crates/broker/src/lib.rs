@@ -58,6 +58,8 @@
 //!   (tag 10000 of DescribeCluster), because two clusters may share a copied cluster id.
 //! - Connections to brokers and controllers take their TLS settings and credentials from `trust`.
 
+#![warn(missing_docs)]
+
 mod acceptor;
 mod admin;
 mod admission_queue;

@@ -5,7 +5,7 @@ use crate::schemas::EmbeddedRegistry;
 use headwater_log::Disk;
 use headwater_metadata::config::{ServerConfig, ServerConfigError};
 use headwater_node::authorizer::{AllowAll, Authorizer};
-use headwater_tier::internal::OpenStore;
+use headwater_tier::OpenStore;
 use std::sync::Arc;
 
 /// Changes the process's log level, or returns the reason why it cannot.

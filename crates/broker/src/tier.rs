@@ -6,14 +6,14 @@ use crate::shared::Shared;
 use headwater_client::{Address, AdminClient, ClientConfig};
 use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_node::{Node, Now, Outbox};
-use headwater_tiering::internal::{Host, Runtime};
+use headwater_tiering::{Host, Runtime};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-pub(crate) use headwater_tiering::internal::{Bucket, Tier};
+pub(crate) use headwater_tiering::{Bucket, Tier};
 
 const BACKUP_CLIENT_ID: &str = "headwater-backup";
 const BACKUP_CALL_TIMEOUT: Duration = Duration::from_secs(10);

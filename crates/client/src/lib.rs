@@ -14,6 +14,8 @@
 //! does not depend on a specific runtime, so both tokio and the simulation run it. `net/names.rs` resolves host names,
 //! also for connections between nodes.
 
+#![warn(missing_docs)]
+
 pub mod calls;
 pub mod core;
 pub mod metrics;

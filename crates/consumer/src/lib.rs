@@ -16,6 +16,8 @@
 //! - A classic group rejects commits between a member's JoinGroup and its SyncGroup. The consumer retries them, even
 //!   while it is closing.
 
+#![warn(missing_docs)]
+
 pub mod calls;
 pub mod core;
 mod membership;
@@ -61,7 +63,8 @@ pub use headwater_client::typed::{Deserialize, FormatError, Part, Text};
 pub use headwater_client::{
     AdminClient, Client, ClientConfig, OAuthToken, Security, read_properties,
 };
-pub use headwater_protocol::{ApiKey, records::BatchError};
+pub use headwater_protocol::ApiKey;
+pub use headwater_protocol::records::BatchError;
 pub use headwater_types::ErrorCode;
 #[cfg(feature = "net")]
 pub use net::*;

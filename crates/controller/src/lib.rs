@@ -32,6 +32,8 @@
 //! - A caller switches to a new connection after 4/5 of its SASL session's lifetime, so that the expiry interrupts no
 //!   command.
 
+#![warn(missing_docs)]
+
 mod compat;
 pub mod core;
 #[cfg(feature = "net")]

@@ -13,6 +13,8 @@
 //! Start reading at `run.rs`. The crate uses only the public APIs of the consumer and the producer. Whenever the
 //! loop ends, the consumer's position is the first record that is not committed.
 
+#![warn(missing_docs)]
+
 mod error;
 mod input;
 mod run;

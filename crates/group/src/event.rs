@@ -19,7 +19,6 @@ pub enum Notification {
 
 /// An output of the coordinator for the broker: an event to log, or an action to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "AnyEvent")]
 pub enum CoordinatorEvent {
     /// An event for the broker to log, so that an operator can see why a group is not consuming.
     Group(Event),

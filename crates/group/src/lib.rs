@@ -31,6 +31,8 @@
 //!   as in a classic group. Apache Kafka takes it back, and then accepts its commits for partitions that others
 //!   read.
 
+#![warn(missing_docs)]
+
 mod admin;
 mod api;
 mod classic;

@@ -83,6 +83,8 @@
 //! batches, so retention, lookups and the expiry of producers use the first record's timestamp
 //! (`ParsedHeader::unindexed_timestamp`).
 
+#![warn(missing_docs)]
+
 mod batch;
 pub mod check;
 mod checkpoint;

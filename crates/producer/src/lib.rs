@@ -37,6 +37,8 @@
 //! their sequence numbers and checksums, in order and outside the lock. It passes the bytes to the socket without
 //! copying. If `send` itself causes a small request to an idle broker, it does that work and saves the task switch.
 
+#![warn(missing_docs)]
+
 pub mod calls;
 pub mod core;
 #[cfg(feature = "net")]

@@ -17,6 +17,8 @@
 //! each count and length against the available bytes before it allocates. The crate does not know about sockets,
 //! files or the leaders of partitions.
 
+#![warn(missing_docs)]
+
 mod api_key;
 pub mod extension;
 pub mod frame;

@@ -4,7 +4,7 @@
 //! a subject, or the topic that gives the subject.
 
 use crate::limits::CACHED_WEIGHT_MAX;
-use headwater_settings::internal::{Budget, Memory};
+use headwater_settings::{Budget, Memory};
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, VecDeque};
 

@@ -25,6 +25,8 @@
 //! - No writer starts before `rules.rs` has checked its schema. `rule_check.rs` repeats that while it runs.
 //! - An import checks for conflicts before it changes anything.
 
+#![warn(missing_docs)]
+
 mod backup;
 mod cache;
 mod calls;

@@ -6,8 +6,7 @@ use headwater_client::ConfigError;
 use headwater_client::core::warn_without_effect;
 use headwater_client::http::{Authorization, ServiceClient};
 use headwater_client::typed::Part;
-use headwater_settings::internal::{flag, number, text};
-use headwater_settings::{Kind, Properties, Setting, Settings as Checked};
+use headwater_settings::{Kind, Properties, Setting, Settings as Checked, flag, number, text};
 use std::time::Duration;
 
 /// Each name may have this prefix. The URL and the settings of TLS need it.

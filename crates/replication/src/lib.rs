@@ -21,6 +21,8 @@
 //!   `min.insync.replicas` replicas are in sync.
 //! - A follower truncates to the last epoch that both logs have, never to its own high watermark.
 
+#![warn(missing_docs)]
+
 mod follower;
 mod in_sync;
 mod leader;

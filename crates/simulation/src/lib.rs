@@ -30,6 +30,8 @@
 //! its network, wall clock and seeds through `headwater_client::environment`. Only the watchdog of these programs
 //! reads a real clock.
 
+#![warn(missing_docs)]
+
 pub mod agenda;
 pub mod claims;
 pub mod client;

@@ -44,6 +44,8 @@
 //! - Before an active task restores, it asks the changelogs' other replicas for their leader.
 //! - A task's file holds only committed state, with its changelog offsets.
 
+#![warn(missing_docs)]
+
 mod data;
 mod driver;
 mod dsl;

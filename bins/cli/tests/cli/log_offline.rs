@@ -72,7 +72,7 @@ fn write_partition(into: &Path, topic: &str, partition: i32) -> PathBuf {
         topic_id: TopicId::from_random([5; 16]),
         partition: PartitionIndex(partition),
     };
-    let folder = into.join(identity.folder_name());
+    let folder = into.join(identity.dir_name());
     let config = LogConfig { segment_bytes: 1000, segment_ms: i64::MAX, ..LogConfig::default() };
     let kind = OpenKind::UNKNOWN;
     let mut log = Log::open(disk, &folder, identity, Arc::new(config), NOW_MS, kind).unwrap();
@@ -611,7 +611,7 @@ fn killed() -> TestBroker {
 #[tokio::test]
 async fn a_source_is_adopted_only_when_its_journal_is_replayed() {
     let (data, source) = (data().await, killed());
-    let source = source.folder().to_str().unwrap();
+    let source = source.log_dir().to_str().unwrap();
     let adopt = ["adopt", source, "--data", path(&data), "--execute"];
     let (code, _, errors) = run(&adopt);
     assert!(code == 1 && errors.contains("headwater log recover"), "{errors}");
@@ -684,8 +684,8 @@ async fn an_adopted_partition_is_led_in_an_epoch_above_those_without_records() {
 async fn a_damaged_journal_or_checkpoint_is_named_until_a_recovery() {
     for name in [".headwater-journal-0", "recovery-point-offset-checkpoint"] {
         let (data, broker) = (data().await, killed());
-        fs::write(broker.folder().join(name), [b'x'; 100]).unwrap();
-        let source = broker.folder().to_str().unwrap();
+        fs::write(broker.log_dir().join(name), [b'x'; 100]).unwrap();
+        let source = broker.log_dir().to_str().unwrap();
         let (_, document, _) = run(&["verify", source]);
         assert_eq!(document["summary"]["damage"], 1, "{document}");
         let adopt = ["adopt", source, "--data", path(&data)];
@@ -728,14 +728,14 @@ async fn a_format_names_the_node_that_it_assumes_and_can_be_corrected() {
 #[test]
 fn a_gap_in_the_metadata_log_is_damage() {
     let broker = killed();
-    change(&segments(&broker.folder().join("__cluster_metadata-0"))[0], |bytes| {
+    change(&segments(&broker.log_dir().join("__cluster_metadata-0"))[0], |bytes| {
         let end_of = |at: usize| {
             at + 12 + u32::from_be_bytes(bytes[at + 8..at + 12].try_into().unwrap()) as usize
         };
         let second_batch = end_of(0)..end_of(end_of(0));
         bytes.drain(second_batch);
     });
-    let (code, report, _) = run(&["verify", broker.folder().to_str().unwrap()]);
+    let (code, report, _) = run(&["verify", broker.log_dir().to_str().unwrap()]);
     assert_eq!(code, 2, "{report}");
     assert!(report.to_string().contains("which was committed"), "{report}");
 }

@@ -4,7 +4,7 @@
 
 use crate::generated::served;
 use headwater_broker::testing::TestBroker;
-use headwater_operations::internal::{CHECKS, Check};
+use headwater_operations::cluster::checks::{CHECKS, Check};
 use headwater_producer::{Producer, ProducerConfig, Record};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

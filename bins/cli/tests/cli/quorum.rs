@@ -37,7 +37,7 @@ fn voters_are_changed_and_a_survivor_is_recovered() {
     }
     assert!(headwater(&cluster, &["quorum", "add", "3"]).unwrap_err().contains("no member"));
 
-    let folder = cluster.broker(1).folder().to_str().unwrap().to_owned();
+    let folder = cluster.broker(1).log_dir().to_str().unwrap().to_owned();
     let recover = ["quorum", "recover", &folder, "--execute"];
     assert!(headwater(&cluster, &recover).unwrap_err().contains("in use by a broker"));
     (1..=2).for_each(|node| cluster.broker(node).kill());
@@ -48,7 +48,7 @@ fn voters_are_changed_and_a_survivor_is_recovered() {
             (&json!(recovered), &json!([2]))
         );
     }
-    std::fs::remove_dir_all(cluster.broker(2).folder().join("__cluster_metadata-0")).unwrap();
+    std::fs::remove_dir_all(cluster.broker(2).log_dir().join("__cluster_metadata-0")).unwrap();
     cluster.start_stopped();
     let members = &headwater(&cluster, &["quorum", "describe"]).unwrap()["members"];
     assert_eq!([&members[0]["role"], &members[1]["role"]], ["leader", "observer"]);
@@ -103,7 +103,7 @@ fn count(cluster: &TestCluster, topic: &str) -> usize {
 }
 
 fn folder(cluster: &mut TestCluster, node: usize) -> String {
-    cluster.broker(node).folder().display().to_string()
+    cluster.broker(node).log_dir().display().to_string()
 }
 
 fn refused_start(cluster: &mut TestCluster, node: usize) -> String {
@@ -113,7 +113,7 @@ fn refused_start(cluster: &mut TestCluster, node: usize) -> String {
 
 fn start_without_node_3(cluster: &mut TestCluster) {
     // Nodes 1 and 2 can only start together. The lock keeps node 3 down meanwhile.
-    let lock = fs::File::open(cluster.broker(3).folder().join(".lock")).unwrap();
+    let lock = fs::File::open(cluster.broker(3).log_dir().join(".lock")).unwrap();
     rustix::fs::flock(&lock, rustix::fs::FlockOperation::LockExclusive).unwrap();
     catch_unwind(AssertUnwindSafe(|| cluster.start_stopped())).unwrap_err();
     // A child that another test has just forked could keep the lock after the file is closed.
@@ -121,7 +121,7 @@ fn start_without_node_3(cluster: &mut TestCluster) {
 }
 
 fn remove_metadata(cluster: &mut TestCluster, node: usize) {
-    fs::remove_dir_all(cluster.broker(node).folder().join(METADATA)).unwrap();
+    fs::remove_dir_all(cluster.broker(node).log_dir().join(METADATA)).unwrap();
 }
 
 /// A cluster whose node 3 is down, and has missed ten records of `early` and the topic `late`. Also gives the command that
@@ -240,7 +240,7 @@ fn a_topic_that_a_recovery_has_lost_is_adopted_into_the_cluster() {
     cluster.broker(2).restart();
     cluster.wait_until_active();
     assert_eq!(count(&cluster, "late"), 5);
-    assert!(cluster.broker(2).folder().join("late-0").exists(), "the other copy is kept");
+    assert!(cluster.broker(2).log_dir().join("late-0").exists(), "the other copy is kept");
     done(&cluster, &advised(&adopted).replace("TOPIC", "late").replace("COUNT", "3"));
     write(&cluster, "late", 1);
     cluster.broker(1).stop();

@@ -82,7 +82,7 @@ impl Node {
     pub fn upgraded(directory: &Path, settings: &[(&str, &str)]) -> Self {
         let mut broker = TestBroker::start_with(SETTINGS);
         broker.lose_disk();
-        std::fs::rename(directory, broker.folder()).unwrap();
+        std::fs::rename(directory, broker.log_dir()).unwrap();
         settings.iter().for_each(|(name, value)| broker.set(name, value));
         broker.advance(TEN_YEARS);
         broker.restart();

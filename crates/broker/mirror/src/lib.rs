@@ -9,7 +9,7 @@
 //! Headwater's own crates.
 //!
 //! ```
-//! use headwater_mirror::internal::Status;
+//! use headwater_mirror::Status;
 //!
 //! assert_eq!(Status::default().fetch_stats("east").bytes, 0);
 //! ```
@@ -26,12 +26,8 @@ mod shared;
 mod supervisor;
 mod sync;
 
-/// Items for Headwater's own crates. Any release may change them.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::config::client;
-    pub use crate::host::{FetchStats, Host, Status};
-    pub use crate::missed::{MissedRanges, missed_ranges};
-    pub use crate::shared::lag;
-    pub use crate::supervisor::supervise;
-}
+pub use config::client;
+pub use host::{FetchStats, Host, Status};
+pub use missed::{MissedRanges, missed_ranges};
+pub use shared::lag;
+pub use supervisor::supervise;

@@ -10,7 +10,7 @@ use crate::shell::Timer;
 use headwater_metadata::command::{AlterPartition, CommandError};
 use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_protocol::messages::tier::TierResponse;
-use headwater_share::internal::StateResult;
+use headwater_share::StateResult;
 use headwater_types::Ticket;
 
 /// Why a parked request is resumed. Payloads are boxed to keep this enum small, because every parked produce and fetch

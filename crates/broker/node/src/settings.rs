@@ -14,7 +14,7 @@ use headwater_metadata::image::{
 };
 use headwater_metadata::internal::{DELETION_PROTECTION, TopicRules};
 use headwater_replication::Durability;
-use headwater_tier::internal::Retention;
+use headwater_tier::Retention;
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 use std::net::IpAddr;

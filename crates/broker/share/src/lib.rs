@@ -7,7 +7,7 @@
 //! Only Headwater's own crates use this one. Any release may change it.
 //!
 //! ```
-//! use headwater_share::internal::DeliveryState;
+//! use headwater_share::DeliveryState;
 //!
 //! assert_eq!(DeliveryState::from_code(2), Some(DeliveryState::Acknowledged));
 //! ```
@@ -30,20 +30,12 @@ mod states;
 #[cfg(test)]
 mod tests;
 
-/// Internal API for other Headwater crates. It may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::partition::{
-        Ack, AcquireRequest, Acquired, Acquisition, Cause, Counts, Limits, LogBatch, RUNS_MAX,
-        Refusal, SharePartition, Undeliverable,
-    };
-    pub use crate::sessions::{
-        ConnectionKey, SESSION_PARTITIONS_MAX, SessionRequest, SessionStep, Sessions,
-    };
-    pub use crate::state::{
-        DeliveryState, ShareKey, ShareState, StateBatch, StateOp, StateResult, StateWrite,
-    };
-    pub use crate::states::{
-        ShareStates, StateClusterView, StateEvent, StateNotification, StateRecord,
-    };
-}
+pub use partition::{
+    Ack, AcquireRequest, Acquired, Acquisition, Cause, Counts, Limits, LogBatch, RUNS_MAX, Refusal,
+    SharePartition, Undeliverable,
+};
+pub use sessions::{ConnectionKey, SESSION_PARTITIONS_MAX, SessionRequest, SessionStep, Sessions};
+pub use state::{
+    DeliveryState, ShareKey, ShareState, StateBatch, StateOp, StateResult, StateWrite,
+};
+pub use states::{ShareStates, StateClusterView, StateEvent, StateNotification, StateRecord};

@@ -3,7 +3,7 @@
 use crate::shared::Shared;
 use headwater_client::internal::Page;
 use headwater_metadata::extension::MirrorState;
-use headwater_mirror::internal::{lag, missed_ranges};
+use headwater_mirror::{lag, missed_ranges};
 use headwater_types::TopicPartition;
 use std::collections::BTreeMap;
 

@@ -8,7 +8,7 @@ pub(crate) use metrics::render as render_metrics;
 use crate::shared::Shared;
 use headwater_client::{AdminClient, Security};
 use headwater_metadata::internal::{OpenCommand, OpenOutcome};
-use headwater_mirror::internal::{Host, Status, client, supervise};
+use headwater_mirror::{Host, Status, client, supervise};
 use headwater_node::{Now, Outbox};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

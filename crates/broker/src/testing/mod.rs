@@ -60,7 +60,7 @@ use disk::{DiskFaults, FaultyDisk};
 use fallible::TestResult;
 use headwater_metadata::config::ServerConfigBuilder;
 use headwater_metadata::image::Image;
-use headwater_tier::internal::OpenStore;
+use headwater_tier::OpenStore;
 use port::Port;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fmt::Display;

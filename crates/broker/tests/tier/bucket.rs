@@ -3,9 +3,7 @@
 use crate::mirror::support;
 use bytes::Bytes;
 use headwater_broker::testing::{TestBroker, TestCluster, open_stores_with};
-use headwater_tier::internal::{
-    Error, ErrorKind, Parts, Store, StoreSettings, Version, open_file_store,
-};
+use headwater_tier::{Error, ErrorKind, Parts, Store, StoreSettings, Version, open_file_store};
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -7,7 +7,7 @@ use headwater_broker::testing::TestCluster;
 use headwater_client::admin::{AlterPartitionReassignments, OffsetSpec, PartitionKey};
 use headwater_consumer::StartAt;
 use headwater_operations::tier;
-use headwater_tier::internal::ErrorKind;
+use headwater_tier::ErrorKind;
 use headwater_types::BrokerId;
 
 async fn start(replicas: &[i32], more: Settings<'_>) -> (Bucket, TestCluster, Side) {

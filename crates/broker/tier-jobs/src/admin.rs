@@ -16,7 +16,7 @@ use headwater_protocol::messages::tier::{
     TierPartitionStatus, TierRequest, TierResponse, TierTopicStatus,
 };
 use headwater_protocol::wire::Str;
-use headwater_tier::internal::{
+use headwater_tier::{
     Error, ErrorKind, Manifest, ORIGIN_CONFIG, RemoteLocation, Segment, Store, TOPIC_ID_CONFIG,
     copy_cut, load, missing_segments, owner, stored_manifests, stored_topics, take_over_store,
     take_over_topic, verify_segment,

@@ -3,7 +3,7 @@
 //! A download continues even if the fetch that requested it has ended, and the object stays cached until it is first
 //! read. So every reader makes progress, however slow the store and however small the cache.
 
-use headwater_tier::internal::Error;
+use headwater_tier::Error;
 use headwater_types::{Ticket, WorkerId};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -278,7 +278,7 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_tier::internal::ErrorKind;
+    use headwater_tier::ErrorKind;
 
     type TestCache = Cache<char, (), ()>;
 

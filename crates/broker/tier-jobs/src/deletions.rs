@@ -5,7 +5,7 @@ use super::pool::Pool;
 use super::{Tier, backoff_ms};
 use headwater_metadata::extension::{TierChange, TierDeletion};
 use headwater_metadata::image::Image;
-use headwater_tier::internal::{Access, delete_topic};
+use headwater_tier::{Access, delete_topic};
 use headwater_types::Uuid;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -5,8 +5,8 @@
 use crate::needs_store;
 use bytes::Bytes;
 use headwater_metadata::image::Image;
-use headwater_tier::internal::{Error, ErrorKind, Overlay, Parts, Store, StoreSettings, Version};
-use headwater_types::internal::drill::is_drill;
+use headwater_tier::{Error, ErrorKind, Overlay, Parts, Store, StoreSettings, Version};
+use headwater_types::drill::is_drill;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -132,8 +132,8 @@ fn misconfigured(text: String) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_tier::internal::open_file_store;
-    use headwater_types::internal::drill::cluster_id;
+    use headwater_tier::open_file_store;
+    use headwater_types::drill::cluster_id;
 
     fn open(url: &str, scratch_url: Option<&str>) -> Result<Arc<Gate>, Error> {
         let settings = StoreSettings { url: url.into(), ..StoreSettings::default() };

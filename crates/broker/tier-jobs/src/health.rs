@@ -8,7 +8,7 @@
 use super::backoff_ms;
 use headwater_metadata::config::BrokerConfig;
 use headwater_node::internal::Ownership;
-use headwater_tier::internal::{Access, Error, ErrorKind};
+use headwater_tier::{Access, Error, ErrorKind};
 
 /// The interval between checks of a working store, and also a check's timeout.
 const CHECK_EVERY_MS: u64 = 60_000;

@@ -8,7 +8,7 @@ use super::watch::{Read, Watch};
 use super::{Tier, stopping};
 use crate::host::Shared;
 use headwater_metadata::image::{BrokerImage, Image};
-use headwater_tier::internal::{
+use headwater_tier::{
     Access, Error, ErrorKind, Guard, Heartbeat, Liveness, Member, Metadata, NAMED_TOPICS_MAX,
     Origin, Signs, check_writable,
 };

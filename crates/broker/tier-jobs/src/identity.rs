@@ -3,7 +3,7 @@
 use super::health::UNPROVEN;
 use super::{Tier, stopping};
 use headwater_metadata::extension::{TierChange, TierStore};
-use headwater_tier::internal::{Error, ErrorKind, Generation, Identity, Metadata};
+use headwater_tier::{Error, ErrorKind, Generation, Identity, Metadata};
 use headwater_types::Uuid;
 
 impl Metadata for Tier {

@@ -11,7 +11,7 @@
 //!
 //! ```
 //! use headwater_metadata::config::ServerConfig;
-//! use headwater_tiering::internal::Bucket;
+//! use headwater_tiering::Bucket;
 //!
 //! let server = ServerConfig::embedded().build()?;
 //! assert!(Bucket::open(&server, None).is_ok());
@@ -42,12 +42,8 @@ mod tier;
 mod uploads;
 mod watch;
 
-use tier::{Tier, backoff_ms, needs_store, stopping};
+use tier::{backoff_ms, needs_store, stopping};
 
-/// Items for Headwater's own crates. Any release may change them.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::host::{Host, Runtime};
-    pub use crate::store::Bucket;
-    pub use crate::tier::Tier;
-}
+pub use host::{Host, Runtime};
+pub use store::Bucket;
+pub use tier::Tier;

@@ -6,7 +6,7 @@ use headwater_metadata::image::Image;
 use headwater_node::Partition;
 use headwater_node::internal::TierLeadership;
 use headwater_protocol::extension::tier::RESTORE_ORIGIN;
-use headwater_tier::internal::{
+use headwater_tier::{
     Error, ErrorKind, LocalLog, LocalState, Manifest, ORIGIN_CONFIG, TOPIC_ID_CONFIG, UploadSource,
 };
 use headwater_types::{EndOffset, Offset, TopicPartition};

@@ -3,7 +3,7 @@
 use super::{Tier, needs_store};
 use headwater_client::internal::Page;
 use headwater_node::Node;
-use headwater_tier::internal::{Error, ErrorKind};
+use headwater_tier::{Error, ErrorKind};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;

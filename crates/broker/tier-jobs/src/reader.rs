@@ -6,9 +6,8 @@ use super::cache::{Cache, Download, Limits, Use};
 use super::pool::Pool;
 use bytes::Bytes;
 use headwater_metadata::config::BrokerConfig;
-use headwater_node::internal::Throttle;
-use headwater_node::internal::{RemoteLookup, RemoteRead};
-use headwater_tier::internal::{
+use headwater_node::internal::{RemoteLookup, RemoteRead, Throttle};
+use headwater_tier::{
     CHUNKS_PER_REQUEST, Chunk, Error, ErrorKind, Index, Manifest, RemoteLocation, Segment,
 };
 use headwater_types::{EndOffset, LeaderEpoch, Offset, Ticket, TopicPartition};

@@ -7,7 +7,7 @@ use headwater_metadata::command::{Command, CreatePartitions, MorePartitions};
 use headwater_metadata::extension::{MirrorTopic, TierChange, TierTopic};
 use headwater_metadata::image::{Image, TopicImage};
 use headwater_protocol::messages::tier::TierRequest;
-use headwater_tier::internal::{
+use headwater_tier::{
     Error, ErrorKind, FormerOwners, Manifest, Precedence, RemoteLocation, SavedOffset, keep_backup,
     load, newer_store, partition_locations, recreate_manifest, resume_store,
 };

@@ -10,7 +10,7 @@ use super::health::Comparison;
 use super::reader::Key;
 use headwater_metadata::config::BrokerConfig;
 use headwater_node::internal::TierLeadership;
-use headwater_tier::internal::{Error, ErrorKind, Manifest, Uploader};
+use headwater_tier::{Error, ErrorKind, Manifest, Uploader};
 use headwater_types::TopicPartition;
 use std::collections::BTreeMap;
 
@@ -319,7 +319,7 @@ mod tests {
     use super::StepKind::{Quick, Upload};
     use super::*;
     use headwater_metadata::config::{Layers, ServerConfig};
-    use headwater_tier::internal::RemoteLocation;
+    use headwater_tier::RemoteLocation;
     use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
 
     const KEY: TopicPartition =

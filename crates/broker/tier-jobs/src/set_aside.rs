@@ -6,7 +6,7 @@ use crate::host::Shared;
 use headwater_metadata::command::CommandError;
 use headwater_protocol::extension::set_aside::TIER_PAGE_TAG;
 use headwater_protocol::messages::tier::{TierRequest, TierResponse};
-use headwater_tier::internal::read_truncated;
+use headwater_tier::read_truncated;
 use headwater_types::{ErrorCode, Offset};
 
 /// Only the partition's leader has the manifest. `next_offset` is -1 after the last page.

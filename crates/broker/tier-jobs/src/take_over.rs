@@ -6,7 +6,7 @@ use super::Tier;
 use super::watch::{Read, Watch};
 use headwater_protocol::extension::tier::store_tag;
 use headwater_protocol::messages::tier::TierRequest;
-use headwater_tier::internal::{
+use headwater_tier::{
     Error, ErrorKind, Liveness, OwnerDescription, OwnerReport, Relation, Signs, check_writable,
     name_owner, position,
 };

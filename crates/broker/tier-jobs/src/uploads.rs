@@ -9,9 +9,8 @@ use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::Image;
 use headwater_metadata::limits::ITEMS_PER_COMMAND_MAX;
 use headwater_node::Outbox;
-use headwater_node::internal::Throttle;
-use headwater_node::internal::TierLeadership;
-use headwater_tier::internal::{
+use headwater_node::internal::{Throttle, TierLeadership};
+use headwater_tier::{
     Access, Error, ErrorKind, LocalLog, LogMessage, Manifest, Metadata, RemoteLocation, Standing,
     Step, Uploader,
 };

@@ -1,7 +1,7 @@
 //! Decides from repeated reads of the store whether its owner runs. It has no clock, and compares only this broker's
 //! own times.
 
-use headwater_tier::internal::Liveness;
+use headwater_tier::Liveness;
 
 /// A change counts as a sign of life only if the read before it is this recent. The owner may have died since.
 const CHANGE_AGE_MS_MAX: u64 = 5_000;

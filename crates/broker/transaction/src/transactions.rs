@@ -98,19 +98,16 @@ impl Transactions {
     }
 
     /// The estimated memory of all transactional ids.
-    #[doc(hidden)]
     pub fn memory_bytes(&self) -> usize {
         self.by_id.iter().map(|(id, transaction)| bytes_of(id, transaction)).sum()
     }
 
     /// The estimated memory of one transactional id.
-    #[doc(hidden)]
     pub fn id_bytes(&self, id: &str) -> usize {
         self.by_id.get(id).map_or(0, |transaction| bytes_of(id, transaction))
     }
 
     /// The transactional id of a request that may add memory, and the estimated bytes.
-    #[doc(hidden)]
     pub fn growth<'r>(&self, request: &'r Request) -> Option<(&'r str, usize)> {
         let Request::Change(id, change) = request else { return None };
         let bytes = match change {

@@ -174,7 +174,6 @@ impl Codec {
     }
 
     /// As [`decode`](Self::decode), and also returns the count of bytes after the value. Only Avro allows any.
-    #[doc(hidden)]
     pub fn decode_prefix(&self, body: &Bytes) -> Result<(Value, usize), FormatError> {
         #[cfg(feature = "avro")]
         #[allow(irrefutable_let_patterns, reason = "a build may have only this format")]
@@ -234,7 +233,6 @@ impl Codec {
     }
 
     /// As [`to_json`](Self::to_json), in any style.
-    #[doc(hidden)]
     pub fn to_json_with(
         &self,
         body: &Bytes,
@@ -245,7 +243,6 @@ impl Codec {
     }
 
     /// As [`from_json`](Self::from_json), in any style.
-    #[doc(hidden)]
     #[allow(clippy::wrong_self_convention, reason = "the name mirrors `from_json`")]
     pub fn from_json_with(
         &self,

@@ -19,8 +19,6 @@
 //! Start reading at `value.rs`, `schema/mod.rs` and `codec.rs`. The crate calls no registry. A codec resolves its
 //! schema once, and values hold no field names. A decoder checks each length before it allocates.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 #[cfg(feature = "avro")]
 mod avro;
 mod codec;
@@ -28,21 +26,18 @@ mod decimal;
 mod error;
 pub mod framing;
 mod intern;
-#[doc(hidden)]
-pub mod internal {
-    pub mod show;
-    pub mod time;
-    #[cfg(feature = "avro")]
-    pub use crate::avro::wire::put_long;
-    pub use crate::codec::keep_all_values;
-    pub use crate::intern::intern;
-    pub use crate::json::plan::{ONE_OF, is_inline};
-    pub use crate::json::surrogates::replaced_surrogates;
-    pub use crate::json::template::JsonTemplate;
-    pub use crate::style::{JsonForm, JsonStyle, UnknownFields};
-    pub use crate::utf8::{invalid_utf8_texts, lossy_utf8};
-    pub use headwater_types::internal::java;
-}
+pub mod show;
+pub mod time;
+#[cfg(feature = "avro")]
+pub use avro::wire::put_long;
+pub use codec::keep_all_values;
+pub use headwater_types::java;
+pub use intern::intern;
+pub use json::plan::{ONE_OF, is_inline};
+pub use json::surrogates::replaced_surrogates;
+pub use json::template::JsonTemplate;
+pub use style::{JsonForm, JsonStyle, UnknownFields};
+pub use utf8::{invalid_utf8_texts, lossy_utf8};
 pub mod json;
 #[cfg(feature = "json-schema")]
 mod json_schema;

@@ -3,7 +3,6 @@
 /// A text is not a valid schema. The message names the line and column, or the field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
-#[non_exhaustive]
 pub struct InvalidSchema {
     reason: String,
 }
@@ -23,7 +22,6 @@ impl InvalidSchema {
 /// A text names no [`SchemaType`](crate::SchemaType) or no [`Compatibility`](crate::Compatibility).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{name:?} is not a {kind}; use one of {known}")]
-#[non_exhaustive]
 pub struct UnknownName {
     name: String,
     kind: &'static str,

@@ -26,19 +26,13 @@
 //! - The canonical text must not change. Otherwise a known schema gets a second id in a new subject.
 //! - `limits.rs` bounds size, depth and the work of a comparison. Too much work counts as incompatible.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 #[cfg(feature = "avro")]
 pub mod avro;
 mod difference;
 mod error;
-#[doc(hidden)]
-pub mod internal {
-    pub mod scan;
-    #[cfg(feature = "protobuf")]
-    pub use crate::protobuf::relax::{constant_number, declared_name};
-}
-#[doc(hidden)]
+pub mod scan;
+#[cfg(feature = "protobuf")]
+pub use protobuf::relax::{constant_number, declared_name};
 pub mod json;
 #[cfg(feature = "json-schema")]
 pub mod json_schema;

@@ -105,7 +105,6 @@ impl ParsedSchema {
     }
 
     /// The estimated memory of the schema with its imports, and with the patterns that a check of a record compiles.
-    #[doc(hidden)]
     pub fn estimated_bytes(&self) -> usize {
         #[cfg(feature = "json-schema")]
         if let Some(schema) = self.as_json_schema() {
@@ -178,7 +177,6 @@ impl ParsedSchema {
 
     /// As [`differences`](Self::differences), with the verdicts of `compatibilityPolicy=LENIENT`.
     /// Only JSON Schema has other verdicts there.
-    #[doc(hidden)]
     pub fn lenient_differences(&self, writer: &ParsedSchema) -> Vec<Difference> {
         #[cfg(feature = "json-schema")]
         if let (Some(reader), Some(writer)) = (self.as_json_schema(), writer.as_json_schema()) {

@@ -18,8 +18,6 @@
 //! - Only `tls/legacy.rs` accepts certificates that rustls refuses.
 //!
 #![doc = include_str!("../manual/details.md")]
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 pub mod acl;
 #[cfg(feature = "issue")]
 pub mod issue;
@@ -28,15 +26,9 @@ mod principal;
 pub mod sasl;
 mod secret;
 #[cfg(feature = "tls")]
-#[doc(hidden)]
 pub mod tls;
 
 pub use principal::Principal;
-pub use secret::Secret;
-
-/// For the services of Headwater. Any release may change it.
 #[cfg(feature = "server")]
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::sasl::jwt::{ExpectedToken, verify_token};
-}
+pub use sasl::jwt::{ExpectedToken, verify_token};
+pub use secret::Secret;

@@ -14,8 +14,6 @@
 //! Only the config providers and the memory limit read files. The broker has its own table, and uses only those two and
 //! the syntax of partition specs.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod memory;
 mod node_file;
 mod partition_spec;
@@ -27,22 +25,15 @@ mod setting;
 mod settings;
 mod table;
 
+pub use memory::{Budget, Memory, Servers};
+pub use node_file::{full_name, use_node_file, uses_node_file};
+pub use partition_spec::{Term, Transform, parse_terms};
+#[cfg(feature = "providers")]
+pub use providers::{
+    PROVIDER_PACKAGE, PROVIDERS, Providers, Source, check_path, file_text, read_bounded,
+};
+#[cfg(feature = "providers")]
+pub use secrets::Secrets;
 pub use setting::{Kind, Setting};
 pub use settings::{Finding, Properties, Settings};
-
-/// For the crates of Headwater. Any release may change it.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::memory::{Budget, Memory, Servers};
-    pub use crate::node_file::{full_name, use_node_file, uses_node_file};
-    pub use crate::partition_spec::{Term, Transform, parse_terms};
-    #[cfg(feature = "providers")]
-    pub use crate::providers::{
-        PROVIDER_PACKAGE, PROVIDERS, Providers, Source, check_path, file_text, read_bounded,
-    };
-    #[cfg(feature = "providers")]
-    pub use crate::secrets::Secrets;
-    pub use crate::table::{
-        at_least, below, check, flag, joined, list, number, take, take_table, text,
-    };
-}
+pub use table::{at_least, below, check, flag, joined, list, number, take, take_table, text};

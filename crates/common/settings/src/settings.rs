@@ -106,13 +106,11 @@ impl Settings {
     }
 
     /// The value in a type that takes all values of the setting.
-    #[doc(hidden)]
     pub fn value<T: FromStr>(&self, setting: Setting) -> Option<T> {
         self.get(setting)?.parse().ok()
     }
 
     /// The value of a setting in milliseconds.
-    #[doc(hidden)]
     pub fn millis(&self, setting: Setting) -> Option<Duration> {
         self.value(setting).map(Duration::from_millis)
     }

@@ -3,7 +3,6 @@
 use crate::{Finding, Kind, Properties, Setting, Settings};
 
 /// Declares constants together with their table, so that the table lacks none. A row that nothing reads is named `_`.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! table {
     ($table:ident: $($name:tt = $setting:expr;)*) => {

@@ -17,13 +17,10 @@
 //! Start reading at `offset.rs`.
 
 pub mod buggify;
+pub mod drill;
 mod error_code;
 mod ids;
-#[doc(hidden)]
-pub mod internal {
-    pub mod drill;
-    pub mod java;
-}
+pub mod java;
 mod nearest;
 mod offset;
 pub mod properties;

@@ -4,7 +4,7 @@
 //! time without following links, so a link that appears after the check leads nowhere.
 
 use crate::Error;
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use rustix::fs::{
     AtFlags, CWD, Dir, Mode, OFlags, fsync, linkat, mkdirat, openat, renameat, unlinkat,
 };

@@ -44,6 +44,7 @@
 //! honour or refuse each setting that filters or masks data.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+#![warn(missing_docs)]
 
 #[doc(hidden)]
 pub mod adjustment;
@@ -65,7 +66,7 @@ pub mod internal {
     pub use crate::source::Needed;
     pub use crate::template::Template;
     pub use crate::warehouse::{BUILT_IN_CATALOG, TableVersion, Warehouse};
-    pub use headwater_settings::internal::{Term, Transform, parse_terms};
+    pub use headwater_settings::{Term, Transform, parse_terms};
 }
 #[allow(clippy::exhaustive_structs)]
 mod ownership;

@@ -29,49 +29,33 @@
 //! - It names each table that has a change which no record can show, unless a snapshot is about to repair it.
 //! - It does not know the worker.
 
-#[doc(hidden)]
 pub mod envelope;
-#[doc(hidden)]
 pub mod filter;
-#[doc(hidden)]
 pub mod gaps;
-#[doc(hidden)]
 pub mod incremental;
-#[doc(hidden)]
 pub mod keys;
-#[doc(hidden)]
 pub mod mask;
-#[doc(hidden)]
 pub mod modes;
-#[doc(hidden)]
 pub mod names;
-#[doc(hidden)]
 pub mod scan;
-#[doc(hidden)]
 pub mod settings;
-#[doc(hidden)]
 pub mod table;
-#[doc(hidden)]
 pub mod task;
-#[doc(hidden)]
 pub mod transaction;
 
 use headwater_formats::{FormatError, Schema, SchemaBuilder, Type};
 
 /// The schema of a scalar without a name.
-#[doc(hidden)]
 pub fn required(kind: Type) -> Result<Schema, FormatError> {
     SchemaBuilder::new(kind).build()
 }
 
 /// The schema of a scalar without a name that may be null.
-#[doc(hidden)]
 pub fn optional(kind: Type) -> Result<Schema, FormatError> {
     SchemaBuilder::new(kind).optional().build()
 }
 
 /// One of Debezium's own types. `name` follows `io.debezium.`.
-#[doc(hidden)]
 pub fn named(kind: Type, name: &str) -> SchemaBuilder {
     SchemaBuilder::new(kind).name(format!("io.debezium.{name}")).version(1)
 }

@@ -2,7 +2,7 @@
 
 use crate::item::text;
 use crate::schema::{Kind, decimal_bytes};
-use headwater_formats::internal::time::{DAY_NANOS, in_unit, unit_nanos};
+use headwater_formats::time::{DAY_NANOS, in_unit, unit_nanos};
 use headwater_formats::{Decimal, FormatError, Logical, Schema, Value};
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::Offset;

@@ -5,7 +5,7 @@ use crate::fence::with_checksum;
 use crate::layout::{Layout, Leaf, Row};
 use crate::schema::Kind;
 use headwater_connector::Properties;
-use headwater_s3_sink::internal::{put_bytes, put_long, write_column};
+use headwater_s3_sink::{put_bytes, put_long, write_column};
 use parquet::basic::{Compression, Type as Physical, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};

@@ -2,7 +2,7 @@
 
 use crate::convert::LONG_DIGITS;
 use crate::schema::{Kind, decimal_bytes};
-use headwater_s3_sink::internal::{put_bytes, put_long};
+use headwater_s3_sink::{put_bytes, put_long};
 
 #[derive(Clone, Debug, PartialEq, PartialOrd)]
 pub(crate) enum Datum {

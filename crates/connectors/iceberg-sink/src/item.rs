@@ -3,8 +3,8 @@
 use crate::schema::Kind;
 use bytes::Bytes;
 use headwater_connector::{ByteString, Data, Header, Record};
-use headwater_formats::internal::time::unit_nanos;
 use headwater_formats::json::{JsonCodec, JsonOptions};
+use headwater_formats::time::unit_nanos;
 use headwater_formats::{FormatError, Schema, SchemaBuilder, Type, Value};
 use std::borrow::Cow;
 use std::sync::LazyLock;

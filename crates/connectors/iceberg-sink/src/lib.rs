@@ -18,8 +18,6 @@
 //! Start reading at `task.rs`, then `table.rs` and `commit.rs`. Each task commits for itself. Every change of the
 //! offsets adds a snapshot, so the catalog's check of the branch also guards the offsets.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod align;
 mod append;
 mod catalog;
@@ -61,8 +59,8 @@ use headwater_connector::{
     Connector, Error, Finding, Setting, Settings, Sink, SinkContext, SinkTask, TopicPartition,
     async_trait,
 };
-use headwater_s3_sink::internal::Pool;
-use headwater_types::internal::drill::is_drill;
+use headwater_s3_sink::Pool;
+use headwater_types::drill::is_drill;
 use rest::Rest;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

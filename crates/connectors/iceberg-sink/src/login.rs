@@ -9,13 +9,14 @@ use crate::store;
 use futures_util::TryStreamExt;
 use headwater_client::internal::TokenResponse;
 use headwater_connector::{Error, Json, Properties, Setting, Settings};
-use headwater_s3_sink::internal::RESERVED;
+use headwater_s3_sink::RESERVED;
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{HttpClient, HttpConnector, HttpRequest, ReqwestConnector};
 use object_store::signer::{HeaderName, Method, Url};
 use object_store::{Certificate, ClientOptions, HeaderMap, HeaderValue};
 use percent_encoding::utf8_percent_encode;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 

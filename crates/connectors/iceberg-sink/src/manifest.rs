@@ -8,7 +8,7 @@ use crate::datum::{Bounds, Datum, put_optional, take_bytes, take_long};
 use crate::layout::Layout;
 use crate::manifest_list::{Manifest, Summary};
 use crate::schema::{Kind, decimal_bytes};
-use headwater_s3_sink::internal::{avro_header, put_block, put_long};
+use headwater_s3_sink::{avro_header, put_block, put_long};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 

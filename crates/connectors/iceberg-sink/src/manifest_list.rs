@@ -4,7 +4,7 @@ use crate::datum::{put_array, put_optional};
 use crate::manifest::{Container, optional, record, required};
 use crate::metadata::Snapshot;
 use apache_avro::types::Value;
-use headwater_s3_sink::internal::{put_bytes, put_long};
+use headwater_s3_sink::{put_bytes, put_long};
 use serde_json::json;
 
 /// An entry of the list.

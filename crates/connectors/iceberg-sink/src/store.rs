@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use headwater_connector::internal::{Folders, READ_ONLY};
 use headwater_connector::{Error, Properties};
-use headwater_s3_sink::internal::{client, explain};
+use headwater_s3_sink::{client, explain};
 use object_store::ObjectStoreExt;
 use object_store::aws::AmazonS3;
 use object_store::path::Path;

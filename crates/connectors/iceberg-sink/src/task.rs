@@ -19,7 +19,7 @@ use headwater_connector::{
     Error, Json, Origin, Record, SinkContext, SinkPosition, SinkStart, SinkTask, TopicPartition,
     Written, async_trait, json,
 };
-use headwater_s3_sink::internal::Share;
+use headwater_s3_sink::Share;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -18,8 +18,6 @@
 //! Start reading at `task.rs`. `database.rs` has the trait behind which the dialects differ, and `column_type.rs`
 //! checks that a value fits its column. `evolution.rs` alters tables. Names and values in statements are always quoted.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod capacity;
 mod catalogue;
 mod change;
@@ -50,7 +48,6 @@ use std::sync::Arc;
 
 /// The sink. `connection.url` chooses the database. A worker takes it with `Worker::with`.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct JdbcSink;
 
 #[async_trait]

@@ -25,8 +25,6 @@
 //! - A position passes a row only after the transactions that could add an earlier row have ended (`wait`).
 //! - An offset never lies between two rows with the same key.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod config;
 mod cursor;
 mod layout;
@@ -51,7 +49,6 @@ use headwater_connector::{
 
 /// Polls tables, views or a query, and sends each row as a record.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct JdbcSource;
 
 #[async_trait]

@@ -17,8 +17,5 @@ mod postgres;
 mod settings;
 mod url;
 
-#[doc(hidden)]
-pub use {
-    settings::{CONNECTION, URL, USER, finding},
-    url::{Target, Url},
-};
+pub use settings::{CONNECTION, URL, USER, finding};
+pub use url::{Target, Url};

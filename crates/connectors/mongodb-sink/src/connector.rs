@@ -10,12 +10,10 @@ use headwater_mongodb::settings::CONNECTION;
 
 /// Writes records to MongoDB as MongoDB's own connector does.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct MongodbSink;
 
 /// Applies Debezium's change events from a relational database to MongoDB, as Debezium's sink does.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct MongodbDebeziumSink;
 
 #[async_trait]

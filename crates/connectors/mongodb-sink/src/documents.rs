@@ -1,6 +1,6 @@
 //! Turns the key and the value of a record into BSON, with the types that the original gives them.
 
-use headwater_connector::formats::internal::java::sort_as_hash_map;
+use headwater_connector::formats::java::sort_as_hash_map;
 use headwater_connector::formats::{Decimal, Schema, Value};
 use headwater_connector::{Data, Record};
 use headwater_mongodb::parse::{self, DEPTH_MAX};

@@ -19,8 +19,6 @@
 //! `rules.rs` turns a record into statements without I/O, and `writer.rs` sends them. A task buffers nothing: when
 //! `put` returns, a majority of the replica set has each record that was not rejected.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod cdc;
 mod config;
 mod connector;

@@ -4,7 +4,7 @@ use crate::dates::{DatePattern, ISO};
 use crate::documents::ID;
 use crate::settings::*;
 use headwater_connector::formats::Schema;
-use headwater_connector::formats::internal::time::{MILLISECOND_NANOS, in_unit};
+use headwater_connector::formats::time::{MILLISECOND_NANOS, in_unit};
 use headwater_connector::{Error, Finding, Settings};
 use headwater_mongodb::server::{Fault, Listed, Name, Server, malformed};
 use mongodb::bson::{Bson, DateTime, Document, RawDocument, RawDocumentBuf, doc};

@@ -22,8 +22,6 @@
 //!
 //! Start reading at `reader.rs`. `headwater-debezium` lists the rules for all sources.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod copy;
 mod coverage;
 mod debezium;

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_connector::{ByteString, Error};
 use headwater_debezium::modes::iso_timestamp;
-use headwater_formats::internal::java::write_float;
+use headwater_formats::java::write_float;
 use headwater_formats::json::print::{float64, integer};
 use headwater_mongodb::server::malformed;
 use mongodb::bson::oid::ObjectId;
@@ -106,7 +106,8 @@ impl Printer {
     /// It has a frame of its own, so that the recursion needs little stack.
     #[inline(never)]
     fn scalar(&mut self, value: RawBsonRef<'_>) -> Result<(), Error> {
-        use {Mode::*, RawBsonRef as Bson};
+        use Mode::*;
+        use RawBsonRef as Bson;
         let Style { mode, comma } = self.style;
         match (value, mode) {
             (Bson::String(text), _) | (Bson::Symbol(text), Simplified) => self.string(text),

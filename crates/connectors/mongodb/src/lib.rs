@@ -8,15 +8,10 @@
 //! # Ok::<(), String>(())
 //! ```
 
-#[doc(hidden)]
 pub mod login;
 mod options;
-#[doc(hidden)]
 pub mod parse;
-#[doc(hidden)]
 pub mod server;
-#[doc(hidden)]
 pub mod settings;
 #[cfg(feature = "testing")]
-#[doc(hidden)]
 pub mod testing;

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use headwater_connector::{Error, Json};
 use headwater_debezium::modes::fraction;
-use headwater_formats::internal::java;
+use headwater_formats::java;
 use std::fmt::{Display, Write};
 
 /// MySQL allows 100 levels.

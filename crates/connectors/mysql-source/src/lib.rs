@@ -23,8 +23,6 @@
 //!
 //! `headwater-debezium` lists the rules for all sources.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod buffer;
 mod cascades;
 mod catalog;
@@ -73,7 +71,6 @@ use settings::Config;
 
 /// Sends a snapshot of the tables of MySQL or MariaDB, and then each change of their rows.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct MysqlSource;
 
 #[async_trait]

@@ -20,16 +20,12 @@ mod error;
 mod session;
 mod target;
 #[cfg(feature = "testing")]
-#[doc(hidden)]
 pub mod testing;
 mod tls;
 mod wire;
 
-#[doc(hidden)]
-pub use {
-    error::{Fault, LOG_UNREADABLE, classify, within},
-    session::{Row, Rows, Session, quote_name},
-    target::{SettingNames, Target},
-    tls::{SslMode, Store},
-    wire::Wire,
-};
+pub use error::{Fault, LOG_UNREADABLE, classify, within};
+pub use session::{Row, Rows, Session, quote_name};
+pub use target::{SettingNames, Target};
+pub use tls::{SslMode, Store};
+pub use wire::Wire;

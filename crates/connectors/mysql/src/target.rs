@@ -22,7 +22,6 @@ pub struct SettingNames {
 
 /// A server and the login to it. Its `Debug` shows no password.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Target {
     pub host: String,
     pub port: u16,

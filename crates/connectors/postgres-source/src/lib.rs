@@ -24,8 +24,6 @@
 //! Start reading at `task.rs`. The source confirms its slot only up to the committed offset. `headwater-debezium`
 //! lists the rules for all sources.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod audit;
 mod catalog;
 mod changes;
@@ -67,7 +65,6 @@ use settings::Config;
 
 /// Sends a snapshot of PostgreSQL's tables, and then each change of their rows.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct PostgresSource;
 
 #[async_trait]

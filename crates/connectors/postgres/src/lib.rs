@@ -12,13 +12,10 @@
 //! # Ok::<(), headwater_connector::Error>(())
 //! ```
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod error;
 mod quote;
 mod target;
 #[cfg(feature = "testing")]
-#[doc(hidden)]
 pub mod testing;
 mod tls;
 

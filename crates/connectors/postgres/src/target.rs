@@ -4,11 +4,10 @@ use crate::{classify, tls};
 use headwater_connector::Error;
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
-use std::fmt;
-use std::io;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_postgres::error::SqlState;
@@ -24,7 +23,6 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The values of libpq's `sslmode`, from the weakest to the strongest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum SslMode {
     /// No TLS.
     Disable,
@@ -76,7 +74,6 @@ pub type Stream = Box<dyn Socket>;
 
 /// A database and the login to it. Its `Debug` shows no password.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Target {
     /// A name or an IP address.
     pub host: String,

@@ -1,6 +1,6 @@
 //! Writes the header and the blocks of Avro's object container file.
 
-use headwater_formats::internal::put_long;
+use headwater_formats::put_long;
 
 /// The most that a block has beside its records: two numbers and the marker.
 const BLOCK_FRAME_BYTES: usize = 36;

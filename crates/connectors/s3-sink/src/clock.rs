@@ -4,7 +4,7 @@ use crate::name::{Piece, field};
 use crate::settings::{LOCALE, PATH_FORMAT, TIME_FIELD, TIME_SOURCE, ZONE, class};
 use headwater_connector::{Finding, Record, Settings};
 use headwater_formats::Value;
-use headwater_formats::internal::time::{MILLISECOND_NANOS, in_unit};
+use headwater_formats::time::{MILLISECOND_NANOS, in_unit};
 use jiff::civil::{Date, DateTime};
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::{Offset, TimeZone};

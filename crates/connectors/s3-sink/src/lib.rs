@@ -18,8 +18,6 @@
 //! Start reading at `task.rs`, then `ledger.rs`. The sink updates a partition's object in one conditional write,
 //! before any reader can see the files that it names. `store.rs` is the border to `s3.rs` and `hdfs/`.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod access;
 mod avro;
 mod bucket;
@@ -34,15 +32,12 @@ mod file;
 mod hdfs;
 mod history;
 mod http;
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::avro::{header as avro_header, put_block, put_bytes};
-    pub use crate::bucket::{client, explain};
-    pub use crate::columns::write as write_column;
-    pub use crate::http::RESERVED;
-    pub use crate::memory::{Pool, Share};
-    pub use headwater_formats::internal::put_long;
-}
+pub use avro::{header as avro_header, put_block, put_bytes};
+pub use bucket::{client, explain};
+pub use columns::write as write_column;
+pub use headwater_formats::put_long;
+pub use http::RESERVED;
+pub use memory::{Pool, Share};
 mod ledger;
 mod memory;
 mod name;

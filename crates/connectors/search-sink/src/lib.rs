@@ -17,8 +17,6 @@
 //!
 //! Start reading at `task.rs`.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod action;
 mod answer;
 mod config;
@@ -39,7 +37,6 @@ use servers::Servers;
 
 /// The sink. A worker takes it with `Worker::with`.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct SearchSink;
 
 #[async_trait]

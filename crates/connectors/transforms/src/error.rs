@@ -5,7 +5,6 @@ use std::fmt::{self, Display};
 
 /// A transform failed on a record. The text names fields and types, and never shows a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TransformError {
     /// The transform's name in the setting `transforms`.
     pub alias: String,

@@ -27,8 +27,6 @@
 //!
 //! Start reading at `chain.rs`, then `plugin.rs`.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod cache;
 mod chain;
 mod data;

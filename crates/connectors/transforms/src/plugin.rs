@@ -3,8 +3,10 @@
 use crate::data::Side;
 use crate::debezium::{document, logical, mongo_outbox, outbox, row};
 use crate::error::Result;
-use crate::kafka::{cast, extract, flatten, headers, insert, mask, predicates};
-use crate::kafka::{replace, route, schema_metadata, timestamp};
+use crate::kafka::{
+    cast, extract, flatten, headers, insert, mask, predicates, replace, route, schema_metadata,
+    timestamp,
+};
 use crate::tombstone;
 use headwater_connector::{ByteString, Finding, Kind, Record, Setting, Settings};
 
@@ -27,7 +29,6 @@ pub(crate) enum Build {
 
 /// A class of transform or of predicate.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Plugin {
     /// Java's name of the class.
     pub class: &'static str,

@@ -9,7 +9,7 @@
 //! 5. Even out bytes, and then the numbers of replicas and leaders.
 //!
 //! ```
-//! use headwater_balancer::internal::{Balancer, Cluster, Settings};
+//! use headwater_balancer::{Balancer, Cluster, Settings};
 //! use std::time::Duration;
 //!
 //! let round = Balancer::default().step(&Cluster::default(), &Settings::default(), Duration::ZERO);
@@ -43,20 +43,10 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use internal::{
-    BrokerLoad, Cluster, Move, Partition, Problem, ProblemKind, Reason, Refusal, Replica, Settings,
-    Status, Topic,
+pub use cluster::{
+    Broker, Cluster, Directory, Log, Partition, Reassignment, Replica, Retention, Settings, Topic,
 };
-
-/// Items for Headwater's own crates. Any release may change them.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::cluster::{
-        Broker, Cluster, Directory, Log, Partition, Reassignment, Replica, Retention, Settings,
-        Topic,
-    };
-    pub use crate::downtime::Downtime;
-    pub use crate::manual::{Refusal, balance, check_room, drain, preview_loss, resize};
-    pub use crate::rounds::{Balancer, Round};
-    pub use crate::status::{BrokerLoad, Move, Problem, ProblemKind, Reason, Status};
-}
+pub use downtime::Downtime;
+pub use manual::{Refusal, balance, check_room, drain, preview_loss, resize};
+pub use rounds::{Balancer, Round};
+pub use status::{BrokerLoad, Move, Problem, ProblemKind, Reason, Status};

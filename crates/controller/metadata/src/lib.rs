@@ -55,7 +55,7 @@ pub mod internal {
     pub use crate::decide::capacity::{capacity_features, replica_limit};
     pub use crate::decide::dispatch::{OpenDecision, decide_open};
     pub use crate::drill::rewrite_for_drill;
-    pub use headwater_settings::internal::{Budget, Memory, Servers};
+    pub use headwater_settings::{Budget, Memory, Servers};
 }
 
 mod generated {

@@ -51,7 +51,6 @@ impl Age {
 impl DiskWatch {
     /// The interval between disk checks. Nodes measure disk delays in these intervals and compare them with each other,
     /// so all releases must use the same value.
-    #[doc(alias = "LOOK_EVERY")]
     pub const CHECK_EVERY: Duration = Duration::from_millis(500);
 
     /// The pause between two probes.

@@ -46,10 +46,4 @@ pub use load::{Loader, Skipped};
 pub use machine::{LogRecord, Machine};
 pub use shard::{Output, Replies, Shard};
 pub use timers::Timers;
-pub use turn::Turn;
-
-/// Internal API for Headwater's own crates. It may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::turn::Conversions;
-}
+pub use turn::{Conversions, Turn};

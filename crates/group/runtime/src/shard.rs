@@ -265,13 +265,11 @@ impl<M: Machine> Shard<M> {
     }
 
     /// The records of open transactions, which the machine has not applied.
-    #[doc(hidden)]
     pub fn pending_records(&self) -> impl Iterator<Item = &M::Record> {
         self.open_transactions.records()
     }
 
     /// The responses that wait for a commit.
-    #[doc(hidden)]
     pub fn deferred_responses(&self) -> impl Iterator<Item = &M::Response> {
         self.deferred.iter().flat_map(|deferred| &deferred.replies).map(|(_, response)| response)
     }

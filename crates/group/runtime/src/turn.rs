@@ -101,7 +101,6 @@ impl<'a, M: Machine> Turn<'a, M> {
 
     /// Passes the current input to an inner state machine. Runs `step` with a `Turn` for that machine, and converts the
     /// outputs to the outer machine's types.
-    #[doc(hidden)]
     pub fn delegate<Inner>(
         &mut self,
         convert: &Conversions<M, Inner>,

@@ -6,8 +6,7 @@ use crate::api::{Request as AnyRequest, Response as AnyResponse};
 use crate::event::{CoordinatorEvent as AnyEvent, Notification as AnyNews};
 use crate::{ClusterView, Event, GroupCoordinator, GroupStats};
 use bytes::Bytes;
-use headwater_coordinator::internal::Conversions;
-use headwater_coordinator::{LogRecord, Machine, Replies, Turn};
+use headwater_coordinator::{Conversions, LogRecord, Machine, Replies, Turn};
 use headwater_protocol::wire::{DecodeError, EncodeError, Str};
 use headwater_types::{ErrorCode, Now, Ticket, TopicId};
 

@@ -1,6 +1,6 @@
 //! `meta.properties`: the identity of a log directory.
 
-use headwater_types::internal::drill::is_drill;
+use headwater_types::drill::is_drill;
 use headwater_types::{BrokerId, DirectoryId};
 use std::collections::BTreeMap;
 
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_drill_has_a_version_that_earlier_programs_refuse() {
-        let id = headwater_types::internal::drill::cluster_id("kafka-cluster-0", "test");
+        let id = headwater_types::drill::cluster_id("kafka-cluster-0", "test");
         let text = with_cluster_id(KAFKA, &id).unwrap();
         assert!(text.contains("version=2\n"), "{text}");
         assert_eq!(MetaProperties::parse(&text).unwrap().cluster_id, Some(id));

@@ -4,7 +4,7 @@ use crate::explain::root_cause;
 use crate::options::{Cloud, Options, refuse, target};
 use crate::store::CloudStore;
 use async_trait::async_trait;
-use headwater_tier::internal::{Error, Store, StoreSettings};
+use headwater_tier::{Error, Store, StoreSettings};
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::client::{

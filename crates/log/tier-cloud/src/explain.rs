@@ -3,7 +3,7 @@
 //! A message has only the status, the code and the first line of the response's text, because the rest may echo tokens
 //! and keys.
 
-use headwater_tier::internal::{Error, ErrorKind};
+use headwater_tier::{Error, ErrorKind};
 use object_store::Error as Failure;
 
 const MESSAGE_CHARS_MAX: usize = 300;

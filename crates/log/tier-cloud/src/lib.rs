@@ -5,10 +5,10 @@
 //! crates.
 //!
 //! ```
-//! use headwater_tier::internal::StoreSettings;
+//! use headwater_tier::StoreSettings;
 //!
 //! let settings = StoreSettings { url: "ftp://bucket/prefix".into(), ..StoreSettings::default() };
-//! assert!(headwater_tier_cloud::internal::open(&settings).is_err());
+//! assert!(headwater_tier_cloud::open(&settings).is_err());
 //! ```
 
 mod buffers;
@@ -21,8 +21,4 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-/// Items for Headwater's own crates. Any release may change them.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::client::open;
-}
+pub use client::open;

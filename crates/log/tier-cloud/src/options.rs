@@ -1,7 +1,7 @@
 //! Converts the broker's settings into `object_store` options, without building a client. Error messages never include
 //! a value, because it may be a secret.
 
-use headwater_tier::internal::{Error, ErrorKind, StoreSettings};
+use headwater_tier::{Error, ErrorKind, StoreSettings};
 use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::AzureConfigKey;
 use object_store::gcp::GoogleConfigKey;

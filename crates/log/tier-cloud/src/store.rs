@@ -5,7 +5,7 @@ use crate::explain::{Action, explain, is_throttled, too_short};
 use crate::options::Cloud;
 use crate::pacing::Pacing;
 use bytes::Bytes;
-use headwater_tier::internal::{Error, ErrorKind, Parts, Store, Version};
+use headwater_tier::{Error, ErrorKind, Parts, Store, Version};
 use object_store::path::Path;
 use object_store::{
     GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload,

@@ -1,11 +1,11 @@
 //! Tests the store options, operations on an in-memory store, and the handling of errors from a local test server.
 
 use crate::explain::{Action, explain};
-use crate::internal::open;
+use crate::open;
 use crate::options::{Cloud, Options, target};
 use crate::store::{CloudStore, PART_BYTES};
 use bytes::Bytes;
-use headwater_tier::internal::{Error, ErrorKind, Store, StoreSettings, Version};
+use headwater_tier::{Error, ErrorKind, Store, StoreSettings, Version};
 use object_store::memory::InMemory;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;

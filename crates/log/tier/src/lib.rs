@@ -15,7 +15,7 @@
 //! the store for `file://` reads a clock. All calls of a store block. The items are only for Headwater's own crates.
 //!
 //! ```
-//! use headwater_tier::internal::RemoteLocation;
+//! use headwater_tier::RemoteLocation;
 //! use headwater_types::{PartitionIndex, Uuid};
 //!
 //! let location = RemoteLocation { topic: "clicks".into(), tier_id: Uuid([0; 16]), partition: PartitionIndex(3) };
@@ -53,43 +53,35 @@ mod uploader;
 #[cfg(test)]
 mod tests;
 
-/// Items for Headwater's own crates. Any release may change them.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::backup::{
-        BackupIndex, BackupPage, Entry, ForeignBackup, PAGE_BYTES, PAGE_BYTES_MAX, SavedOffset,
-        SavedRecord, SavedTopic, Section, foreign_backups, keep_backup, mark_restored, read_page,
-    };
-    pub use crate::chunk::{CHUNK_BYTES, CHUNKS_PER_REQUEST, Chunk, replica_start, verify_segment};
-    pub use crate::cut::copy_cut;
-    pub use crate::error::{Error, ErrorKind};
-    pub use crate::file::open_file_store;
-    pub use crate::format::load;
-    pub use crate::former::FormerOwners;
-    pub use crate::guard::Guard;
-    pub use crate::heartbeat::{
-        Heartbeat, Liveness, Member, NAMED_TOPICS_MAX, Origin, OwnerDescription, OwnerReport,
-        Signs, name_owner,
-    };
-    pub use crate::index::Index;
-    pub use crate::local::{
-        AbortedTxn, Events, LocalLog, LocalSegment, LocalState, Retention, UploadSource,
-    };
-    pub use crate::manifest::{
-        BlobDigest, EpochStart, Manifest, RemoteLocation, Segment, TOPIC_ID_CONFIG,
-    };
-    pub use crate::overlay::{DELETED_BY_ORIGINAL, Overlay};
-    pub use crate::owner::{Generation, Identity, Metadata, check_current, owner, renew};
-    pub use crate::probe::{check_store, check_writable};
-    pub use crate::reconcile::Standing;
-    pub use crate::set_aside::{read_truncated, truncated_runs};
-    pub use crate::store::{OpenStore, Parts, Store, StoreSettings, Version};
-    pub use crate::take_over::{
-        Position, Precedence, Relation, newer_store, position, resume_store, take_over_store,
-    };
-    pub use crate::topics::{
-        ORIGIN_CONFIG, delete_topic, missing_segments, partition_locations, recreate_manifest,
-        stored_manifests, stored_topics, take_over_topic,
-    };
-    pub use crate::uploader::{Access, LogMessage, Step, Uploader};
-}
+pub use backup::{
+    BackupIndex, BackupPage, Entry, ForeignBackup, PAGE_BYTES, PAGE_BYTES_MAX, SavedOffset,
+    SavedRecord, SavedTopic, Section, foreign_backups, keep_backup, mark_restored, read_page,
+};
+pub use chunk::{CHUNK_BYTES, CHUNKS_PER_REQUEST, Chunk, replica_start, verify_segment};
+pub use cut::copy_cut;
+pub use error::{Error, ErrorKind};
+pub use file::open_file_store;
+pub use format::load;
+pub use former::FormerOwners;
+pub use guard::Guard;
+pub use heartbeat::{
+    Heartbeat, Liveness, Member, NAMED_TOPICS_MAX, Origin, OwnerDescription, OwnerReport, Signs,
+    name_owner,
+};
+pub use index::Index;
+pub use local::{AbortedTxn, Events, LocalLog, LocalSegment, LocalState, Retention, UploadSource};
+pub use manifest::{BlobDigest, EpochStart, Manifest, RemoteLocation, Segment, TOPIC_ID_CONFIG};
+pub use overlay::{DELETED_BY_ORIGINAL, Overlay};
+pub use owner::{Generation, Identity, Metadata, check_current, owner, renew};
+pub use probe::{check_store, check_writable};
+pub use reconcile::Standing;
+pub use set_aside::{read_truncated, truncated_runs};
+pub use store::{OpenStore, Parts, Store, StoreSettings, Version};
+pub use take_over::{
+    Position, Precedence, Relation, newer_store, position, resume_store, take_over_store,
+};
+pub use topics::{
+    ORIGIN_CONFIG, delete_topic, missing_segments, partition_locations, recreate_manifest,
+    stored_manifests, stored_topics, take_over_topic,
+};
+pub use uploader::{Access, LogMessage, Step, Uploader};

@@ -12,7 +12,7 @@ use crate::owner::{
 };
 use crate::store::{Store, Version};
 use headwater_types::Uuid;
-use headwater_types::internal::drill::is_drill;
+use headwater_types::drill::is_drill;
 use serde::{Deserialize, Serialize};
 
 /// The number of former owners that `cluster.json` remembers.

@@ -1,6 +1,6 @@
 //! Keys, values and headers, as people and programs can read them.
 
-use headwater_registry_client::formats::internal::show::{readable, to_hex};
+use headwater_registry_client::formats::show::{readable, to_hex};
 use serde::Serialize;
 
 /// Bytes of a record: a text where a person can read them as one, else hexadecimal digits.

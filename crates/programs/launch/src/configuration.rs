@@ -22,7 +22,6 @@ type Settings = BTreeMap<String, String>;
 
 /// A checked configuration.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Loaded {
     /// The settings of the broker.
     pub server: ServerConfig,

@@ -20,8 +20,6 @@
 //! Start reading at `configuration.rs`. Of the platform's other services the crate knows only the prefixes of
 //! their settings.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod advice;
 mod arguments;
 mod configuration;
@@ -32,14 +30,7 @@ mod zookeeper;
 
 pub use advice::with_remedy;
 pub use arguments::BrokerArguments;
-#[doc(hidden)]
-pub use configuration::load_with_services;
-pub use configuration::{Loaded, load};
+pub use configuration::{Loaded, load, load_with_services};
 pub use folders::{check_folders, check_new_folders};
-
-/// Items for Headwater's own programs. Any release may change them.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::options::{broker_options, limit_memory};
-    pub use headwater_metadata::internal::Servers;
-}
+pub use headwater_metadata::internal::Servers;
+pub use options::{broker_options, limit_memory};

@@ -28,7 +28,7 @@ pub fn broker_options(mut server: ServerConfig) -> BrokerOptions {
     let mut options = BrokerOptions::from(server);
     #[cfg(feature = "cloud-storage")]
     {
-        options.open_cloud_store = Some(headwater_tier_cloud::internal::open);
+        options.open_cloud_store = Some(headwater_tier_cloud::open);
     }
     options
 }

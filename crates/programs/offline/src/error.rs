@@ -15,7 +15,6 @@ pub(crate) type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 /// Work on a folder has failed, or was refused. It serializes as its text.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A path cannot be read.
     #[error("{}: {}", .0.display(), .1)]
@@ -58,27 +57,21 @@ pub enum Error {
     OtherReplica(PathBuf, BrokerId),
     /// A new start offset needs exactly one partition in a broker's log folder.
     #[error("a start offset needs the directory of one partition in a broker's log directory")]
-    #[doc(hidden)]
     NeedsOnePartition,
     /// The wanted start offset of this log is beyond its end, or the log is the metadata.
     #[error("{}: the log cannot start at offset {}", .0.display(), .1)]
-    #[doc(hidden)]
     StartOffset(PathBuf, i64),
     /// The start offset of a tiered partition is in its manifest, and not in its log.
     #[error("{}: the partition is tiered; use `headwater topic delete-records` while the cluster runs", .0.display())]
-    #[doc(hidden)]
     TieredStart(PathBuf),
     /// Only the metadata shows whether a partition is tiered, and this log directory has none that is readable.
     #[error("{}: the partition may be tiered, and this log directory has no readable metadata; add --force if the topic does not have remote.storage.enable=true", .0.display())]
-    #[doc(hidden)]
     MayBeTiered(PathBuf),
     /// The target of a copy or a move exists, or lies in the source.
     #[error("{}: the target must be a new path outside the source", .0.display())]
-    #[doc(hidden)]
     TargetTaken(PathBuf),
     /// The target of a move is on another file system.
     #[error("{} is on another file system", .0.display())]
-    #[doc(hidden)]
     OtherFileSystem(PathBuf),
     /// A source of an adoption holds no partition.
     #[error("{}: no partition is in it", .0.display())]
@@ -123,7 +116,6 @@ pub enum Error {
     #[error("the quorum was not recovered, because other controllers run: {}", listed(.0))]
     ControllersRun(BTreeMap<BrokerId, String>),
     /// The directories of a drill cannot be made.
-    #[doc(hidden)]
     #[error("{problem}")]
     Drill {
         /// The reason.

@@ -16,7 +16,6 @@ const META: &str = "meta.properties";
 
 /// The identity that a folder gets.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// The broker's `node.id`. By default it is the one that the folder names, else 1.
     pub node: Option<BrokerId>,
@@ -65,7 +64,6 @@ pub fn run(folder: &Path, options: &Options) -> Result<Report, Error> {
 
 /// A formatted folder.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// Its path.
     pub folder: String,

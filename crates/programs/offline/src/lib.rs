@@ -22,12 +22,10 @@
 //! A repair and the recovery of a quorum ask the running controllers first. The crate does not know clap or exit
 //! codes.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 pub mod adopt;
-mod drill;
+pub mod drill;
 mod error;
-mod files;
+pub mod files;
 mod folder;
 pub mod format;
 mod locks;
@@ -40,18 +38,3 @@ pub mod verify;
 
 pub use error::Error;
 pub use progress::Progress;
-
-#[doc(hidden)]
-pub mod internal {
-    //! Items for Headwater's own crates. Any release may change them.
-
-    pub mod files {
-        //! Copies, moves and deletes log directories and their parts.
-        pub use crate::files::{copy, delete, rename};
-    }
-
-    pub mod drill {
-        //! Makes the directories of a drill's nodes.
-        pub use crate::drill::{Directory, Node, convert, find_nodes, format, overlaps, prepare};
-    }
-}

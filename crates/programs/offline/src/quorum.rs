@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 /// Where the survivor keeps its metadata.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Its `metadata.log.dir`, if that is not the log folder.
     pub metadata_dir: Option<PathBuf>,
@@ -85,7 +84,6 @@ impl Plan {
 
 /// The survivor's metadata before the recovery.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// Its cluster.
     pub cluster_id: String,

@@ -54,7 +54,6 @@ pub fn run(paths: &[PathBuf], progress: &mut dyn Progress) -> Result<Report, Err
 
 /// The result of a recovery.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The log folders.
     pub folders: Vec<Folder>,
@@ -65,7 +64,6 @@ pub struct Report {
 
 /// A recovered log folder.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Folder {
     /// Its path.
     pub path: String,
@@ -77,7 +75,6 @@ pub struct Folder {
 
 /// A recovered log.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Partition {
     /// Its name, as in `orders-3`.
     pub partition: String,

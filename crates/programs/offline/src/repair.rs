@@ -21,12 +21,10 @@ use std::sync::Arc;
 
 /// How logs are repaired.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Give up records also if another replica in a running cluster, or tiered storage, may have them.
     pub force: bool,
     /// Also give up all records before this offset. It needs the folder of one partition.
-    #[doc(hidden)]
     pub start_offset: Option<i64>,
 }
 
@@ -107,7 +105,6 @@ impl Plan {
 
 /// The steps of a repair.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// Whether the plan was executed, and not only previewed.
     pub executed: bool,
@@ -120,7 +117,6 @@ pub struct Report {
 
 /// The repair of one log.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Partition {
     /// Its folder.
     pub folder: String,

@@ -13,7 +13,6 @@ use std::path::{Path, PathBuf};
 
 /// How logs are checked.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Also decompress and decode every record.
     pub deep: bool,
@@ -56,7 +55,6 @@ pub fn run(
 
 /// The result of a verification.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The log folders.
     pub folders: Vec<Folder>,
@@ -70,7 +68,6 @@ pub struct Report {
 
 /// A log folder.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Folder {
     /// Its path.
     pub path: String,
@@ -82,7 +79,6 @@ pub struct Folder {
 
 /// A partition's log.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Partition {
     /// Its folder.
     pub folder: String,
@@ -138,7 +134,6 @@ pub struct Finding {
 
 /// The totals of a verification.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Summary {
     /// The number of partitions.
     pub partitions: usize,

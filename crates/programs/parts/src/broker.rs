@@ -7,8 +7,9 @@ use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
 use crate::{demo, describe, serving};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
-use headwater_launch::internal::{Servers, limit_memory};
-use headwater_launch::{BrokerArguments, Loaded, check_folders, check_new_folders, with_remedy};
+use headwater_launch::{
+    BrokerArguments, Loaded, Servers, check_folders, check_new_folders, limit_memory, with_remedy,
+};
 use headwater_service::logging;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -128,7 +129,7 @@ impl BrokerPart {
                 listener.port = address.port();
             }
         }
-        let mut options = headwater_launch::internal::broker_options(server);
+        let mut options = headwater_launch::broker_options(server);
         let (changed, read) = (Arc::clone(&self.log_level), Arc::clone(&self.log_level));
         options.set_log_level =
             Some(Arc::new(move |level| changed.set(level).map_err(|error| error.to_string())));

@@ -76,27 +76,27 @@ pub(crate) fn worker(config: WorkerConfig) -> Worker {
     #[cfg(feature = "iceberg")]
     let worker = worker.with(iceberg);
     #[cfg(feature = "postgres-source")]
-    let worker = worker.with(headwater_postgres_source::PostgresSource::default());
+    let worker = worker.with(headwater_postgres_source::PostgresSource);
     #[cfg(feature = "mysql-source")]
-    let worker = worker.with(headwater_mysql_source::MysqlSource::default());
+    let worker = worker.with(headwater_mysql_source::MysqlSource);
     #[cfg(feature = "mongodb-source")]
     let worker = worker
-        .with(headwater_mongodb_source::MongodbSource::default())
-        .with(headwater_mongodb_source::MongodbEventSource::default());
+        .with(headwater_mongodb_source::MongodbSource)
+        .with(headwater_mongodb_source::MongodbEventSource);
     #[cfg(feature = "mongodb-sink")]
     let worker = worker
-        .with(headwater_mongodb_sink::MongodbSink::default())
-        .with(headwater_mongodb_sink::MongodbDebeziumSink::default());
+        .with(headwater_mongodb_sink::MongodbSink)
+        .with(headwater_mongodb_sink::MongodbDebeziumSink);
     #[cfg(feature = "jdbc-source")]
-    let worker = worker.with(headwater_jdbc_source::JdbcSource::default());
+    let worker = worker.with(headwater_jdbc_source::JdbcSource);
     #[cfg(feature = "jdbc-sink")]
-    let worker = worker.with(headwater_jdbc_sink::JdbcSink::default());
+    let worker = worker.with(headwater_jdbc_sink::JdbcSink);
     #[cfg(feature = "s3-sink")]
     let worker = worker
         .with(headwater_s3_sink::S3Sink::default())
         .with(headwater_s3_sink::HdfsSink::default());
     #[cfg(feature = "search-sink")]
-    let worker = worker.with(headwater_search_sink::SearchSink::default());
+    let worker = worker.with(headwater_search_sink::SearchSink);
     worker
 }
 

@@ -8,7 +8,7 @@ use crate::service::{self, Service, listens_on};
 use clap::{Arg, ArgAction};
 use headwater_console::{Console, ConsoleConfig};
 use headwater_http::HttpSettings;
-use headwater_operations::internal::ServiceTopics;
+use headwater_operations::services::ServiceTopics;
 use headwater_settings::Finding;
 
 static NAMES: Names = Names {

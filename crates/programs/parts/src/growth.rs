@@ -6,7 +6,7 @@ use crate::node::{Node, Settings};
 use crate::part::{Context, Facts, Part, Run, Running};
 use headwater_client::internal::ExponentialBackoff;
 use headwater_client::{AdminClient, BrokerId};
-use headwater_operations::internal::{GROWTH_INTERVAL, Grower, ServiceTopics};
+use headwater_operations::services::{GROWTH_INTERVAL, Grower, ServiceTopics};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use crate::node::{HOST_CHECK, KEY, Node, Settings, TRUST, authority, below, only};
 use crate::properties::Properties;
-use headwater_http::internal::{NODE_LOGIN, Ports};
+use headwater_http::{NODE_LOGIN, Ports};
 
 /// The settings with which one service calls another.
 pub(crate) struct Link {

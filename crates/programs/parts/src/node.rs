@@ -2,7 +2,7 @@
 //!
 //! Nothing here has `Debug`, because the settings hold passwords.
 
-pub(crate) use headwater_settings::internal::below;
+pub(crate) use headwater_settings::below;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};

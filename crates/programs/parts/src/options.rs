@@ -9,9 +9,8 @@ use crate::properties::{LISTENERS, Properties};
 use crate::variables;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use headwater_client::{ConfigError, Security};
-use headwater_http::HttpSettings;
-use headwater_http::internal::{Ports, http_table};
-use headwater_settings::internal::use_node_file;
+use headwater_http::{HttpSettings, Ports, http_table};
+use headwater_settings::use_node_file;
 use std::path::PathBuf;
 
 pub(crate) const BOOTSTRAP_SERVER: &str = "bootstrap-server";

@@ -4,7 +4,7 @@ use crate::links::Target;
 use crate::node::{Node, Settings};
 use crate::status::Statuses;
 use clap::{ArgMatches, Command};
-use headwater_operations::internal::ServiceTopics;
+use headwater_operations::services::ServiceTopics;
 use headwater_service::logging;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 
-pub(crate) use headwater_http::internal::Fault;
+pub(crate) use headwater_http::Fault;
 
 /// A part that the program can run.
 pub(crate) struct Kind {

@@ -11,7 +11,7 @@ use crate::supervisor::Supervisor;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use headwater_service::{Signals, logging, open_files, systemd};
-use headwater_settings::internal::{Memory, Servers};
+use headwater_settings::{Memory, Servers};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, Write};
@@ -73,8 +73,7 @@ pub fn main() -> ExitCode {
         return code;
     }
     #[cfg(feature = "broker")]
-    if let Some(code) = headwater_test_cluster::internal::run(&all, &crate::test_cluster::PLATFORM)
-    {
+    if let Some(code) = headwater_test_cluster::run(&all, &crate::test_cluster::PLATFORM) {
         return code;
     }
     match run(&all) {
@@ -121,7 +120,7 @@ fn command() -> Command {
             .subcommand(alone.args([&check, &log_level]));
     }
     #[cfg(feature = "broker")]
-    let command = command.subcommand(headwater_test_cluster::internal::command().arg(log_level));
+    let command = command.subcommand(headwater_test_cluster::command().arg(log_level));
     command
         .mut_subcommands(|subcommand| with_examples(subcommand, NAME))
         // The options of a part may have replaced an earlier text.
@@ -180,7 +179,7 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
         return Ok(());
     }
     parts.extend(crate::growth::part(&context).map(|part| (crate::growth::NAME, part)));
-    headwater_service::internal::warn_if_unoptimised();
+    headwater_service::warn_if_unoptimised();
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| (Exit::CannotStart, format!("no threads: {error}")))?;

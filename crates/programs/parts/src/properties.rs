@@ -4,8 +4,8 @@ use crate::links::Target;
 use crate::node::{Address, Identity, PROTOCOL, Settings, below, only};
 use crate::options::Names;
 use crate::part::Facts;
-use headwater_http::internal::with_providers;
-use headwater_settings::internal::Providers;
+use headwater_http::with_providers;
+use headwater_settings::Providers;
 
 pub(crate) const LISTENERS: &str = "listeners";
 pub(crate) const METHOD: &str = "authentication.method";

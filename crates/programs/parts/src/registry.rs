@@ -41,7 +41,7 @@ impl Service for RegistryService {
     }
 
     fn admin(config: &RegistryConfig) -> Option<AdminClient> {
-        Some(headwater_registry::internal::admin(config))
+        Some(headwater_registry::admin(config))
     }
 
     async fn start(&self, config: RegistryConfig) -> Result<(Registry, Facts), Fault> {

@@ -8,8 +8,7 @@ use crate::node::{
 };
 use crate::options::Names;
 use crate::properties::{LISTENERS, LOOPBACK, METHOD, Properties};
-use headwater_http::HttpSettings;
-use headwater_http::internal::NODE_LOGIN;
+use headwater_http::{HttpSettings, NODE_LOGIN};
 use std::net::IpAddr;
 
 const USERS_FILE: &str = "authentication.users.file";

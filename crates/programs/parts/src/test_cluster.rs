@@ -1,6 +1,6 @@
 //! Lends the test cluster the services that only this crate can assemble.
 
-use headwater_test_cluster::internal::{Platform, Settings};
+use headwater_test_cluster::{Platform, Settings};
 
 pub(crate) const PLATFORM: Platform = Platform {
     login: |server| Ok(crate::describe::node(server, Settings::new(), false).identity?.client),

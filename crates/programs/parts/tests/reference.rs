@@ -16,7 +16,7 @@
     feature = "search-sink"
 ))]
 
-use headwater_http::internal::routes_in_markdown;
+use headwater_http::routes_in_markdown;
 use headwater_iceberg_sink::IcebergSink;
 use headwater_jdbc_sink::JdbcSink;
 use headwater_jdbc_source::JdbcSource;
@@ -138,12 +138,12 @@ fn enough_common_rows_are_printed_once() {
 #[test]
 fn the_reference_page_is_fresh_for_permissions() {
     let sections = [
-        ("Schema registry", routes_in_markdown(headwater_registry::internal::ROUTES)),
-        ("REST proxy", routes_in_markdown(headwater_rest::internal::ROUTES)),
+        ("Schema registry", routes_in_markdown(headwater_registry::ROUTES)),
+        ("REST proxy", routes_in_markdown(headwater_rest::ROUTES)),
         ("Connect", routes_in_markdown(headwater_connect::internal::ROUTES)),
         ("SQL routes", routes_in_markdown(headwater_sql::internal::ROUTES)),
         ("SQL statements", headwater_sql::internal::statements_in_markdown().to_owned()),
-        ("Console", routes_in_markdown(headwater_console::internal::ROUTES)),
+        ("Console", routes_in_markdown(headwater_console::ROUTES)),
     ];
     let sections = sections.map(|(title, table)| format!("\n## {title}\n\n{table}")).concat();
     let is_fresh = is_fresh("permissions.md", &format!("{PERMISSIONS_HEAD}{sections}"));
@@ -153,18 +153,18 @@ fn the_reference_page_is_fresh_for_permissions() {
 #[test]
 fn the_reference_page_is_fresh_for_connect() {
     let sections = headwater_connect::settings_in_markdown(&[
-        &PostgresSource::default(),
-        &MongodbSource::default(),
-        &MongodbEventSource::default(),
-        &MysqlSource::default(),
-        &JdbcSource::default(),
-        &JdbcSink::default(),
-        &MongodbSink::default(),
-        &MongodbDebeziumSink::default(),
+        &PostgresSource,
+        &MongodbSource,
+        &MongodbEventSource,
+        &MysqlSource,
+        &JdbcSource,
+        &JdbcSink,
+        &MongodbSink,
+        &MongodbDebeziumSink,
         &S3Sink::default(),
         &HdfsSink::default(),
         &IcebergSink::default(),
-        &SearchSink::default(),
+        &SearchSink,
     ]);
     let sections = with_shared_rows_once(&sections);
     let is_fresh = is_fresh("connect-settings.md", &format!("{HEAD}{sections}"));

@@ -18,15 +18,13 @@
 //! The crate handles signals, logging, systemd and the limit of open files. It knows no other crate of Headwater.
 //! Start reading at `signals.rs`.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
-#[doc(hidden)]
-pub mod internal;
 pub mod logging;
 pub mod open_files;
+mod optimisation;
 mod signals;
 pub mod systemd;
 
+pub use optimisation::{is_optimised, warn_if_unoptimised};
 pub use signals::Signals;
 
 /// The release and its commit, as `--version` prints them. A build outside a checkout takes the commit from the

@@ -3,16 +3,14 @@
 use std::sync::{Mutex, PoisonError};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{Registry, fmt};
+use tracing_subscriber::{Registry, fmt, reload};
 
 /// The names of Headwater's own parts begin so.
 const OWN_PARTS: &str = "headwater";
 
 /// The reason why a level was not taken.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LevelError {
     /// The text names no level.
     #[error(

@@ -46,10 +46,6 @@ mod services;
 mod tasks;
 mod watch;
 
-/// Items for Headwater's own programs. Any release may change them.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::options::command;
-    pub use crate::program::run;
-    pub use crate::services::{Platform, Settings, Start};
-}
+pub use options::command;
+pub use program::run;
+pub use services::{Platform, Settings, Start};

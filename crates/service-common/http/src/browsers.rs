@@ -4,8 +4,7 @@
 use crate::endpoint::Endpoint;
 use crate::settings::SettingsError;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
-use headwater_settings::internal::text;
-use headwater_settings::{Setting, Settings};
+use headwater_settings::{Setting, Settings, text};
 use std::net::IpAddr;
 
 headwater_settings::table! {

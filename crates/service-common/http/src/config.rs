@@ -2,10 +2,10 @@
 //!
 //! No error or warning shows a value that a provider gave.
 
-use headwater_settings::internal::{
-    PROVIDERS, Providers, Secrets, Source, check_path, file_text, read_bounded, text,
+use headwater_settings::{
+    Finding, Kind, PROVIDERS, Properties, Providers, Secrets, Setting, Settings, Source,
+    check_path, file_text, read_bounded, text,
 };
-use headwater_settings::{Finding, Kind, Properties, Setting, Settings};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io;

@@ -6,7 +6,6 @@ use std::net::IpAddr;
 
 /// A scheme, a host and a port. It is displayed as a URL without a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Endpoint {
     /// `http` or `https`.
     pub scheme: &'static str,

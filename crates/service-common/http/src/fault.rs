@@ -2,7 +2,6 @@
 
 /// The reason why a service has ended, or has not started.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Fault {
     /// A message for the user.
     pub text: String,
@@ -28,21 +27,20 @@ impl Fault {
 }
 
 /// Declares a service's public `StartError`, with the given doc comment. Each service has released a type of its own.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! start_error {
     ($(#[$doc:meta])*) => {
         $(#[$doc])*
         #[derive(Clone, Debug)]
         pub struct StartError {
-            fault: $crate::internal::Fault,
+            fault: $crate::Fault,
             /// The brokers have rejected the service. A caller may retry, but the platform asks the user to act.
             is_rejection: bool,
         }
 
         impl StartError {
             pub(crate) fn new(cause: impl ToString, is_permanent: bool) -> Self {
-                Self { fault: $crate::internal::Fault::new(cause, is_permanent), is_rejection: false }
+                Self { fault: $crate::Fault::new(cause, is_permanent), is_rejection: false }
             }
 
             pub(crate) fn permanent(cause: impl ToString) -> Self {
@@ -63,8 +61,7 @@ macro_rules! start_error {
 
         impl std::error::Error for StartError {}
 
-        #[doc(hidden)]
-        impl From<StartError> for $crate::internal::Fault {
+        impl From<StartError> for $crate::Fault {
             fn from(StartError { fault, is_rejection }: StartError) -> Self {
                 Self::new(fault.text, fault.is_permanent || is_rejection)
             }

@@ -11,13 +11,13 @@ use headwater_client::{
 };
 use headwater_security::Principal;
 use headwater_security::sasl::Mechanism;
-use headwater_settings::Settings;
-use headwater_settings::internal::{below, take_table, text};
+use headwater_settings::{Settings, below, take_table, text};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{Instant, timeout};

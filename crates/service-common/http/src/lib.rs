@@ -27,8 +27,6 @@
 //! see the module `access`. The module `memory` bounds the memory of parsed bodies, `waiting` that of
 //! connections, and `memory_budget` that of a service's state.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod access;
 mod body;
 mod browsers;
@@ -60,42 +58,36 @@ mod shape;
 mod socket;
 mod spelling;
 #[cfg(feature = "testing")]
-#[doc(hidden)]
 pub mod testing;
 mod throttle;
 mod tls;
 mod users;
 mod waiting;
 
+pub use access::{
+    Authorizer, Denial, ENABLED as AUTHORIZATION_ENABLED, Need, ON_BEHALF_OF, PeerAddress,
+    Permissions, Resource, Route, WHOAMI, failed_login, on_behalf_of, routes_in_markdown,
+    topic_of_subject,
+};
+pub use config::{cap_numbers, log_warnings, unknown_settings, with_providers};
 pub use endpoint::Endpoint;
+pub use fault::Fault;
 pub use forward::{ForwardError, Forwarder, is_forwarded};
 pub use headwater_security::Principal;
+pub use headwater_security::acl::Operation;
+pub use login::NODE_LOGIN;
+pub use memory::{Estimate, Memory, Reservation, Tier};
+pub use memory_budget::{Charge, MemoryBudget, OverBudget};
+pub use peers::{PeerGroup, sender_of, set_sender};
 pub use pieces::Pieces;
+pub use ports::Ports;
+pub use quote::shortened;
 pub use server::{BindError, Server};
 pub use service::Service;
-pub use settings::{HttpSettings, SettingsError};
-
-/// For the services of Headwater. Any release may change it.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::access::{
-        Authorizer, Denial, ENABLED as AUTHORIZATION_ENABLED, Need, ON_BEHALF_OF, PeerAddress,
-        Permissions, Resource, Route, WHOAMI, failed_login, on_behalf_of, routes_in_markdown,
-        topic_of_subject,
-    };
-    pub use crate::config::{cap_numbers, log_warnings, unknown_settings, with_providers};
-    pub use crate::fault::Fault;
-    pub use crate::login::NODE_LOGIN;
-    pub use crate::memory::{Estimate, Memory, Reservation, Tier};
-    pub use crate::memory_budget::{Charge, MemoryBudget, OverBudget};
-    pub use crate::peers::{PeerGroup, sender_of, set_sender};
-    pub use crate::ports::Ports;
-    pub use crate::quote::shortened;
-    pub use crate::settings::{idle_time, parse as http_settings, table as http_table};
-    pub use crate::shape::{Shape, TOKEN_WEIGHT, text_cost};
-    pub use crate::spelling::spell_etag;
-    pub use crate::start_error;
-    pub use crate::throttle::LoginThrottle;
-    pub use crate::waiting::Receipt;
-    pub use headwater_security::acl::Operation;
-}
+pub use settings::{
+    HttpSettings, SettingsError, idle_time, parse as http_settings, table as http_table,
+};
+pub use shape::{Shape, TOKEN_WEIGHT, text_cost};
+pub use spelling::spell_etag;
+pub use throttle::LoginThrottle;
+pub use waiting::Receipt;

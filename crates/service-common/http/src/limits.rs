@@ -1,8 +1,7 @@
 //! The bounds on size, time and connections, and the settings that change them.
 
 use crate::settings::SettingsError;
-use headwater_settings::Settings;
-use headwater_settings::internal::{Budget, Memory, number};
+use headwater_settings::{Budget, Memory, Settings, number};
 use std::time::Duration;
 
 /// A body up to this size does not count against [`Limits::bodies_bytes`], so large uploads cannot keep small
@@ -179,7 +178,7 @@ impl Limits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_settings::internal::{Servers, take_table};
+    use headwater_settings::{Servers, take_table};
 
     #[test]
     fn an_explicit_body_size_wins_over_the_memory_limit() {

@@ -10,7 +10,7 @@ use crate::limits::{
 use crate::request::Refusal;
 use axum::http::StatusCode;
 use headwater_client::internal::Page;
-use headwater_settings::internal::{Budget, Memory as ProcessMemory};
+use headwater_settings::{Budget, Memory as ProcessMemory};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;

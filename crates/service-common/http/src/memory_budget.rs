@@ -3,7 +3,7 @@
 use crate::limits::STATE_BYTES;
 use crate::settings::HttpSettings;
 use headwater_client::internal::Page;
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

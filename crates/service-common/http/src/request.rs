@@ -16,7 +16,7 @@ use axum::http::{HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use headwater_client::internal::METRICS_CONTENT_TYPE;
 use headwater_security::Principal;
-use headwater_settings::internal::{full_name, uses_node_file};
+use headwater_settings::{full_name, uses_node_file};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 use std::borrow::Cow;

@@ -92,7 +92,6 @@ impl Server {
     }
 
     /// Takes a socket that was bound outside a runtime. The settings must have its address as their only listener.
-    #[doc(hidden)]
     pub fn on(settings: HttpSettings, socket: std::net::TcpListener) -> io::Result<Server> {
         socket.set_nonblocking(true)?;
         let sockets = vec![Arc::new(TcpListener::from_std(socket)?)];

@@ -57,14 +57,12 @@ impl Service {
 
     /// Lets the cluster's ACLs decide on each request, and writes the audit log. On a cluster with ACLs, only requests
     /// for these routes reach a handler. Each handler gets the extension `Permissions`.
-    #[doc(hidden)]
     #[must_use]
     pub fn guarded(self, authorizer: Authorizer, routes: &'static [Route]) -> Service {
         self.guarded_by_path(authorizer, routes, |path| path.into())
     }
 
     /// The same, for a service that rewrites a path before it routes. Both paths are percent-encoded.
-    #[doc(hidden)]
     #[must_use]
     pub fn guarded_by_path(
         self,
@@ -77,14 +75,12 @@ impl Service {
 
     /// Reserves memory for each body, or for each of its pieces, before a handler gets it. The reservation ends when the
     /// answer begins, or when the handler asks for the next piece. Each service that parses bodies needs this.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_estimate(self, estimate: Estimate) -> Service {
         Service { estimate, ..self }
     }
 
     /// Adds a budget to the metrics. `used` gives its used bytes.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_budget(
         mut self,
@@ -131,7 +127,6 @@ impl Service {
     }
 
     /// The same for the paths with this prefix, which belong to another protocol.
-    #[doc(hidden)]
     #[must_use]
     pub fn errors_below(
         self,

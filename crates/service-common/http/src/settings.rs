@@ -9,8 +9,7 @@ use crate::endpoint::Endpoint;
 use crate::limits::{self, Limits};
 use crate::login::{self, Login};
 use crate::tls::{self, Tls};
-use headwater_settings::internal::{check, number, text};
-use headwater_settings::{Properties, Setting, Settings};
+use headwater_settings::{Properties, Setting, Settings, check, number, text};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,7 +122,6 @@ impl HttpSettings {
     }
 
     /// Whether the password or token of an admitted request is still valid. A stream asks every few seconds.
-    #[doc(hidden)]
     pub async fn still_admits(&self, headers: &axum::http::HeaderMap) -> bool {
         let header = headers.get(axum::http::header::AUTHORIZATION);
         let Some((login, header)) = self.login.as_ref().zip(header) else { return true };
@@ -138,7 +136,6 @@ impl HttpSettings {
     }
 
     /// Also accepts requests for `host`, and changes from the pages of `origin`, which must be in lower case.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_public_origin(mut self, origin: &str, host: &str) -> HttpSettings {
         self.browsers.add_public_origin(origin, host);

@@ -11,7 +11,6 @@ const LEVELS_MAX: usize = 32;
 
 /// The counts of a JSON text, or of several in a row. For an invalid text they cover at least its valid beginning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Shape {
     /// The length of the text. DEL counts three times, because an error of serde quotes it as `\u{7f}`.
     pub bytes: usize,

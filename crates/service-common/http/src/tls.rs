@@ -5,8 +5,7 @@ use crate::files::{self, Watched};
 use crate::settings::SettingsError;
 use headwater_security::Secret;
 use headwater_security::tls::{CurrentTls, ListenerTls, Sources, TlsError};
-use headwater_settings::internal::text;
-use headwater_settings::{Setting, Settings};
+use headwater_settings::{Setting, Settings, text};
 use rustls::pki_types::UnixTime;
 use std::collections::BTreeMap;
 

@@ -11,7 +11,7 @@ use crate::limits::{
 };
 use crate::memory_budget::MemoryBudget;
 use headwater_client::internal::Page;
-use headwater_settings::internal::{Budget, Memory};
+use headwater_settings::{Budget, Memory};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};

@@ -8,7 +8,6 @@ use std::fmt::Display;
 /// The reason why an ACL would never apply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-#[non_exhaustive]
 pub struct NoEffect {
     /// The reason in words.
     pub message: String,

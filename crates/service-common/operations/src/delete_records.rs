@@ -21,7 +21,6 @@ pub struct Plan {
 
 /// The partitions that have something to delete.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The partitions, in order.
     pub partitions: Vec<Row>,
@@ -32,7 +31,6 @@ pub struct Report {
 
 /// The offsets to delete in one partition.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Row {
     /// The topic's name.
     pub topic: String,

@@ -2,8 +2,7 @@
 
 use crate::cluster::identity::check_one_cluster;
 use crate::layout::Layout;
-use crate::report::commands;
-use crate::report::noted;
+use crate::report::{commands, noted};
 use crate::{Error, ItemError, Selection, Status};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{
@@ -22,7 +21,6 @@ pub struct Plan {
 
 /// The partitions that need an election.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The partitions, in order.
     pub partitions: Vec<Row>,
@@ -33,7 +31,6 @@ pub struct Report {
 
 /// The election of one partition.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Row {
     /// The topic's name.
     pub topic: String,

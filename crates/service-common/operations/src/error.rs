@@ -6,7 +6,6 @@ use headwater_types::{BrokerId, ProducerId};
 
 /// The reason why an operation, or one of its items, has failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A request has failed.
     #[error(transparent)]
@@ -28,7 +27,6 @@ pub enum Error {
     InvalidReplicas(PartitionKey),
     /// Too few brokers are active and not cordoned.
     #[error("{partition} needs {}, but only {} can hold one", counted(*.wanted, "replica"), counted(*.found, "broker"))]
-    #[non_exhaustive]
     TooFewBrokers {
         /// The first partition that does not fit.
         partition: PartitionKey,
@@ -44,7 +42,6 @@ pub enum Error {
     #[error(
         "{partition}: broker {empty} could win with an empty log, although broker {full} has records"
     )]
-    #[non_exhaustive]
     EmptyWinner {
         /// The partition.
         partition: PartitionKey,
@@ -61,7 +58,6 @@ pub enum Error {
     NothingMoves,
     /// The broker must be drained first.
     #[error("broker {broker} still holds {}", counted(*.count, "replica"))]
-    #[non_exhaustive]
     HoldsReplicas {
         /// The broker.
         broker: BrokerId,
@@ -93,7 +89,6 @@ pub enum Error {
     NoOffsets(String),
     /// The members must be stopped first.
     #[error("group {group} is {state} and has members: nothing was changed")]
-    #[non_exhaustive]
     GroupHasMembers {
         /// The group's id.
         group: String,
@@ -123,7 +118,6 @@ pub enum Error {
     NoSuchApplication(String),
     /// The caller has named a topic that the application does not own.
     #[error("{topic} is no internal topic of {application}")]
-    #[non_exhaustive]
     NotInternal {
         /// The topic's name.
         topic: String,
@@ -132,7 +126,6 @@ pub enum Error {
     },
     /// A topic's name fits two applications.
     #[error("topic {topic} may belong to group {other}")]
-    #[non_exhaustive]
     AmbiguousTopic {
         /// The topic's name.
         topic: String,
@@ -152,7 +145,6 @@ pub enum Error {
     NoSuchMirror(String),
     /// The caller has named a topic that the mirror does not have.
     #[error("mirror {mirror} has no topic {topic}")]
-    #[non_exhaustive]
     NotMirrored {
         /// The mirror's name.
         mirror: String,
@@ -200,7 +192,6 @@ pub enum Error {
     NotRestored(String),
     /// A plan would copy more to a broker than it can hold.
     #[error("broker {broker} would get at least {} KiB, but has room for {} KiB", .needed_bytes.div_ceil(1024), .usable_bytes / 1024)]
-    #[non_exhaustive]
     NoRoom {
         /// The broker.
         broker: BrokerId,

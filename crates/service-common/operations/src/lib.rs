@@ -23,25 +23,26 @@
 //! Start reading at `examples/drain.rs`, then `cluster/drain.rs`. Removals, resets and aborts check the cluster
 //! again in `execute`. The crate does not know clap or exit codes.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 pub mod access;
 pub mod cluster;
 pub mod delete_records;
+pub mod drill;
 pub mod elect;
 mod error;
 pub mod groups;
-#[doc(hidden)]
-pub mod internal;
+pub mod iceberg;
 mod layout;
 pub mod mirror;
 pub mod reassign;
 mod remedies;
 mod report;
+pub mod rules;
 mod selection;
+pub mod services;
 pub mod tier;
 pub mod topics;
 pub mod transactions;
+pub mod trim;
 
 pub use error::Error;
 pub use layout::PROBE_TIMEOUT;

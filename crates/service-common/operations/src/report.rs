@@ -7,7 +7,6 @@ use std::fmt;
 
 /// The error of one item, as programs read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct ItemError {
     /// Kafka's name of the error, where a broker sent one.
     pub code: Option<&'static str>,
@@ -37,7 +36,6 @@ pub fn noted(errors: &mut Vec<Error>, error: AdminError) -> ItemError {
 /// The state of one item of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Status {
     /// The change has not begun.
     Planned,

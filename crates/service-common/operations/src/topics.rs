@@ -17,7 +17,6 @@ const PIN_TOPICS_MAX: usize = 1_000;
 
 /// The partitions and the details that a report has.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Only partitions with fewer replicas in sync than they have.
     pub under_replicated: bool,
@@ -29,7 +28,6 @@ pub struct Options {
 
 /// Some topics.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The topics, by name.
     pub topics: Vec<Topic>,
@@ -40,7 +38,6 @@ pub struct Report {
 
 /// One topic.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Topic {
     /// Its name.
     pub name: String,
@@ -60,7 +57,6 @@ pub struct Topic {
 
 /// One partition.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Partition {
     /// The partition's number.
     pub partition: i32,
@@ -91,7 +87,6 @@ pub struct Partition {
 
 /// The bounds of a log.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Offsets {
     /// The first offset.
     pub earliest: Option<i64>,
@@ -101,7 +96,6 @@ pub struct Offsets {
 
 /// The state of a log's compaction.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Compacted {
     /// The share of the bytes that is not compacted yet, 0 to 1.
     pub dirty_ratio: f64,

@@ -10,45 +10,36 @@ pub type OpenError = Error;
 
 /// Why a state topic cannot be opened, followed or written.
 #[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the texts explain the fields")]
 pub enum Error {
     /// The topic does not exist, and the spec forbids to create it.
     #[error(
         "topic {topic} does not exist; create it with `headwater topic create {topic} --partitions {partitions} --config cleanup.policy=compact`"
     )]
-    #[non_exhaustive]
     Missing { topic: String, partitions: i32 },
     /// The topic's `cleanup.policy` contains `delete`.
     #[error(
         "topic {topic} has cleanup.policy={policy}, so the brokers delete its old records; run `headwater config alter --topic {topic} --set cleanup.policy=compact`"
     )]
-    #[non_exhaustive]
     DeletesRecords { topic: String, policy: String },
     /// The topic has another number of partitions than the spec.
     #[error(
         "topic {topic} must have {wanted} partition(s), but it has {found}; copy its records in their order to a topic from `headwater topic create NAME --partitions {wanted} --config cleanup.policy=compact`, and use that topic"
     )]
-    #[non_exhaustive]
     Partitions { topic: String, wanted: i32, found: usize },
     /// The topic was deleted after it was opened. Another topic may have its name now.
     #[error("topic {topic} was deleted while it was in use")]
-    #[non_exhaustive]
     Deleted { topic: String },
     /// A mirror has made the topic read-only after it was opened. Only Headwater's own services get this error.
-    #[doc(hidden)]
     #[error(
         "topic {topic} has become a read-only copy of mirror {mirror}, so the service must load it again"
     )]
-    #[non_exhaustive]
     Mirrored { topic: String, mirror: String },
     /// The follower cannot go on: the log was truncated or is damaged, or the right to read it is gone.
     #[error("cannot read topic {topic}: {cause}{}", cure(.cause.remedy()))]
-    #[non_exhaustive]
     Read { topic: String, cause: Box<ConsumerError> },
     /// The cluster has refused a request about the topic, or has not answered.
     #[error("cannot {action} topic {topic}: {cause}{}", cure(.cause.remedy()))]
-    #[non_exhaustive]
     Cluster { action: &'static str, topic: String, cause: Box<AdminError> },
     /// The producer has failed.
     #[error("{0}{cure}", cure = cure(.0.remedy()))]
@@ -60,11 +51,9 @@ pub enum Error {
     #[error(
         "a record needs {bytes} bytes, and topic {topic} allows {bytes_max}; raise its max.message.bytes"
     )]
-    #[non_exhaustive]
     TooLarge { topic: String, bytes: usize, bytes_max: usize },
     /// The principal may not use the transactional id.
     #[error("this principal may not use the transactional id {id}; grant it WRITE on that id")]
-    #[non_exhaustive]
     TransactionsDenied { id: String },
     /// The brokers cannot create `__transaction_state`.
     #[error(
@@ -79,14 +68,12 @@ pub enum Error {
     #[error(
         "the state lacked records of topic {topic}, because the partition's leader has changed"
     )]
-    #[non_exhaustive]
     Outdated { topic: String },
     /// The writer waits for [`Writer::settle`](crate::Writer::settle).
     #[error("an earlier write may still reach the log")]
     Unsettled,
     /// The time limit is over.
     #[error("cannot {action} topic {topic} within {} ms", .waited.as_millis())]
-    #[non_exhaustive]
     TimedOut { action: &'static str, topic: String, waited: Duration },
     /// The topic was closed, or the state has panicked.
     #[error("the state topic is closed")]
@@ -145,7 +132,6 @@ impl Error {
 
 /// Why a write is not known to be in the state.
 #[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum WriteError {
     /// A newer writer has taken over, or the coordinator has ended this one. The writer takes no further write.
     #[error("a newer writer has fenced this one")]

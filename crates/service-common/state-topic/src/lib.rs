@@ -37,8 +37,6 @@
 //! - Only the follower changes the state. It fails rather than skip a record.
 //! - A writer accepts a write only when all its earlier writes are applied or can never land.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod admin;
 mod connect;
 mod error;
@@ -54,12 +52,7 @@ pub use bytes::Bytes;
 pub use connect::Connect;
 pub use error::{Error, OpenError, WriteError};
 pub use fencing::Fencing;
+pub use mirror::ReadOnly;
 pub use spec::TopicSpec;
 pub use topic::{Entry, State, StateTopic};
 pub use writer::Writer;
-
-/// Items for Headwater's own services. They may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::mirror::ReadOnly;
-}

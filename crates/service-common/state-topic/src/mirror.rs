@@ -53,7 +53,6 @@ impl ReadOnly {
 }
 
 /// A mirror replaces a service's unused topic, and a reverse mirror takes its topic over. The service then starts again.
-#[doc(hidden)]
 impl<S: State> StateTopic<S> {
     /// The mirror that has copied the topic of this name. It is also `None` if no broker answers.
     pub async fn mirror_origin(&self) -> Option<MirrorOrigin> {

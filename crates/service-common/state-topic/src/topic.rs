@@ -20,7 +20,6 @@ pub trait State: Send + Sync + 'static {
 
 /// A record of a state topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Entry<'a> {
     /// The partition.
     pub partition: i32,

@@ -4,8 +4,8 @@ use crate::plugins::{Plugin, Plugins};
 use crate::task::{Clients, Creation, Environment, Pipeline, Secrets};
 use headwater_connector::pattern::Pattern;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings, Source};
-use headwater_operations::internal::iceberg::{HISTORY, MARKER, RETENTION};
-use headwater_settings::internal::full_name;
+use headwater_operations::iceberg::{HISTORY, MARKER, RETENTION};
+use headwater_settings::full_name;
 use headwater_transforms::Chain;
 
 pub(crate) const NAME: Setting = Setting::text("name", "The connector's name.").required();

@@ -1,6 +1,6 @@
 //! The error that ends a worker or its start.
 
-headwater_http::internal::start_error! {
+headwater_http::start_error! {
     /// A worker could not start, or cannot go on.
 }
 

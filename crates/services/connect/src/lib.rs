@@ -60,6 +60,7 @@
 //! - `herder/plan.rs`, `herder/reconcile.rs`, `task/ledger.rs` and `task/start.rs` do no I/O.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+#![warn(missing_docs)]
 
 mod builtin;
 mod config;

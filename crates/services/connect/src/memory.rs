@@ -5,9 +5,9 @@
 
 use crate::config::WorkerConfig;
 use headwater_connector::Properties;
-use headwater_http::internal::MemoryBudget;
+use headwater_http::MemoryBudget;
 use headwater_producer::ProducerConfig;
-use headwater_settings::internal::{Budget, Memory};
+use headwater_settings::{Budget, Memory};
 use std::sync::Arc;
 
 /// A task's clients, without their prefetched records.

@@ -6,7 +6,7 @@
 
 use headwater_connector::internal::Folders;
 use headwater_connector::{Finding, Properties};
-use headwater_settings::internal::{
+use headwater_settings::{
     self as shared, PROVIDER_PACKAGE, PROVIDERS, Secrets, Source, full_name, list,
 };
 use std::net::IpAddr;

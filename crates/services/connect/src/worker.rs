@@ -16,7 +16,7 @@ use headwater_client::internal::BoxFuture;
 use headwater_connector::internal::Warehouse;
 use headwater_connector::{Definition, Finding, Properties, Sink, Source};
 use headwater_http::Server;
-use headwater_state_topic::internal::ReadOnly;
+use headwater_state_topic::ReadOnly;
 use std::fmt;
 use std::sync::Arc;
 use tokio::sync::oneshot;

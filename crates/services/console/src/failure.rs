@@ -3,7 +3,7 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use headwater_client::{AdminError, CallError, ErrorCode};
-use headwater_http::internal::{Denial, shortened};
+use headwater_http::{Denial, shortened};
 use serde::Serialize;
 use std::fmt::Display;
 use ts_rs::TS;

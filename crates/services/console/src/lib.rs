@@ -31,8 +31,6 @@
 #![doc = include_str!("../manual/pages.md")]
 #![doc = include_str!("../manual/records.md")]
 #![doc = include_str!("../manual/access.md")]
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod api;
 mod callers;
 mod calls;
@@ -50,12 +48,6 @@ mod session;
 mod typescript;
 
 pub use config::{ConfigError, ConsoleConfig};
+pub use routes::ROUTES;
 pub use server::Console;
-#[doc(hidden)]
 pub use typescript::typescript;
-
-/// For the tools of Headwater. Any release may change it.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::routes::ROUTES;
-}

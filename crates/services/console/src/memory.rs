@@ -1,8 +1,8 @@
 //! Estimates the memory of a call before its input is parsed, and sizes the reads under a memory limit.
 
 use headwater_formats::limits::AVRO_OUTPUT_BYTES_MAX;
-use headwater_http::internal::{MemoryBudget, Shape, Tier};
-use headwater_settings::internal::{Budget, Memory};
+use headwater_http::{MemoryBudget, Shape, Tier};
+use headwater_settings::{Budget, Memory};
 use std::sync::{Arc, LazyLock};
 
 const PRODUCE_PATH: &str = "/api/records/produce";

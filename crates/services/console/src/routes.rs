@@ -2,11 +2,11 @@
 //!
 //! A console with one identity for all callers checks these permissions. With the login form the brokers check them.
 
-use headwater_http::internal::Need::{Cluster, Connector, Group, Handler, Login, Subject, Topic};
-use headwater_http::internal::Operation::{
+use headwater_http::Need::{Cluster, Connector, Group, Handler, Login, Subject, Topic};
+use headwater_http::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
-use headwater_http::internal::{Need, Route};
+use headwater_http::{Need, Route};
 
 /// The parts of an input that the audit log shows, as labels with JSON pointers. None may hold a secret. The first one
 /// names the resource of the route's permission.

@@ -10,8 +10,7 @@ use axum::Router;
 use axum::http::{Method, Uri};
 use axum::response::IntoResponse;
 use futures_util::future::join_all;
-use headwater_http::internal::MemoryBudget;
-use headwater_http::{HttpSettings, Server, Service};
+use headwater_http::{HttpSettings, MemoryBudget, Server, Service};
 use std::fmt;
 use std::sync::Arc;
 

@@ -2,10 +2,10 @@
 
 use crate::store::Config;
 use headwater_client::{CLIENT_SETTINGS, Security};
-use headwater_http::HttpSettings;
-use headwater_http::internal::{log_warnings, unknown_settings, with_providers};
-use headwater_settings::internal::{flag, number, take, take_table, text};
-use headwater_settings::{Finding, Properties, Setting, Settings};
+use headwater_http::{HttpSettings, log_warnings, unknown_settings, with_providers};
+use headwater_settings::{
+    Finding, Properties, Setting, Settings, flag, number, take, take_table, text,
+};
 use headwater_state_topic::{Connect, TopicSpec};
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -157,7 +157,6 @@ impl RegistryConfig {
     }
 
     /// The same, but the caller gets the warnings.
-    #[doc(hidden)]
     pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
         with_providers(given, |resolved| Self::parse(resolved, warnings))
     }

@@ -1,7 +1,7 @@
 //! Refusals of the REST API, with Confluent's codes.
 
 use crate::store::Subject;
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Resource};
 use std::fmt::Display;
 
 /// The `error_code` of an answer. Its first three digits are the HTTP status.

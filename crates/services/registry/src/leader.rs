@@ -12,7 +12,7 @@ use crate::shared::{Decided, Shared};
 use crate::store::NOOP_KEY;
 use headwater_client::{AdminClient, ErrorCode};
 use headwater_consumer::internal::membership::{Event, GroupOptions, Membership};
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use headwater_state_topic::{Error as TopicError, Fencing, WriteError, Writer};
 use parking_lot::Mutex;
 use std::sync::Arc;

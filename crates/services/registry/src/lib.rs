@@ -26,8 +26,6 @@
 //! - The registry parses no schema at startup.
 //!
 #![doc = include_str!("../manual/from-confluent.md")]
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod api;
 mod config;
 mod election;
@@ -51,13 +49,9 @@ pub use registry::{Registry, StartError};
 #[doc = include_str!("../manual/details.md")]
 pub mod guide {}
 
-/// For the generator of the docs. Any release may change it.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::api::ROUTES;
+pub use api::ROUTES;
 
-    /// A client of the service's brokers, with the service's login.
-    pub fn admin(config: &crate::RegistryConfig) -> headwater_client::AdminClient {
-        headwater_client::AdminClient::on(config.connect.client())
-    }
+/// A client of the service's brokers, with the service's login.
+pub fn admin(config: &crate::RegistryConfig) -> headwater_client::AdminClient {
+    headwater_client::AdminClient::on(config.connect.client())
 }

@@ -7,7 +7,7 @@ use crate::shared::Shared;
 use crate::store::GLOBAL_CONTEXT;
 use crate::watch::{RESERVE_PAUSE, reserve_ids};
 use headwater_client::AdminClient;
-use headwater_state_topic::internal::ReadOnly;
+use headwater_state_topic::ReadOnly;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::time::sleep;

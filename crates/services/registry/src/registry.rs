@@ -13,10 +13,10 @@ use crate::watch::{is_loss, reserve_ids, watch_topic};
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
 use headwater_client::internal::BoxFuture;
-use headwater_http::internal::{Authorizer, PeerGroup};
-use headwater_http::{Principal, Server};
-use headwater_state_topic::internal::ReadOnly;
-use headwater_state_topic::{Entry, Error as TopicError, Fencing, State, StateTopic, TopicSpec};
+use headwater_http::{Authorizer, PeerGroup, Principal, Server};
+use headwater_state_topic::{
+    Entry, Error as TopicError, Fencing, ReadOnly, State, StateTopic, TopicSpec,
+};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,7 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 /// The subjects that one error names.
 const NAMED_SUBJECTS_MAX: usize = 100;
 
-headwater_http::internal::start_error! {
+headwater_http::start_error! {
     /// A registry could not start, or cannot go on.
     ///
     /// It is permanent only if the settings, the port or the topic must change. The brokers may come back, or get the

@@ -11,9 +11,10 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use headwater_client::internal::Page;
-use headwater_http::internal::{AUTHORIZATION_ENABLED, Authorizer, Permissions};
-use headwater_http::{Forwarder, Service, is_forwarded};
-use headwater_settings::internal::full_name;
+use headwater_http::{
+    AUTHORIZATION_ENABLED, Authorizer, Forwarder, Permissions, Service, is_forwarded,
+};
+use headwater_settings::full_name;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;

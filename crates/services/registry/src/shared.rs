@@ -5,7 +5,7 @@ use crate::election::Role;
 use crate::error::{Code, Refusal};
 use crate::mirror::MIRRORED;
 use crate::store::Store;
-use headwater_http::internal::PeerGroup;
+use headwater_http::PeerGroup;
 use headwater_state_topic::{Entry, State, StateTopic};
 use parking_lot::Mutex;
 use std::fmt::Display;

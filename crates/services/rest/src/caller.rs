@@ -5,7 +5,7 @@ use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, header};
-use headwater_http::internal::{Operation, PeerAddress, Permissions, Resource};
+use headwater_http::{Operation, PeerAddress, Permissions, Resource};
 use headwater_registry_client::formats::framing::SchemaId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

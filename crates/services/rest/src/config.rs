@@ -7,14 +7,14 @@ use crate::limits::{
 };
 use headwater_client::{CLIENT_SETTINGS, ClientConfig, Security};
 use headwater_consumer::ConsumerConfig;
-use headwater_http::HttpSettings;
-use headwater_http::internal::{cap_numbers, log_warnings, unknown_settings, with_providers};
+use headwater_http::{HttpSettings, cap_numbers, log_warnings, unknown_settings, with_providers};
 use headwater_producer::ProducerConfig;
 use headwater_registry_client::RegistryClient;
-use headwater_registry_client::formats::internal::{JsonForm, JsonStyle};
-use headwater_settings::internal::{Budget, Memory};
-use headwater_settings::internal::{at_least, flag, number, take, take_table, text};
-use headwater_settings::{Finding, Properties, Setting, Settings};
+use headwater_registry_client::formats::{JsonForm, JsonStyle};
+use headwater_settings::{
+    Budget, Finding, Memory, Properties, Setting, Settings, at_least, flag, number, take,
+    take_table, text,
+};
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::time::Duration;
@@ -121,7 +121,6 @@ impl RestConfig {
     }
 
     /// The same, but the caller gets the warnings.
-    #[doc(hidden)]
     pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
         with_providers(given, |resolved| Self::parse(resolved, warnings))
     }

@@ -11,8 +11,8 @@ use base64::Engine;
 use bytes::Bytes;
 use headwater_consumer::Record;
 use headwater_registry_client::formats::framing::{KEY_HEADER, SchemaId};
-use headwater_registry_client::formats::internal::show::{self, Guess};
 use headwater_registry_client::formats::json::append_compact;
+use headwater_registry_client::formats::show::{self, Guess};
 use headwater_registry_client::{Part, RecordReader, RegistryError};
 use serde_json::value::RawValue;
 

@@ -12,14 +12,12 @@ use crate::limits::{
 };
 use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
-use headwater_http::Principal;
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Principal, Resource};
 use headwater_registry_client::formats::framing::SchemaId;
 use headwater_registry_client::{
     Definition, Deleted, Part, RecordWriter, RegistryClient, RegistryError, Version,
 };
-use headwater_settings::internal::full_name;
-use headwater_settings::internal::{Budget, Memory as ProcessMemory};
+use headwater_settings::{Budget, Memory as ProcessMemory, full_name};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;

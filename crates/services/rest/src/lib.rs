@@ -25,8 +25,6 @@
 //! - The proxy has one login for all callers. So it checks the caller's ACLs for each topic, group and schema that a
 //!   request touches, also on a cache hit. A long request checks again each second.
 
-#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
-
 mod call;
 mod caller;
 mod config;
@@ -54,8 +52,4 @@ pub use server::{RestProxy, StartError};
 #[doc = include_str!("../manual/api.md")]
 pub mod guide {}
 
-/// For the tools of Headwater. Any release may change it.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::routes::ROUTES;
-}
+pub use routes::ROUTES;

@@ -10,10 +10,10 @@ use crate::refusal::{Outcome, Refusal};
 use crate::unicode::to_utf8;
 use crate::v3;
 use axum::http::StatusCode;
-use headwater_http::internal::{Memory, Reservation, Shape, Tier, text_cost};
+use headwater_http::{Memory, Reservation, Shape, Tier, text_cost};
 use headwater_registry_client::Definition;
 use headwater_registry_client::formats::limits::AVRO_OUTPUT_BYTES_MAX;
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use serde_json::value::RawValue;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use headwater_client::{AdminError, CallError, Disposition, ErrorCode, Unroutable};
 use headwater_consumer::ConsumerError;
-use headwater_http::internal::{AUTHORIZATION_ENABLED, Denial};
+use headwater_http::{AUTHORIZATION_ENABLED, Denial};
 use headwater_producer::ProduceError;
 use serde::Serialize;
 use std::fmt::Display;
@@ -48,7 +48,7 @@ pub(crate) struct Refusal {
 
 impl Refusal {
     pub fn new(error_code: u32, message: impl Display) -> Self {
-        let mut message = headwater_http::internal::shortened(message);
+        let mut message = headwater_http::shortened(message);
         if message.len() > MESSAGE_BYTES_MAX {
             let end = (0..=MESSAGE_BYTES_MAX).rfind(|at| message.is_char_boundary(*at));
             message.truncate(end.unwrap_or_default());

@@ -9,11 +9,9 @@ use crate::v2::{self, consumers, fetch, metadata};
 use crate::v3::{self, acls, brokers, configs, groups, stream, topics};
 use axum::Router;
 use axum::routing::{MethodFilter, MethodRouter, on};
-use headwater_http::internal::Need::{Cluster, Group, Handler, Login, Topic};
-use headwater_http::internal::Operation::{
-    Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write,
-};
-use headwater_http::internal::Route;
+use headwater_http::Need::{Cluster, Group, Handler, Login, Topic};
+use headwater_http::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write};
+use headwater_http::Route;
 use std::sync::Arc;
 
 const VISIBLE_TOPICS: &str = "shows only topics with DESCRIBE";

@@ -6,7 +6,7 @@ use crate::refusal::{Outcome, Refusal, code};
 use axum::http::StatusCode;
 use futures_util::FutureExt;
 use headwater_client::MetadataRequestFor;
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Resource};
 use headwater_producer::{Delivery, Disposition, ProduceError, Record, RecordMetadata};
 use std::pin::pin;
 use tokio::time::timeout;

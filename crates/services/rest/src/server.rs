@@ -14,10 +14,9 @@ use futures_util::FutureExt;
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
 use headwater_client::internal::{BoxFuture, Page};
-use headwater_http::internal::Authorizer;
-use headwater_http::{Endpoint, Server, Service};
+use headwater_http::{Authorizer, Endpoint, Server, Service};
 use headwater_producer::Producer;
-use headwater_registry_client::formats::internal::invalid_utf8_texts;
+use headwater_registry_client::formats::invalid_utf8_texts;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -56,7 +55,7 @@ impl Shared {
     }
 }
 
-headwater_http::internal::start_error! {
+headwater_http::start_error! {
     /// A proxy could not start.
 }
 

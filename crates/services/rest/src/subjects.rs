@@ -8,10 +8,10 @@ use crate::limits::{
     CACHED_SUBJECT_BYTES_MAX, ENCODER_AGE_MAX, RENEWAL_PAUSE, RENEWAL_WAIT, SCHEMAS_MAX,
 };
 use crate::refusal::{Outcome, Refusal, code};
-use headwater_http::internal::{AUTHORIZATION_ENABLED, Operation, Resource, topic_of_subject};
+use headwater_http::{AUTHORIZATION_ENABLED, Operation, Resource, topic_of_subject};
 use headwater_registry_client::Deleted;
 use headwater_registry_client::formats::framing::SchemaId;
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,10 +11,10 @@ use crate::limits::{
     PUSH_CACHE_BYTES_MAX, PUSH_QUERIES_MAX,
 };
 use crate::refusal::Refusal;
-use headwater_http::internal::{Charge, MemoryBudget, Shape, text_cost};
+use headwater_http::{Charge, MemoryBudget, Shape, text_cost};
 use headwater_producer::ProducerConfig;
-use headwater_settings::internal::Budget::{PersistentQueries, PushQueries};
-use headwater_settings::internal::Memory;
+use headwater_settings::Budget::{PersistentQueries, PushQueries};
+use headwater_settings::Memory;
 use headwater_sql_plan::{Catalog, Query};
 use headwater_sql_syntax::SourceKind;
 use std::fmt::Display;

@@ -8,13 +8,15 @@ use crate::statements::ConnectApi;
 use crate::topics::Patterns;
 use headwater_client::{CLIENT_SETTINGS, Security};
 use headwater_formats::Value;
-use headwater_http::HttpSettings;
-use headwater_http::internal::{
-    AUTHORIZATION_ENABLED, cap_numbers, log_warnings, unknown_settings, with_providers,
+use headwater_http::{
+    AUTHORIZATION_ENABLED, HttpSettings, cap_numbers, log_warnings, unknown_settings,
+    with_providers,
 };
 use headwater_registry_client::RegistryClient;
-use headwater_settings::internal::{at_least, check, flag, number, take, take_table, text};
-use headwater_settings::{Finding, Kind, Properties, Setting, Settings as Checked};
+use headwater_settings::{
+    Finding, Kind, Properties, Setting, Settings as Checked, at_least, check, flag, number, take,
+    take_table, text,
+};
 use headwater_sql_expr::{Category, Functions};
 use headwater_sql_plan::Settings;
 use headwater_state_topic::Connect;

@@ -33,6 +33,7 @@
 //! - A pull query fails if it cannot read a partition.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+#![warn(missing_docs)]
 
 mod access;
 mod api;

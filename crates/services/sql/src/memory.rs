@@ -4,7 +4,7 @@ use crate::api::INSERTS_PATH;
 use crate::refusal::Refusal;
 use crate::transient::PEER_PATH;
 use axum::http::StatusCode;
-use headwater_http::internal::{Shape, TOKEN_WEIGHT, Tier, text_cost};
+use headwater_http::{Shape, TOKEN_WEIGHT, Tier, text_cost};
 use headwater_sql_syntax::{Column, STATEMENT_BYTES_MAX, SqlType};
 
 /// The server parses one statement at a time, so a script needs no more than the worst statement.

@@ -3,7 +3,7 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use headwater_client::AdminError;
-use headwater_http::internal::Denial;
+use headwater_http::Denial;
 use headwater_sql_plan::pull::PullError;
 use headwater_sql_syntax::SqlError;
 use serde_json::{Value as Json, json};

@@ -5,7 +5,7 @@
 use headwater_client::{ConfigError, OwnRuntime};
 use headwater_registry_client::internal::RuleCheck;
 use headwater_registry_client::{Definition, Deleted, RegistryClient, RegistryError, Version};
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use headwater_sql_formats::{Error, ParsedSchema, Registry, SchemaId, WriteCheck};
 use parking_lot::Mutex;
 use std::sync::{Arc, mpsc};

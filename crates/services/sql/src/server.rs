@@ -17,11 +17,10 @@ use futures_util::FutureExt;
 use headwater_client::AdminClient;
 use headwater_client::admin::{DescribeCluster, NewTopic};
 use headwater_client::internal::{BoxFuture, ExponentialBackoff};
-use headwater_http::Server;
-use headwater_http::internal::Authorizer;
+use headwater_http::{Authorizer, Server};
 use headwater_producer::{Producer, ProducerConfig};
 use headwater_sql_plan::pull::PlanCache;
-use headwater_state_topic::internal::ReadOnly;
+use headwater_state_topic::ReadOnly;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +28,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-headwater_http::internal::start_error! {
+headwater_http::start_error! {
     /// A server could not start, or cannot go on.
 }
 

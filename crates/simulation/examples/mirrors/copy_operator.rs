@@ -15,9 +15,8 @@ use headwater_client::admin::{
     AlterGroupOffsets, CommittedOffset, CreateTopics, DeleteRecords, DeleteTopics, NewTopic,
     PartitionKey, TopicKey,
 };
-use headwater_operations::internal::drill;
 use headwater_operations::mirror::{self, StopOptions};
-use headwater_operations::tier;
+use headwater_operations::{drill, tier};
 use headwater_simulation::agenda::{Micros, SECOND};
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -9,7 +9,7 @@ use crate::world;
 use bytes::Bytes;
 use headwater_client::admin::PartitionKey;
 use headwater_simulation::agenda::{MS, Micros, SECOND};
-use headwater_tier::internal::{
+use headwater_tier::{
     Error, ErrorKind, Manifest, Parts, RemoteLocation, Store, StoreSettings, Version, load,
 };
 use headwater_types::{EndOffset, PartitionIndex};

@@ -110,7 +110,6 @@ pub struct Step {
 /// values was read (for a transaction, by a `read_committed` consumer). The *log* of a key consists of the acknowledged
 /// offsets of such values and of all reads, regardless of how the reading operation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Anomaly {
     /// Consumers read past this committed value, but none of them read it. Never legal, but weak sends and deleted or
     /// damaged records are exempt. The check assumes that some consumer reads each key from its beginning.

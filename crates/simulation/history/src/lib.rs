@@ -50,12 +50,5 @@ pub use operation::{
     End, Flags, Key, Micro, Operation, OperationId, Outcome, Process, Record, Seen, Value,
 };
 pub use report::{Counts, Lag, Report};
+pub use share::{AckStatus, AckType, ShareAnomaly, ShareAnomalyKind, ShareEvent, ShareHistory};
 pub use text::ParseError;
-
-/// For our own crates. Any release may change it.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::share::{
-        AckStatus, AckType, ShareAnomaly, ShareAnomalyKind, ShareEvent, ShareHistory,
-    };
-}

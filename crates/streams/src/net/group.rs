@@ -120,7 +120,7 @@ impl Member {
         let mut member =
             StreamsMember::new(self.introduction(self.application.wire.clone()), self.backoff());
         let (mut has_adopted, mut status) = (false, Vec::new());
-        self.farewell = Some(Farewell::Streams(Box::new(member.farewell())));
+        self.farewell = Some(Farewell::Streams(Box::new(member.leave_request())));
         loop {
             // The topology of a streams group cannot change. An empty group changes its protocol and keeps its offsets.
             if !self.application.layout().fits_streams_group(&self.application.wire) {
@@ -146,7 +146,7 @@ impl Member {
             {
                 self.set_session(session_ms, response.heartbeat_interval_ms.unsigned_abs().into());
             }
-            match member.answered(self.client.now_ms(), outcome) {
+            match member.handle_response(self.client.now_ms(), outcome) {
                 Ok(Some(StreamsEvent::Assigned(tasks))) => {
                     self.link.assign(keys(&tasks.active), keys(&tasks.standby), member.identity())
                 }

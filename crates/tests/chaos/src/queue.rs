@@ -1,7 +1,7 @@
 //! Judges a share group by the file to which all its clients append their events.
 
 use anyhow::{Context, Result, anyhow};
-use headwater_history::internal::{AckStatus, ShareAnomaly, ShareEvent, ShareHistory};
+use headwater_history::{AckStatus, ShareAnomaly, ShareEvent, ShareHistory};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -67,7 +67,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_history::internal::ShareAnomalyKind;
+    use headwater_history::ShareAnomalyKind;
     use std::io::Write;
 
     #[test]

@@ -1,4 +1,4 @@
-//! The clients of `cargo xtask chaos --shares`. They print the events of `headwater_history::internal::ShareEvent` to one file,
+//! The clients of `cargo xtask chaos --shares`. They print the events of `headwater_history::ShareEvent` to one file,
 //! so the order of its lines is their clock. `failed` stands before an error that a client must not have.
 //!
 //! A `ShareConsumer` does not tell when it has sent a fetch. So most members drive its core themselves.
@@ -22,8 +22,7 @@ use headwater_consumer::{
     Acknowledgement, Consumer, ConsumerError, Disposition, JobError, Settings, ShareConsumer,
     ShareRecord, StartAt, TopicPartition,
 };
-use headwater_history::internal::{AckStatus, AckType, ShareEvent};
-use headwater_history::{Key, Process, Record, Value};
+use headwater_history::{AckStatus, AckType, Key, Process, Record, ShareEvent, Value};
 use headwater_producer::{
     Delivery, ProduceError, Producer, TransactionalConfig, TransactionalProducer,
 };

@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use headwater_client::{AdminClient, BrokerId};
-use headwater_operations::internal::{Grower, ServiceTopics};
+use headwater_operations::services::{Grower, ServiceTopics};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

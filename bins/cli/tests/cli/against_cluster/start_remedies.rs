@@ -29,7 +29,7 @@ fn check(cluster: &mut Cluster, node: usize, settings: &str) -> Result<StartChec
         .set("process.roles", "broker")
         .set("controller.listener.names", "CONTROLLER")
         .set("controller.quorum.bootstrap.servers", "127.0.0.1:9093")
-        .set("log.dirs", cluster.0.broker(node).folder().to_str().unwrap());
+        .set("log.dirs", cluster.0.broker(node).log_dir().to_str().unwrap());
     let verdict = check_start(&server.build().unwrap());
     cluster.0.start_stopped();
     verdict.map_err(|error| error.to_string())
@@ -68,8 +68,8 @@ fn a_disk_that_returns_serves_its_only_replicas_unless_they_were_given_up() {
     let [old, new] = ["old", "new"].map(|name| shelf.path().join(name));
     let swap = |cluster: &mut Cluster, out: &Path, back: &Path| {
         cluster.stop(node);
-        std::fs::rename(cluster.0.broker(node).folder(), out).unwrap();
-        std::fs::rename(back, cluster.0.broker(node).folder()).unwrap();
+        std::fs::rename(cluster.0.broker(node).log_dir(), out).unwrap();
+        std::fs::rename(back, cluster.0.broker(node).log_dir()).unwrap();
         cluster.0.start_stopped();
     };
     std::fs::create_dir(&new).unwrap();
@@ -80,7 +80,7 @@ fn a_disk_that_returns_serves_its_only_replicas_unless_they_were_given_up() {
     swap(&mut cluster, &new, &old);
     assert_eq!(cluster.partition("kept")["offsets"]["latest"], 10);
     // A test broker takes a stray for a fault when it stops.
-    let mut entries = std::fs::read_dir(cluster.0.broker(node).folder()).unwrap().flatten();
+    let mut entries = std::fs::read_dir(cluster.0.broker(node).log_dir()).unwrap().flatten();
     let stray = entries.find(|entry| entry.file_name().to_string_lossy().ends_with("-stray"));
     std::fs::remove_dir_all(stray.unwrap().path()).unwrap();
     assert!(check(&mut cluster, node, "").unwrap().warnings[0].starts_with("topic renewed"));

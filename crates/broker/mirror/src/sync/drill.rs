@@ -4,7 +4,7 @@ use super::findings::Findings;
 use headwater_metadata::extension::{Mirror, MirrorState};
 use headwater_metadata::image::Image;
 use headwater_protocol::extension::mirror::finding;
-use headwater_types::internal::drill::is_drill;
+use headwater_types::drill::is_drill;
 
 /// The findings of a mirror that must not contact its source. Outside a drill, a paused or stopped one still watches it.
 pub(super) fn held(image: &Image, mirror: &Mirror) -> Option<Findings> {

@@ -99,10 +99,12 @@ pub(super) fn report_local(image: &Image, mirror: &Mirror, findings: &mut Findin
 }
 
 fn has_acl(acls: &Acls, topic: &str) -> bool {
-    let mut filter = AclFilter::default();
-    filter.resource_type = Some(ResourceType::Topic);
-    filter.name = Some(topic.to_owned());
-    filter.applying = true;
+    let filter = AclFilter {
+        resource_type: Some(ResourceType::Topic),
+        name: Some(topic.to_owned()),
+        applying: true,
+        ..AclFilter::default()
+    };
     acls.matching(&filter).next().is_some()
 }
 
@@ -122,7 +124,7 @@ pub(super) async fn check_is_possible(
 }
 
 fn is_drill(image: &Image) -> bool {
-    image.cluster_id().is_none_or(|id| headwater_types::internal::drill::is_drill(id))
+    image.cluster_id().is_none_or(|id| headwater_types::drill::is_drill(id))
 }
 
 fn lacks_authorizer(error: &AdminError) -> bool {

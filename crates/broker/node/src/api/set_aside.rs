@@ -22,7 +22,7 @@ use headwater_protocol::messages::set_aside::{
 };
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::wire::Str;
-use headwater_tier::internal::truncated_runs;
+use headwater_tier::truncated_runs;
 use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -16,7 +16,7 @@ use headwater_protocol::messages::share_acknowledge::{
     ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
 };
 use headwater_protocol::wire::Str;
-use headwater_share::internal::{Ack, ConnectionKey, SessionRequest, SessionStep, ShareKey};
+use headwater_share::{Ack, ConnectionKey, SessionRequest, SessionStep, ShareKey};
 use headwater_types::{ErrorCode, PartitionIndex, Ticket, TopicId, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -20,7 +20,7 @@ use headwater_protocol::messages::share_fetch::{
     ShareFetchResponse, ShareFetchableTopicResponse,
 };
 use headwater_protocol::wire::{Records, RecordsPart};
-use headwater_share::internal::{Ack, SessionRequest, ShareKey};
+use headwater_share::{Ack, SessionRequest, ShareKey};
 use headwater_types::{ErrorCode, Ticket, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -26,7 +26,7 @@ use headwater_protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
 use headwater_protocol::wire::Str;
-use headwater_share::internal::{ShareKey, StateOp, StateResult};
+use headwater_share::{ShareKey, StateOp, StateResult};
 use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

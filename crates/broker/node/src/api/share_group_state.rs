@@ -5,7 +5,7 @@ use super::support::{RESPONSE_ITEMS_MAX, repeated};
 use crate::authorizer::Operation;
 use crate::call::{Call, HandlerResult};
 use crate::share_state::{StateApi, submit_local_state_ops};
-use headwater_share::internal::ShareKey;
+use headwater_share::ShareKey;
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 

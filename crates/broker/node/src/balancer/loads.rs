@@ -3,7 +3,7 @@
 use super::rates::{Counters, Rates};
 use crate::node::View;
 use crate::settings::{log_config, topic_config};
-use headwater_balancer::internal::{
+use headwater_balancer::{
     Broker, Cluster, Directory, Log, Partition, Reassignment, Replica, Retention, Topic,
 };
 use headwater_log::LogConfig;

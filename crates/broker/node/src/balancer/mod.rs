@@ -13,7 +13,7 @@ use crate::api::describe_log_dirs::measure_log_dirs;
 use crate::node::{Node, View};
 use crate::outbox::{Outbox, Pool};
 use crate::peers::{OutboundRequest, PeerConnection, PeerRequest, RequestId};
-use headwater_balancer::internal::{Move, Problem, Status};
+use headwater_balancer::{Move, Problem, Status};
 use headwater_metadata::decide::check_nodes_support;
 use headwater_metadata::image::{BrokerImage, Image};
 use headwater_metadata::version;

@@ -6,9 +6,7 @@ use super::rates::Rates;
 use super::schedule::{Activity, interval_ms};
 use crate::node::View;
 use crate::outbox::Outbox;
-use headwater_balancer::internal::{
-    Balancer, Downtime, Move, Problem, ProblemKind, Round, Settings, Status,
-};
+use headwater_balancer::{Balancer, Downtime, Move, Problem, ProblemKind, Round, Settings, Status};
 use headwater_metadata::command::{Command, ElectLeaders, ElectionType};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::extension::{AutomaticMove, Extension};

@@ -15,7 +15,7 @@ use headwater_coordinator::Shard;
 use headwater_group::internal::{Api, GroupCoordinator, Response};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::internal::Budget;
-use headwater_share::internal::ShareStates;
+use headwater_share::ShareStates;
 use headwater_transaction::Transactions;
 use headwater_types::Now;
 use parking_lot::Mutex;

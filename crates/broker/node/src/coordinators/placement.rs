@@ -4,8 +4,7 @@ use headwater_metadata::command::NewTopic;
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
 use headwater_metadata::decide::SHARE_STATE_TOPIC;
 use headwater_metadata::image::Image;
-use headwater_types::internal::java;
-use headwater_types::{BrokerId, PartitionIndex};
+use headwater_types::{BrokerId, PartitionIndex, java};
 
 pub use headwater_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 

@@ -11,7 +11,7 @@ use crate::share_state::StateCallback;
 use headwater_group::internal::GroupCoordinator;
 use headwater_protocol::extension::monitoring::{CommittedRange, LogBounds};
 use headwater_protocol::wire::Str;
-use headwater_share::internal::{ShareKey, ShareState, StateOp};
+use headwater_share::{ShareKey, ShareState, StateOp};
 use headwater_types::{Now, PartitionIndex, TopicPartition};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@ use crate::share_state::StateCallback;
 use headwater_group::internal::{Failures, GroupCoordinator, Notification, StateChange, Step};
 use headwater_protocol::extension::share::Fence;
 use headwater_protocol::wire::Str;
-use headwater_share::internal::{ShareKey, StateOp};
+use headwater_share::{ShareKey, StateOp};
 use headwater_types::{ErrorCode, LeaderEpoch, Offset};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

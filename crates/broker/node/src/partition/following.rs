@@ -54,7 +54,7 @@ pub(crate) enum FollowError {
     #[error("the replica waits for its producer snapshot from tiered storage")]
     AwaitsSnapshot,
     #[error("the replica cannot get its producer snapshot from tiered storage: {0}")]
-    NoSnapshot(headwater_tier::internal::Error),
+    NoSnapshot(headwater_tier::Error),
     #[error(transparent)]
     Partition(#[from] PartitionError),
     #[error(transparent)]

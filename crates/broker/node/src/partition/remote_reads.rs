@@ -8,7 +8,7 @@ use crate::outbox::Outbox;
 use crate::storage::remote_tier::{RemoteLookup, RemoteRead};
 use headwater_log::{AbortedTransaction, Log, Read, ReadError, ReadSlice, TimestampedOffset};
 use headwater_replication::EpochEnd;
-use headwater_tier::internal::{Error, Manifest};
+use headwater_tier::{Error, Manifest};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, Ticket};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -11,7 +11,7 @@ use headwater_log::{Log, ReadError};
 use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::PartitionImage;
 use headwater_replication::{FollowerFetch, Leader};
-use headwater_tier::internal::{Manifest, RemoteLocation, Standing};
+use headwater_tier::{Manifest, RemoteLocation, Standing};
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 

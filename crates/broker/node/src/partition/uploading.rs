@@ -12,7 +12,7 @@ use crate::settings::retentions;
 use bytes::Bytes;
 use headwater_log::{ChangeError, Log, ReadLimit, ReadSlice};
 use headwater_metadata::config::TopicConfig;
-use headwater_tier::internal::{
+use headwater_tier::{
     AbortedTxn, EpochStart, Error, ErrorKind, Events, LocalSegment, LocalState, Manifest,
     RemoteLocation, Standing, UploadSource,
 };

@@ -11,7 +11,7 @@ use super::sessions::Session;
 use crate::node::Node;
 use crate::partition::{Isolation, PartitionError, PartitionRead, ReadRequest};
 use headwater_log::{ReadError, ReadSlice};
-use headwater_share::internal::{AcquireRequest, Acquired, LogBatch};
+use headwater_share::{AcquireRequest, Acquired, LogBatch};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, Ticket};
 use std::sync::Arc;
 

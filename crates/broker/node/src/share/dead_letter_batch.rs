@@ -9,7 +9,7 @@ use headwater_protocol::records::{
     BatchBuilder, BatchOptions, NewRecord, ReceivedBatch, Record, RecordHeader, RecordIter,
     ValidBatch,
 };
-use headwater_share::internal::{Cause, Undeliverable};
+use headwater_share::{Cause, Undeliverable};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Now, Offset, Ticket, WorkerId};
 use std::iter::Peekable;
 

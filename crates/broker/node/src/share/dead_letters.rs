@@ -21,7 +21,7 @@ use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use headwater_protocol::wire::{Records, Str};
-use headwater_share::internal::SharePartition;
+use headwater_share::SharePartition;
 use headwater_types::{ErrorCode, LeaderEpoch, Now, PartitionIndex};
 use std::sync::Arc;
 

@@ -14,7 +14,7 @@ use crate::outbox::Outbox;
 use crate::partition::{Partition, PartitionError};
 use headwater_metadata::config::ShareGroupConfig;
 use headwater_protocol::extension::share::ShareProgress;
-use headwater_share::internal::{
+use headwater_share::{
     Ack, Counts, Limits, Refusal, ShareKey, SharePartition, StateOp, StateResult,
 };
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Now, Offset, Ticket};

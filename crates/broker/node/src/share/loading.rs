@@ -5,7 +5,7 @@ use super::acquiring::NoRecords;
 use super::entry::{Entry, State};
 use crate::partition::{PartitionError, SearchError};
 use headwater_metadata::config::ShareStart;
-use headwater_share::internal::{SharePartition, ShareState, StateOp, StateResult};
+use headwater_share::{SharePartition, ShareState, StateOp, StateResult};
 use headwater_types::{EndOffset, ErrorCode, Now, Offset, Ticket};
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use crate::node::Node;
 use headwater_protocol::extension::share::ShareProgress;
-use headwater_share::internal::{Counts, ShareKey};
+use headwater_share::{Counts, ShareKey};
 use headwater_types::Now;
 use std::collections::BTreeMap;
 use std::sync::Arc;

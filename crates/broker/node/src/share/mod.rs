@@ -29,12 +29,11 @@ use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use crate::partition::{Partition, PartitionError};
 use crate::shell::Timer;
-use headwater_metadata::config::BrokerConfig;
-use headwater_metadata::config::ShareGroupConfig;
+use headwater_metadata::config::{BrokerConfig, ShareGroupConfig};
 use headwater_metadata::image::PartitionImage;
 use headwater_metadata::internal::Budget;
 use headwater_protocol::extension::share::ShareProgress;
-use headwater_share::internal::{ConnectionKey, SessionRequest, SessionStep, ShareKey};
+use headwater_share::{ConnectionKey, SessionRequest, SessionStep, ShareKey};
 use headwater_types::{
     BrokerId, ErrorCode, LeaderEpoch, Now, PartitionIndex, TopicId, TopicPartition,
 };

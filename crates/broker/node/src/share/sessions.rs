@@ -3,7 +3,7 @@
 
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::internal::Budget;
-use headwater_share::internal::{ConnectionKey, SessionRequest, SessionStep, Sessions};
+use headwater_share::{ConnectionKey, SessionRequest, SessionStep, Sessions};
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use crate::share_state::{Persister, SharePeers, StateMaintenance};
 use headwater_metadata::image::Delta;
-use headwater_share::internal::{ShareStates, StateNotification};
+use headwater_share::{ShareStates, StateNotification};
 use headwater_types::{BrokerId, Now};
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use super::queue::PendingOp;
 use crate::call::{Call, HandlerResult};
 use crate::outbox::{Outbox, Wake};
 use crate::parked::{Parked, Progress};
-use headwater_share::internal::{ShareKey, StateOp, StateResult};
+use headwater_share::{ShareKey, StateOp, StateResult};
 use headwater_types::{ErrorCode, Ticket};
 use parking_lot::Mutex;
 use std::sync::Arc;

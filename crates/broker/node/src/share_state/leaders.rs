@@ -22,7 +22,7 @@ use headwater_protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
 };
 use headwater_protocol::wire::Str;
-use headwater_share::internal::ShareKey;
+use headwater_share::ShareKey;
 use headwater_types::{BrokerId, ErrorCode, Now, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use super::leaders;
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use crate::transactions::Timed;
-use headwater_share::internal::{ShareKey, ShareState, StateNotification};
+use headwater_share::{ShareKey, ShareState, StateNotification};
 use headwater_types::{Now, Offset};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -31,7 +31,7 @@ use crate::peers::PeerResponse;
 use crate::shell::Timer;
 use headwater_metadata::decide::SHARE_STATE_TOPIC;
 use headwater_protocol::records::Codec;
-use headwater_share::internal::{ShareStates, StateClusterView, StateEvent, StateResult};
+use headwater_share::{ShareStates, StateClusterView, StateEvent, StateResult};
 use headwater_types::{ErrorCode, Now, TopicId, TopicPartition};
 use std::sync::Arc;
 

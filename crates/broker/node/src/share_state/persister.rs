@@ -9,7 +9,7 @@ use crate::peers::{OutboundRequest, PeerConnection, PeerResponse, RequestId};
 use crate::transactions::Timed;
 use headwater_metadata::command::{Command, CreateTopics};
 use headwater_metadata::decide::SHARE_STATE_TOPIC;
-use headwater_share::internal::{ShareKey, ShareStates, StateClusterView, StateOp, StateResult};
+use headwater_share::{ShareKey, ShareStates, StateClusterView, StateOp, StateResult};
 use headwater_types::{BrokerId, ErrorCode, Now, PartitionIndex, Ticket, WorkerId};
 use parking_lot::Mutex;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
 //! The persister's pending operations, with their retries, deadlines and connections.
 
-use super::StateCallback;
-use super::wire;
+use super::{StateCallback, wire};
 use crate::peers::{ConnectionKey, InFlight, PeerRequest, RequestId};
-use headwater_share::internal::{ShareKey, StateOp};
+use headwater_share::{ShareKey, StateOp};
 use headwater_types::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;

@@ -11,9 +11,7 @@ use headwater_protocol::messages::{
     write_share_group_state as write,
 };
 use headwater_protocol::wire::Str;
-use headwater_share::internal::{
-    DeliveryState, ShareState, StateBatch, StateOp, StateResult, StateWrite,
-};
+use headwater_share::{DeliveryState, ShareState, StateBatch, StateOp, StateResult, StateWrite};
 use headwater_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 
 /// An operation parsed from a request, or the reason why it is invalid.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use headwater_metadata::extension::TierPartition;
 use headwater_metadata::image::Image;
 use headwater_protocol::messages::tier::TierRequest;
-use headwater_tier::internal::{AbortedTxn, Error, Manifest, RemoteLocation};
+use headwater_tier::{AbortedTxn, Error, Manifest, RemoteLocation};
 use headwater_types::{EndOffset, LeaderEpoch, Offset, Ticket, TopicPartition};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ use super::follower::{LEADER, follower, leader_batch, records};
 use super::leader::{all, fetch, fetched, leader_with, send_record};
 use super::{create_on, create_replicated, partitions, values};
 use crate::support::{Broker, ME, Options};
-use headwater_balancer::internal::ProblemKind;
+use headwater_balancer::ProblemKind;
 use headwater_metadata::command::{
     AlterPartition, Command, ConfigChange, ConfigOp, IncrementalAlterConfigs, PartitionAlteration,
     ResourceChanges,

@@ -20,7 +20,7 @@ use headwater_protocol::messages::list_offsets::ListOffsetsRequest;
 use headwater_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use headwater_tier::internal::{AbortedTxn, ErrorKind, Manifest, Retention, Segment};
+use headwater_tier::{AbortedTxn, ErrorKind, Manifest, Retention, Segment};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, ProducerId, Uuid};
 use std::sync::Arc;
 

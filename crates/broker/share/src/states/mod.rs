@@ -32,7 +32,6 @@ const CLEANUP_RETRY_MS: u64 = 1_000;
 const SNAPSHOT_BYTES: usize = 320;
 
 /// The coordinator's view of the cluster.
-#[doc(alias = "StateWorld")]
 pub trait StateClusterView {
     /// Whether the partition exists.
     fn has_partition(&self, partition: TopicPartition) -> bool;

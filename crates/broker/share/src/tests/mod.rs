@@ -5,7 +5,7 @@ mod partition;
 mod sessions;
 mod states;
 
-use crate::internal::{
+use crate::{
     DeliveryState, LogBatch, ShareKey, ShareStates, StateBatch, StateClusterView, StateEvent,
     StateNotification, StateOp, StateResult,
 };

@@ -2,7 +2,7 @@
 //! separately.
 
 use super::{ACCEPT, Coordinator, GAP, REJECT, RELEASE, RENEW, data, key, skipped};
-use crate::internal::{
+use crate::{
     Ack, AcquireRequest, DeliveryState, Limits, LogBatch, SharePartition, StateBatch, StateOp,
     StateWrite,
 };

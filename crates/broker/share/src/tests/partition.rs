@@ -1,8 +1,8 @@
 //! Unit tests of a single share partition.
 
 use super::{ACCEPT, GAP, REJECT, RELEASE, RENEW, data, skipped, stored};
-use crate::internal::DeliveryState::{Acknowledged, Archived, Archiving, Available};
-use crate::internal::{
+use crate::DeliveryState::{Acknowledged, Archived, Archiving, Available};
+use crate::{
     Ack, AcquireRequest, Acquisition, Cause, Counts, Limits, LogBatch, RUNS_MAX, SharePartition,
     ShareState, StateBatch, Undeliverable,
 };

@@ -1,8 +1,8 @@
 //! Tests the share session cache.
 
 use super::topic_partition;
-use crate::internal::{SESSION_PARTITIONS_MAX, SessionRequest, Sessions};
 use crate::sessions::next_epoch;
+use crate::{SESSION_PARTITIONS_MAX, SessionRequest, Sessions};
 use headwater_types::{ErrorCode, TopicPartition};
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Tests of the share coordinator.
 
 use super::{Coordinator, Topics, key, stored};
-use crate::internal::DeliveryState::{Acknowledged, Archived, Archiving, Available};
-use crate::internal::{
+use crate::DeliveryState::{Acknowledged, Archived, Archiving, Available};
+use crate::{
     RUNS_MAX, ShareKey, ShareState, ShareStates, StateBatch, StateEvent, StateNotification,
     StateOp, StateWrite,
 };

@@ -13,7 +13,7 @@ use crate::pool::Pool;
 use headwater_client::AdminClient;
 use headwater_metadata::decide::INTERNAL_TOPICS;
 use headwater_metadata::image::Image;
-use headwater_tier::internal::{Entry, SavedTopic};
+use headwater_tier::{Entry, SavedTopic};
 use headwater_types::{BrokerId, Uuid};
 use parking_lot::Mutex;
 use schemas::Registries;

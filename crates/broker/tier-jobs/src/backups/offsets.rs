@@ -7,7 +7,7 @@ use headwater_client::{AdminClient, AdminError};
 use headwater_metadata::image::Image;
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::TierRequest;
-use headwater_tier::internal::{Entry, SavedOffset};
+use headwater_tier::{Entry, SavedOffset};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeSet;
 

@@ -6,7 +6,7 @@ use crate::host::Shared;
 use headwater_metadata::command::CommandError;
 use headwater_protocol::extension::tier::{action, backup_tag};
 use headwater_protocol::messages::tier::{TierRequest, TierResponse, TierTopicStatus};
-use headwater_tier::internal::{ErrorKind, foreign_backups, mark_restored, read_page};
+use headwater_tier::{ErrorKind, foreign_backups, mark_restored, read_page};
 use headwater_types::ErrorCode;
 
 /// Adds the answer to `response`.

@@ -8,7 +8,7 @@ use headwater_metadata::image::{Image, TopicImage};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use headwater_protocol::records::ReceivedBatches;
-use headwater_tier::internal::{Entry, PAGE_BYTES, PAGE_BYTES_MAX, SavedRecord};
+use headwater_tier::{Entry, PAGE_BYTES, PAGE_BYTES_MAX, SavedRecord};
 use headwater_types::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 

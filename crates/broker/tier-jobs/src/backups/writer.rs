@@ -3,7 +3,7 @@
 use super::Failure;
 use crate::{Tier, stopping};
 use bytes::Bytes;
-use headwater_tier::internal::{
+use headwater_tier::{
     BackupIndex, BackupPage, Entry, Error, PAGE_BYTES, PAGE_BYTES_MAX, Section, Store, Version,
 };
 use headwater_types::Uuid;

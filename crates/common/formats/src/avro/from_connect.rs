@@ -10,7 +10,7 @@ use crate::{ErrorKind, FormatError, Logical, Schema, SchemaBuilder, Type, Value}
 use headwater_schemas::json::{Json, write_string};
 use headwater_schemas::limits::TEXT_BYTES_MAX;
 use headwater_schemas::{Import, ParsedSchema, SchemaType};
-use headwater_types::internal::java::double_text;
+use headwater_types::java::double_text;
 use std::collections::BTreeMap;
 
 pub(crate) fn schema_text(schema: &Schema) -> Result<(String, Vec<Import>)> {

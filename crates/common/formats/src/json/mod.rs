@@ -31,7 +31,6 @@ mod normalize;
 )]
 pub(crate) mod number;
 pub(crate) mod plan;
-#[doc(hidden)]
 pub mod print;
 #[cfg_attr(
     not(all(feature = "avro", feature = "json-schema", feature = "protobuf")),
@@ -39,14 +38,12 @@ pub mod print;
 )]
 pub(crate) mod raw;
 mod read;
-#[doc(hidden)]
 pub mod scan;
 pub(crate) mod surrogates;
 pub(crate) mod template;
 mod write;
 
 pub use envelope::EnvelopeReader;
-#[doc(hidden)]
 pub use normalize::normalize;
 pub(crate) use read::Keep;
 #[cfg(feature = "protobuf")]
@@ -70,10 +67,8 @@ pub struct JsonOptions {
     /// `replace.null.with.default`. If it is off, null stays null where the schema allows it.
     pub replace_null_with_default: bool,
     /// The reader gives a missing field its default, even if null stays null.
-    #[doc(hidden)]
     pub fills_missing: bool,
     /// Debezium's `source.snapshot` gets its default, even if other nulls stay.
-    #[doc(hidden)]
     pub fills_snapshot_mark: bool,
 }
 
@@ -202,7 +197,6 @@ fn utf8(json: &Bytes) -> Result<ByteString, FormatError> {
 }
 
 /// Appends one JSON value without its white space. All else stays as it was written.
-#[doc(hidden)]
 pub fn compact(json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
     let text = std::str::from_utf8(json).map_err(|error| scan::not_utf8(&error))?;
     let mut scanner = StrictScanner::new(text);
@@ -213,7 +207,6 @@ pub fn compact(json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
 }
 
 /// As [`compact`], for JSON that is known to be valid.
-#[doc(hidden)]
 pub fn append_compact(json: &str, out: &mut Vec<u8>) {
     out.reserve(json.len());
     scan::without_space(json).for_each(|piece| out.extend_from_slice(piece.as_bytes()));

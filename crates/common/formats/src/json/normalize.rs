@@ -7,7 +7,7 @@ use super::print;
 use super::scan::{StrictScanner, Token, not_utf8};
 use crate::FormatError;
 use crate::codec::all_or_nothing;
-use headwater_types::internal::java::double_text;
+use headwater_types::java::double_text;
 use std::io::Write;
 
 /// Appends one JSON value as Confluent's REST proxy stores it. A failure leaves `out` as it was.

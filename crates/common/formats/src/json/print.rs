@@ -3,7 +3,7 @@
 use crate::Decimal;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use headwater_types::internal::java::{is_plain, write_float};
+use headwater_types::java::{is_plain, write_float};
 use serde_json::ser::{CompactFormatter, Formatter};
 use std::fmt::{Debug, UpperExp};
 use std::io::Write;

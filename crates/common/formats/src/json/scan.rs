@@ -2,7 +2,7 @@
 
 use crate::limits::VALUE_DEPTH_MAX;
 use crate::{ErrorKind, FormatError};
-pub use headwater_schemas::internal::scan::{
+pub use headwater_schemas::scan::{
     Dialect, Scanner as DialectScanner, Token, parts, without_space,
 };
 

@@ -12,7 +12,7 @@ use crate::json::{normalize, print};
 use crate::limits::{JSON_SCHEMA_DEFAULTS_BYTES_MAX, JSON_SCHEMA_WALK_DEPTH_MAX};
 use headwater_schemas::json::Json;
 use headwater_schemas::json_schema::JsonSchema;
-use headwater_types::internal::java::sort_as_hash_map;
+use headwater_types::java::sort_as_hash_map;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The further charge for filling an empty object. Its first member costs the validator most memory.

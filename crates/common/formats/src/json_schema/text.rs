@@ -9,7 +9,7 @@ use crate::limits::{JSON_SCHEMA_WALK_DEPTH_MAX, SCHEMA_TEXT_BYTES_MAX};
 use crate::{FormatError, Schema, ShapeId, Type};
 use headwater_schemas::Import;
 use headwater_schemas::json::Json;
-use headwater_types::internal::java::sort_as_hash_map;
+use headwater_types::java::sort_as_hash_map;
 
 /// Confluent's converter keeps the parameters with this prefix to itself.
 const OWN_PARAMETERS: &str = "io.confluent.connect.json";

@@ -14,7 +14,7 @@ use crate::FormatError;
 use crate::json::raw::{Member, Raw, repeated};
 use crate::json::scan::Token;
 use crate::json::{decode_base64, number};
-use headwater_schemas::internal::{constant_number, declared_name};
+use headwater_schemas::{constant_number, declared_name};
 use prost::Message;
 use prost_reflect::{
     DynamicMessage, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor,

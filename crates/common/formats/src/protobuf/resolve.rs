@@ -9,7 +9,7 @@ use super::{ENUM, ProtobufNulls, TAG, TYPE, UNION_PREFIX, WRAPPERS, has_enum_def
 use crate::limits::PROTOBUF_ENUM_PARAMETERS_MAX;
 use crate::{FormatError, Logical, Schema, SchemaBuilder, Type, Value};
 use bytestring::ByteString;
-use headwater_schemas::internal::declared_name;
+use headwater_schemas::declared_name;
 use prost_reflect::{
     Cardinality, EnumDescriptor, FieldDescriptor, Kind as Declared, MapKey, MessageDescriptor,
 };

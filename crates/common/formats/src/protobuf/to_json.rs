@@ -11,7 +11,7 @@ use crate::json::print;
 use crate::limits::{PROTOBUF_SLOTS_BASE, PROTOBUF_SLOTS_PER_BYTE};
 use crate::style::JsonForm;
 use bytes::Bytes;
-use headwater_schemas::internal::declared_name;
+use headwater_schemas::declared_name;
 use prost_reflect::{
     DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage, SerializeOptions, Value,
 };

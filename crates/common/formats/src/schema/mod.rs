@@ -225,7 +225,6 @@ impl Schema {
     }
 
     /// Whether this is Debezium's `source.snapshot`. It is no column, and its null means its default, `false`.
-    #[doc(hidden)]
     pub fn is_snapshot_mark(&self) -> bool {
         self.name() == Some("io.debezium.data.Enum")
             && self.parameter("allowed").is_some_and(|it| it.contains("last_in_data_collection"))

@@ -2,11 +2,10 @@
 
 use crate::garbage::written;
 use bytes::Bytes;
-use headwater_formats::internal::JsonForm::{Confluent, Readable, Standard};
-use headwater_formats::internal::{JsonForm, JsonStyle, UnknownFields};
+use headwater_formats::JsonForm::{Confluent, Readable, Standard};
 use headwater_formats::json::normalize;
 use headwater_formats::limits::JSON_SCHEMA_DEFAULTS_BYTES_MAX;
-use headwater_formats::{Codec, FormatError, Value};
+use headwater_formats::{Codec, FormatError, JsonForm, JsonStyle, UnknownFields, Value};
 use headwater_schemas::{ParsedSchema, SchemaType};
 
 const PRICE: &str = "{'type':'bytes','logicalType':'decimal','precision':4,'scale':2}";

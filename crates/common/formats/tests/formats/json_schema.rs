@@ -252,7 +252,7 @@ fn a_codec_that_keeps_all_values_refuses_only_invalid_records() {
     assert_eq!(codec.decode(&more), Ok(Value::Struct(vec![Value::Int64(1)])));
     assert!(codec.decode(&huge).is_err());
 
-    headwater_formats::internal::keep_all_values(&mut codec);
+    headwater_formats::keep_all_values(&mut codec);
     let undeclared = Value::Map(vec![("more".into(), Value::Int64(2))]);
     assert_eq!(codec.decode(&more), Ok(Value::Struct(vec![Value::Int64(1), undeclared])));
     let number = Value::Decimal("18446744073709551615".parse().unwrap());

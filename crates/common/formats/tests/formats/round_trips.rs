@@ -2,9 +2,8 @@
 
 use crate::garbage::written;
 use bytes::Bytes;
-use headwater_formats::internal::JsonForm;
 use headwater_formats::json::normalize;
-use headwater_formats::{Codec, Decimal};
+use headwater_formats::{Codec, Decimal, JsonForm};
 use headwater_schemas::{ParsedSchema, SchemaType};
 use headwater_types::SplitMix64;
 use prost::Message;

@@ -5,7 +5,6 @@
 //! Start reading at [`AvroSchema`].
 
 mod compare;
-#[doc(hidden)]
 pub mod model;
 mod parse;
 mod print;
@@ -88,13 +87,11 @@ impl AvroSchema {
     }
 
     /// All types, for the codecs.
-    #[doc(hidden)]
     pub fn types(&self) -> &Types {
         &self.types
     }
 
     /// The top-level type, for the codecs.
-    #[doc(hidden)]
     pub fn root(&self) -> NodeId {
         self.root
     }

@@ -10,7 +10,7 @@ use super::model::{Field, Kind, Name, Named, Node, NodeId, Properties, Types};
 use crate::InvalidSchema;
 use crate::json::{Floats, Json};
 use crate::limits::AVRO_NAME_BYTES_MAX;
-use headwater_types::internal::java::double_text;
+use headwater_types::java::double_text;
 
 const TYPE_KEYS: &[&str] = &[
     "doc",

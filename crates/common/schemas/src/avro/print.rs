@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::model::{Field, Kind, Name, Named, Node, NodeId, Properties, Types};
 use crate::json::{Floats, Json, write_string};
-use headwater_types::internal::java::double_text;
+use headwater_types::java::double_text;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {

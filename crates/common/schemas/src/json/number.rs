@@ -1,6 +1,6 @@
 //! Prints numbers as Java does.
 
-use headwater_types::internal::java::double_text;
+use headwater_types::java::double_text;
 
 use super::Floats;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::Json;
 use crate::InvalidSchema;
-use crate::internal::scan::{Dialect, Scanner, Token};
 use crate::limits::{JSON_DEPTH_MAX, JSON_NUMBER_BYTES_MAX};
+use crate::scan::{Dialect, Scanner, Token};
 
 /// An object with more members than this finds repeated keys through an index.
 const SCANNED_MEMBERS_MAX: usize = 16;

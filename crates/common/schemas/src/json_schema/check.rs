@@ -26,7 +26,6 @@ const UNIONS: [(&str, &str); 2] = [
 /// A record does not match its JSON Schema, or the schema cannot check it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("#{path}: {reason}")]
-#[non_exhaustive]
 pub struct InvalidInstance {
     /// A JSON pointer into the record. It is empty for the whole record.
     pub path: String,

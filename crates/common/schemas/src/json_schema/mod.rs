@@ -94,13 +94,11 @@ impl JsonSchema {
     }
 
     /// Whether the schema is of draft 2019-09 or later.
-    #[doc(hidden)]
     pub fn is_modern(&self) -> bool {
         self.documents.start().1.is_modern()
     }
 
     /// The schema's tree. The address of a node identifies it for as long as the schema lives.
-    #[doc(hidden)]
     pub fn root(&self) -> &Json {
         self.documents.root()
     }
@@ -108,7 +106,6 @@ impl JsonSchema {
     /// The target of the `$ref` in `node`, which may lie in an import and may have a `$ref` itself.
     /// `node` must be an object borrowed from [`root`](Self::root) or from an earlier answer, not a
     /// clone. References may form a cycle.
-    #[doc(hidden)]
     pub fn resolve(&self, node: &Json) -> Option<&Json> {
         self.documents.target(node).map(|(target, _)| target)
     }

@@ -67,7 +67,6 @@ impl ProtobufSchema {
     ///
     /// # Errors
     /// The descriptor is nested too deeply.
-    #[doc(hidden)]
     pub fn text_of(descriptor: &FileDescriptor) -> Result<String, InvalidSchema> {
         Ok(print::print(&from_descriptor::from_linked(descriptor)?))
     }
@@ -84,7 +83,6 @@ impl ProtobufSchema {
     ///
     /// # Errors
     /// An `import` is missing, or a type is not declared.
-    #[doc(hidden)]
     pub fn check_imports(&self) -> Result<(), InvalidSchema> {
         check::check_imports(&self.file, &self.imports, &self.symbols())
     }
@@ -146,7 +144,6 @@ impl ProtobufSchema {
     ///
     /// # Errors
     /// Neither `protoc` nor Confluent's clients would accept the schema.
-    #[doc(hidden)]
     pub fn descriptor(&self) -> Result<FileDescriptor, InvalidSchema> {
         self.strict_descriptor().or_else(|_| {
             let link = || link::link_with(&self.file, &self.imports, relax::relax);

@@ -1,8 +1,8 @@
 //! The JSON tree reads and prints as Jackson does.
 
-use headwater_schemas::internal::scan::{parts, without_space};
 use headwater_schemas::json::{Floats, Json};
 use headwater_schemas::limits::{JSON_DEPTH_MAX, JSON_NUMBER_BYTES_MAX};
+use headwater_schemas::scan::{parts, without_space};
 use proptest::prelude::*;
 
 fn printed(text: &str) -> String {

@@ -6,7 +6,6 @@ macro_rules! coded {
     ($(#[$doc:meta])* $kind:ident { $($variant:ident = $code:literal $name:literal,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-        #[non_exhaustive]
         pub enum $kind {
             $(#[doc = concat!("Kafka's `", $name, "`.")] $variant = $code,)*
         }

@@ -30,7 +30,6 @@ pub struct Fields<T> {
 
 /// The reason why an ACL or a filter is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidAcl {
     /// The named field has an unknown code, or a wildcard code such as `ANY`.
     #[error("Invalid {0} {1}")]
@@ -51,7 +50,6 @@ pub enum InvalidAcl {
 
 /// The resources that an ACL is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Resource<'a> {
     /// Their type.
     pub kind: ResourceType,

@@ -10,7 +10,6 @@ const MATCH: i8 = 2;
 
 /// Selects ACLs. A field that is `None` matches every value, so the default matches every ACL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AclFilter {
     /// The type of the resource.
     pub resource_type: Option<ResourceType>,

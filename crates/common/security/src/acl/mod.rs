@@ -13,7 +13,6 @@
 //! ```
 
 mod codes;
-#[doc(hidden)]
 pub mod derived;
 mod entry;
 mod filter;

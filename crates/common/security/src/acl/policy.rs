@@ -16,7 +16,6 @@ pub struct Policy {
 
 /// One operation that a principal wants to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct Access<'a> {
     /// `TYPE:NAME`.
     pub principal: &'a str,
@@ -32,7 +31,6 @@ pub struct Access<'a> {
 
 /// The reason why an access is allowed or denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum Decision<'a> {
     /// Allowed: `super.users` names the principal.
     SuperUser,

@@ -35,7 +35,6 @@ pub type Random = [u8; 32];
 
 /// A way to log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Mechanism {
     /// The client sends its password.
     Plain,
@@ -119,7 +118,6 @@ pub trait Users {
 
 /// The part of a delegation token that a login needs.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct TokenCredential {
     /// The client becomes this principal.
     pub owner: Principal,

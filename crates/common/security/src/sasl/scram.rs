@@ -89,7 +89,6 @@ impl ScramHash {
 
 /// The part of a password that a server stores. It is not enough to log in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ScramCredential {
     /// The salt. Any client can request it.
     pub salt: Vec<u8>,

@@ -62,7 +62,6 @@ pub enum Step {
 
 /// The result of a login.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Session {
     /// The client's identity.
     pub principal: Principal,

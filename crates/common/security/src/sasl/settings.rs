@@ -31,7 +31,6 @@ struct Enabled {
 
 /// Where the keys for OAuth tokens come from: `sasl.oauthbearer.jwks.endpoint.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JwksSource {
     /// Begins with `https://`, `http://` or `file:`.
     pub url: String,

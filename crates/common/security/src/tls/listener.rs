@@ -141,7 +141,6 @@ impl ListenerTls {
     }
 
     /// The validity period of the chain's certificate that expires first, in seconds since the epoch.
-    #[doc(hidden)]
     pub fn validity_s(&self) -> Option<std::ops::Range<i64>> {
         self.chain()
             .iter()

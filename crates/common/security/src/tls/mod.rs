@@ -68,7 +68,6 @@ pub fn client_config(sources: Sources<'_>) -> Result<Arc<ClientConfig>, TlsError
 }
 
 /// The content of the stores, for a library that takes no configuration of rustls. It has no `Debug`.
-#[non_exhaustive]
 pub struct Material {
     /// The certificates of the trust store, if the settings name one.
     pub trusted: Option<Vec<CertificateDer<'static>>>,

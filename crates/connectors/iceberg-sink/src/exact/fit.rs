@@ -9,8 +9,7 @@ use crate::convert::can_put;
 use crate::evolve::{decimal, inferred_kind, wider};
 use crate::item::{Item, Rules};
 use crate::schema::{DEPTH_MAX, Field, Kind};
-use headwater_formats::internal::is_inline;
-use headwater_formats::{Schema, Type, Value};
+use headwater_formats::{Schema, Type, Value, is_inline};
 
 /// A double holds each whole number up to here.
 pub(super) const WHOLE_DOUBLE_MAX: f64 = 9_007_199_254_740_992.0;

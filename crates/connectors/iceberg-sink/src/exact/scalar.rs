@@ -4,7 +4,7 @@ use crate::convert::{is_unsigned, time_unit};
 use crate::evolve::{decimal, declared_kind};
 use crate::item::Rules;
 use crate::schema::Kind;
-use headwater_formats::internal::time::{DAY_NANOS, MILLISECOND_NANOS, unit_nanos};
+use headwater_formats::time::{DAY_NANOS, MILLISECOND_NANOS, unit_nanos};
 use headwater_formats::{Decimal, Schema, Type, Value};
 use jiff::civil::DateTime;
 

@@ -5,9 +5,8 @@ use super::scalar::{EPOCH, Moment, as_decimal};
 use super::union::Branch;
 use crate::item::{Item, Rules};
 use crate::schema::Kind;
-use headwater_formats::internal::{ONE_OF, is_inline};
 use headwater_formats::json::print;
-use headwater_formats::{Decimal, FormatError, Schema, Value};
+use headwater_formats::{Decimal, FormatError, ONE_OF, Schema, Value, is_inline};
 use jiff::SignedDuration;
 use std::io::Write;
 

@@ -5,8 +5,7 @@ use super::place::Role;
 use super::scalar::is_struct;
 use crate::item::Item;
 use crate::schema::{Field, Kind};
-use headwater_formats::internal::ONE_OF;
-use headwater_formats::{Schema, Value};
+use headwater_formats::{ONE_OF, Schema, Value};
 use std::borrow::Cow;
 
 /// The chosen branch of a union.

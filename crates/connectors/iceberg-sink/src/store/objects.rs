@@ -6,7 +6,7 @@ use crate::warehouse::Objects;
 use bytes::Bytes;
 use headwater_connector::internal::Folders;
 use headwater_connector::{Error, async_trait};
-use headwater_s3_sink::internal::explain;
+use headwater_s3_sink::explain;
 use object_store::aws::AmazonS3;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::{ListResult, ObjectStore, PutMode};

@@ -8,7 +8,7 @@ use headwater_connector::internal::{
     Presence, READ_ONLY, Request, TableSource, TakeOver, TakenOver,
 };
 use headwater_connector::{Checkpoints, Origin, SinkPosition, TopicPartition, Topics, async_trait};
-use headwater_types::internal::drill;
+use headwater_types::drill;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;

@@ -21,7 +21,7 @@ pub async fn each_fix_works<S>(db: &Database<S>) {
          INSERT INTO seats VALUES (1, 'a'); INSERT INTO desks VALUES (1, 'a')",
     )
     .await;
-    let warnings = async |more: &str| JdbcSink::default().warnings(&db.settings(more)).await;
+    let warnings = async |more: &str| JdbcSink.warnings(&db.settings(more)).await;
     let inserts = "pk.mode=record_key table.name.format=seats";
     assert_eq!(warnings(inserts).await, []);
     let reason = rejection(&mut db.task(inserts).await, row(1, "b")).await;

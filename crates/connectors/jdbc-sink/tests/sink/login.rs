@@ -55,7 +55,7 @@ async fn validate_names_each_fix() {
     let error = db.task(&format!("{ann} {UPSERT}")).await.put(&from(1, [row(1, "b")])).await;
     assert!(error.is_err_and(|error| !error.is_transient()));
     let required = db.settings(&format!("{ann} exactly.once=required"));
-    assert!(JdbcSink::default().start(&required, context).await.is_err());
+    assert!(JdbcSink.start(&required, context).await.is_err());
 }
 
 #[tokio::test]

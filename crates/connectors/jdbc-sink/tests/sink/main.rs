@@ -109,16 +109,16 @@ impl<S> Database<S> {
         for (name, value) in all.split_whitespace().map(|pair| pair.split_once('=').unwrap()) {
             given.insert(name.to_owned(), value.to_owned());
         }
-        Settings::parse(JdbcSink::default().settings(), &given).unwrap()
+        Settings::parse(JdbcSink.settings(), &given).unwrap()
     }
 
     async fn findings(&self, more: &str) -> String {
-        let findings = JdbcSink::default().validate(&self.settings(more)).await;
+        let findings = JdbcSink.validate(&self.settings(more)).await;
         findings.iter().map(|finding| format!("{finding}\n")).collect()
     }
 
     async fn task_in(&self, more: &str, context: &SinkContext) -> Box<dyn SinkTask> {
-        JdbcSink::default().start(&self.settings(more), context.clone()).await.unwrap()
+        JdbcSink.start(&self.settings(more), context.clone()).await.unwrap()
     }
 
     /// A task that tolerates errors, and has the partition 0 of the topic `t`.

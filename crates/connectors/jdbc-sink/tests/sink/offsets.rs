@@ -106,7 +106,7 @@ async fn each_reader_has_its_own_position<S>(db: &Database<S>) {
     resume(&mut east, after(0), StartReason::Reset).await.unwrap();
     assert_eq!(stored(db, "east").await, Some(after(0)));
 
-    let (sink, settings) = (JdbcSink::default(), db.settings(""));
+    let (sink, settings) = (JdbcSink, db.settings(""));
     let one = |next| BTreeMap::from([(("t".into(), 0), next)]);
     for next in [Some(7), None, Some(8)] {
         sink.alter_positions(&settings, "it's", "east", Some(&one(next))).await.unwrap();
@@ -141,7 +141,7 @@ pub async fn crash<S>(db: &Database<S>, kill: impl Fn(), start_again: impl Fn())
     put(&mut task, 5, vec![row(0, "a")]).await;
     kill();
     assert!(task.put(&from(6, [row(0, "b")])).await.unwrap_err().is_transient());
-    let failed = JdbcSink::default().start(&db.settings(""), context(false)).await;
+    let failed = JdbcSink.start(&db.settings(""), context(false)).await;
     assert!(failed.is_err_and(|error| error.is_transient()));
     start_again();
     assert_eq!(stored(db, "east").await, Some(after(5)));

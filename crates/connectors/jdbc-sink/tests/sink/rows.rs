@@ -187,7 +187,7 @@ async fn only_the_bad_records_are_rejected() {
 
 #[test]
 fn only_the_mode_record_key_uses_keys() {
-    let sink = JdbcSink::default();
+    let sink = JdbcSink;
     for (mode, uses_keys) in [("none", false), ("record_value", false), ("record_key", true)] {
         let given = [
             ("connector.class", "io.confluent.connect.jdbc.JdbcSinkConnector"),

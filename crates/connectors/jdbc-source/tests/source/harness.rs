@@ -172,7 +172,7 @@ impl Worker {
     }
 
     pub fn settings(&self) -> Settings {
-        Settings::parse(JdbcSource::default().settings(), &self.config).unwrap()
+        Settings::parse(JdbcSource.settings(), &self.config).unwrap()
     }
 
     /// Runs a task until it fails for good.
@@ -181,7 +181,7 @@ impl Worker {
         loop {
             pace.tick().await;
             self.state.lock().pending.clear();
-            match JdbcSource::default().run(&self.settings(), self).await.unwrap_err() {
+            match JdbcSource.run(&self.settings(), self).await.unwrap_err() {
                 error if error.is_transient() => println!("restart: {error}"),
                 error => return error,
             }
@@ -203,7 +203,7 @@ impl Worker {
     }
 
     pub async fn validate(&self) -> String {
-        let findings = JdbcSource::default().validate(&self.settings()).await;
+        let findings = JdbcSource.validate(&self.settings()).await;
         findings.iter().map(|it| format!("{it}\n")).collect()
     }
 
@@ -281,7 +281,7 @@ impl SourceContext for Worker {
         state.batches_left = state.batches_left.map(|left| left - cost);
         state.pending.extend(batch.records);
         for (partition, offset) in batch.offsets {
-            JdbcSource::default().check_offset(&self.settings(), &partition, &offset)?;
+            JdbcSource.check_offset(&self.settings(), &partition, &offset)?;
             state.records.append(&mut state.pending);
             state.offsets.insert(partition.to_string(), offset);
         }

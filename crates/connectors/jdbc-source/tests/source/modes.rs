@@ -83,7 +83,7 @@ async fn tasks_share_the_tables_and_notice_new_ones() {
     ];
     let [mut first, mut second] = [(); 2].map(|()| db.worker("incrementing", &more));
     (first.task, second.task) = ((0, 2), (1, 2));
-    assert_eq!(JdbcSource::default().tasks(&first.settings(), 2), 2);
+    assert_eq!(JdbcSource.tasks(&first.settings(), 2), 2);
     let count = || first.state.lock().records.len() + second.state.lock().records.len();
     let work = async {
         first.warns("no table is selected").await;

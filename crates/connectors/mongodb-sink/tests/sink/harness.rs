@@ -11,8 +11,8 @@ pub const TOLERANT: &str = "errors.tolerance=all";
 /// `config` has `name=value` between spaces, and `~` stands for the original's package.
 pub fn configure(uri: &str, config: &str) -> Result<(Box<dyn Sink>, Settings), Vec<String>> {
     let (sink, uri_name): (Box<dyn Sink>, _) = match config.contains("sink.database") {
-        true => (Box::new(MongodbDebeziumSink::default()), "mongodb.connection.string"),
-        false => (Box::new(MongodbSink::default()), "connection.uri"),
+        true => (Box::new(MongodbDebeziumSink), "mongodb.connection.string"),
+        false => (Box::new(MongodbSink), "connection.uri"),
     };
     let config = config.replace('~', "com.mongodb.kafka.connect.sink.");
     let pairs =

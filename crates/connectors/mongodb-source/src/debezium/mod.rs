@@ -25,7 +25,6 @@ use headwater_mongodb::settings::CONNECTION;
 
 /// Sends a snapshot of MongoDB's collections, and then each change of their documents, in Debezium's format.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct MongodbSource;
 
 #[async_trait]

@@ -18,7 +18,6 @@ use headwater_debezium::task::Warnings;
 
 /// Sends MongoDB's change events in the format of MongoDB's own connector, after a copy of all documents if asked.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct MongodbEventSource;
 
 #[async_trait]

@@ -20,13 +20,10 @@ pub struct Task {
 impl Task {
     pub fn new(uri: &str, more: &[(&str, &str)]) -> Self {
         let (source, base): (Box<dyn Source>, _) = match more.contains(&EVENTS) {
-            true => {
-                (Box::new(MongodbEventSource::default()), ["connection.uri", "poll.await.time.ms"])
+            true => (Box::new(MongodbEventSource), ["connection.uri", "poll.await.time.ms"]),
+            false => {
+                (Box::new(MongodbSource), ["mongodb.connection.string", "cursor.max.await.time.ms"])
             }
-            false => (
-                Box::new(MongodbSource::default()),
-                ["mongodb.connection.string", "cursor.max.await.time.ms"],
-            ),
         };
         let base = [(base[0], uri), (base[1], "50"), ("topic.prefix", "p")];
         let pairs =

@@ -78,7 +78,7 @@ async fn validate_names_each_fault_and_never_the_password() {
 
 #[tokio::test]
 async fn a_setting_that_cannot_be_honoured_is_refused() {
-    let table = MongodbSource::default().settings();
+    let table = MongodbSource.settings();
     for name in ["table.include.list", "column.mask.with.3.chars", "mongodb.ssl.truststore"] {
         let given =
             [("mongodb.name".to_owned(), "p".to_owned()), (name.to_owned(), "a".to_owned())];

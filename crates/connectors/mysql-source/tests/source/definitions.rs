@@ -161,7 +161,7 @@ async fn a_large_schema_is_stored_once_and_survives_lost_pages() {
     assert_eq!(worker.pages.lock().sent, 2);
     assert!(worker.offset().to_string().len() < 1000);
     let page = json!({"server": "shop", "schema_page": "a0"});
-    MysqlSource::default().check_offset(&worker.settings(), &page, &Json::Null).unwrap();
+    MysqlSource.check_offset(&worker.settings(), &page, &Json::Null).unwrap();
 
     // Each round swaps two columns behind an unread row. Kafka stores only some pages of the next checkpoint.
     for (round, stored) in [Some(0), Some(1), None, Some(1), None].into_iter().enumerate() {

@@ -142,13 +142,11 @@ impl Worker {
     pub fn settings(&self) -> Settings {
         let (mut config, id) = (self.config.clone(), NEXT_ID.fetch_add(1, Ordering::Relaxed));
         config.insert("database.server.id".to_owned(), id.to_string());
-        Settings::parse(MysqlSource::default().settings(), &config).unwrap()
+        Settings::parse(MysqlSource.settings(), &config).unwrap()
     }
 
     pub async fn run(&self) -> Result<(), Error> {
-        MysqlSource::default()
-            .run(&self.settings(), &Context::new(&self.recorder, &self.pages))
-            .await
+        MysqlSource.run(&self.settings(), &Context::new(&self.recorder, &self.pages)).await
     }
 
     /// Runs a task until `work` is done.
@@ -163,7 +161,7 @@ impl Worker {
     }
 
     pub async fn validate(&self) -> String {
-        let findings = MysqlSource::default().validate(&self.settings()).await;
+        let findings = MysqlSource.validate(&self.settings()).await;
         findings.iter().map(|it| format!("{it}\n")).collect()
     }
 

@@ -108,8 +108,7 @@ async fn a_scan_gives_the_rows_and_a_watermark_that_the_task_reaches() {
         let worker = database.worker(&[("column.mask.with.3.chars", ".*card")]);
         worker.drain(&database).await;
         database.run("insert into t values (2, 'b')").await;
-        let scanned =
-            worker.recorder.scan(&MysqlSource::default(), &worker.settings()).await.unwrap();
+        let scanned = worker.recorder.scan(&MysqlSource, &worker.settings()).await.unwrap();
         let tables =
             Vec::from_iter(scanned.tables.iter().map(|it| (&*it.name, it.unreadable.is_some())));
         assert_eq!(tables, [("shop.t", false), ("shop.u", true)]);
@@ -145,8 +144,7 @@ async fn a_scan_expects_the_differences_between_a_query_and_the_log() {
             ))
             .await;
         worker.drain(&database).await;
-        let scanned =
-            worker.recorder.scan(&MysqlSource::default(), &worker.settings()).await.unwrap();
+        let scanned = worker.recorder.scan(&MysqlSource, &worker.settings()).await.unwrap();
         let changes = worker.recorder.take();
         assert_eq!((scanned.tables.len(), scanned.records.len(), changes.len()), (4, 4, 4));
         for ((table, row), change) in scanned.tables.iter().zip(&scanned.records).zip(&changes) {

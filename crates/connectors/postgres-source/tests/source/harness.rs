@@ -132,7 +132,7 @@ pub fn settings(more: &[(&str, &str)]) -> Result<Settings, Vec<Finding>> {
     ];
     let pairs =
         base.iter().chain(more).map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    Settings::parse(PostgresSource::default().settings(), &pairs.collect::<Properties>())
+    Settings::parse(PostgresSource.settings(), &pairs.collect::<Properties>())
 }
 
 #[track_caller]
@@ -170,7 +170,7 @@ impl Worker<'_> {
     /// Runs a task without a time limit, and does not wait for its sessions.
     pub async fn task(&self) -> Result<(), Error> {
         loop {
-            match self.recorder.run(&PostgresSource::default(), &self.settings).await {
+            match self.recorder.run(&PostgresSource, &self.settings).await {
                 Err(error) if is_late_login(&error.to_string()) => {}
                 outcome => return outcome,
             }
@@ -198,7 +198,7 @@ impl Worker<'_> {
 
     pub async fn validate(&self) -> Vec<String> {
         loop {
-            let findings = PostgresSource::default().validate(&self.settings).await;
+            let findings = PostgresSource.validate(&self.settings).await;
             let findings: Vec<_> = findings.iter().map(ToString::to_string).collect();
             if !findings.iter().any(|finding| is_late_login(finding)) {
                 return findings;
@@ -233,7 +233,7 @@ impl Worker<'_> {
 
     pub async fn scan(&self) -> Scanned {
         loop {
-            match self.recorder.scan(&PostgresSource::default(), &self.settings).await {
+            match self.recorder.scan(&PostgresSource, &self.settings).await {
                 Err(error) if is_late_login(&error.to_string()) => {}
                 outcome => return outcome.unwrap(),
             }

@@ -24,7 +24,7 @@ async fn a_setting_that_would_not_protect_is_refused() {
     let port = listener.local_addr().unwrap().port().to_string();
     for case in cases {
         let findings = match settings(&[case, &[("database.port", &port)]].concat()) {
-            Ok(settings) => PostgresSource::default().validate(&settings).await,
+            Ok(settings) => PostgresSource.validate(&settings).await,
             Err(findings) => findings,
         };
         assert!(

@@ -22,11 +22,11 @@ fn properties(url: &str, pairs: &str) -> Properties {
 }
 
 fn settings(url: &str, pairs: &str) -> Settings {
-    Settings::parse(SearchSink::default().settings(), &properties(url, pairs)).unwrap()
+    Settings::parse(SearchSink.settings(), &properties(url, pairs)).unwrap()
 }
 
 async fn start(url: &str, pairs: &str) -> Result<Box<dyn SinkTask>, Error> {
-    SearchSink::default().start(&settings(url, pairs), SinkContext::default()).await
+    SearchSink.start(&settings(url, pairs), SinkContext::default()).await
 }
 
 /// All partitions end at this offset.
@@ -48,7 +48,7 @@ impl Topics for End {
 async fn start_before(end: i64, url: &str, pairs: &str) -> (Box<dyn SinkTask>, SinkContext) {
     let mut context = SinkContext::default();
     context.topics = Some(Arc::new(End(end)));
-    (SearchSink::default().start(&settings(url, pairs), context.clone()).await.unwrap(), context)
+    (SearchSink.start(&settings(url, pairs), context.clone()).await.unwrap(), context)
 }
 
 /// Records from offset 0 on, each from a key and a value in JSON.
@@ -71,6 +71,6 @@ fn rejected(written: Result<Written, Error>) -> Vec<usize> {
 fn only_ids_from_keys_make_a_copy() {
     for (pairs, is_copy) in [("key.ignore=false", true), ("key.ignore=true", false)] {
         let settings = settings("http://127.0.0.1:1", pairs);
-        assert_eq!(SearchSink::default().copies_tables(&settings), is_copy, "{pairs}");
+        assert_eq!(SearchSink.copies_tables(&settings), is_copy, "{pairs}");
     }
 }

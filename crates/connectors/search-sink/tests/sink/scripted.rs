@@ -154,7 +154,7 @@ async fn a_dead_server_is_passed_over() {
 #[tokio::test]
 async fn validation_logs_in_and_refuses_what_it_cannot_honour() {
     let (url, _seen) = serve(|_| items(&[])).await;
-    let sink = SearchSink::default();
+    let sink = SearchSink;
     assert_eq!(sink.validate(&settings(&url, LOGIN)).await, []);
     let (with_user, secure) = (url.replace("//", "//u:hunter2@"), url.replace("http", "https"));
     for (url, pairs, expected) in [

@@ -6,7 +6,7 @@ use crate::data::{Row, Side, entries, entry, like, put};
 use crate::error::{Result, failure};
 use crate::java::date_format::{DAY_MS, DateFormat};
 use crate::plugin::{Built, Transform, WITH_DEFAULTS};
-use headwater_connector::formats::internal::time::{MILLISECOND_NANOS, in_unit};
+use headwater_connector::formats::time::{MILLISECOND_NANOS, in_unit};
 use headwater_connector::formats::{Schema, SchemaBuilder, Type, Value};
 use headwater_connector::{ByteString, Data, Finding, Record, Setting, Settings};
 

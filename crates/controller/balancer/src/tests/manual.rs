@@ -1,7 +1,7 @@
 //! An operator's plans.
 
 use super::world::{MIB, World, ids};
-use crate::internal::*;
+use crate::*;
 use headwater_types::BrokerId;
 
 #[test]

@@ -1,7 +1,7 @@
 //! Seeded clusters with uneven disks, racks, hot partitions and late loads. `BALANCER_SEEDS` sets their number.
 
 use super::world::{MIB, World, ids};
-use crate::internal::*;
+use crate::*;
 use headwater_types::SplitMix64;
 
 /// Seeds that have found a fault.

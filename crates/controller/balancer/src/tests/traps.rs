@@ -1,7 +1,7 @@
 //! The automatic balancer's goals, and the mistakes that other balancers have made.
 
 use super::world::{MIB, World, ids};
-use crate::internal::*;
+use crate::*;
 use std::time::Duration;
 
 const ALL: usize = usize::MAX;

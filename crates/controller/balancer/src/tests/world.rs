@@ -1,6 +1,6 @@
 //! A cluster that copies bytes over several rounds and reports its loads late. It shares no arithmetic with the planner.
 
-use crate::internal::*;
+use crate::*;
 use headwater_types::{BrokerId, Uuid};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

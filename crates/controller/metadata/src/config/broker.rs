@@ -7,7 +7,7 @@ use super::layers::Layers;
 use super::spec::split_list;
 use super::topic_rules::TopicRules;
 use super::typed::{Source, Typed, typed_config};
-use headwater_settings::internal::{Budget, Memory};
+use headwater_settings::{Budget, Memory};
 use std::collections::BTreeMap;
 
 /// The value of `replica.selector.class` that Headwater has built in.

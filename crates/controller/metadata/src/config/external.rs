@@ -1,7 +1,7 @@
 //! The files and environment variables that settings refer to. The calling program supplies both.
 
 use super::secrets::Redacted;
-use headwater_settings::internal::{Source, check_path, file_text};
+use headwater_settings::{Source, check_path, file_text};
 use std::io;
 use std::path::PathBuf;
 

@@ -12,7 +12,7 @@ use super::server::{ServerConfig, ServerConfigError};
 use super::sources::{Setting, SourceLocation};
 use super::spec::ConfigType;
 use headwater_security::acl::Policy;
-use headwater_settings::internal::PROVIDERS;
+use headwater_settings::PROVIDERS;
 use std::collections::BTreeMap;
 
 const AUTHORIZER: &str = "authorizer.class.name";

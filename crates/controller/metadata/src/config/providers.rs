@@ -3,7 +3,7 @@
 use super::external::ExternalSources;
 use super::server::{ServerConfig, ServerConfigError};
 use super::sources::Setting;
-use headwater_settings::internal::{PROVIDERS, Providers, Secrets};
+use headwater_settings::{PROVIDERS, Providers, Secrets};
 use std::collections::BTreeMap;
 
 /// Replaces all references to the listed providers, and returns the errors.

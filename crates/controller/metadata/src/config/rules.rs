@@ -6,13 +6,12 @@
 use super::groups::check_group;
 use super::layers::{Layers, Overrides};
 use super::problem::ConfigProblem;
-use super::protections;
 use super::server::ServerConfig;
 use super::spec::{ConfigSpec, ConfigType, UpdateMode, Value};
 use super::table::ConfigTable;
-use super::tiering;
 use super::topic::inherited;
 use super::topic_rules::{TOPIC_RULES, first_invalid};
+use super::{protections, tiering};
 use crate::command::CommandError;
 use crate::decide::ConfigRules;
 use crate::extension::ScramChange;
@@ -20,7 +19,7 @@ use crate::image::{
     BALANCER_ENABLE, ConfigResource, ConfigResourceKind, Configs, EMPTIED_BROKERS,
     MAINTENANCE_BROKERS,
 };
-use headwater_settings::internal::parse_terms;
+use headwater_settings::parse_terms;
 use std::collections::BTreeMap;
 
 /// Each cleaner thread's dedupe buffer must be larger than this.

@@ -21,7 +21,7 @@ use super::warnings::Warning;
 use super::{protections, providers};
 use headwater_security::sasl::ScramHash;
 use headwater_security::{Secret, jaas};
-use headwater_settings::internal::PROVIDERS;
+use headwater_settings::PROVIDERS;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@
 //! them. Start reading at [`ConfigSpec::parse`].
 
 use super::ConfigProblem;
-use headwater_types::internal::java::double_text;
+use headwater_types::java::double_text;
 use std::collections::BTreeSet;
 
 /// The type of a config's value, as DescribeConfigs reports it.

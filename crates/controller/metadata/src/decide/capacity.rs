@@ -12,7 +12,7 @@ use crate::extension::Extension;
 use crate::image::{BrokerImage, ConfigResourceKind, FeatureRange, Image, PartitionImage};
 use crate::limits::PARTITIONS_PER_TOPIC_MAX;
 use crate::record::Kind;
-use headwater_settings::internal::Budget;
+use headwater_settings::Budget;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@ use super::log::Log;
 use super::memory::{HookedStore, MemoryStore, Outcome};
 use super::metadata::MemoryMetadata;
 use super::{CLUSTER, Leader, assert_no_orphans, new_store, read_all, spans, test_location};
-use crate::internal::{
+use crate::{
     Access, Error, ErrorKind, Standing, check_current, check_store, copy_cut, load, renew,
     resume_store, stored_manifests, take_over_store,
 };

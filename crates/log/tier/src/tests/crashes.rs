@@ -7,7 +7,7 @@ use super::metadata::MemoryMetadata;
 use super::{CLUSTER, Leader, assert_no_orphans, new_store, read_all, test_location};
 use crate::decide::move_start;
 use crate::error::if_found;
-use crate::internal::{AbortedTxn, ErrorKind, Index, check_current, delete_topic, load, renew};
+use crate::{AbortedTxn, ErrorKind, Index, check_current, delete_topic, load, renew};
 use headwater_types::{LeaderEpoch, Offset, ProducerId, SplitMix64};
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! A fake in-memory log for the tiered storage tests. Each batch has two records, and each record's timestamp is ten
 //! times its offset.
 
-use crate::internal::{
+use crate::{
     AbortedTxn, EpochStart, Error, LocalLog, LocalSegment, LocalState, Manifest, UploadSource,
 };
 use bytes::Bytes;

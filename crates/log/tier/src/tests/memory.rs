@@ -1,6 +1,6 @@
 //! An in-memory object store for tests, and a wrapper that injects failures into its calls.
 
-use crate::internal::{Error, ErrorKind, Parts, Store, Version};
+use crate::{Error, ErrorKind, Parts, Store, Version};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! A cluster's metadata in memory.
 
-use crate::internal::{Error, Generation, Guard, Identity, Metadata, Store};
+use crate::{Error, Generation, Guard, Identity, Metadata, Store};
 use headwater_types::Uuid;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -11,7 +11,7 @@ mod reads;
 mod stores;
 mod uploads;
 
-use crate::internal::{
+use crate::{
     Access, Chunk, Error, ErrorKind, Index, LogMessage, Manifest, RemoteLocation, Segment,
     Standing, Step, Store, Uploader, check_store,
 };

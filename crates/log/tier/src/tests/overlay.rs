@@ -3,7 +3,7 @@
 use super::memory::MemoryStore;
 use super::stores::keeps_the_contract;
 use super::{CLUSTER, Leader, new_store, read_all, test_location};
-use crate::internal::{
+use crate::{
     DELETED_BY_ORIGINAL, ErrorKind, Overlay, Store, StoreSettings, delete_topic, load,
     open_file_store, owner, stored_topics,
 };

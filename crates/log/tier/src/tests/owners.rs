@@ -3,14 +3,13 @@
 use super::memory::{HookedStore, MemoryStore, Outcome};
 use super::metadata::MemoryMetadata;
 use super::{CLUSTER, Leader, new_store, read_all, spans, test_location};
-use crate::decide;
 use crate::format::{load_with_version, save};
-use crate::internal::{
-    Error, ErrorKind, FormerOwners, Heartbeat, Member, Origin, Precedence, Signs, Standing, Store,
-    check_current, delete_topic, load, missing_segments, position, recreate_manifest, renew,
-    resume_store, take_over_store,
-};
 use crate::topics::resume_manifest;
+use crate::{
+    Error, ErrorKind, FormerOwners, Heartbeat, Member, Origin, Precedence, Signs, Standing, Store,
+    check_current, decide, delete_topic, load, missing_segments, position, recreate_manifest,
+    renew, resume_store, take_over_store,
+};
 use headwater_types::{LeaderEpoch, Offset};
 use std::sync::Arc;
 

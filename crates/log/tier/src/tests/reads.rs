@@ -3,9 +3,7 @@
 use super::log::batch;
 use super::{Leader, load_chunks, new_store, read_all, test_location};
 use crate::format::{decode, encode, with_checksum};
-use crate::internal::{
-    CHUNK_BYTES, Chunk, Error, ErrorKind, Index, Manifest, Store, load, verify_segment,
-};
+use crate::{CHUNK_BYTES, Chunk, Error, ErrorKind, Index, Manifest, Store, load, verify_segment};
 use bytes::Bytes;
 use headwater_protocol::records::crc32c;
 use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex};

@@ -3,7 +3,7 @@
 use super::memory::MemoryStore;
 use super::metadata::MemoryMetadata;
 use super::{CLUSTER, Leader, new_store, read_all};
-use crate::internal::{
+use crate::{
     Error, ErrorKind, Store, StoreSettings, check_current, check_store, open_file_store, owner,
 };
 use bytes::Bytes;

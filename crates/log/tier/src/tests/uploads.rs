@@ -4,7 +4,7 @@ use super::log::{Log, batch};
 use super::memory::{HookedStore, Outcome};
 use super::metadata::MemoryMetadata;
 use super::{Leader, assert_no_orphans, new_store, read_all, spans, test_location};
-use crate::internal::{
+use crate::{
     Access, Error, ErrorKind, LocalLog, LocalState, Manifest, Store, UploadSource, Uploader,
     delete_topic, load, replica_start, stored_manifests, stored_topics, take_over_store,
     take_over_topic,

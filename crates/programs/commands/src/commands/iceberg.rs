@@ -14,7 +14,7 @@ use crate::options::Global;
 use clap::{Args, Subcommand};
 use headwater_client::admin::TopicListing;
 use headwater_client::{AdminClient, ErrorCode};
-use headwater_operations::internal::iceberg::{self, TableSettings};
+use headwater_operations::iceberg::{self, TableSettings};
 use std::collections::BTreeMap;
 
 /// The worker, and the question.

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::ConfigOperation;
 use headwater_metadata::internal::TopicRule;
-use headwater_operations::internal::rules::{self, Report};
+use headwater_operations::rules::{self, Report};
 use serde::Serialize;
 use std::io::{self, Write};
 

@@ -13,7 +13,8 @@ use headwater_client::core::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResourceKind, GroupListing, GroupState,
 };
 use headwater_operations::PROBE_TIMEOUT;
-use headwater_operations::internal::{GroupKind, ServiceTopics, TopicKind};
+use headwater_operations::groups::GroupKind;
+use headwater_operations::services::{ServiceTopics, TopicKind};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};

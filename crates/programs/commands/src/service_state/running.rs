@@ -8,7 +8,8 @@ use headwater_client::AdminClient;
 use headwater_client::core::admin::{GroupListing, GroupState};
 use headwater_client::http::Call;
 use headwater_operations::PROBE_TIMEOUT;
-use headwater_operations::internal::{GroupKind, TopicKind};
+use headwater_operations::groups::GroupKind;
+use headwater_operations::services::TopicKind;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

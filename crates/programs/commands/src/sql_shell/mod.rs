@@ -15,11 +15,7 @@ mod shell;
 mod spool;
 mod table;
 
-#[doc(hidden)]
 pub use error::ShellError;
-#[doc(hidden)]
 pub use output::Output;
-#[doc(hidden)]
 pub use server::Server;
-#[doc(hidden)]
 pub use shell::Shell;

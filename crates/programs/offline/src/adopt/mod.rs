@@ -27,7 +27,6 @@ use std::path::PathBuf;
 
 /// The partitions to adopt, and their place.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Folders of partitions, or log folders.
     pub sources: Vec<PathBuf>,

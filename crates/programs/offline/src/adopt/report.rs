@@ -7,7 +7,6 @@ use serde::Serialize;
 
 /// The steps of an adoption.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// Whether all topics were adopted.
     pub executed: bool,
@@ -25,7 +24,6 @@ pub struct Report {
 
 /// The adoption of one topic.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Topic {
     /// Its name.
     pub name: String,
@@ -45,7 +43,6 @@ pub struct Topic {
 
 /// The adoption of one partition.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Partition {
     /// Its index.
     pub partition: i32,

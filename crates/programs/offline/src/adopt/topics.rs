@@ -64,7 +64,6 @@ pub struct PartitionPlan {
 
 /// A transaction without an end.
 #[derive(Clone, Copy, Debug, Serialize)]
-#[non_exhaustive]
 pub struct OpenTransaction {
     /// Its producer.
     pub producer_id: i64,

@@ -20,8 +20,7 @@ use headwater_log::internal::with_cluster_id;
 use headwater_log::{
     Disk, DiskTask, LockGuard, LogDir, LogDirOptions, OpenMode, create_dir_durably, read_whole,
 };
-use headwater_types::BrokerId;
-use headwater_types::internal::drill;
+use headwater_types::{BrokerId, drill};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -48,7 +47,6 @@ pub struct Directory {
 
 /// A prepared node.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Node {
     /// The drill's id.
     pub cluster_id: String,

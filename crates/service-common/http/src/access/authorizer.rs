@@ -13,7 +13,7 @@ use headwater_client::{
 };
 use headwater_security::Principal;
 use headwater_security::acl::{self, Acl, AclFilter, Acls, Fields, Permission, Policy, WILDCARD};
-use headwater_settings::internal::{flag, text};
+use headwater_settings::{flag, text};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;

@@ -6,11 +6,12 @@ use axum::http::StatusCode;
 use headwater_security::Principal;
 use headwater_security::acl::derived::{deleted_rows_of, mark_of, topic_of_dead_letters};
 use headwater_security::acl::{Access, CLUSTER, Operation, ResourceType};
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use std::borrow::Cow;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 /// A thing that a service protects.

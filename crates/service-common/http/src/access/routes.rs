@@ -66,7 +66,6 @@ impl fmt::Display for Need {
 
 /// One method on one path.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Route {
     /// In capitals. `GET` also covers `HEAD`.
     pub method: &'static str,

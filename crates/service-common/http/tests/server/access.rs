@@ -9,9 +9,11 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use headwater_broker::testing::{TestBroker, TestCluster, TestSecurity};
 use headwater_client::http::Call;
 use headwater_client::{AdminClient, Security};
-use headwater_http::internal::{Authorizer, Need, ON_BEHALF_OF, Operation, Route, on_behalf_of};
 use headwater_http::testing::{basic, check_routes, route_users};
-use headwater_http::{Forwarder, HttpSettings, Principal, Server, Service};
+use headwater_http::{
+    Authorizer, Forwarder, HttpSettings, Need, ON_BEHALF_OF, Operation, Principal, Route, Server,
+    Service, on_behalf_of,
+};
 use headwater_security::acl::{Acl, AclFilter, Resource, ResourceType};
 use headwater_security::issue::Authority;
 use headwater_security::sasl::ScramHash;
@@ -206,7 +208,7 @@ async fn the_acls_are_read_while_one_of_three_brokers_hangs() {
     let asked = usize::try_from(admin.client().cluster().controller().unwrap().0).unwrap();
     cluster.broker(asked).pause();
     let authorizer = Authorizer::new("test", admin, &HttpSettings::loopback());
-    let orders = headwater_http::internal::Resource::Topic("orders");
+    let orders = headwater_http::Resource::Topic("orders");
     eventually(async || {
         let permissions = authorizer.permissions(&Principal::user("alice")).await;
         permissions.is_ok_and(|it| it.is_enforced() && it.allows(Operation::Read, orders))

@@ -4,8 +4,7 @@ use crate::support::*;
 use axum::Router;
 use axum::routing::get;
 use headwater_client::http::Call;
-use headwater_http::internal::Ports;
-use headwater_http::{HttpSettings, Server, Service};
+use headwater_http::{HttpSettings, Ports, Server, Service};
 use tokio::sync::oneshot;
 
 #[tokio::test]

@@ -8,7 +8,6 @@ use headwater_client::{AdminClient, AdminError};
 
 /// How much the report tells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Depth {
     /// The brokers and their disks. All counts of replicas are 0. The cost does not grow with the topics.
     Disks,
@@ -18,7 +17,6 @@ pub enum Depth {
 
 /// One broker.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Row {
     /// Its id, address and rack.
     pub broker: BrokerDescription,

@@ -4,7 +4,6 @@ use super::findings::{Finding, Severity};
 
 /// One kind of finding.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Check {
     /// The usual severity.
     pub severity: Severity,

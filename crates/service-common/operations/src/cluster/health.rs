@@ -7,8 +7,7 @@ use super::{checks, shares};
 use crate::layout::LOOK_EVERY;
 use crate::{Error, tier};
 use headwater_client::AdminClient;
-use headwater_types::internal::drill;
-use headwater_types::{BrokerId, ErrorCode};
+use headwater_types::{BrokerId, ErrorCode, drill};
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
@@ -24,7 +23,6 @@ const UNCHECKED: [(&str, &str); 4] = [
 
 /// The question.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Judge only whether the cluster can go on without this node.
     pub before_stop: Option<BrokerId>,
@@ -38,7 +36,6 @@ pub struct Options {
 
 /// The verdict.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// Whether all findings are only advice.
     pub ok: bool,

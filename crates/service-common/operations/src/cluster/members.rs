@@ -7,7 +7,6 @@ use serde::Serialize;
 
 /// The quorum.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The active controller.
     pub leader: i32,
@@ -21,7 +20,6 @@ pub struct Report {
 
 /// A node that follows the metadata log.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Member {
     /// Its `node.id`.
     pub id: i32,

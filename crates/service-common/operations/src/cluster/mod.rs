@@ -1,9 +1,10 @@
 //! Judges a cluster, and takes nodes out of it.
 
+pub mod balancer;
 pub mod brokers;
 mod causes;
 mod certificates;
-pub(crate) mod checks;
+pub mod checks;
 mod disks;
 pub mod drain;
 mod findings;
@@ -15,6 +16,7 @@ pub mod members;
 mod mirrors;
 mod quorum;
 mod racks;
+pub mod removal;
 pub mod remove;
 mod reports;
 mod rules;
@@ -22,6 +24,5 @@ mod services;
 mod shares;
 mod sites;
 mod survey;
-#[doc(hidden)]
 pub mod tables;
 mod tiers;

@@ -22,7 +22,6 @@ pub struct Plan {
 
 /// The roles that a node loses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The node's id.
     pub node: i32,

@@ -1,14 +1,13 @@
 //! The rules by which a cluster's health is judged.
 
-use super::checks;
 use super::findings::{Finding, Severity};
 use super::quorum::{LAG_MAX_MS, now_ms};
 use super::survey::Survey;
-use super::{certificates, disks, links, racks, sites, tiers};
+use super::{certificates, checks, disks, links, racks, sites, tiers};
 use crate::elect::unclean_commands;
-use crate::internal::TopicKind;
 use crate::reassign::planner::CORDONED;
 use crate::report::commands;
+use crate::services::TopicKind;
 use headwater_client::core::admin::{PartitionKey, QuorumDescription, QuorumReplica};
 use headwater_metadata::decide::DEFAULT_REPLICATION_FACTOR_MAX;
 use headwater_protocol::extension::WaitingProducer;

@@ -6,7 +6,6 @@ use serde::Serialize;
 
 /// The work of a share group in one partition. The totals restart at 0 with a new leader, and after the group was idle.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Deliveries {
     /// The records that members hold now.
     pub locks: i64,
@@ -28,7 +27,6 @@ pub struct Deliveries {
 
 /// A record that a member holds.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Lock {
     /// The record's offset.
     pub offset: i64,

@@ -1,7 +1,7 @@
 //! The committed offsets or start offsets of groups, and their distance from the ends of the logs.
 
 use super::places::{coverage, logs};
-use crate::internal::{Coverage, Lag};
+use crate::groups::{Coverage, Lag};
 use crate::report::noted;
 use crate::{Error, ItemError};
 use headwater_client::AdminClient;
@@ -17,7 +17,6 @@ pub use super::deliveries::{Deliveries, Lock};
 
 /// The offsets and the lag of some groups.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The groups, by id.
     pub groups: Vec<Group>,
@@ -28,7 +27,6 @@ pub struct Report {
 
 /// One group.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Group {
     /// The group's id.
     pub group: String,
@@ -56,7 +54,6 @@ pub struct Group {
 
 /// A partition that the group reads or has read.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Partition {
     /// The topic's name.
     pub topic: String,

@@ -1,7 +1,7 @@
 //! Where logs begin and end, for all that is said about lag.
 
 use crate::Error;
-use crate::internal::{COUNTED_OFFSETS_MAX, Coverage, read_coverage};
+use crate::groups::{COUNTED_OFFSETS_MAX, Coverage, read_coverage};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{ListOffsets, ListedOffset, OffsetSpec, PartitionKey};
 use headwater_types::ErrorCode;

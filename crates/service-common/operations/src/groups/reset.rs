@@ -3,7 +3,7 @@
 use super::places::{coverage, logs, places};
 use super::selection::{TopicPartitions, existing};
 use super::target::Known;
-use crate::internal::{Coverage, StoredOffsets};
+use crate::groups::{Coverage, StoredOffsets};
 use crate::report::noted;
 use crate::{Error, ItemError};
 use headwater_client::AdminClient;
@@ -24,7 +24,6 @@ pub struct Plan {
 
 /// The old and new offsets of a group.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The group's id.
     pub group: String,
@@ -42,7 +41,6 @@ pub struct Report {
 
 /// The offsets in one partition.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Row {
     /// The topic's name.
     pub topic: String,

@@ -8,7 +8,6 @@ use std::str::FromStr;
 
 /// `orders`, or `orders:0,2` for two of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TopicPartitions {
     /// The topic's name.
     pub topic: String,
@@ -18,7 +17,6 @@ pub struct TopicPartitions {
 
 /// A text is not `TOPIC` or `TOPIC:PARTITION,...`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ParseSelectionError {
     /// The name is empty.
     #[error("a topic has a name")]

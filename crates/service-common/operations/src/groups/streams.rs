@@ -19,7 +19,6 @@ const CHANGELOG: &str = "-changelog";
 
 /// The repartition and changelog topics that a plan deletes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum InternalTopics {
     /// All of the application.
     All,
@@ -35,7 +34,6 @@ pub struct Plan {
 
 /// The changes to one application.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The group's id.
     pub group: String,

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 /// The place a group shall go to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Target {
     /// The first record that is there.
     Earliest,

@@ -20,9 +20,7 @@ mod stop;
 mod survey;
 mod verify;
 
-#[doc(hidden)]
-pub use recover::after_next_fetch;
-pub use recover::{Cut, NewCopy, RecoveryPlan, RecoveryReport, plan_recovery};
+pub use recover::{Cut, NewCopy, RecoveryPlan, RecoveryReport, after_next_fetch, plan_recovery};
 pub use report::{CheckReport, Finding, MirrorReport, PartitionReport, State, TopicReport};
 pub use stop::{Abort, StopOptions, StopPlan, StopReport, plan_stop};
 pub use verify::{VerifyOptions, VerifyReport, accept, revoke, verify};

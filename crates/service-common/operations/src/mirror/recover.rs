@@ -22,7 +22,6 @@ const FAILING_FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The diverged tail of a partition: records that this cluster has and the source lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Cut {
     /// The topic's name.
     pub topic: String,
@@ -42,7 +41,6 @@ pub struct Cut {
 
 /// A topic that no cut can repair. It is replaced by a new copy, with a new id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct NewCopy {
     /// The topic's name.
     pub topic: String,
@@ -52,7 +50,6 @@ pub struct NewCopy {
 
 /// A recovery that has not begun.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct RecoveryPlan {
     /// The mirror's name.
     pub name: String,
@@ -79,7 +76,6 @@ pub struct RecoveryPlan {
 
 /// The outcome of a recovery.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct RecoveryReport {
     /// The tails that were saved and cut off.
     pub cuts: Vec<Cut>,
@@ -212,7 +208,6 @@ fn needs_recovery(topic: &TopicReport) -> bool {
 }
 
 /// Describes the mirror once its partitions have shown whether they have diverged. The findings name the others.
-#[doc(hidden)]
 pub async fn after_next_fetch(
     admin: &AdminClient,
     name: &str,

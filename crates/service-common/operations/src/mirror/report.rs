@@ -9,7 +9,6 @@ use std::fmt;
 /// The state of a mirror or of one of its topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
-#[non_exhaustive]
 pub enum State {
     /// Records are copied.
     Mirroring,
@@ -76,7 +75,6 @@ impl Finding {
 
 /// One partition. Its numbers are `None` after the stop, and while its leader has not told them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct PartitionReport {
     /// The partition's number.
     pub partition: i32,
@@ -104,7 +102,6 @@ impl PartitionReport {
 
 /// One topic of a mirror.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct TopicReport {
     /// The topic's name in both clusters.
     pub name: String,
@@ -129,7 +126,6 @@ pub(super) fn sum(mut lags: impl Iterator<Item = Option<i64>>) -> Option<i64> {
 
 /// One mirror.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct MirrorReport {
     /// The mirror's name.
     pub name: String,
@@ -151,7 +147,6 @@ pub struct MirrorReport {
 
 /// The outlook for a new mirror.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct CheckReport {
     /// The id of the cluster that has answered.
     pub source_cluster_id: String,

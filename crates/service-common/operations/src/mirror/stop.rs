@@ -26,7 +26,6 @@ const FORCED_COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How to stop. Make it with `default()`, and then set fields.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct StopOptions {
     /// The topics to stop. Without any the whole mirror stops.
     pub topics: Vec<String>,
@@ -40,7 +39,6 @@ pub struct StopOptions {
 
 /// A transaction that a forced stop aborts in one partition. It may be committed in another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Abort {
     /// The topic's name.
     pub topic: String,
@@ -54,7 +52,6 @@ pub struct Abort {
 
 /// A stop that has not begun.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct StopPlan {
     /// The mirror with only the chosen topics.
     pub mirror: MirrorReport,
@@ -69,7 +66,6 @@ pub struct StopPlan {
 
 /// The outcome of a stop.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct StopReport {
     /// The chosen topics. After a forced stop they have the last known lag.
     pub topics: Vec<TopicReport>,

@@ -3,7 +3,7 @@
 use super::report::{Finding, MirrorReport, PartitionReport, State, TopicReport, sum};
 use super::request;
 use crate::Error;
-use crate::internal::iceberg::dead_letter_topic;
+use crate::iceberg::dead_letter_topic;
 use crate::layout::{Layout, PROBE_TIMEOUT, timed_out};
 use futures_util::future::join_all;
 use headwater_client::AdminClient;

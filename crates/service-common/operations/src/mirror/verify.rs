@@ -17,7 +17,6 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(10);
 
 /// How to compare. Make it with `default()`, and then set fields.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct VerifyOptions {
     /// The topics to compare. Without any the whole mirror is compared.
     pub topics: Vec<String>,
@@ -29,7 +28,6 @@ pub struct VerifyOptions {
 
 /// The outcome of a comparison.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct VerifyReport {
     /// Whether no finding is a blocker: everything could be read, and each difference is by design or accepted.
     pub is_equal: bool,

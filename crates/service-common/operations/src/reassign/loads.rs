@@ -2,7 +2,7 @@
 
 use crate::layout::{Layout, PROBE_TIMEOUT};
 use futures_util::future::join_all;
-use headwater_balancer::internal::{
+use headwater_balancer::{
     Broker, Cluster, Directory, Log, Partition, Reassignment, Replica, Topic,
 };
 use headwater_client::AdminClient;

@@ -22,7 +22,6 @@ use std::num::NonZeroU16;
 
 /// The wanted change of the selected partitions.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Change {
     /// No new move: the plan has the running ones.
     Running,

@@ -466,7 +466,6 @@ async fn cordon(admin: &AdminClient, broker: BrokerId) -> Result<(), Error> {
 
 /// The state of some moves. Its JSON is also a plan for kafka-reassign-partitions.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The version of Kafka's file format.
     pub version: u8,
@@ -501,7 +500,6 @@ impl Report {
 
 /// The move of one partition.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Row {
     /// The topic's name.
     pub topic: String,

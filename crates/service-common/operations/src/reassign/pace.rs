@@ -1,7 +1,7 @@
 //! The limits of a drain in a cluster whose balancer is on. Many copies at once would make producers wait.
 
 use super::throttle;
-use crate::internal::balancer;
+use crate::cluster::balancer;
 use crate::layout::{Layout, config_values};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{ConfigResource, PartitionKey};

@@ -1,7 +1,7 @@
 //! Tells the controller whether the balancer may move a reassigned partition again. A plain reassignment pins it.
 
 use crate::Error;
-use crate::internal::balancer;
+use crate::cluster::balancer;
 use crate::layout::{Layout, unless_deleted};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{AlterPartitionReassignments, PartitionKey};

@@ -3,7 +3,7 @@
 use super::loads::Loads;
 use crate::Error;
 use crate::layout::{Layout, config_values};
-use headwater_balancer::internal::{
+use headwater_balancer::{
     self as balancer, Cluster, Move, Partition, Refusal, Settings, Status, Topic,
 };
 use headwater_client::AdminClient;

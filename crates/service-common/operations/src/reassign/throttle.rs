@@ -22,7 +22,6 @@ type Values = BTreeMap<(ConfigResource, &'static str), Option<String>>;
 
 /// The wanted change of the throttle.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Change {
     /// Each broker may copy so many bytes a second for the running moves.
     Rate(i64),
@@ -38,7 +37,6 @@ pub struct Plan {
 
 /// The configs of a throttle.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// Whether the plan was carried out.
     pub executed: bool,
@@ -48,7 +46,6 @@ pub struct Report {
 
 /// One config.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Row {
     /// The topic or broker.
     pub resource: String,

@@ -6,8 +6,7 @@ use super::offsets::{self, Group, Groups};
 use super::schemas::{self, SchemaLog};
 use super::tables::{self, Modes};
 use super::{RestorePlan, request};
-use crate::internal::iceberg;
-use crate::{Error, Status};
+use crate::{Error, Status, iceberg};
 use headwater_client::AdminClient;
 use headwater_client::core::AdminError;
 use headwater_client::core::admin::{CreateTopics, NewTopic};
@@ -15,7 +14,7 @@ use headwater_protocol::extension::mirror::SAVED_PREFIX;
 use headwater_protocol::extension::tier::{action, backup_tag};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::wire::TaggedFields;
-use headwater_tier::internal::{BackupIndex, Entry, SavedTopic};
+use headwater_tier::{BackupIndex, Entry, SavedTopic};
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +28,6 @@ const EMPTY_TOPICS: &str = "topics without records in the store";
 
 /// The schemas, offsets and empty topics of a [`RestorePlan`].
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct BackupPlan {
     /// The topics of the lost cluster's schema registries.
     pub registries: Vec<RegistryPlan>,
@@ -53,7 +51,6 @@ pub struct BackupPlan {
 
 /// The schemas of one registry.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct RegistryPlan {
     /// The registry's topic.
     pub topic: String,

@@ -18,7 +18,7 @@ mod offsets;
 mod owner;
 mod restore;
 mod resume;
-pub(crate) mod schemas;
+pub mod schemas;
 mod status;
 mod tables;
 mod verify;

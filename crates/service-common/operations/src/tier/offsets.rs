@@ -1,8 +1,7 @@
 //! Restores the committed offsets of groups. It never replaces an offset that a group has in this cluster.
 
 use super::tables::Modes;
-use crate::Error;
-use crate::internal::iceberg;
+use crate::{Error, iceberg};
 use headwater_client::AdminClient;
 use headwater_client::core::AdminError;
 use headwater_client::core::admin::{
@@ -12,7 +11,7 @@ use headwater_protocol::extension::mirror::action;
 use headwater_protocol::extension::tier::RESTORE_ORIGIN;
 use headwater_protocol::messages::mirror::MirrorRequest;
 use headwater_protocol::wire::Str;
-use headwater_tier::internal::SavedOffset;
+use headwater_tier::SavedOffset;
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch};
 use std::collections::{BTreeMap, BTreeSet};
 

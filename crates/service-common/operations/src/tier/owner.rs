@@ -7,7 +7,7 @@ use headwater_client::AdminClient;
 use headwater_protocol::extension::tier::{action, store_tag};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::wire::TaggedFields;
-use headwater_tier::internal::{Liveness, OwnerReport, Relation, name_owner};
+use headwater_tier::{Liveness, OwnerReport, Relation, name_owner};
 use headwater_types::{BrokerId, ErrorCode};
 use serde::Serialize;
 use std::fmt;
@@ -22,7 +22,6 @@ pub(super) const TOO_OLD: &str =
 
 /// Another cluster that owns the store. It stops taking writes to its tiered topics if it loses the store.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct StoreOwner {
     /// Its id. A copy of this cluster has the same one.
     pub cluster_id: String,

@@ -2,7 +2,7 @@
 
 use super::owner::{self, TOO_OLD, with_force};
 use super::{BackupPlan, StoreOwner, explained, request, unsigned};
-use crate::internal::iceberg::MODE;
+use crate::iceberg::MODE;
 use crate::layout::{LOOK_EVERY, Layout};
 use crate::{Error, Status};
 use headwater_client::AdminClient;
@@ -24,7 +24,6 @@ const MISSING_MAX: usize = 10_000;
 
 /// The topics that a restore creates.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct RestorePlan {
     /// The store.
     pub url: String,
@@ -53,7 +52,6 @@ pub struct RestorePlan {
 
 /// A topic in the store.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct StoredTopic {
     /// Its name.
     pub name: String,

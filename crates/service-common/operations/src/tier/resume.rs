@@ -9,7 +9,7 @@ use crate::layout::LOOK_EVERY;
 use headwater_client::AdminClient;
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::TierRequest;
-use headwater_tier::internal::{OwnerReport, Relation};
+use headwater_tier::{OwnerReport, Relation};
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -21,7 +21,6 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The options of [`resume_with`].
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct ResumeOptions {
     /// Takes the store back from a cluster that has taken it over, and keeps this cluster's logs. The other cluster's
     /// records become cut segments. It also accepts a store that is empty, or is not the one that this cluster has used.
@@ -33,7 +32,6 @@ pub struct ResumeOptions {
 
 /// The plan or the result of a resume.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Resumed {
     /// The state before a plan, or after the resume.
     #[serde(flatten)]

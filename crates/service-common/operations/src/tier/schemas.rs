@@ -16,7 +16,7 @@ use headwater_protocol::messages::produce::{
 };
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
 use headwater_protocol::wire::Records;
-use headwater_tier::internal::SavedRecord;
+use headwater_tier::SavedRecord;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 

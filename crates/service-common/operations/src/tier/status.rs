@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 
 /// The state of tiered storage.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Status {
     /// The brokers that have answered, by id.
     pub brokers: Vec<BrokerStatus>,
@@ -30,7 +29,6 @@ pub struct Status {
 
 /// The store as one broker sees it.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct BrokerStatus {
     /// The broker's id.
     pub broker: i32,
@@ -46,7 +44,6 @@ pub struct BrokerStatus {
 
 /// One partition, as its leader sees it. An offset is `None` while the leader does not know it.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct PartitionStatus {
     /// The topic's name.
     pub topic: String,

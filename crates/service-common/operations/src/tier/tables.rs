@@ -6,13 +6,13 @@
 use super::backup::is_denial;
 use super::offsets::{Groups, restored_ends, unless_missing};
 use crate::Error;
-use crate::internal::iceberg::{self, MODE, REQUEST_GROUP, TakeOverRequest};
+use crate::iceberg::{self, MODE, REQUEST_GROUP, TakeOverRequest};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{
     AlterConfigs, AlterGroupOffsets, CommittedOffset, ConfigChange, ConfigOperation,
     ConfigResource, ListGroupOffsets, PartitionKey,
 };
-use headwater_tier::internal::SavedTopic;
+use headwater_tier::SavedTopic;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The result of a check.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Verified {
     /// The number of partitions.
     pub partitions: usize,

@@ -14,7 +14,6 @@ pub const OPEN: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "Prepar
 
 /// Some transactional ids.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The ids, in order.
     pub transactions: Vec<Row>,
@@ -25,7 +24,6 @@ pub struct Report {
 
 /// A transactional id and its newest transaction.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Row {
     /// The id.
     pub transactional_id: String,

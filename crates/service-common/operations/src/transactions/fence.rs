@@ -2,9 +2,10 @@
 
 use crate::{Error, Status};
 use headwater_client::AdminClient;
-use headwater_client::core::Destination;
 use headwater_client::core::admin::TransactionDescription;
-use headwater_client::core::{Advice, Answers, Operation, Refusal, Subject, advice_for};
+use headwater_client::core::{
+    Advice, Answers, Destination, Operation, Refusal, Subject, advice_for,
+};
 use headwater_protocol::Request;
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,
@@ -24,7 +25,6 @@ pub struct Plan {
 
 /// The transaction of one id.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The id.
     pub transactional_id: String,

@@ -18,15 +18,13 @@ use headwater_metadata::decide::TRANSACTIONS_TOPIC;
 use headwater_types::ProducerId;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Kafka's default `transaction.max.timeout.ms`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(900);
 
 /// The hanging transactions that a plan aborts.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Only those of this producer.
     pub producer: Option<ProducerId>,
@@ -43,7 +41,6 @@ pub struct Plan {
 
 /// The hanging transactions of the partitions that have answered.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The transactions, by partition.
     pub transactions: Vec<Row>,
@@ -54,7 +51,6 @@ pub struct Report {
 
 /// A hanging transaction in one partition.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Row {
     /// The partition and the producer.
     #[serde(flatten)]

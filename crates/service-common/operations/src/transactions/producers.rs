@@ -8,7 +8,6 @@ use serde::Serialize;
 
 /// The producers of some partitions.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The producers, by partition.
     pub producers: Vec<Row>,
@@ -19,7 +18,6 @@ pub struct Report {
 
 /// One producer of one partition.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Row {
     /// The topic's name.
     pub topic: String,

@@ -6,7 +6,7 @@ use super::ConvertError;
 use crate::task::{Guard, Requirement};
 use headwater_connector::Error;
 use headwater_formats::framing::SchemaId;
-use headwater_http::internal::topic_of_subject;
+use headwater_http::topic_of_subject;
 use headwater_registry_client::{Deleted, RegistryClient, RegistryError};
 
 /// Succeeds if a subject that the author may read has the schema. The subjects of `topic` are searched first.

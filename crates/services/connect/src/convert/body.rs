@@ -58,7 +58,7 @@ impl Body {
 
     /// Reads as `keep.all.values` asks.
     pub(super) fn keep_all_values(&mut self) {
-        headwater_formats::internal::keep_all_values(&mut self.codec);
+        headwater_formats::keep_all_values(&mut self.codec);
     }
 
     pub(super) fn codec(&self) -> &Codec {

@@ -5,9 +5,8 @@ use super::by_schema::BySchema;
 use bytes::Bytes;
 use headwater_connector::internal::Template;
 use headwater_connector::{Data, Finding, Kind, Setting, Settings};
-use headwater_formats::Schema;
-use headwater_formats::internal::JsonTemplate;
 use headwater_formats::json::{DecimalFormat, EnvelopeReader, JsonCodec, JsonOptions};
+use headwater_formats::{JsonTemplate, Schema};
 use std::sync::Arc;
 
 const SCHEMAS: Setting =

@@ -4,8 +4,7 @@ use super::{ConvertError, write_display};
 use bytes::Bytes;
 use bytestring::ByteString;
 use headwater_connector::{Data, Finding, Setting};
-use headwater_formats::internal::lossy_utf8;
-use headwater_formats::{Schema, SchemaBuilder, Type, Value};
+use headwater_formats::{Schema, SchemaBuilder, Type, Value, lossy_utf8};
 
 pub(super) const STRING_SETTINGS: &[Setting] =
     &[Setting::text("converter.encoding", "The character set of the texts.")

@@ -9,7 +9,7 @@ use headwater_client::{AdminClient, ErrorCode};
 use headwater_consumer::internal::membership::{
     Assignor, Candidate, Error, Event, GroupOptions, Membership,
 };
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

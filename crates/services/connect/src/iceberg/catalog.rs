@@ -10,8 +10,8 @@ use crate::config::joined;
 use crate::plugins::{Plugin, Plugins};
 use headwater_connector::internal::{BUILT_IN_CATALOG, READ_ONLY, Warehouse};
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
-use headwater_settings::internal::full_name;
-use headwater_types::internal::drill::is_drill;
+use headwater_settings::full_name;
+use headwater_types::drill::is_drill;
 use std::path::PathBuf;
 use std::sync::Arc;
 

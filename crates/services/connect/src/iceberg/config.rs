@@ -6,7 +6,7 @@ use super::catalog::{
 use crate::connector_config::Checked;
 use headwater_client::admin::TopicListing;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
-use headwater_operations::internal::iceberg::{
+use headwater_operations::iceberg::{
     HISTORY, MARKER, RETENTION, TableSettings, connector_name, dead_letter_topic, table_name,
 };
 use std::time::Duration;

@@ -10,7 +10,7 @@ use crate::task::admin_error;
 use headwater_client::{AdminClient, MetadataRequestFor};
 use headwater_connector::internal::{Presence, Warehouse};
 use headwater_connector::{Error, Properties};
-use headwater_types::internal::drill::is_drill;
+use headwater_types::drill::is_drill;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::IpAddr;

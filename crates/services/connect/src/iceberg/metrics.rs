@@ -5,7 +5,7 @@ use headwater_client::AdminClient;
 use headwater_client::admin::TopicListing;
 use headwater_client::internal::Page;
 use headwater_operations::cluster::tables::{self, Pace, TableFacts};
-use headwater_operations::internal::iceberg::{self, TableProgress, TableSettings, connector_name};
+use headwater_operations::iceberg::{self, TableProgress, TableSettings, connector_name};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use crate::herder::HerderError;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use headwater_connector::{Json, json};
-use headwater_http::internal::Denial;
+use headwater_http::Denial;
 use std::fmt::Display;
 
 pub(super) type Outcome = Result<Response, Refusal>;
@@ -36,7 +36,7 @@ impl Refusal {
 
     /// The parser's error may quote the whole body.
     pub fn invalid_options(error: serde_json::Error) -> Self {
-        Self::invalid(headwater_http::internal::shortened(error))
+        Self::invalid(headwater_http::shortened(error))
     }
 
     /// Java's worker answers 500 to a body that it cannot read.

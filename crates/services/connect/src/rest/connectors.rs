@@ -9,7 +9,7 @@ use crate::herder::{ConnectorInfo, Submission, TargetState, held_reason};
 use crate::iceberg::refuse_marker;
 use axum::http::{HeaderValue, StatusCode, header};
 use headwater_connector::{Definition, Finding, Json, Properties, json};
-use headwater_http::internal::{Operation, Permissions, Resource};
+use headwater_http::{Operation, Permissions, Resource};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::Error as _;

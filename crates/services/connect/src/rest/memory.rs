@@ -1,6 +1,6 @@
 //! Estimates the memory of a request before its body is parsed.
 
-use headwater_http::internal::{Shape, Tier};
+use headwater_http::{Shape, Tier};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 

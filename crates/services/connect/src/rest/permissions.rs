@@ -1,8 +1,8 @@
 //! The permission of each route. On a cluster with ACLs, the server rejects a request that this table lacks.
 
-use headwater_http::internal::Need::{Cluster, Connector, Handler, Login};
-use headwater_http::internal::Operation::{AlterConfigs, Delete, Describe, DescribeConfigs};
-use headwater_http::internal::{Need, Route};
+use headwater_http::Need::{Cluster, Connector, Handler, Login};
+use headwater_http::Operation::{AlterConfigs, Delete, Describe, DescribeConfigs};
+use headwater_http::{Need, Route};
 
 const STATUS: Need = Connector(Describe);
 const CONFIG: Need = Connector(DescribeConfigs);

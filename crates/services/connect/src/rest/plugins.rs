@@ -7,7 +7,7 @@ use crate::connector_config::{COMMON, NAME, SINK, SOURCE};
 use crate::plugins::Plugin;
 use crate::reference::{helpers, kind_name};
 use headwater_connector::{Finding, Json, Kind, Properties, Setting, json};
-use headwater_http::internal::{Operation, Permissions, Resource};
+use headwater_http::{Operation, Permissions, Resource};
 
 const CLASS: &str = "connector.class";
 

@@ -6,9 +6,9 @@ use crate::iceberg::is_managed;
 use crate::task::Requirement;
 use axum::http::StatusCode;
 use headwater_connector::Properties;
-use headwater_http::internal::Permissions;
-use headwater_operations::internal::iceberg::{ReplayOptions, dead_letter_topic};
-use headwater_operations::internal::table_gaps::VerifyOptions;
+use headwater_http::Permissions;
+use headwater_operations::iceberg::gaps::VerifyOptions;
+use headwater_operations::iceberg::{ReplayOptions, dead_letter_topic};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// A worker runs so many replays and verifications of tables at once.

@@ -6,9 +6,8 @@ use super::{Api, VERSION};
 use crate::herder::{ConnectorInfo, ConnectorStatus, State, Status};
 use headwater_client::internal::Page;
 use headwater_connector::{Finding, Json, json};
-use headwater_http::Principal;
-use headwater_http::internal::{Operation, Permissions, Resource};
-use headwater_operations::internal::table_gaps::GAPS;
+use headwater_http::{Operation, Permissions, Principal, Resource};
+use headwater_operations::iceberg::gaps::GAPS;
 
 const HIDDEN_TRACE: &str = "The trace needs the permission DESCRIBE_CONFIGS on the connector.";
 

@@ -5,7 +5,7 @@ use super::{Api, lines};
 use crate::iceberg::is_managed;
 use axum::http::StatusCode;
 use headwater_connector::Properties;
-use headwater_operations::internal::iceberg::TakeOverOptions;
+use headwater_operations::iceberg::TakeOverOptions;
 
 /// A worker runs so many take-overs at once. They wait most of the time.
 pub(super) const TAKE_OVERS_MAX: usize = 64;

@@ -5,7 +5,7 @@ use super::{Api, limited, lines};
 use crate::task::VerifyOptions;
 use axum::http::StatusCode;
 use headwater_connector::Properties;
-use headwater_http::internal::Permissions;
+use headwater_http::Permissions;
 use serde::Deserialize;
 use std::time::Duration;
 

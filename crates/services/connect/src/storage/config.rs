@@ -7,7 +7,7 @@ use super::{Record, task_of};
 use headwater_connector::{Json, Properties, json};
 use headwater_http::Principal;
 use headwater_state_topic::{Entry, State};
-use headwater_types::internal::drill::is_drill;
+use headwater_types::drill::is_drill;
 use std::collections::{BTreeMap, BTreeSet};
 
 const TARGET: &str = "target-state-";

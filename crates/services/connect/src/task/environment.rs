@@ -6,7 +6,7 @@ use crate::connector_config::Checked;
 use crate::iceberg::Catalog;
 use crate::providers::Providers;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
-pub(super) use headwater_settings::internal::below;
+pub(super) use headwater_settings::below;
 use parking_lot::RwLock;
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -15,7 +15,7 @@ use headwater_consumer::{
     Batch, Consumer, ConsumerError, ConsumerHandle, Isolation, RebalanceListener, Record, StartAt,
     TopicPartition,
 };
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Resource};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

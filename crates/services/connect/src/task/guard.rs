@@ -4,8 +4,7 @@
 //! topic, a group or a subject. The guard checks the requirements that are still in use each second, so a record costs nothing.
 
 use headwater_connector::Error;
-use headwater_http::Principal;
-use headwater_http::internal::{Authorizer, Operation, Permissions, Resource};
+use headwater_http::{Authorizer, Operation, Permissions, Principal, Resource};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;

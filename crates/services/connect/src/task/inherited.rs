@@ -12,7 +12,7 @@ use headwater_client::admin::ListGroupOffsets;
 use headwater_client::internal::MirrorOrigin;
 use headwater_client::{AdminClient, AdminError, Disposition, MetadataRequestFor};
 use headwater_connector::Error;
-use headwater_operations::internal::iceberg::inherited_id;
+use headwater_operations::iceberg::inherited_id;
 use std::collections::BTreeSet;
 
 /// One request asks for the origins of so many topics.

@@ -7,7 +7,7 @@
 use headwater_client::TopicId;
 use headwater_connector::StartReason;
 use headwater_consumer::Checkpoint;
-use headwater_operations::internal::iceberg::MARK_PARTS;
+use headwater_operations::iceberg::MARK_PARTS;
 
 const VERSION: &str = "hw1";
 
@@ -122,7 +122,7 @@ impl Mark {
 mod tests {
     use super::*;
     use headwater_consumer::{Fingerprint, TopicIdentity};
-    use headwater_operations::internal::iceberg::inherited_id;
+    use headwater_operations::iceberg::inherited_id;
 
     #[test]
     fn the_longest_mark_fits_and_belongs_to_one_offset() {

@@ -4,7 +4,7 @@
 
 use super::status::Status;
 use headwater_client::internal::Page;
-use headwater_formats::internal::{invalid_utf8_texts, replaced_surrogates};
+use headwater_formats::{invalid_utf8_texts, replaced_surrogates};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

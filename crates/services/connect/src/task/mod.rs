@@ -52,14 +52,12 @@ use crate::offsets::{
 };
 use crate::plugins::{Plugin, Plugins};
 use budget::Budget;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use headwater_client::AdminClient;
 use headwater_client::internal::Page;
 use headwater_connector::{Error, Finding, Json, Properties, Source};
-use headwater_http::Principal;
-use headwater_http::internal::{Authorizer, Permissions};
+use headwater_http::{Authorizer, Permissions, Principal};
 use parking_lot::Mutex;
 use status::Status;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -8,8 +8,7 @@ use crate::convert::{ConvertError, Converter, HeaderConverter, KeyDecoder, Part,
 use crate::iceberg::is_managed;
 use bytes::Bytes;
 use headwater_connector::{ByteString, Data, Finding, Header, Origin, Properties, Record};
-use headwater_formats::Value;
-use headwater_formats::internal::lossy_utf8;
+use headwater_formats::{Value, lossy_utf8};
 use headwater_transforms::Chain;
 use std::sync::Arc;
 

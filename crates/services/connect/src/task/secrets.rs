@@ -1,7 +1,7 @@
 //! Keeps the secrets of a config out of a connector's errors and details.
 
 use headwater_connector::{Error, Json};
-pub(crate) use headwater_settings::internal::Secrets;
+pub(crate) use headwater_settings::Secrets;
 
 pub(super) fn hide_error(secrets: &Secrets, error: &Error) -> Error {
     let text = secrets.hide(&error.to_string());

@@ -20,7 +20,7 @@ use headwater_connector::{
     async_trait, json,
 };
 use headwater_consumer::{Checkpoint, Isolation, TopicIdentity, TopicPartition, Verdict};
-use headwater_operations::internal::iceberg::{
+use headwater_operations::iceberg::{
     self, Hold, MARKER, REQUEST_GROUP, TakeOverOptions, TakeOverReport, TakeOverRequest,
 };
 use std::collections::BTreeMap;

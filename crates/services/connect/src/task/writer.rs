@@ -11,7 +11,7 @@ use headwater_connector::{
     ByteString, Checkpoints, Data, Error, Record, Rejected, Reporter, SinkTask, async_trait,
 };
 use headwater_consumer::{Checkpoint, Record as Raw, TopicIdentity, TopicPartition};
-use headwater_formats::internal::intern;
+use headwater_formats::intern;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -54,7 +54,7 @@ impl Source for Database {
 }
 
 fn drill() -> TestBroker {
-    let id = headwater_types::internal::drill::cluster_id("original", "test");
+    let id = headwater_types::drill::cluster_id("original", "test");
     TestBroker::start_with([("group.initial.rebalance.delay.ms", "0"), ("cluster.id", &id)])
 }
 
@@ -65,7 +65,7 @@ async fn a_copied_connector_contacts_nothing_until_it_is_resumed() {
     // The original has committed a task, and an earlier drill has released the connector.
     let config = json!({"connector.class": "Database", "host": "production", "name": "copied",
         "task.class": "headwater.SourceTask"});
-    let earlier = headwater_types::internal::drill::cluster_id("original", "earlier");
+    let earlier = headwater_types::drill::cluster_id("original", "earlier");
     let producer = Producer::from_properties([("bootstrap.servers", broker.bootstrap())]).unwrap();
     for (key, value) in [
         ("target-state-copied", json!({"state": "STARTED", "headwater.drill.v1": earlier})),

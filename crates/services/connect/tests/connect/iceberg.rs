@@ -14,7 +14,7 @@ use headwater_connect::{
     SinkContext, SinkTask, Worker, WorkerConfig, Written, async_trait, json,
 };
 use headwater_connector::internal::Warehouse;
-use headwater_operations::internal::iceberg;
+use headwater_operations::iceberg;
 use headwater_producer::Producer;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -296,7 +296,7 @@ async fn a_replay_is_refused_while_the_connector_has_an_old_mode() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drill_serves_the_catalog_and_creates_nothing() {
-    let id = headwater_types::internal::drill::cluster_id("original", "test");
+    let id = headwater_types::drill::cluster_id("original", "test");
     let own = [("group.initial.rebalance.delay.ms", "0"), ("cluster.id", &id)];
     let (broker, directory) = (TestBroker::start_with(own), tempfile::tempdir().unwrap());
     let (admin, lake) = (admin(&broker), directory.path().join("lake"));

@@ -41,7 +41,7 @@ async fn a_worker_waits_for_the_cut_over_and_then_runs_the_connectors() {
 async fn a_copy_gets_its_table_only_after_the_cut_over() {
     use crate::iceberg::{CATALOG, Table, admin, create};
     use crate::support::{ask, until, worker};
-    use headwater_operations::internal::iceberg::{self, Hold};
+    use headwater_operations::iceberg::{self, Hold};
 
     let (source, target, table) = (broker(), broker(), Table::default());
     let (standby, topics) = (admin(&target), ["orders".to_owned()]);

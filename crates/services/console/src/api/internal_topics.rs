@@ -4,7 +4,7 @@ use super::topics::{described, only};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_operations::PROBE_TIMEOUT;
-use headwater_operations::internal::TopicKind;
+use headwater_operations::services::TopicKind;
 
 /// Fails if the topic is internal. `command` is the one that makes the change anyway.
 pub(super) async fn refuse(session: &Session, topic: &str, command: &str) -> Outcome<()> {

@@ -1,7 +1,8 @@
 //! The service that owns a topic or a group, and the consequence of deleting it.
 
 use crate::config::ClusterConfig;
-use headwater_operations::internal::{GroupKind, TopicKind};
+use headwater_operations::groups::GroupKind;
+use headwater_operations::services::TopicKind;
 use serde::Serialize;
 use ts_rs::TS;
 

@@ -14,7 +14,7 @@ use headwater_client::protocol::messages::describe_cluster::DescribeClusterReque
 use headwater_client::protocol::messages::describe_groups::DescribeGroupsRequest;
 use headwater_client::protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use headwater_client::{Client, Destination, ErrorCode};
-use headwater_http::internal::{Permissions, Resource, topic_of_subject};
+use headwater_http::{Permissions, Resource, topic_of_subject};
 use headwater_operations::PROBE_TIMEOUT;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};

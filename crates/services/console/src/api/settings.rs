@@ -12,7 +12,7 @@ use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource,
     DescribeConfigs,
 };
-use headwater_http::internal::Resource;
+use headwater_http::Resource;
 use headwater_operations::PROBE_TIMEOUT;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

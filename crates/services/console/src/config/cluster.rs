@@ -8,11 +8,9 @@ use crate::api::Readings;
 use crate::services::{Kind, Link};
 use crate::session::{Clients, SERVICE};
 use headwater_client::{AdminClient, ClientConfig, Security};
-use headwater_http::HttpSettings;
-use headwater_http::internal::http_settings;
-use headwater_operations::internal::{ServiceTopics, TopicKind};
-use headwater_settings::internal::{flag, full_name, list, take, take_table, text};
-use headwater_settings::{Finding, Properties};
+use headwater_http::{HttpSettings, http_settings};
+use headwater_operations::services::{ServiceTopics, TopicKind};
+use headwater_settings::{Finding, Properties, flag, full_name, list, take, take_table, text};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -10,13 +10,12 @@ pub(crate) use public_url::PublicUrl;
 
 use crate::login::{CookieKeys, Provider};
 use headwater_client::Security;
-use headwater_http::HttpSettings;
-use headwater_http::internal::{
-    http_settings, http_table, idle_time, log_warnings, unknown_settings, with_providers,
+use headwater_http::{
+    HttpSettings, http_settings, http_table, idle_time, log_warnings, unknown_settings,
+    with_providers,
 };
-use headwater_operations::internal::ServiceTopics;
-use headwater_settings::internal::{flag, number, take, take_table, text};
-use headwater_settings::{Finding, Properties, Setting};
+use headwater_operations::services::ServiceTopics;
+use headwater_settings::{Finding, Properties, Setting, flag, number, take, take_table, text};
 use headwater_types::nearest;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -90,7 +89,6 @@ impl ConsoleConfig {
     }
 
     /// The same, but the caller gets the warnings.
-    #[doc(hidden)]
     pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
         let config = with_providers(given, |resolved| Self::parse(resolved, warnings))?;
         for cluster in &config.clusters {
@@ -133,7 +131,6 @@ impl ConsoleConfig {
     }
 
     /// Tells the console the topics of embedded services.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_service_topics(mut self, service_topics: ServiceTopics) -> Self {
         if let Some(default) = self.clusters.first_mut() {

@@ -1,8 +1,8 @@
 //! Numbers of records as pages get them: each tells whether it is an estimate.
 
 use crate::calls::Long;
+use headwater_operations::groups;
 use headwater_operations::groups::lag::Partition;
-use headwater_operations::internal;
 use serde::Serialize;
 use ts_rs::TS;
 
@@ -35,8 +35,8 @@ impl Counted {
     }
 }
 
-impl From<internal::Count> for Counted {
-    fn from(count: internal::Count) -> Counted {
+impl From<groups::Count> for Counted {
+    fn from(count: groups::Count) -> Counted {
         Counted { value: Long(count.records), is_estimate: count.is_estimate }
     }
 }
@@ -63,8 +63,8 @@ impl Lag {
     }
 }
 
-impl From<internal::Lag> for Lag {
-    fn from(lag: internal::Lag) -> Lag {
+impl From<groups::Lag> for Lag {
+    fn from(lag: groups::Lag) -> Lag {
         Lag {
             records: lag.count.map(Counted::from),
             out_of_range: lag.is_out_of_range.into(),

@@ -12,9 +12,9 @@ use headwater_client::protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse,
 };
 use headwater_client::{AdminClient, BrokerId, Destination, Outcomes, Subject, acl};
-use headwater_http::internal::{Permissions, Resource};
+use headwater_http::{Permissions, Resource};
 use headwater_operations::PROBE_TIMEOUT;
-use headwater_operations::internal::GroupKind;
+use headwater_operations::groups::GroupKind;
 use std::collections::BTreeMap;
 use tokio::time::timeout;
 

@@ -1,18 +1,17 @@
 //! One look at all topics and groups. Each broker gets a few requests, however many there are of both.
 
 use super::groups::{self, GroupSample};
-use super::tails;
 use super::topics::{self, TopicSample};
-use super::{Lag, SPAN_MIN};
+use super::{Lag, SPAN_MIN, tails};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use futures_util::future::join_all;
 use headwater_client::acl::Operation;
 use headwater_client::protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_client::{AdminClient, BrokerId, Destination};
-use headwater_http::internal::{Permissions, Resource};
+use headwater_http::{Permissions, Resource};
 use headwater_operations::PROBE_TIMEOUT;
-use headwater_operations::internal::GroupKind;
+use headwater_operations::groups::GroupKind;
 use std::collections::BTreeMap;
 use tokio::time::{Instant, timeout};
 

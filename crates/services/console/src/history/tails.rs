@@ -5,7 +5,7 @@
 use super::{Sample, TopicSample};
 use headwater_client::AdminClient;
 use headwater_client::admin::PartitionKey;
-use headwater_operations::internal::{COUNTED_OFFSETS_MAX, Coverage, read_coverage};
+use headwater_operations::groups::{COUNTED_OFFSETS_MAX, Coverage, read_coverage};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;

@@ -10,7 +10,7 @@ use headwater_client::protocol::messages::list_offsets::{
 };
 use headwater_client::protocol::messages::metadata::{MetadataResponse, MetadataResponseTopic};
 use headwater_client::{AdminClient, BrokerId, Destination, Uuid};
-use headwater_operations::internal::{ServiceTopics, TopicKind};
+use headwater_operations::services::{ServiceTopics, TopicKind};
 use std::collections::BTreeMap;
 use std::ops::Range;
 

@@ -62,7 +62,7 @@ async fn the_rules_are_listed_with_the_violations_that_the_user_may_see() {
         site.fill(topic, &[]).await;
     }
     let rule = ConfigOperation::Append("*:retention.ms=..5".to_owned());
-    headwater_operations::internal::rules::change(&site.admin, rule).await.unwrap();
+    headwater_operations::rules::change(&site.admin, rule).await.unwrap();
     site.allow(&[("alice", "DESCRIBE_CONFIGS cluster, DESCRIBE_CONFIGS topic orders")]).await;
     let page = site.console_as_node(&site.users_file(["alice"].into_iter())).await.of("alice");
     let expected = json!({

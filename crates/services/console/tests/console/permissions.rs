@@ -6,7 +6,7 @@ use headwater_client::admin::{
     AlterConfigs, AlterGroupOffsets, CommittedOffset, ConfigChange, ConfigOperation,
     ConfigResource, PartitionKey,
 };
-use headwater_console::internal::ROUTES;
+use headwater_console::ROUTES;
 use headwater_producer::{Record, TransactionalProducer};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

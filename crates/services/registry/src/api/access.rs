@@ -6,7 +6,7 @@
 use super::Call;
 use crate::error::{Code, Lack, Refusal};
 use crate::store::Subject;
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Resource};
 use std::collections::BTreeSet;
 
 /// Decides by the caller's ACLs.

@@ -4,9 +4,8 @@ use super::Call;
 use crate::error::{Code, Refusal};
 use crate::store::{Record, Schema, contract_cost};
 use axum::http::StatusCode;
-use headwater_http::HttpSettings;
-use headwater_http::internal::{MemoryBudget, Shape, Tier};
-use headwater_settings::internal::{Budget, Memory};
+use headwater_http::{HttpSettings, MemoryBudget, Shape, Tier};
+use headwater_settings::{Budget, Memory};
 use serde::Serialize;
 use std::sync::Arc;
 

@@ -22,7 +22,7 @@ pub use routes::ROUTES;
 
 use crate::error::{Code, Refusal};
 use crate::store::{Config, Deleted, Guid, Mode, Record, RuleSet, Schema, Store, Subject, Version};
-use headwater_http::internal::MemoryBudget;
+use headwater_http::MemoryBudget;
 use serde::Serialize;
 use std::borrow::Cow;
 use std::sync::Arc;

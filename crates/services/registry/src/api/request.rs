@@ -5,7 +5,7 @@ use crate::error::{Code, Refusal};
 use crate::store::{DEFAULT_CONTEXT, Deleted, Subject};
 use axum::http::Method;
 use bytes::Bytes;
-use headwater_http::internal::{Memory, shortened};
+use headwater_http::{Memory, shortened};
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;

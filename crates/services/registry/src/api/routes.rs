@@ -2,9 +2,9 @@
 
 use super::{Call, Outcome, answer};
 use crate::error::Code;
-use headwater_http::internal::Need::{Cluster, Handler, Login, Subject};
-use headwater_http::internal::Operation::{AlterConfigs, Delete, Describe, Write};
-use headwater_http::internal::Route;
+use headwater_http::Need::{Cluster, Handler, Login, Subject};
+use headwater_http::Operation::{AlterConfigs, Delete, Describe, Write};
+use headwater_http::Route;
 use headwater_schemas::SchemaType;
 use serde_json::json;
 

@@ -3,9 +3,9 @@
 use super::{Call, Outcome, answer, check_name, check_rules, described, subject_not_found, write};
 use crate::error::{Code, Lack, Refusal};
 use crate::store::{Config, Key, Mode, POLICIES, Record, Subject};
-use headwater_http::internal::Operation;
+use headwater_http::Operation;
 use headwater_schemas::Compatibility;
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use serde_json::{Map, Value, json};
 
 const LEVEL: &str = "compatibilityLevel";

@@ -3,7 +3,7 @@
 use super::{Call, Decision, Outcome, VersionJson, Wanted, answer, subject_not_found};
 use crate::error::{Code, Refusal};
 use crate::store::{DEFAULT_CONTEXT, Deleted, Subject, Version};
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Resource};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 

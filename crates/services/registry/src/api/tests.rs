@@ -12,7 +12,7 @@ mod settings;
 use super::{Policy, Request, decide};
 use crate::store::{Config, Store};
 use bytes::Bytes;
-use headwater_http::internal::{MemoryBudget, Operation, Resource, topic_of_subject};
+use headwater_http::{MemoryBudget, Operation, Resource, topic_of_subject};
 use headwater_schemas::Compatibility;
 use serde_json::{Value, json};
 

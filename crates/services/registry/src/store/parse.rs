@@ -1,7 +1,7 @@
 //! Parses a schema together with all that it refers to, and tells whether two texts are one schema.
 
 use super::{Reference, Registered, Schema, Store, Subject};
-use headwater_http::internal::text_cost;
+use headwater_http::text_cost;
 use headwater_schemas::limits::{IMPORTS_BYTES_MAX, IMPORTS_MAX};
 use headwater_schemas::{Import, InvalidSchema, ParsedSchema};
 use sha2::{Digest, Sha256};

@@ -3,7 +3,7 @@
 //! Each version counts its schema, also if it shares it with others, because a listing repeats the schema.
 
 use super::{Config, Record, Schema, Store, Subject};
-use headwater_http::internal::Shape;
+use headwater_http::Shape;
 use serde::Serialize;
 
 /// An entry of one index.

@@ -4,10 +4,9 @@ use crate::{call_with, schema, start, until};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::AdminClient;
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
-use headwater_http::internal::on_behalf_of;
+use headwater_http::on_behalf_of;
 use headwater_http::testing::{basic, check_routes, route_users};
-use headwater_registry::internal::ROUTES;
-use headwater_registry::{Registry, StartError};
+use headwater_registry::{ROUTES, Registry, StartError};
 use serde_json::{Value, json};
 use std::net::TcpListener;
 

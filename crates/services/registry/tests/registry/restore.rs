@@ -4,7 +4,7 @@ use crate::{broker, call, get, register, schema, start, until};
 use futures_util::FutureExt;
 use headwater_broker::testing::TestBroker;
 use headwater_client::AdminClient;
-use headwater_operations::internal::reserve_schema_ids;
+use headwater_operations::tier::schemas::reserve_schema_ids;
 use serde_json::json;
 use std::path::Path;
 use std::process::Command;

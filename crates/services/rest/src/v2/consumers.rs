@@ -12,8 +12,8 @@ use crate::refusal::{Outcome, Refusal, code};
 use headwater_consumer::{
     CommittedOffset, Consumer, Isolation, OffsetReset, StartAt, TopicPartition,
 };
-use headwater_http::internal::{Operation, Resource};
-use headwater_settings::internal::full_name;
+use headwater_http::{Operation, Resource};
+use headwater_settings::full_name;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;

@@ -4,7 +4,7 @@ use crate::call::{Call, answer};
 use crate::lookup::only;
 use crate::refusal::Outcome;
 use headwater_client::admin::{ConfigResource, PartitionDescription};
-use headwater_http::internal::Operation;
+use headwater_http::Operation;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

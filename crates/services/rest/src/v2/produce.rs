@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use base64::Engine;
 use headwater_producer::{Part, Record};
-use headwater_registry_client::formats::internal::show;
+use headwater_registry_client::formats::show;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::ops::Range;

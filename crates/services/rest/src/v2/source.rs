@@ -11,7 +11,7 @@ use crate::refusal::Outcome;
 use headwater_consumer::{
     Batch, CommittedOffset, Committing, Consumer, StartAt, TopicPartition, core,
 };
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Resource};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 

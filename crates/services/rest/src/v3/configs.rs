@@ -11,7 +11,7 @@ use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceKind,
     ConfigSource,
 };
-use headwater_http::internal::{self, Operation};
+use headwater_http::Operation;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -59,7 +59,8 @@ pub(crate) async fn list(call: Call) -> Outcome {
         vec![owner(&call).await?]
     } else if call.param("topic").is_some() {
         let topics = call.topics().await?.into_iter().filter(|it| {
-            call.caller.allows(Operation::DescribeConfigs, internal::Resource::Topic(&it.name))
+            call.caller
+                .allows(Operation::DescribeConfigs, headwater_http::Resource::Topic(&it.name))
         });
         topics.filter(|it| !it.internal).map(|it| ConfigResource::topic(it.name)).collect()
     } else {

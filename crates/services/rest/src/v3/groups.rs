@@ -6,7 +6,7 @@ use crate::call::{Call, answer};
 use crate::lookup::only;
 use crate::refusal::{Outcome, Refusal, code};
 use headwater_client::admin::{GroupDescription, GroupMember, GroupState, GroupType, PartitionKey};
-use headwater_http::internal::{self, Operation};
+use headwater_http::Operation;
 use headwater_operations::Error;
 use headwater_operations::groups::lag::{self, Partition};
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ pub(crate) async fn list(call: Call) -> Outcome {
             listed?.into_iter().filter(|it| ["", "consumer"].contains(&&*it.protocol_type));
         ids.extend(consumers.map(|it| it.group));
     }
-    ids.retain(|id| call.caller.allows(Operation::Describe, internal::Resource::Group(id)));
+    ids.retain(|id| call.caller.allows(Operation::Describe, headwater_http::Resource::Group(id)));
     let mut groups = Vec::new();
     for group in admin.describe_groups(ids).await.into_values() {
         match group.map_err(Refusal::from) {

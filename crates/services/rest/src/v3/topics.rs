@@ -14,7 +14,7 @@ use headwater_client::admin::{
     CreatePartitions, CreateTopics, DeleteTopics, MorePartitions, NewTopic, PartitionDescription,
     TopicDescription, TopicKey,
 };
-use headwater_http::internal::{self, Operation};
+use headwater_http::Operation;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -124,7 +124,7 @@ impl<'a> Summary<'a> {
     }
 
     fn describe(&self, call: &Call, cluster: &Resource) -> Value {
-        let topic = internal::Resource::Topic(self.name);
+        let topic = headwater_http::Resource::Topic(self.name);
         let allowed = asked_operations(call).iter().filter(|it| call.caller.allows(**it, topic));
         let own = cluster.topic(self.name);
         let fields = json!({
@@ -181,7 +181,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
     let creation = CreateTopics { topics, validate_only, ..Default::default() };
     let mut created = only(call.shared.admin.create_topics(creation).await)?;
     // A broker tells its defaults only to a client with this permission.
-    if !call.caller.allows(Operation::DescribeConfigs, internal::Resource::Topic(name)) {
+    if !call.caller.allows(Operation::DescribeConfigs, headwater_http::Resource::Topic(name)) {
         (created.partitions, created.replication_factor) = (None, None);
     }
     let count = |number: Option<i32>| number.and_then(|it| it.try_into().ok()).unwrap_or_default();
@@ -216,7 +216,7 @@ pub(crate) async fn grow(call: Call) -> Outcome {
 }
 
 pub(crate) async fn delete(call: Call) -> Outcome {
-    if !call.caller.allows(Operation::Delete, internal::Resource::Cluster) {
+    if !call.caller.allows(Operation::Delete, headwater_http::Resource::Cluster) {
         // DELETE implies DESCRIBE, but another ACL may deny that.
         call.caller.need_topic(Operation::Delete, call.name("topic"))?;
         call.caller.need_topic(Operation::Describe, call.name("topic"))?;

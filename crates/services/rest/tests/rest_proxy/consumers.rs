@@ -1,7 +1,7 @@
 //! The consumer instances of version 2.
 
 use crate::support::*;
-use headwater_settings::internal::{Memory, Servers};
+use headwater_settings::{Memory, Servers};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -5,7 +5,7 @@ use crate::support::*;
 use headwater_client::acl::Operation::*;
 use headwater_client::acl::Resource;
 use headwater_http::testing::{OpenPost, basic, check_routes};
-use headwater_rest::internal::ROUTES;
+use headwater_rest::ROUTES;
 use serde_json::Value::Null;
 use serde_json::{Value, json};
 

@@ -153,5 +153,5 @@ pub(crate) fn from_f64(number: f64) -> Outcome {
     if !number.is_finite() {
         return Err("a decimal cannot hold NaN or infinity".into());
     }
-    Ok(headwater_formats::internal::java::double_text(number).parse()?)
+    Ok(headwater_formats::java::double_text(number).parse()?)
 }

@@ -43,31 +43,19 @@ mod table;
 mod text;
 mod types;
 
-#[doc(hidden)]
 pub use aggregate::{
     Aggregate, BoundAggregate, LIMIT_WARNING, Multiset, NoMultiset, bind_aggregate, sort_key,
 };
-#[doc(hidden)]
 pub use bind::{Bound, Scope, bind, bind_condition, comparison_type};
-#[doc(hidden)]
 pub use bounds::{ITEMS_MAX, VALUE_BYTES_MAX, weight};
 pub(crate) use bounds::{check_bytes, check_items};
-#[doc(hidden)]
 pub use cast::cast;
-#[doc(hidden)]
 pub use clock::parse_timestamp;
-#[doc(hidden)]
 pub use constant::{constant_as, key_as, keys_as};
-#[doc(hidden)]
 pub use error::EvalError;
 pub(crate) use error::OVERFLOW_WRAPS;
-#[doc(hidden)]
 pub use functions::{Args, Call, Category, Function, FunctionKind, Functions, Scalar, Signature};
-#[doc(hidden)]
 pub use order::{compare, compare_rows, equal};
-#[doc(hidden)]
 pub use scalar::TimePattern;
-#[doc(hidden)]
 pub use table::{BoundTable, bind_table};
-#[doc(hidden)]
 pub use text::to_text;

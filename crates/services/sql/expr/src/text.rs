@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use headwater_formats::Value;
-use headwater_formats::internal::java::double_text;
+use headwater_formats::java::double_text;
 use headwater_sql_syntax::SqlType;
 
 use crate::clock::{self, DAY_MS};

@@ -2,8 +2,7 @@
 
 use crate::scalar::{self, Outcome};
 
-use headwater_formats::internal::lossy_utf8;
-use headwater_formats::{FormatError, Value};
+use headwater_formats::{FormatError, Value, lossy_utf8};
 use headwater_sql_syntax::Column;
 use std::borrow::Cow;
 

@@ -3,8 +3,8 @@
 use crate::{Registry, derive, kafka, scalar};
 use bytes::Bytes;
 use headwater_formats::framing::{self, BodyForm};
-use headwater_formats::internal::show::{readable, to_hex};
 use headwater_formats::json::compact;
+use headwater_formats::show::{readable, to_hex};
 use headwater_schemas::SchemaType;
 use headwater_sql_syntax::SqlType;
 use std::sync::Arc;

@@ -3,8 +3,7 @@
 use crate::scalar::{self, Outcome, mismatch};
 use bytes::Bytes;
 
-use headwater_formats::internal::lossy_utf8;
-use headwater_formats::{FormatError, Value};
+use headwater_formats::{FormatError, Value, lossy_utf8};
 use headwater_sql_syntax::SqlType;
 
 pub(crate) fn holds(ty: &SqlType) -> bool {

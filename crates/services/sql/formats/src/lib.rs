@@ -42,38 +42,23 @@ mod layout;
 mod logical;
 mod reader;
 mod registry;
-#[doc(hidden)]
 pub mod rest;
 mod scalar;
 mod spec;
 mod watch;
 mod writer;
 
-#[doc(hidden)]
 pub use cdc::{CdcField, cdc_fields, infinity};
-#[doc(hidden)]
 pub use error::Error;
-#[doc(hidden)]
 pub use guess::Guesser;
-#[doc(hidden)]
 pub use headwater_formats::framing::SchemaId;
-#[doc(hidden)]
 pub use headwater_schemas::{Import, ParsedSchema, SchemaType};
-#[doc(hidden)]
 pub use infer::{infer_columns, infer_with_times};
-#[doc(hidden)]
 pub use json::{Content, JsonCopier, Places};
-#[doc(hidden)]
 pub use layout::Layout;
-#[doc(hidden)]
 pub use logical::{Times, TimesByName};
-#[doc(hidden)]
 pub use reader::RowReader;
-#[doc(hidden)]
 pub use registry::{MemoryRegistry, Registry, WriteCheck};
-#[doc(hidden)]
 pub use spec::{Format, FormatSpec, NullForm, Part};
-#[doc(hidden)]
 pub use watch::Watch;
-#[doc(hidden)]
 pub use writer::RowWriter;

@@ -62,34 +62,20 @@ mod source;
 mod view;
 mod write;
 
-#[doc(hidden)]
 pub use binder::{Binder, Calculation, RowSize};
-#[doc(hidden)]
 pub use catalog::{Catalog, Change};
-#[doc(hidden)]
 pub use cdc::Cdc;
-#[doc(hidden)]
 pub use data::{decode as decode_row, encode as encode_row};
-#[doc(hidden)]
 pub use decide::{
     Captured, Decision, Environment, Inserter, NewRecord, NewRow, NewSchema, NewTopic, TopicInfo,
     plan, plan_tables, topics_named,
 };
-#[doc(hidden)]
 pub use items::Item;
-#[doc(hidden)]
 pub use push::{Push, PushRow};
-#[doc(hidden)]
 pub use query::{Query, QueryKind, TableStore};
-#[doc(hidden)]
 pub use read::SourceReader;
-#[doc(hidden)]
 pub use runtime::{Log, Problem, ProblemKind, Runtime};
-#[doc(hidden)]
 pub use scope::{Field, FieldKind, Scope};
-#[doc(hidden)]
 pub use settings::Settings;
-#[doc(hidden)]
 pub use source::{Source, TimeColumn, Windowing};
-#[doc(hidden)]
 pub use view::{GeneratedKey, View};

@@ -3,7 +3,7 @@
 use super::Caller;
 use crate::catalogue::{Content, QUERY, SOURCE, TYPE};
 use crate::refusal::{Outcome, Refusal};
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Resource};
 use headwater_sql_plan::{Catalog, Query, Source};
 use headwater_sql_syntax::Name;
 

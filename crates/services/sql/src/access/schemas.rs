@@ -3,7 +3,7 @@
 use super::Caller;
 use crate::limits::{SCHEMA_DECISIONS_MAX, SERVICE_TIME_MAX};
 use crate::shared::Shared;
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Resource};
 use headwater_registry_client::{Deleted, RegistryClient, RegistryError};
 use headwater_sql_formats::SchemaId;
 use std::collections::BTreeMap;

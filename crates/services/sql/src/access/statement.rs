@@ -8,7 +8,7 @@ use crate::limits::SERVICE_TIME_MAX;
 use crate::refusal::{Outcome, Refusal};
 use crate::session::Session;
 use crate::shared::Shared;
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Resource};
 use headwater_registry_client::Deleted;
 use headwater_sql_formats::Part;
 use headwater_sql_plan::{Catalog, Decision, Source, topics_named};

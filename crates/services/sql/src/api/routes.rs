@@ -3,7 +3,7 @@
 use super::INSERTS_PATH;
 use crate::persistent::statistics;
 use crate::transient;
-use headwater_http::internal::{Need, Operation, Route};
+use headwater_http::{Need, Operation, Route};
 
 const OF_STATEMENT: Need = Need::Handler("that of each statement");
 const OWN_COMMANDS: Need = Need::Handler("shows the caller's own; all with ALTER on the cluster");

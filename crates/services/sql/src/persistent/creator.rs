@@ -6,8 +6,7 @@ use super::{Slot, Wanted};
 use crate::access::SERVICE;
 use crate::limits::PERMISSIONS_INTERVAL;
 use crate::shared::Shared;
-use headwater_http::Principal;
-use headwater_http::internal::{Operation, Permissions, Resource};
+use headwater_http::{Operation, Permissions, Principal, Resource};
 use headwater_sql_plan::{Query, QueryKind};
 use tokio::time::sleep;
 

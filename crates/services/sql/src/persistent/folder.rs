@@ -2,7 +2,7 @@
 
 use crate::config::{PREFIX, SqlConfig};
 use crate::limits::DEFAULT_FOLDERS_MAX;
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use rustix::fs::{Access, access};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, TryLockError};

@@ -146,7 +146,7 @@ async fn ask(
     let (mut head, ()) = Request::get(PEER_PATH).body(()).ok()?.into_parts();
     head.headers.extend(authorization.map(|it| (header::AUTHORIZATION, it.clone())));
     head.extensions.insert(caller.clone());
-    headwater_http::internal::set_sender(&mut head, &shared.address);
+    headwater_http::set_sender(&mut head, &shared.address);
     let url = format!("{}://{peer}", shared.scheme);
     let answer = shared.forwarder.forward(&url, &head, Bytes::new(), WAIT_MAX).await;
     let body = answer.ok().filter(|it| it.status().is_success())?.into_body();

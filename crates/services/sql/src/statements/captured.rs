@@ -5,7 +5,7 @@ use super::connectors::path;
 use crate::limits::{ADVICE_TIME_MAX, CONNECTOR_TOPICS_TIME_MAX, RETRY_PAUSE};
 use crate::refusal::{Outcome, Refusal};
 use crate::topics;
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::{Operation, Resource};
 use headwater_sql_plan::{Captured, Decision};
 use headwater_sql_syntax::{Name, Statement};
 use serde_json::Value as Json;

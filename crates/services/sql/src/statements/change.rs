@@ -17,7 +17,7 @@ use headwater_client::admin::{NewTopic, OffsetSpec};
 use headwater_client::environment;
 use headwater_producer::Record;
 use headwater_registry_client::Deletion;
-use headwater_settings::internal::full_name;
+use headwater_settings::full_name;
 use headwater_sql_formats::Part;
 use headwater_sql_plan::{
     Captured, Catalog, Change, Decision, NewRecord, Query, QueryKind, plan, plan_tables,

@@ -12,9 +12,8 @@ use crate::limits::{ANSWER_BYTES_MAX, SERVICE_TIME_MAX};
 use crate::refusal::{Outcome, Refusal};
 use headwater_client::http::{Authorization, Call, ServiceClient};
 use headwater_client::read_properties;
-use headwater_http::internal::{ON_BEHALF_OF, Operation, Resource, WHOAMI, on_behalf_of};
-use headwater_settings::Settings;
-use headwater_settings::internal::{below, full_name};
+use headwater_http::{ON_BEHALF_OF, Operation, Resource, WHOAMI, on_behalf_of};
+use headwater_settings::{Settings, below, full_name};
 use headwater_sql_syntax::{ConnectorKind, Describe, Listing, Name, Property, Statement};
 use serde_json::{Map, Value as Json, json};
 

@@ -19,7 +19,7 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::future::{select_ok, try_join_all};
 use headwater_client::admin::OffsetSpec;
 use headwater_client::environment;
-use headwater_http::internal::{Operation, Resource, set_sender};
+use headwater_http::{Operation, Resource, set_sender};
 use headwater_sql_plan::pull::{Access, Ending, Merge, PULL_TIME_MAX, PullQuery, Row};
 use headwater_sql_plan::{Binder, SourceReader, TableStore};
 use headwater_sql_syntax::{Query, Statement};

@@ -12,7 +12,7 @@ use headwater_client::admin::OffsetSpec;
 use headwater_consumer::{
     Batch, Consumer, ConsumerError, Isolation, OffsetReset, Settings, StartAt, TopicPartition,
 };
-use headwater_http::internal::{Charge, MemoryBudget};
+use headwater_http::{Charge, MemoryBudget};
 use headwater_streams::core::{Inputs, Next};
 use std::collections::BTreeMap;
 use std::sync::Arc;

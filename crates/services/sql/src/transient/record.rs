@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use headwater_consumer::{Record as Fetched, TopicPartition};
-use headwater_formats::internal::lossy_utf8;
+use headwater_formats::lossy_utf8;
 use headwater_streams::Header;
 use headwater_streams::core::RawRecord;
 

@@ -36,23 +36,14 @@ mod script;
 mod types;
 mod variables;
 
-#[doc(hidden)]
 pub use ast::*;
-#[doc(hidden)]
 pub use bounds::{DECIMAL_DIGITS_MAX, DEPTH_MAX, STATEMENT_BYTES_MAX};
-#[doc(hidden)]
 pub use error::{Position, SqlError, nearest};
-#[doc(hidden)]
 pub use keywords::keywords;
-#[doc(hidden)]
 pub use parser::{
     parse_columns, parse_duration_ms, parse_expr, parse_name, parse_statement, parse_type,
 };
-#[doc(hidden)]
 pub use print::{Identifier, Quoted, Text};
-#[doc(hidden)]
 pub use script::{Piece, is_complete, split};
-#[doc(hidden)]
 pub use types::{Column, Role, SqlType, Types};
-#[doc(hidden)]
 pub use variables::Variables;

@@ -52,7 +52,6 @@ pub fn run(files: &[PathBuf], out: &mut dyn Write) -> ExitCode {
 }
 
 /// One test in the files of `ksql-test-runner`.
-#[doc(hidden)]
 pub struct SeparateFiles<'a> {
     /// The SQL script.
     pub statements: &'a Path,

@@ -8,7 +8,7 @@ use crate::plan::SitePlan;
 use crate::store;
 use headwater_client::{Address, AdminClient, ClientConfig};
 use headwater_metadata::internal::OpenCommand;
-use headwater_mirror::internal::{Status, supervise};
+use headwater_mirror::{Status, supervise};
 use headwater_node::Outbox;
 use headwater_simulation::agenda::Micros;
 use headwater_simulation::machine::{
@@ -18,7 +18,7 @@ use headwater_simulation::network::{
     Arrival, ClientId, Ends, MachineId, Party, Piece, PipeId, Side,
 };
 use headwater_simulation::random::Random;
-use headwater_tiering::internal::{Bucket, Tier};
+use headwater_tiering::{Bucket, Tier};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -9,10 +9,10 @@ use crate::copy_operator;
 use crate::plan::{LOG_DIR, SitePlan};
 use crate::store::{Bucket, SCRATCH_URL, with_bucket};
 use headwater_log::MemoryDisk;
-use headwater_offline::internal::drill::{self, Directory};
+use headwater_offline::drill::{self, Directory};
 use headwater_simulation::machine::{Clock, End, MachineConfig};
 use headwater_simulation::network::MachineId;
-use headwater_types::internal::drill::cluster_id;
+use headwater_types::drill::cluster_id;
 use std::sync::Arc;
 
 /// The name of each drill.

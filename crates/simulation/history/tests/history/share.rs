@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
-use headwater_history::internal::ShareAnomalyKind::{
+use headwater_history::ShareAnomalyKind::{
     self, AcceptedWithLetter, EarlyLetter, Invented, Lag, Lost, Returned, Uncommitted,
     WrongContent, WrongCount,
 };
-use headwater_history::internal::{AckType, ShareEvent, ShareHistory};
+use headwater_history::{AckType, ShareEvent, ShareHistory};
 
 /// Member 1 holds the value 15 at offset 5 of key 0.
 const HELD: &str = "send 0 15; stored 0 5 15; fetch 1 1; delivery 1 1 0 5 15 1";

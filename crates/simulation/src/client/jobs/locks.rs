@@ -3,8 +3,7 @@
 use super::{check_code, job_in, key_of, record_event, records_in};
 use crate::client::workload::WorkloadContext;
 use crate::random::Random;
-use headwater_history::internal::{AckStatus, AckType, ShareEvent};
-use headwater_history::{Process, Value};
+use headwater_history::{AckStatus, AckType, Process, ShareEvent, Value};
 use headwater_protocol::messages::share_acknowledge::AcknowledgementBatch;
 use headwater_protocol::messages::share_fetch::PartitionData;
 use headwater_types::{ErrorCode, Offset};
@@ -121,8 +120,9 @@ impl Acks {
 /// Classifies an acknowledgement as confirmed or refused by its error code. Returns `None` if the code leaves the
 /// outcome unknown.
 pub(super) fn status_of(code: i16, context: &mut WorkloadContext<'_>) -> Option<AckStatus> {
-    use ErrorCode::{InvalidRecordState, InvalidRequest};
-    use ErrorCode::{InvalidShareSessionEpoch, ShareSessionNotFound};
+    use ErrorCode::{
+        InvalidRecordState, InvalidRequest, InvalidShareSessionEpoch, ShareSessionNotFound,
+    };
     // Allow `InvalidRequest`: as in Kafka, a new leader returns it for an offset that it has not delivered to any
     // member yet.
     check_code(code, &[InvalidRecordState, InvalidRequest], "an acknowledgement", context);

@@ -16,8 +16,7 @@ use crate::machine::Clock;
 use crate::network::MachineId;
 use headwater_client::core::RawResponse;
 use headwater_client::core::admin::ConfigResourceKind;
-use headwater_history::internal::ShareEvent;
-use headwater_history::{Record, Value};
+use headwater_history::{Record, ShareEvent, Value};
 use headwater_protocol::messages::create_topics::CreateTopicsResponse;
 use headwater_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use headwater_protocol::messages::incremental_alter_configs::{

@@ -16,7 +16,7 @@ use headwater_client::protocol::messages::streams_group_heartbeat::{
 };
 use headwater_client::protocol::wire::{Reader, Writer};
 use headwater_client::{AdminError, Str};
-use headwater_consumer::core::membership::unless_passing;
+use headwater_consumer::core::membership::unless_transient;
 use headwater_consumer::internal::membership::calls::coordinate;
 use headwater_consumer::internal::membership::core::{self as classic, Candidate, Change};
 use headwater_consumer::{Bytes, ConsumerError};
@@ -60,8 +60,10 @@ impl Member {
             let event = member
                 .answered(self.client.now_ms(), outcome)
                 .or_else(|error| match error {
-                    AdminError::Refused(refusal) => unless_passing(ConsumerError::Refused(refusal)),
-                    error => unless_passing(error.into()),
+                    AdminError::Refused(refusal) => {
+                        unless_transient(ConsumerError::Refused(refusal))
+                    }
+                    error => unless_transient(error.into()),
                 })
                 .or_else(|error| self.refused(error).map(|()| None))?;
             self.farewell = member.farewell().map(|call| Farewell::Classic(Box::new(call)));

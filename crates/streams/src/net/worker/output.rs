@@ -146,7 +146,7 @@ impl Output {
 
     fn rejections(&self) -> Vec<(usize, Rejection)> {
         let rejection = |sent: &Sent| {
-            let Err(ProduceError::Refused(refusal)) = sent.delivery.try_place()? else {
+            let Err(ProduceError::Refused(refusal)) = sent.delivery.try_metadata()? else {
                 return None;
             };
             let (code, message) = (refusal.error_code()?, refusal.message.unwrap_or_default());
@@ -238,7 +238,7 @@ impl Output {
             let sent = Sent { delivery, topic: index, record: Outline::of(raw, None) };
             self.open.extend(topic.note(partition, raw, sent));
         }
-        while let Some(outcome) = self.open.front().and_then(|sent| sent.delivery.try_place()) {
+        while let Some(outcome) = self.open.front().and_then(|sent| sent.delivery.try_metadata()) {
             match (outcome, &self.writer) {
                 (Ok(_), _) => drop(self.open.pop_front()),
                 (Err(error), Writer::Plain(_)) => return Err(error.into()),
@@ -264,7 +264,7 @@ impl Output {
         };
         producer.flush().await;
         for Sent { delivery, .. } in self.unchecked() {
-            delivery.try_place().unwrap_or(Err(ProduceError::Closed))?;
+            delivery.try_metadata().unwrap_or(Err(ProduceError::Closed))?;
         }
         self.open.clear();
         let with_time = |(key, offset)| {
@@ -289,7 +289,7 @@ impl Output {
         let partition = usize::try_from(log.partition.partition).ok()?;
         let (last, fingerprint) =
             self.topics.get_mut(log.topic)?.last.get_mut(partition)?.take()?;
-        let place = last.delivery.try_place()?.ok()?;
+        let place = last.delivery.try_metadata()?.ok()?;
         Some(Checkpoint::after_write(
             log.identity,
             place.offset?.0,

@@ -63,7 +63,7 @@ pub struct Cluster {
     random: SplitMix64,
     hiding: Arc<Hiding>,
     tier: Arc<Fake>,
-    manifest: headwater_tier::internal::Manifest,
+    manifest: headwater_tier::Manifest,
     /// The open transactions. Each has its own producer id.
     transactions: Vec<(Key, i64)>,
     next_producer: i64,

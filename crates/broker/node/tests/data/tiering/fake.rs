@@ -9,9 +9,7 @@ use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier, Shell, Tier
 use headwater_node::{Outbox, Partition, Ticket};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::records::{BatchLimits, ReceivedBatches, ValidBatch};
-use headwater_tier::internal::{
-    AbortedTxn, BlobDigest, Error, ErrorKind, Manifest, RemoteLocation, Segment,
-};
+use headwater_tier::{AbortedTxn, BlobDigest, Error, ErrorKind, Manifest, RemoteLocation, Segment};
 use headwater_types::{EndOffset, LeaderEpoch, Offset, TopicPartition};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

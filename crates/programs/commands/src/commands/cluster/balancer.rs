@@ -6,7 +6,7 @@ use crate::output::{Table, counted, joined, print, printable};
 use crate::progress::shown_bytes;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_operations::internal::balancer::{self, BrokerLoad, Move, Preview, Problem, Report};
+use headwater_operations::cluster::balancer::{self, BrokerLoad, Move, Preview, Problem, Report};
 use serde_json::json;
 use std::io::{self, Write};
 

@@ -14,7 +14,7 @@ use headwater_client::core::{BrokerVersions, Disposition};
 use headwater_operations::PROBE_TIMEOUT;
 use headwater_operations::cluster::drain;
 use headwater_types::BrokerId;
-use headwater_types::internal::drill::is_drill;
+use headwater_types::drill::is_drill;
 use serde::Serialize;
 use std::io::{self, Write};
 

@@ -7,7 +7,7 @@ use crate::output::{counted, joined, print};
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_operations::cluster::drain;
-use headwater_operations::internal::removal::{Step, remove_when_stopped};
+use headwater_operations::cluster::removal::{Step, remove_when_stopped};
 use headwater_types::BrokerId;
 use std::io::{self, Write};
 

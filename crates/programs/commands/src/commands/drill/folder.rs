@@ -1,8 +1,8 @@
 //! The directory of `headwater drill run`. Each run replaces the drill before it.
 
 use crate::exit::Failure;
-use headwater_offline::internal::drill::overlaps;
-use headwater_types::internal::drill::is_drill;
+use headwater_offline::drill::overlaps;
+use headwater_types::drill::is_drill;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -98,7 +98,7 @@ fn names_in(dir: &Path) -> io::Result<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_types::internal::drill::cluster_id;
+    use headwater_types::drill::cluster_id;
 
     #[test]
     fn a_run_removes_only_the_files_of_an_earlier_drill() {

@@ -5,7 +5,7 @@ use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{conclude, joined};
 use clap::Args;
-use headwater_offline::internal::drill::{self, Directory, Node};
+use headwater_offline::drill::{self, Directory, Node};
 use headwater_offline::verify;
 use headwater_types::BrokerId;
 use std::path::PathBuf;

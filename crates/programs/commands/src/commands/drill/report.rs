@@ -4,7 +4,7 @@ use crate::exit::{FAILED, Failures};
 use crate::output::{Table, alarming, counted, joined, printable};
 use crate::progress::Progress;
 use headwater_client::AdminClient;
-use headwater_operations::internal::drill::{self, Options, Report};
+use headwater_operations::drill::{self, Options, Report};
 use std::io::{self, Write};
 use std::time::Duration;
 

@@ -6,8 +6,7 @@ use crate::output::{JsonError, Table, conclude, noted};
 use crate::service_state::guard_groups;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_operations::groups::TopicPartitions;
-use headwater_operations::internal::StoredOffsets;
+use headwater_operations::groups::{StoredOffsets, TopicPartitions};
 use serde::Serialize;
 
 /// Deletes offsets.

@@ -8,7 +8,7 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{GroupState, GroupType};
-use headwater_operations::internal::GroupKind;
+use headwater_operations::groups::GroupKind;
 use serde::Serialize;
 
 /// The states of groups by the names that Kafka's tools use.

@@ -3,7 +3,7 @@
 use crate::commands::connector::worker::{Worker, path_of, text};
 use crate::exit::Failure;
 use crate::progress::Progress;
-use headwater_operations::internal::iceberg::connector_name;
+use headwater_operations::iceberg::connector_name;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

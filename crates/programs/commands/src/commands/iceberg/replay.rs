@@ -9,7 +9,7 @@ use crate::output::{Table, conclude};
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_client::admin::{DeleteRecords, PartitionKey};
-use headwater_operations::internal::iceberg::{ReplayOptions, ReplayReport, dead_letter_topic};
+use headwater_operations::iceberg::{ReplayOptions, ReplayReport, dead_letter_topic};
 use headwater_types::EndOffset;
 
 #[derive(Debug, Args)]

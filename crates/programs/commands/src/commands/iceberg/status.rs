@@ -7,10 +7,10 @@ use crate::options::Global;
 use crate::output::{Table, conclude};
 use headwater_client::AdminClient;
 use headwater_operations::cluster::tables::{Pace, Risk, TableFacts, risks};
-use headwater_operations::internal::iceberg::{
+use headwater_operations::iceberg::gaps::GapSummary;
+use headwater_operations::iceberg::{
     self, Hold, MARKER, TableProgress, TableSettings, connector_name, table_name,
 };
-use headwater_operations::internal::table_gaps::GapSummary;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@ use crate::progress::Progress;
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use headwater_client::AdminClient;
-use headwater_operations::internal::iceberg::{self, Hold, TakeOverOptions, TakeOverReport};
+use headwater_operations::iceberg::{self, Hold, TakeOverOptions, TakeOverReport};
 use serde::Serialize;
 use std::collections::BTreeMap;
 

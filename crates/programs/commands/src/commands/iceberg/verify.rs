@@ -7,7 +7,7 @@ use crate::exit::{Failure, Failures};
 use crate::options::Global;
 use crate::output::{NOT_EXECUTED, Table, conclude, counted};
 use clap::{ArgGroup, Args};
-use headwater_operations::internal::table_gaps::{Gap, VerifyOptions, VerifyReport};
+use headwater_operations::iceberg::gaps::{Gap, VerifyOptions, VerifyReport};
 use std::io::{self, Write};
 
 /// The text shows so many gaps, and so many damaged files. The JSON has all.

@@ -2,7 +2,7 @@
 
 use crate::output::counted;
 use headwater_operations::cluster::tables::{Risk, TableFacts};
-use headwater_operations::internal::iceberg::dead_letter_topic;
+use headwater_operations::iceberg::dead_letter_topic;
 
 /// Each text follows the table's name.
 pub(super) fn of(

@@ -6,7 +6,7 @@ use crate::options::Format;
 use crate::output::{print, printable};
 use crate::progress::shown_bytes;
 use clap::Args;
-use headwater_offline::internal::files;
+use headwater_offline::files;
 use serde::Serialize;
 use std::path::PathBuf;
 

@@ -9,8 +9,8 @@ use crate::remedies::failures_of;
 use clap::Args;
 use headwater_client::AdminClient;
 use headwater_operations::Status;
+use headwater_operations::cluster::balancer;
 use headwater_operations::elect::unclean_commands;
-use headwater_operations::internal::balancer;
 use headwater_operations::reassign::{Plan, Report};
 use std::io::{self, Write};
 

@@ -12,7 +12,7 @@ use crate::producing::{Failed, Pace, ProducerSettings, UNTIL_SETTLED, close, par
 use crate::progress::Progress;
 use clap::{ArgGroup, Args};
 use headwater_client::AdminClient;
-use headwater_producer::{Delivery, ProduceError, Producer, ProducerConfig, RecordPlace};
+use headwater_producer::{Delivery, ProduceError, Producer, ProducerConfig, RecordMetadata};
 use headwater_service::Signals;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
@@ -354,7 +354,7 @@ impl Outcomes {
     /// Cancel-safe: dropped before it ends, every delivery is still there.
     pub(super) async fn add(&mut self, delivery: Delivery) {
         self.waiting.push_back(delivery);
-        while let Some(outcome) = self.waiting.front().and_then(Delivery::try_place) {
+        while let Some(outcome) = self.waiting.front().and_then(Delivery::try_metadata) {
             self.waiting.pop_front();
             self.note(outcome);
         }
@@ -367,7 +367,7 @@ impl Outcomes {
         }
     }
 
-    pub(super) fn note(&mut self, outcome: Result<RecordPlace, ProduceError>) {
+    pub(super) fn note(&mut self, outcome: Result<RecordMetadata, ProduceError>) {
         let place = match outcome {
             Ok(place) => place,
             Err(error) => return self.failed.add(error),

@@ -6,7 +6,7 @@
 use super::parsed::{Headers, Parsed};
 use super::schemas::Writers;
 use crate::time::{parse_datetime_ms, parse_moment_ms};
-use headwater_registry_client::formats::internal::show::from_hex;
+use headwater_registry_client::formats::show::from_hex;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;

@@ -6,7 +6,7 @@ use crate::options::Global;
 use crate::outages::tell;
 use crate::registry;
 use headwater_client::AdminClient;
-use headwater_operations::internal::{ServiceTopics, TopicKind};
+use headwater_operations::services::{ServiceTopics, TopicKind};
 use headwater_registry_client::Deleted;
 use std::time::Duration;
 

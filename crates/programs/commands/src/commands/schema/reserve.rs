@@ -5,7 +5,7 @@ use crate::exit::Failures;
 use crate::options::Global;
 use crate::output::print;
 use clap::Args;
-use headwater_operations::internal::reserve_schema_ids;
+use headwater_operations::tier::schemas::reserve_schema_ids;
 use serde::Serialize;
 
 #[derive(Debug, Args)]

@@ -8,8 +8,8 @@ use clap::Args;
 use headwater_client::AdminClient;
 use headwater_operations::delete_records::{self, Report};
 use headwater_operations::groups::TopicPartitions;
-use headwater_operations::internal::ServiceTopics;
-use headwater_operations::internal::trim::{self, TrimError};
+use headwater_operations::services::ServiceTopics;
+use headwater_operations::trim::{self, TrimError};
 use std::io::{self, Write};
 
 /// Empties a topic, or deletes the records before an offset.

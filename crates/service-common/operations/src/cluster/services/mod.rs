@@ -10,8 +10,9 @@ mod tables;
 
 pub use probe::not_ready;
 
-use crate::internal::{CONNECT_PROTOCOL, REGISTRY_PROTOCOL, ServiceTopics, TopicKind};
+use crate::groups::{CONNECT_PROTOCOL, REGISTRY_PROTOCOL};
 use crate::layout::Layout;
+use crate::services::{ServiceTopics, TopicKind};
 use futures_util::future::join_all;
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{GroupListing, ListGroups};

@@ -5,7 +5,8 @@ use super::{CONNECT_PROTOCOL, REGISTRY_PROTOCOL, Services};
 use crate::cluster::checks;
 use crate::cluster::findings::Finding;
 use crate::cluster::tables::TableFacts;
-use crate::internal::{TopicKind, iceberg};
+use crate::iceberg;
+use crate::services::TopicKind;
 use headwater_client::core::admin::{GroupListing, GroupState};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -204,7 +205,7 @@ pub(super) fn field(record: &[u8], pointer: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::ServiceTopics;
+    use crate::services::ServiceTopics;
     use headwater_client::core::admin::GroupType;
 
     const CATALOG: &str = "_headwater-sql-default__catalog";

@@ -3,7 +3,7 @@
 use super::in_time;
 use crate::cluster::tables::{self, Pace, Risk, TableFacts};
 use crate::groups::places::logs;
-use crate::internal::iceberg::{self, TableSettings};
+use crate::iceberg::{self, TableSettings};
 use crate::layout::Layout;
 use headwater_client::AdminClient;
 use std::collections::BTreeMap;

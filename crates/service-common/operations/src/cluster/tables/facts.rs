@@ -1,6 +1,6 @@
 //! Reads the statuses of the tasks that write a table.
 
-use crate::internal::table_gaps::{GAPS, GapSummary};
+use crate::iceberg::gaps::{GAPS, GapSummary};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -27,7 +27,6 @@ pub enum Pace {
 
 /// The facts of a table's tasks that can need attention.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TableFacts {
     /// The gaps that nobody has accepted.
     pub gaps: Option<GapSummary>,

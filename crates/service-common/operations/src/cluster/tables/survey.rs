@@ -3,7 +3,7 @@
 use super::risk::{Limits, Pending};
 use super::{Pace, Risk};
 use crate::groups::places::{coverage, logs};
-use crate::internal::iceberg::{TableSettings, group_name};
+use crate::iceberg::{TableSettings, group_name};
 use crate::{Error, layout, tier};
 use headwater_client::AdminClient;
 use headwater_client::core::AdminError;

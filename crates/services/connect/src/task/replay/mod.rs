@@ -24,9 +24,7 @@ use headwater_connector::{
     SinkPosition, TopicPartition, json,
 };
 use headwater_consumer::Record as Raw;
-use headwater_operations::internal::iceberg::{
-    self, MARKER, ReplayFailure, ReplayOptions, ReplayReport,
-};
+use headwater_operations::iceberg::{self, MARKER, ReplayFailure, ReplayOptions, ReplayReport};
 use letter::Letter;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -236,13 +234,14 @@ impl<'a> Run<'a> {
         report.failed += 1;
         report.done_before.entry(raw.partition()).and_modify(|it| *it = raw.offset().min(*it));
         if report.failures.len() < FAILURES_MAX {
-            let mut failure = ReplayFailure::default();
-            failure.dead_letter_offset = raw.offset();
-            (failure.partition, failure.offset) =
-                letter.map(|it| (it.partition, it.offset)).unzip();
-            failure.reason =
-                self.config.secrets.hide(reason).chars().take(REASON_CHARS_MAX).collect();
-            report.failures.push(failure);
+            let (partition, offset) = letter.map(|it| (it.partition, it.offset)).unzip();
+            let reason = self.config.secrets.hide(reason).chars().take(REASON_CHARS_MAX).collect();
+            report.failures.push(ReplayFailure {
+                dead_letter_offset: raw.offset(),
+                partition,
+                offset,
+                reason,
+            });
         }
     }
 }

@@ -6,8 +6,8 @@ use crate::task::tolerance::backoff;
 use crate::task::{Runtime, hide_error, table};
 use headwater_connector::internal::{DeadLetter, Replay, Replayed, Verify};
 use headwater_connector::{Error, Json, Progress, Properties, json};
-use headwater_operations::internal::iceberg::{MARKER, ReplayOptions};
-use headwater_operations::internal::table_gaps::{Gap, VerifyOptions, VerifyReport};
+use headwater_operations::iceberg::gaps::{Gap, VerifyOptions, VerifyReport};
+use headwater_operations::iceberg::{MARKER, ReplayOptions};
 use serde::Deserialize;
 use std::ops::Range;
 

@@ -6,7 +6,7 @@ use headwater_client::admin::{
     TopicKey,
 };
 use headwater_connector::StartReason::{self, Continued, OtherCluster, Recreated, Reset, Restored};
-use headwater_operations::internal::iceberg::MARKER;
+use headwater_operations::iceberg::MARKER;
 use std::ops::Range;
 use std::path::Path;
 

@@ -8,7 +8,7 @@ use crate::session::Session;
 use headwater_client::AdminClient;
 use headwater_client::acl::Operation::Describe;
 use headwater_client::admin::ElectionType;
-use headwater_http::internal::Resource;
+use headwater_http::Resource;
 use headwater_operations::Status;
 use headwater_operations::elect::{self, Plan, Report};
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::acl::Operation::{Alter, Describe};
 use headwater_client::admin::DescribeCluster;
-use headwater_http::internal::{Permissions, Resource};
+use headwater_http::{Permissions, Resource};
 use headwater_operations::cluster::health::{self, Options, Severity};
 use serde::Serialize;
 use std::sync::Arc;

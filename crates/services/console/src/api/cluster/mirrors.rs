@@ -7,7 +7,7 @@ use crate::session::Session;
 use headwater_client::acl::Operation::{Alter, Describe};
 use headwater_client::core::{AdminError, CallError, SendError};
 use headwater_client::{AdminClient, ErrorCode};
-use headwater_http::internal::Resource;
+use headwater_http::Resource;
 use headwater_operations::Error;
 use headwater_operations::mirror::{self, Finding, MirrorReport, State, TopicReport};
 use serde::Serialize;

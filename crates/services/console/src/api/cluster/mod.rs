@@ -21,7 +21,7 @@ use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::AdminClient;
 use headwater_client::acl::Operation;
-use headwater_http::internal::Resource;
+use headwater_http::Resource;
 use headwater_operations::Selection;
 use recent::Recent;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::acl::Operation::Describe;
 use headwater_client::{AdminClient, BrokerId};
-use headwater_http::internal::{Permissions, Resource};
+use headwater_http::{Permissions, Resource};
 use headwater_operations::cluster::drain;
 use headwater_operations::reassign::{self, Change, Plan, Report, throttle};
 use headwater_operations::{Error, Selection, Status};

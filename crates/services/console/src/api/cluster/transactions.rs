@@ -5,7 +5,7 @@ use crate::calls::{Calls, Long, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::acl::Operation::{Describe, Read};
-use headwater_http::internal::{Permissions, Resource};
+use headwater_http::{Permissions, Resource};
 use headwater_operations::transactions::{self, hanging};
 use headwater_operations::{Error, Selection};
 use serde::Serialize;

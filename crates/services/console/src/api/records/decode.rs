@@ -11,7 +11,7 @@ use crate::session::Session;
 use bytes::Bytes;
 use headwater_formats::Schema;
 use headwater_formats::framing::{KEY_HEADER, SchemaId, VALUE_HEADER};
-use headwater_formats::internal::show::{self, Guess};
+use headwater_formats::show::{self, Guess};
 use headwater_registry_client::{Framed, Part, RecordReader, RegistryError};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};

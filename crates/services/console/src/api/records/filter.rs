@@ -4,7 +4,7 @@ use super::condition::Condition;
 use super::decode::{Content, Decoder, Piece, RecordFormat, allows_control, from_hex};
 use super::record::Record;
 use crate::failure::{Failure, Outcome};
-use headwater_formats::internal::show::readable;
+use headwater_formats::show::readable;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;

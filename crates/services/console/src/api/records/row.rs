@@ -6,8 +6,8 @@ use super::record::Record;
 use super::resend::ERROR_TOPIC;
 use crate::calls::Long;
 use headwater_formats::framing::SchemaId;
-use headwater_formats::internal::show::to_hex;
 use headwater_formats::json::scan::Scanner;
+use headwater_formats::show::to_hex;
 use serde::Serialize;
 use ts_rs::TS;
 

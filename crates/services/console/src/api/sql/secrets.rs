@@ -7,7 +7,7 @@ use crate::api::records::record::{is_command_topic, masked};
 use crate::failure::{Failure, Outcome};
 use crate::services::Link;
 use crate::session::Session;
-use headwater_operations::internal::TopicKind::{ConnectConfigs, ConnectStatus};
+use headwater_operations::services::TopicKind::{ConnectConfigs, ConnectStatus};
 use headwater_sql_syntax::{Query, Quoted};
 
 const VALUE: &str = ", value: ";

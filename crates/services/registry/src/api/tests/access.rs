@@ -2,7 +2,7 @@
 
 use super::{CLUSTER, Rig, avro, holder, with};
 use crate::api::canonical_path;
-use headwater_http::internal::Operation::{AlterConfigs, Delete, Describe, DescribeConfigs, Write};
+use headwater_http::Operation::{AlterConfigs, Delete, Describe, DescribeConfigs, Write};
 use serde_json::{Value, json};
 
 /// `orders-value` (id 3) refers to `middle` (2), which refers to version 1 of `base` (1). Version 2 of `base` (4) and

@@ -76,7 +76,6 @@ impl Functions {
     }
 
     /// Whether a node is a call that may give another value each time, as `RANDOM()` does.
-    #[doc(hidden)]
     pub fn is_volatile(&self, node: &Expr) -> bool {
         matches!(&node.kind, ExprKind::Call { name, args }
             if args.is_empty() && self.get(name).is_some_and(|it| it.volatile))
@@ -224,7 +223,6 @@ impl Function {
 
 /// The relation between the rows that a function reads and the values that it gives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FunctionKind {
     /// One value for each row.
     Scalar,
@@ -246,7 +244,6 @@ impl fmt::Display for FunctionKind {
 
 /// The heading under which lists show a function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Category {
     /// Functions on groups of rows.
     Aggregate,

@@ -9,7 +9,7 @@ use super::map::map_of;
 use super::{Result, append, array_of, count};
 use crate::{Args, Category, Functions, Scalar, check_bytes, to_text};
 use base64::Engine;
-use headwater_formats::internal::java::double_text;
+use headwater_formats::java::double_text;
 use headwater_formats::json::scan;
 use headwater_formats::{Decimal, Value};
 use headwater_sql_syntax::SqlType;

@@ -47,7 +47,6 @@ struct Keys {
 
 /// The content of a result's column.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub enum Content<'a> {
     /// Bytes that [`Places::json`] has given.
     Json(&'a [u8]),

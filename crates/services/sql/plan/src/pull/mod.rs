@@ -17,41 +17,31 @@
 mod access;
 mod answer;
 mod cache;
-#[doc(hidden)]
 pub mod entity;
 mod groups;
 mod merge;
 mod query;
 
-#[doc(hidden)]
 pub use access::Access;
-#[doc(hidden)]
 pub use answer::{Answer, Ending, Form, push_id_prefix};
-#[doc(hidden)]
 pub use cache::PlanCache;
-#[doc(hidden)]
 pub use merge::Merge;
-#[doc(hidden)]
 pub use query::{PullQuery, Scan};
 
 use std::fmt;
 use std::time::Duration;
 
 /// The most memory that one pull query holds for `ORDER BY` and `GROUP BY`.
-#[doc(hidden)]
 pub const PULL_BYTES_MAX: usize = 256 << 20;
 
 /// The longest time for one pull query. The caller has the clock, and ends the query.
-#[doc(hidden)]
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// One value for each column.
-#[doc(hidden)]
 pub type Row = Vec<headwater_formats::Value>;
 
 /// The reason why a query ended early.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct PullError(String);
 
 impl PullError {

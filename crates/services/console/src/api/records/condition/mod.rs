@@ -10,7 +10,7 @@ use super::filter::Verdict;
 use super::record::Record;
 use crate::failure::Outcome;
 use headwater_formats::Value;
-use headwater_formats::internal::show::to_hex;
+use headwater_formats::show::to_hex;
 use headwater_sql_syntax::{SqlError, SqlType};
 use plan::{Plan, Root, Shape, Slot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,7 +1,7 @@
 //! The records of `__consumer_offsets`, `__transaction_state` and `__share_group_state` as JSON. The key tells the type of the value.
 
 use bytes::Bytes;
-use headwater_formats::internal::show::to_hex;
+use headwater_formats::show::to_hex;
 use headwater_protocol::Message;
 use headwater_protocol::messages::{
     classic_group_records as classic, consumer_group_records as consumer,

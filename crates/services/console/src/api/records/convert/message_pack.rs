@@ -150,7 +150,7 @@ fn timestamp(data: &[u8]) -> Option<jiff::Timestamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_formats::internal::show::from_hex;
+    use headwater_formats::show::from_hex;
 
     fn decode(hex: &str) -> Result<String, String> {
         to_json(&from_hex(hex.chars()).unwrap())

@@ -1,7 +1,7 @@
 //! Numbers as Kafka's serializers write them (big-endian), and UUIDs.
 
-use headwater_formats::internal::java::write_float;
-use headwater_formats::internal::show::to_hex;
+use headwater_formats::java::write_float;
+use headwater_formats::show::to_hex;
 use std::fmt::{Debug, UpperExp};
 
 /// The bytes of a type with a fixed size. `name` has its article.

@@ -9,7 +9,6 @@ pub const GAPS: &str = "gaps";
 /// A range of offsets that the table lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Gap {
     /// The value of `_kafka.generation` that its rows would have.
     pub generation: i64,
@@ -29,7 +28,6 @@ pub struct Gap {
 
 /// The gaps that nobody has accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct GapSummary {
     /// The number of gaps.
     pub count: u64,
@@ -42,7 +40,6 @@ pub struct GapSummary {
 /// The body of `POST /connectors/NAME/verify-table`.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct VerifyOptions {
     /// Take damaged files out of the table, and append the records of open gaps that the topic still has.
     pub fill: bool,
@@ -53,7 +50,6 @@ pub struct VerifyOptions {
 /// The outcome of a comparison of a table with its topic.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct VerifyReport {
     /// The data files that were read.
     pub files: u64,
@@ -77,7 +73,6 @@ pub struct VerifyReport {
 
 /// A data file that cannot be read.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct DamagedFile {
     /// Its URL.
     pub location: String,

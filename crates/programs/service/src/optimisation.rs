@@ -1,4 +1,4 @@
-//! Items for Headwater's own programs. They may change in any release.
+//! Tells whether the program was built with optimisation.
 
 /// This crate's level stands for the whole program, so a production profile must not set it to 0.
 pub fn is_optimised() -> bool {

@@ -1,13 +1,13 @@
 //! Waits until a drill's brokers, partitions and store have settled, and describes its topics.
 
 use super::Topic;
-use crate::internal::ServiceTopics;
 use crate::layout::{LOOK_EVERY, Layout};
+use crate::services::ServiceTopics;
 use crate::{Error, tier};
 use headwater_client::AdminClient;
 use headwater_client::core::admin::{ListOffsets, OffsetSpec, PartitionKey};
 use headwater_metadata::decide::INTERNAL_TOPICS;
-use headwater_tier::internal::DELETED_BY_ORIGINAL;
+use headwater_tier::DELETED_BY_ORIGINAL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The offsets of one group.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct StoredOffsets {
     group: String,
     /// Whether the cluster has the group.

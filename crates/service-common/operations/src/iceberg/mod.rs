@@ -2,16 +2,18 @@
 //!
 //! It asks only the brokers. The sink commits an offset after the table has the records, so its group's lag is the table's.
 
-use super::read_coverage;
+pub mod gaps;
+
 use crate::Error;
 use crate::groups::places::logs;
+use crate::groups::read_coverage;
 use headwater_client::core::AdminError;
 use headwater_client::core::admin::{
     ConfigEntry, ConfigResource, DescribeConfigs, ListGroupOffsets, PartitionKey, TopicListing,
 };
 use headwater_client::{AdminClient, Disposition, MetadataRequestFor};
 use headwater_types::ErrorCode;
-use headwater_types::internal::drill::is_drill;
+use headwater_types::drill::is_drill;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +48,6 @@ pub fn inherited_id(metadata: &str) -> Option<&str> {
 
 /// The settings of a topic that has a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct TableSettings {
     /// It is never `disabled`.
     pub mode: String,
@@ -86,7 +87,6 @@ impl TableSettings {
 
 /// The progress of one table. A figure is missing if the brokers have not told it.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct TableProgress {
     /// Whether a task reads the topic.
     pub is_served: Option<bool>,
@@ -120,7 +120,6 @@ impl Hold {
 
 /// The request that a restore or a resume leaves in [`REQUEST_GROUP`].
 #[derive(Clone, Debug, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct TakeOverRequest {
     /// It is 1.
     pub version: u32,
@@ -138,7 +137,6 @@ pub struct TakeOverRequest {
 /// The body of a request to take a table over.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct TakeOverOptions {
     /// Also take it from an owner that shows life.
     pub force: bool,
@@ -148,7 +146,6 @@ pub struct TakeOverOptions {
 
 /// The outcome of a take-over, or its plan.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct TakeOverReport {
     /// The cluster that had the table, in words. It is `None` if there was no table to take.
     pub owner: Option<String>,
@@ -161,7 +158,6 @@ pub struct TakeOverReport {
 /// The body of a request to replay a table's dead letters.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ReplayOptions {
     /// Also write the dead letters whose record has left the topic.
     pub trust_dead_letters: bool,
@@ -169,7 +165,6 @@ pub struct ReplayOptions {
 
 /// The outcome of a replay.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct ReplayReport {
     /// The dead letters that have become rows.
     pub written: u64,
@@ -185,7 +180,6 @@ pub struct ReplayReport {
 
 /// A dead letter that a replay has not written.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct ReplayFailure {
     /// Its offset in the dead letter topic.
     pub dead_letter_offset: i64,

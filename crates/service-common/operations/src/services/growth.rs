@@ -31,7 +31,6 @@ const WATCH_TIME: Duration = Duration::from_secs(60);
 
 /// A partition that has begun to grow.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Grown {
     /// The topic's name.
     pub topic: String,

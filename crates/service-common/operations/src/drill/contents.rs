@@ -1,9 +1,9 @@
 //! Lists the parts of a drill beside its topics. It reads the services' topics, so no service has to run.
 
 use super::Report;
-use crate::internal::{GroupKind, iceberg};
+use crate::groups::GroupKind;
 use crate::layout::{Layout, config_values};
-use crate::{Error, mirror};
+use crate::{Error, iceberg, mirror};
 use headwater_client::AdminClient;
 use headwater_client::acl::AclFilter;
 use headwater_client::core::admin::{ConfigResource, PartitionKey, QuotaEntity};

@@ -64,7 +64,7 @@ impl Coverage {
     }
 
     /// The newest timestamp in the first batch that has records.
-    pub(super) fn first_time_ms(&self) -> Option<i64> {
+    pub(crate) fn first_time_ms(&self) -> Option<i64> {
         self.first_time_ms
     }
 

@@ -12,9 +12,9 @@ use headwater_client::AdminClient;
 use headwater_client::core::admin::DescribeCluster;
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::TierRequest;
-use headwater_tier::internal::DELETED_BY_ORIGINAL;
+use headwater_tier::DELETED_BY_ORIGINAL;
 use headwater_types::BrokerId;
-use headwater_types::internal::drill::is_drill;
+use headwater_types::drill::is_drill;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,7 +32,6 @@ pub struct Options {
 
 /// The things that a drill has restored, and those that it could not.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The drill's id.
     pub cluster_id: String,
@@ -68,7 +67,6 @@ pub struct Report {
 
 /// A topic in a drill.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Topic {
     /// Its name.
     pub name: String,

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 const USUAL_FACTOR: usize = 3;
 
 const SCHEMAS: &str = "_schemas";
-pub(super) const SQL_PREFIX: &str = "_headwater-sql-";
-pub(super) const KSQLDB_PREFIX: &str = "_confluent-ksql-";
+pub(crate) const SQL_PREFIX: &str = "_headwater-sql-";
+pub(crate) const KSQLDB_PREFIX: &str = "_confluent-ksql-";
 const SQL_CATALOG_ENDING: &str = "_catalog";
 const SQL_LOG_ENDING: &str = "ksql_processing_log";
 
@@ -20,7 +20,6 @@ const OF_CONNECT: [(&str, &str, TopicKind); 3] = [
 
 /// The content of a service's topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TopicKind {
     /// The registry's schemas.
     Schemas,

@@ -16,7 +16,6 @@ const TOPICS_PER_REQUEST_MAX: usize = 1_000;
 
 /// The rules, and the topics that do not follow them.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The rules in force.
     pub rules: Vec<Rule>,
@@ -28,7 +27,6 @@ pub struct Report {
 
 /// One rule.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Rule {
     /// A topic's name, or a prefix that ends with `*`.
     pub topics: String,
@@ -42,7 +40,6 @@ pub struct Rule {
 
 /// A value of an existing topic that a rule does not allow.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Violated {
     /// The topic, or the rule's prefix for a total.
     pub topic: String,

@@ -1,6 +1,6 @@
 //! Recognises the groups of the registry, Connect and SQL by their protocol types and names.
 
-use super::topics::{KSQLDB_PREFIX, SQL_PREFIX};
+use crate::services::{KSQLDB_PREFIX, SQL_PREFIX};
 
 /// The protocol type of the registries' group.
 pub(crate) const REGISTRY_PROTOCOL: &str = "sr";
@@ -12,7 +12,6 @@ const SINK_PREFIX: &str = "connect-";
 
 /// The purpose of a service's group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum GroupKind {
     /// The registries elect their leader in it. It has no offsets.
     Registry,

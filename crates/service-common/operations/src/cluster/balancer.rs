@@ -17,7 +17,6 @@ const ATTEMPTS_MAX: usize = 4;
 
 /// The balancer's state after its last round.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// `off`, `starting`, `reporting`, `moving`, `blocked`, `waiting` or `balanced`.
     pub state: &'static str,
@@ -31,7 +30,6 @@ pub struct Report {
 /// Loads, moves and problems. The lists of moves are cut.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Status {
     /// Whether the balancer starts its moves.
     pub enabled: bool,
@@ -51,7 +49,6 @@ pub struct Status {
 
 /// The load of one broker. `None` means unknown.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct BrokerLoad {
     pub id: i32,
     pub replicas: u64,
@@ -63,7 +60,6 @@ pub struct BrokerLoad {
 
 /// The move of one partition.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Move {
     pub topic: String,
     pub partition: i32,
@@ -93,7 +89,6 @@ impl Move {
 
 /// Something that holds the balancer back.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Problem {
     pub kind: String,
     pub needs_operator: bool,
@@ -194,7 +189,6 @@ pub async fn set_exclusions(
 
 /// The effects of losing some brokers, in addition to those that are down.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Preview {
     pub lost: Vec<i32>,
     /// Whether a majority of the voters is left. `None` if the cluster does not tell.
