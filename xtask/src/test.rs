@@ -16,7 +16,7 @@ Tests one package, and reuses the libraries of the demo and of `cargo test --wor
 Leave out `headwater-`. To compile least, name one test program:
 
   cargo xtask test node --lib             the unit tests
-  cargo xtask test node --test data fetch::
+  cargo xtask test node --test node fetch::
   cargo xtask test sql -- --nocapture
 
 Export CARGO_INCREMENTAL=1 before your first build, so that an edit compiles only what it changes.

@@ -217,12 +217,6 @@ impl Connection {
         self.has_room() && last.is_none_or(|pipelined_api| pipelined_api.is_some_and(is_let_pass))
     }
 
-    /// Whether the shell may submit another request of any API.
-    #[deprecated = "ask `has_room` before reading a request and `may_begin` before handing it in"]
-    pub fn accepts_more(&self) -> bool {
-        self.may_begin(&[])
-    }
-
     /// Whether the connection should close once all ready responses have been sent.
     pub fn is_closing(&self) -> bool {
         self.closing

@@ -86,7 +86,7 @@
 //! - A leader keeps expired tombstones for followers that have fetched in the last 10 minutes. A follower that may have
 //!   missed a tombstone copies the whole log again (`partition/cleaning.rs`, and `markers.rs` in
 //!   `headwater-replication`).
-//! - A damaged replica also copies the log again, if another one is in sync (`partition/discarding.rs`).
+//! - A damaged replica also copies the log again, if another one is in sync (`partition/repair/discarding.rs`).
 //! - A broker removes a replica that the metadata assigns elsewhere or marks as deleted. It keeps and lists the
 //!   replicas of unknown topics. After a quorum recovery it removes only replicas whose reassignment it has seen
 //!   (`storage/replica_maintenance.rs`).
@@ -97,12 +97,12 @@
 //! ## Mirrors
 //!
 //! The shell fetches from the source, and the leader appends the batches with their offsets and epochs
-//! (`partition/mirroring.rs`). It begins no epoch of its own until mirroring stops. After that, each new leader aborts
+//! (`partition/mirror/mirroring.rs`). It begins no epoch of its own until mirroring stops. After that, each new leader aborts
 //! the source's open transactions at its first tick or write.
 //!
 //! ## Tiered storage
 //!
-//! Start at `partition/tiering.rs`. The shell uploads and downloads behind the trait in `storage/remote_tier.rs`. A
+//! Start at `partition/tier/tiering.rs`. The shell uploads and downloads behind the trait in `storage/remote_tier.rs`. A
 //! tiered log has no retention of its own: the leader advances its local log start once the manifest covers the
 //! records, and followers delete up to the same offset. Without a manifest a leader accepts writes and serves local
 //! offsets. Requests for anything older wait or get a retriable error.

@@ -26,7 +26,7 @@ pub enum Wake {
     /// The job that the request handed to the I/O threads is done.
     Job(JobOutcome),
     /// The group coordinator of an offsets topic partition has responded.
-    Group(Box<(i32, headwater_group::internal::Response)>),
+    Group(Box<(i32, headwater_group::Response)>),
     /// The coordinator of a transactional id has answered.
     Transaction(Box<headwater_transaction::Response>),
     /// A share coordinator has answered.

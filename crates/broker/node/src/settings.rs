@@ -148,7 +148,7 @@ pub(crate) fn retentions(config: &TopicConfig) -> (Retention, Retention) {
 
 /// The settings of a topic's logs. Retention is off for a tiered log, because its log start may advance only when the
 /// tiered storage manifest allows it.
-pub(crate) fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -> LogConfig {
+pub(crate) fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64, decompressed_bytes_max: usize) -> LogConfig {
     LogConfig {
         segment_bytes: unsigned(config.segment_bytes),
         segment_ms: segment_ms(config),
@@ -162,6 +162,7 @@ pub(crate) fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -
         flush_messages: u64::try_from(config.flush_messages).unwrap_or(u64::MAX),
         flush_ms: u64::try_from(config.flush_ms).unwrap_or(u64::MAX),
         max_message_bytes: unsigned(config.max_message_bytes),
+        decompressed_bytes_max,
         timestamp_type: match config.message_timestamp_type {
             TimestampType::CreateTime => LogTimestampType::CreateTime,
             TimestampType::LogAppendTime => LogTimestampType::LogAppendTime,

@@ -312,16 +312,8 @@ impl Worker {
         self.parked.next_deadline()
     }
 
-    /// Removes a connection and its parked requests.
-    pub fn disconnect(&mut self, node: &Node, id: ConnectionId) {
-        // Discarding the outbox only delays the release of the share sessions' record locks until the next tick.
-        self.disconnect_into(node, id, &mut Outbox::new());
-    }
-
-    /// Like `disconnect`, but releases the record locks of the connection's share sessions at once instead of at the
-    /// next tick.
-    #[doc(hidden)]
-    pub fn disconnect_into(&mut self, node: &Node, id: ConnectionId, out: &mut Outbox) {
+    /// Removes a connection and its parked requests, and releases the record locks of its share sessions.
+    pub fn disconnect(&mut self, node: &Node, id: ConnectionId, out: &mut Outbox) {
         let Some(connection) = self.connections.remove(&id) else { return };
         for ticket in connection.waiting().chain(connection.muted) {
             if let Some(mut entry) = self.parked.take(ticket) {

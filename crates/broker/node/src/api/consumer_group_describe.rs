@@ -3,7 +3,7 @@
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
 use crate::groups::{response_of, send_to_groups};
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::messages::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup, Member,
 };

@@ -5,7 +5,7 @@
 use crate::authorizer::Operation;
 use crate::call::{Call, HandlerResult};
 use crate::groups::{response_of, send_to_group};
-use headwater_group::internal::Api;
+use headwater_group::Api;
 use headwater_protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse};
 
 pub(super) fn handle(

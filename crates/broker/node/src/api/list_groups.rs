@@ -3,7 +3,7 @@
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
 use crate::groups::{response_of, send_to_shards};
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use headwater_types::ErrorCode;
 

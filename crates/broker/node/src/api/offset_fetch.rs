@@ -6,7 +6,7 @@
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
 use crate::groups::{response_of, send_to_shards};
-use headwater_group::internal::Api;
+use headwater_group::Api;
 use headwater_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,

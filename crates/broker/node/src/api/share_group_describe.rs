@@ -6,7 +6,7 @@ use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
 use crate::features::has_share_groups;
 use crate::groups::send_to_groups_then;
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::messages::share_group_describe::{
     DescribedGroup, Member, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };

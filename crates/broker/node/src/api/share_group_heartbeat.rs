@@ -4,7 +4,7 @@ use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
 use crate::features::has_share_groups;
 use crate::groups::{response_of, send_to_share_group};
-use headwater_group::internal::Api;
+use headwater_group::Api;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,

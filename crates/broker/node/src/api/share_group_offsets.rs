@@ -8,7 +8,7 @@ use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
 use crate::groups::{send_to_groups_then, send_to_share_group};
 use crate::share_state::{query_leaders, respond_as_leader, submit_state_ops};
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::Refuse;
 use headwater_protocol::extension::share::{ShareProgress, is_addressed_to_leader};
 use headwater_protocol::messages::alter_share_group_offsets::{

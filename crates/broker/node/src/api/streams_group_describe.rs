@@ -4,7 +4,7 @@ use super::consumer_group_describe::TOPICS_HIDDEN;
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};
 use crate::groups::{response_of, send_to_groups};
-use headwater_group::internal::Api;
+use headwater_group::Api;
 use headwater_protocol::messages::streams_group_describe::{
     DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };

@@ -9,7 +9,7 @@ use crate::clients::quotas::Excess;
 use crate::groups::{response_of, send_to_group_then};
 use crate::topic_name::{is_internal, is_valid_topic_name};
 use headwater_group::StreamsHeartbeatAnswer;
-use headwater_group::internal::Api;
+use headwater_group::Api;
 use headwater_metadata::command::{Command, CommandReply, CreateTopics, NewTopic};
 use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
 use headwater_protocol::Refuse;

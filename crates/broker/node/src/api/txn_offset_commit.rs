@@ -8,7 +8,7 @@ use crate::call::{Call, HandlerResult};
 use crate::coordinators::{OFFSETS_TOPIC, TransactionContext};
 use crate::groups::{response_of, send_in_transaction};
 use crate::transactions::verify;
-use headwater_group::internal::Api;
+use headwater_group::Api;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,

@@ -144,7 +144,7 @@ fn topic(source: &Source<'_>, topic: &TopicImage, logs: &Logs, rates: &Rates) ->
         id: topic.id,
         is_internal: name.starts_with('_') || CONNECT_TOPICS.contains(&name.as_str()),
         is_tiered: image.tier_topic(topic.id).is_some(),
-        retention: Some(retention(&log_config(&config, 0), settings)),
+        retention: Some(retention(&log_config(&config, 0, 0), settings)),
         partitions: partitions.collect(),
         name,
     }

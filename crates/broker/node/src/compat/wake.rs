@@ -82,7 +82,7 @@ impl Worker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_group::internal::Response;
+    use headwater_group::Response;
 
     #[test]
     fn a_group_response_travels_as_a_job_only_if_it_has_no_released_form() {

@@ -12,7 +12,7 @@
 use super::{Coordinator, CoordinatorKind, HostedMachine};
 use crate::node::Node;
 use headwater_coordinator::Shard;
-use headwater_group::internal::{Api, GroupCoordinator, Response};
+use headwater_group::{Api, Groups, Response};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::internal::Budget;
 use headwater_share::ShareStates;
@@ -267,7 +267,7 @@ fn unreserved(limit: usize) -> usize {
     limit - limit / RESERVE_DIVISOR
 }
 
-impl Measured for GroupCoordinator {
+impl Measured for Groups {
     fn coordinator(node: &Node) -> &Coordinator<Self> {
         &node.groups.coordinator
     }

@@ -4,25 +4,15 @@ use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 use crate::node::View;
 use crate::security::authorization::{Authorization, Check};
-use headwater_group::internal::ShareSettings;
+use headwater_group::ShareSettings;
 use headwater_group::{
     ClusterView, GroupSettings, MigrationPolicy, Settings, StreamsSettings, Topic,
 };
-use headwater_metadata::config::{BrokerConfig, ShareGroupConfig};
+use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
 use headwater_protocol::wire::Str;
 use headwater_types::{PartitionIndex, TopicId};
 use std::sync::Arc;
-
-impl View {
-    /// Looks up a group's integer configs. They were validated when they were set.
-    fn group_configs(&self, group: &str) -> impl Fn(&str) -> Option<i32> {
-        let set = self
-            .image
-            .configs(&ConfigResource { kind: ConfigResourceKind::Group, name: Arc::from(group) });
-        move |name| set?.get(name)?.trim().parse().ok()
-    }
-}
 
 impl ClusterView for View {
     fn settings(&self) -> &Settings {
@@ -30,43 +20,22 @@ impl ClusterView for View {
     }
 
     fn group_settings(&self, group: &str) -> GroupSettings {
-        let int = self.group_configs(group);
+        let resource = ConfigResource { kind: ConfigResourceKind::Group, name: Arc::from(group) };
+        let Some(configs) = self.image.configs(&resource) else { return GroupSettings::default() };
+        // The controller validated the values when they were set.
+        let int = |name: &str| configs.get(name)?.trim().parse().ok();
         GroupSettings {
             consumer_session_timeout_ms: int("consumer.session.timeout.ms"),
             consumer_heartbeat_interval_ms: int("consumer.heartbeat.interval.ms"),
             consumer_assignment_interval_ms: int("consumer.assignment.interval.ms"),
-        }
-    }
-
-    fn streams_settings(&self, group: &str) -> StreamsSettings {
-        let (int, broker, mut own) =
-            (self.group_configs(group), &self.settings, StreamsSettings::default());
-        own.is_enabled = broker
-            .group_coordinator_rebalance_protocols
-            .iter()
-            .any(|protocol| protocol == "streams");
-        own.session_timeout_ms =
-            int("streams.session.timeout.ms").unwrap_or(broker.group_streams_session_timeout_ms);
-        own.heartbeat_interval_ms = int("streams.heartbeat.interval.ms")
-            .unwrap_or(broker.group_streams_heartbeat_interval_ms);
-        own.assignment_interval_ms = int("streams.assignment.interval.ms")
-            .unwrap_or(broker.group_streams_assignment_interval_ms);
-        own.initial_rebalance_delay_ms = int("streams.initial.rebalance.delay.ms")
-            .unwrap_or(broker.group_streams_initial_rebalance_delay_ms);
-        own.standby_replicas = int("streams.num.standby.replicas")
-            .unwrap_or(broker.group_streams_num_standby_replicas);
-        own.max_size = broker.group_streams_max_size;
-        own
-    }
-
-    fn share_settings(&self, group: &str) -> ShareSettings {
-        let own = ShareGroupConfig::resolve(&self.settings, &self.image, group);
-        ShareSettings {
-            session_timeout_ms: own.session_timeout_ms,
-            heartbeat_interval_ms: own.heartbeat_interval_ms,
-            assignment_interval_ms: own.assignment_interval_ms,
-            initialize_retry_interval_ms: self.settings.group_share_initialize_retry_interval_ms,
-            max_size: self.settings.group_share_max_size,
+            streams_session_timeout_ms: int("streams.session.timeout.ms"),
+            streams_heartbeat_interval_ms: int("streams.heartbeat.interval.ms"),
+            streams_assignment_interval_ms: int("streams.assignment.interval.ms"),
+            streams_initial_rebalance_delay_ms: int("streams.initial.rebalance.delay.ms"),
+            streams_num_standby_replicas: int("streams.num.standby.replicas"),
+            share_session_timeout_ms: int("share.session.timeout.ms"),
+            share_heartbeat_interval_ms: int("share.heartbeat.interval.ms"),
+            share_assignment_interval_ms: int("share.assignment.interval.ms"),
         }
     }
 
@@ -112,14 +81,6 @@ impl ClusterView for AuthorizedView {
         self.view.group_settings(group)
     }
 
-    fn streams_settings(&self, group: &str) -> StreamsSettings {
-        self.view.streams_settings(group)
-    }
-
-    fn share_settings(&self, group: &str) -> ShareSettings {
-        self.view.share_settings(group)
-    }
-
     fn topic(&self, name: &str) -> Option<Topic> {
         self.view.topic(name)
     }
@@ -145,11 +106,10 @@ impl ClusterView for AuthorizedView {
 /// The group coordinator's part of the broker's settings.
 pub(crate) fn settings(broker: &BrokerConfig) -> Settings {
     let policy = broker.group_consumer_migration_policy.to_ascii_lowercase();
+    let protocols = &broker.group_coordinator_rebalance_protocols;
+    let is_enabled = |name: &str| protocols.iter().any(|protocol| protocol == name);
     Settings {
-        consumer_protocol: broker
-            .group_coordinator_rebalance_protocols
-            .iter()
-            .any(|protocol| protocol == "consumer"),
+        consumer_protocol: is_enabled("consumer"),
         group_initial_rebalance_delay_ms: broker.group_initial_rebalance_delay_ms,
         group_min_session_timeout_ms: broker.group_min_session_timeout_ms,
         group_max_session_timeout_ms: broker.group_max_session_timeout_ms,
@@ -169,5 +129,21 @@ pub(crate) fn settings(broker: &BrokerConfig) -> Settings {
             _ => MigrationPolicy::Bidirectional,
         },
         group_consumer_regex_refresh_interval_ms: broker.group_consumer_regex_refresh_interval_ms,
+        streams: StreamsSettings {
+            is_enabled: is_enabled("streams"),
+            session_timeout_ms: broker.group_streams_session_timeout_ms,
+            heartbeat_interval_ms: broker.group_streams_heartbeat_interval_ms,
+            assignment_interval_ms: broker.group_streams_assignment_interval_ms,
+            initial_rebalance_delay_ms: broker.group_streams_initial_rebalance_delay_ms,
+            standby_replicas: broker.group_streams_num_standby_replicas,
+            max_size: broker.group_streams_max_size,
+        },
+        share: ShareSettings {
+            session_timeout_ms: broker.group_share_session_timeout_ms,
+            heartbeat_interval_ms: broker.group_share_heartbeat_interval_ms,
+            assignment_interval_ms: broker.group_share_assignment_interval_ms,
+            initialize_retry_interval_ms: broker.group_share_initialize_retry_interval_ms,
+            max_size: broker.group_share_max_size,
+        },
     }
 }

@@ -8,7 +8,7 @@ use super::{GroupStatus, GroupStatuses, OffsetStatus};
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use crate::share_state::StateCallback;
-use headwater_group::internal::GroupCoordinator;
+use headwater_group::Groups;
 use headwater_protocol::extension::monitoring::{CommittedRange, LogBounds};
 use headwater_protocol::wire::Str;
 use headwater_share::{ShareKey, ShareState, StateOp};
@@ -129,7 +129,7 @@ impl LagMeasurement {
     }
 
     /// Skips the offsets of partitions that no longer exist.
-    fn copy(&mut self, groups: &GroupCoordinator) {
+    fn copy(&mut self, groups: &Groups) {
         let image = Arc::clone(&self.view.image);
         let exists = |id: &TopicPartition| {
             image.topic(id.topic).is_some_and(|topic| topic.partition(id.partition).is_some())

@@ -26,7 +26,7 @@ use crate::node::{Node, View};
 use crate::outbox::{Outbox, Wake};
 use crate::shell::Timer;
 use cluster_view::AuthorizedView;
-use headwater_group::internal::{CoordinatorEvent, GroupCoordinator, Notification, Response};
+use headwater_group::{CoordinatorEvent, Groups, Notification, Response};
 use headwater_metadata::image::{Delta, Image, TopicImage};
 use headwater_protocol::records::Codec;
 use headwater_protocol::wire::Str;
@@ -36,7 +36,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The group coordinator of this broker.
 pub(crate) struct GroupSubsystem {
-    pub coordinator: Coordinator<GroupCoordinator>,
+    pub coordinator: Coordinator<Groups>,
     pub member_ids: MemberIds,
 }
 
@@ -70,7 +70,7 @@ impl GroupSubsystem {
     }
 }
 
-impl CoordinatorKind for GroupCoordinator {
+impl CoordinatorKind for Groups {
     const TOPIC: &'static str = OFFSETS_TOPIC;
 
     fn timer(partition: i32) -> Timer {

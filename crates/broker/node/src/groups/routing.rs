@@ -6,7 +6,7 @@ use crate::coordinators::{OFFSETS_TOPIC, TransactionContext, partition_of};
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
 use headwater_group::Caller;
-use headwater_group::internal::{Api, Request, Response};
+use headwater_group::{Api, Request, Response};
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 macro_rules! response_of {
     ($api:ident) => {
         |response| match response {
-            headwater_group::internal::Response::$api(answer) => Some(answer),
+            headwater_group::Response::$api(answer) => Some(answer),
             _ => None,
         }
     };

@@ -4,7 +4,7 @@ use crate::coordinators::HostedMachine;
 use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::share_state::StateCallback;
-use headwater_group::internal::{Failures, GroupCoordinator, Notification, StateChange, Step};
+use headwater_group::{Failures, Groups, Notification, StateChange, Step};
 use headwater_protocol::extension::share::Fence;
 use headwater_protocol::wire::Str;
 use headwater_share::{ShareKey, StateOp};
@@ -29,7 +29,7 @@ struct PendingChange {
 /// all have finished.
 pub(super) fn change(
     node: &Node,
-    from: &HostedMachine<GroupCoordinator>,
+    from: &HostedMachine<Groups>,
     change: StateChange,
     out: &mut Outbox,
 ) {

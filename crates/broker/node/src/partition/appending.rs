@@ -71,8 +71,7 @@ impl Partition {
         let has_sequences = batches.iter().any(|batch| batch.header().producer_id.0 >= 0);
         let source = Source::Client { has_sequences };
         let write = |log: &mut Log, epoch| {
-            let limit = self.decompressed_bytes_max;
-            log.append_within(batches, epoch, now.wall_ms, AppendOptions::default(), limit)
+            log.append_as_leader(batches, epoch, now.wall_ms, AppendOptions::default())
         };
         let append = Append { epoch, min_in_sync, bytes: Some(bytes), source };
         let appended = self.append_locked(state, append, write, now, out);

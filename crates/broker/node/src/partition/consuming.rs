@@ -23,7 +23,7 @@ pub(crate) struct Consumer<'a> {
     pub now: Now,
 }
 
-/// Whether a fetch skips or reads cold data: see [`super::warming`].
+/// Whether a fetch skips or reads cold data: see [`super::cache::warming`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ColdData {
     Skip,

@@ -1,10 +1,10 @@
 //! A partition's follower logic: builds its fetch entries, and applies the leader's responses. See
 //! [`crate::replication::fetchers`].
 
-use super::cutting::lacks_keys_before_cut;
-use super::discarding::RepairState;
+use super::mirror::cutting::lacks_keys_before_cut;
 use super::phase::{LongTask, OpenLog, Phase};
-use super::tiering::roll_behind_leader;
+use super::repair::discarding::RepairState;
+use super::tier::tiering::roll_behind_leader;
 use super::{Partition, PartitionError, State, epoch_end};
 use crate::events::{DiscardReason, NodeEvent};
 use crate::outbox::Outbox;

@@ -5,7 +5,7 @@
 use super::phase::OpenLog;
 use super::{Partition, PartitionError, State};
 use crate::topic_name::is_internal;
-use headwater_log::internal::SpaceUse;
+use headwater_log::SpaceUse;
 use headwater_log::{AppendError, Appended, DiskError, Log};
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_metadata::version;

@@ -1,8 +1,8 @@
 //! A partition's lifecycle: changes of leadership and configuration, retention, deletion, failure and the clean stop.
 
-use super::cutting::due_cut;
 use super::leading::{isr_metadata_of, update_leader};
-use super::mirroring::MirrorLeaderState;
+use super::mirror::cutting::due_cut;
+use super::mirror::mirroring::MirrorLeaderState;
 use super::phase::{LongTask, Phase};
 use super::{MaintenanceAction, Metadata, Partition, PartitionError, State};
 use crate::events::NodeEvent;

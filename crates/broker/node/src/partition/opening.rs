@@ -176,7 +176,8 @@ impl Partition {
     }
 
     pub(super) fn log_config(&self, config: &TopicConfig) -> Arc<LogConfig> {
-        Arc::new(log_config(config, self.producer_id_expiration_ms.load(Ordering::Relaxed)))
+        let expiration_ms = self.producer_id_expiration_ms.load(Ordering::Relaxed);
+        Arc::new(log_config(config, expiration_ms, self.decompressed_bytes_max))
     }
 
     pub(crate) fn identity(&self) -> LogIdentity {

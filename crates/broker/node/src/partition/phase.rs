@@ -9,9 +9,9 @@
 //! `Opening` and is closed again. Only a serving partition has a log, a role and a sync state.
 
 use super::full_disk::FullDisk;
-use super::mirroring::MirrorLeaderState;
+use super::mirror::mirroring::MirrorLeaderState;
 use super::syncing::SyncState;
-use super::tiering::TierState;
+use super::tier::tiering::TierState;
 use super::{CompactionId, LogOffsets, PartitionError};
 use crate::storage::moves::Move;
 use headwater_log::Log;

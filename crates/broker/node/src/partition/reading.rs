@@ -1,7 +1,7 @@
 //! Consumer reads, and direct access to the leader's log.
 
 use super::phase::{OpenLog, Phase};
-use super::tiering::TierState;
+use super::tier::tiering::TierState;
 use super::waiters::Waiters;
 use super::{LogOffsets, Partition, PartitionError, State, check_epoch, leading};
 use headwater_log::{AbortedTransaction, Log, Read, ReadError, ReadLimit};

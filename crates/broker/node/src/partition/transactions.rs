@@ -45,7 +45,6 @@ impl TransactionalBatch {
         log: &mut Log,
         epoch: LeaderEpoch,
         now: Now,
-        decompressed_bytes_max: usize,
     ) -> Result<Appended, AppendError> {
         let header = self.batch.header();
         if let Some(guard) = self.guard {
@@ -59,12 +58,11 @@ impl TransactionalBatch {
                 last_sequence: -1,
             });
         }
-        log.append_within(
+        log.append_as_leader(
             vec![self.batch],
             epoch,
             now.wall_ms,
             AppendOptions { origin: self.origin },
-            decompressed_bytes_max,
         )
     }
 }
@@ -112,7 +110,7 @@ impl Partition {
         let bytes = batch.batch.size_bytes();
         let source = Source::Client { has_sequences: batch.origin == Origin::Client };
         let write =
-            |log: &mut Log, epoch| batch.append_to(log, epoch, now, self.decompressed_bytes_max);
+            |log: &mut Log, epoch| batch.append_to(log, epoch, now);
         let append = Append { epoch, min_in_sync, bytes: Some(bytes), source };
         let appended = self.append_locked(state, append, write, now, out);
         state.counters.count_produce(bytes, &appended);

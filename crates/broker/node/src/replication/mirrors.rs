@@ -1,5 +1,5 @@
 //! The node's support for mirroring topics from other clusters. The shell fetches from the source clusters, and
-//! `partition/mirroring.rs` appends the fetched batches.
+//! `partition/mirror/mirroring.rs` appends the fetched batches.
 
 use crate::events::MirrorAbort;
 use crate::node::Node;

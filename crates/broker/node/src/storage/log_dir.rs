@@ -14,7 +14,7 @@ use crate::partition::Partition;
 use crate::shell::Timer;
 use crate::storage::commit_delay::CommitDelay;
 use crate::storage::sync_timers::{Added, SyncTimers};
-use headwater_log::internal::SpaceUse;
+use headwater_log::SpaceUse;
 use headwater_log::{
     Completion, Disk, DiskError, DiskTask, LogDir, LogDirError, LogIdentity, QueueFull, SyncPlan,
 };

@@ -15,7 +15,7 @@ use crate::outbox::{Outbox, Pool};
 use crate::partition::{FinishOutcome, Partition, PartitionError, SourceRead};
 use crate::storage::log_dir::BrokerLogDir;
 pub(crate) use copy::{Chunk, FutureReplica};
-use headwater_log::internal::SpaceUse;
+use headwater_log::SpaceUse;
 use headwater_log::{AppendError, ChangeError, DiskError, LeadError, LogDirError, OpenError};
 use headwater_protocol::records::BatchError;
 use headwater_types::{EndOffset, Now, Uuid, buggify};

@@ -1,4 +1,4 @@
-//! The interface between the node and the shell's tiered storage. The per-partition logic is in `partition/tiering.rs`.
+//! The interface between the node and the shell's tiered storage. The per-partition logic is in `partition/tier/tiering.rs`.
 
 use crate::node::{Node, View};
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
-use headwater_log::internal::SpaceUse;
+use headwater_log::SpaceUse;
 use headwater_metadata::command::{
     Command, ConfigChange, ConfigOp, IncrementalAlterConfigs, ResourceChanges,
 };

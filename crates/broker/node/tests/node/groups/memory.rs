@@ -1,0 +1,243 @@
+//! Tests the memory budgets of the coordinators, and of automatic topic creation.
+
+use super::*;
+use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
+use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
+use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
+
+const BUDGET_BYTES: usize = 400_000;
+
+fn limited() -> Broker {
+    let mut settings = AT_ONCE.to_vec();
+    settings.push(("group.coordinator.memory.bytes", "400000"));
+    settings.push(("transaction.coordinator.memory.bytes", "400000"));
+    coordinator_with(Options { settings, ..Options::default() })
+}
+
+/// Commits for the principal on a new connection.
+fn commit_as(broker: &mut Broker, principal: &str, group: &str) -> ErrorCode {
+    let connection = broker.connect();
+    broker.worker.connection(connection).expect("connected").context.principal = principal.into();
+    let response = broker.request_on(connection, 8, &committing(group, "t", 1));
+    broker.disconnect(connection);
+    code(response.topics[0].partitions[0].error_code)
+}
+
+/// Creates groups until the broker refuses one, and returns their number.
+fn fill(broker: &mut Broker, principal: &str) -> usize {
+    let is_refused =
+        |number: &usize| match commit_as(broker, principal, &format!("{principal}{number}")) {
+            ErrorCode::None => false,
+            ErrorCode::PolicyViolation => true,
+            other => panic!("{other:?}"),
+        };
+    (0..1_000).find(is_refused).expect("a rejection")
+}
+
+/// The used bytes and the rejections of a budget.
+fn usage(broker: &Broker, name: &str) -> (usize, u64) {
+    let all = broker.node.coordinator_memory(broker.now);
+    let usage = all.iter().find(|usage| usage.name == name).expect("a budget");
+    (usage.used_bytes, usage.rejections)
+}
+
+#[test]
+fn one_principal_leaves_a_reserve_for_the_others() {
+    let mut broker = limited();
+    fill(&mut broker, "User:careless");
+    let (used, rejections) = usage(&broker, "groups");
+    assert!((BUDGET_BYTES * 3 / 4..BUDGET_BYTES * 7 / 8).contains(&used), "{used}");
+    assert_eq!(rejections, 1);
+    broker.advance_time(60_000);
+    assert_eq!(commit_as(&mut broker, "User:careless", "later"), ErrorCode::PolicyViolation);
+    assert!(fill(&mut broker, "User:other") > 0);
+}
+
+#[test]
+fn a_full_budget_stops_only_growth() {
+    let mut broker = limited();
+    let joined = member_of(&mut broker, "g");
+    let counts = ["a", "b", "c", "d", "e", "f"].map(|user| fill(&mut broker, user));
+    assert_eq!(counts[5], 0, "{counts:?}");
+    assert!(usage(&broker, "groups").0 <= BUDGET_BYTES);
+    assert_eq!(code(broker.request(5, &joining("new", "")).error_code), ErrorCode::PolicyViolation);
+
+    assert_eq!(commit_as(&mut broker, "a", "a0"), ErrorCode::None);
+    let again = broker.request(5, &joining("g", &joined.member_id));
+    assert_eq!((code(again.error_code), again.generation_id), (ErrorCode::None, 2));
+    assert_eq!(
+        code(broker.request(3, &syncing("g", &again, Vec::new())).error_code),
+        ErrorCode::None
+    );
+
+    let groups_names = (0..counts[0]).map(|number| format!("a{number}").into()).collect();
+    broker.request(2, &DeleteGroupsRequest { groups_names, ..Default::default() });
+    broker.advance_time(1_000);
+    assert!(fill(&mut broker, "z") > counts[0] / 2);
+}
+
+/// Commits the offset of partition 0 with metadata of this length.
+fn commit_long(broker: &mut Broker, group: &str, bytes: usize) -> ErrorCode {
+    let mut request = committing(group, "t", 1);
+    request.topics[0].partitions[0].committed_metadata = Some("m".repeat(bytes).into());
+    code(broker.request(8, &request).topics[0].partitions[0].error_code)
+}
+
+#[test]
+fn existing_groups_have_a_bounded_overdraft() {
+    let mut broker = limited();
+    let counts = ["a", "b", "c", "d", "e", "f"].map(|user| fill(&mut broker, user));
+    assert_eq!(commit_long(&mut broker, "new", 4_096), ErrorCode::PolicyViolation);
+
+    // A restarted consumer has a new member id.
+    let given = broker.request(5, &joining("a0", ""));
+    assert_eq!(code(given.error_code), ErrorCode::MemberIdRequired);
+    let joined = broker.request(5, &joining("a0", &given.member_id));
+    let assignment = SyncGroupRequestAssignment {
+        member_id: joined.member_id.clone(),
+        assignment: vec![0; 10_000].into(),
+        ..Default::default()
+    };
+    let synced = broker.request(3, &syncing("a0", &joined, vec![assignment]));
+    assert_eq!(code(synced.error_code), ErrorCode::None);
+
+    let grown = (1..counts[0])
+        .take_while(|it| commit_long(&mut broker, &format!("a{it}"), 4_096) == ErrorCode::None);
+    assert!((5..20).contains(&grown.count()));
+    assert!((BUDGET_BYTES..BUDGET_BYTES * 5 / 4).contains(&usage(&broker, "groups").0));
+}
+
+#[test]
+fn a_rejected_principal_causes_one_measurement_in_100_ms() {
+    let mut broker = limited();
+    fill(&mut broker, "a");
+    assert_eq!(commit_as(&mut broker, "b", "b0"), ErrorCode::None);
+    let groups_names = (0..20).map(|number| format!("a{number}").into()).collect();
+    broker.request(2, &DeleteGroupsRequest { groups_names, ..Default::default() });
+    assert_eq!(commit_as(&mut broker, "a", "new"), ErrorCode::PolicyViolation);
+    broker.advance_time(100);
+    assert_eq!(commit_as(&mut broker, "a", "new"), ErrorCode::None);
+}
+
+#[test]
+fn a_known_producer_begins_a_wide_transaction_when_the_budget_is_full() {
+    use headwater_protocol::messages::add_partitions_to_txn::{
+        AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
+    };
+    let mut settings = AT_ONCE.to_vec();
+    settings
+        .extend([("transaction.coordinator.memory.bytes", "100000"), ("num.partitions", "800")]);
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+    let topic = MetadataRequestTopic { name: Some("wide".into()), ..Default::default() };
+    broker.request(9, &MetadataRequest { topics: Some(vec![topic]), ..Default::default() });
+    broker
+        .request(3, &FindCoordinatorRequest { key: "a".into(), key_type: 1, ..Default::default() });
+    let mut init = |number: usize| {
+        let transactional_id = Some(number.to_string().into());
+        let usual = InitProducerIdRequest { transaction_timeout_ms: 60_000, ..Default::default() };
+        broker.request(5, &InitProducerIdRequest { transactional_id, ..usual })
+    };
+    let first = init(0);
+    assert!((1..100).any(|number| code(init(number).error_code) == ErrorCode::PolicyViolation));
+    let partitions = (0..800).collect();
+    let topic = AddPartitionsToTxnTopic { name: "wide".into(), partitions, ..Default::default() };
+    let request = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: "0".into(),
+        v3_and_below_producer_id: first.producer_id,
+        v3_and_below_producer_epoch: first.producer_epoch,
+        v3_and_below_topics: vec![topic],
+        ..Default::default()
+    };
+    let added = broker.request(3, &request).results_by_topic_v3_and_below;
+    assert_eq!(code(added[0].results_by_partition[0].partition_error_code), ErrorCode::None);
+}
+
+#[test]
+fn loaded_groups_count() {
+    let mut broker = limited();
+    let count = fill(&mut broker, "a");
+    broker.kill_and_restart();
+    assert!(fill(&mut broker, "b") < count / 4);
+    assert_eq!(committed(&mut broker, "a0", "t"), Ok(1));
+}
+
+#[test]
+fn transactional_ids_count_by_their_length() {
+    let mut broker = limited();
+    broker
+        .request(3, &FindCoordinatorRequest { key: "a".into(), key_type: 1, ..Default::default() });
+    let mut init = |number: usize| {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(format!("{number}{}", "n".repeat(30_000)).into()),
+            transaction_timeout_ms: 60_000,
+            ..Default::default()
+        };
+        code(broker.request(5, &request).error_code)
+    };
+    let codes: Vec<_> = (0..10).map(&mut init).collect();
+    assert_eq!(codes[8..], [ErrorCode::None, ErrorCode::PolicyViolation]);
+    assert_eq!(init(0), ErrorCode::None, "a known producer restarts");
+    assert_eq!(usage(&broker, "transactions").1, 1);
+    assert_eq!([(); 2].map(|()| broker.node.take_first_transaction_rejection()), [true, false]);
+}
+
+#[test]
+fn without_a_limit_there_is_no_budget() {
+    let broker = coordinator();
+    assert_eq!(broker.node.coordinator_memory(broker.now), []);
+}
+
+#[test]
+fn a_memory_limit_paces_automatic_topic_creation() {
+    let settings = vec![("memory.limit.bytes", "1073741824"), ("num.partitions", "11")];
+    let mut broker = Broker::start_with(Options { settings, ..Options::default() });
+    let request = |broker: &mut Broker, first: usize, count: usize| {
+        let topic = |number: usize| MetadataRequestTopic {
+            name: Some(format!("t{number}").into()),
+            ..Default::default()
+        };
+        let topics = Some((first..first + count).map(topic).collect());
+        broker.request(9, &MetadataRequest { topics, ..Default::default() });
+        broker.image.topic_count()
+    };
+    // The controller rejects these two commands, because each has too many partitions.
+    assert_eq!(request(&mut broker, 0, 1_000), 0);
+    assert_eq!(request(&mut broker, 1_000, 1_000), 0);
+    assert_eq!(request(&mut broker, 2_000, 1), 0);
+    broker.advance_time(1_000);
+    assert_eq!(request(&mut broker, 2_000, 1), 1);
+
+    // Repeated names do not count, and another principal does not wait.
+    (0..3).for_each(|_| assert_eq!(request(&mut broker, 0, 1_000), 1));
+    assert_eq!(request(&mut broker, 2_001, 1), 2);
+    assert_eq!(request(&mut broker, 1_000, 1_000), 2);
+    let other = broker.connect();
+    broker.worker.connection(other).expect("connected").context.principal = "User:other".into();
+    let topic = MetadataRequestTopic { name: Some("own".into()), ..Default::default() };
+    broker.request_on(
+        other,
+        9,
+        &MetadataRequest { topics: Some(vec![topic]), ..Default::default() },
+    );
+    assert_eq!(broker.image.topic_count(), 3);
+}
+
+#[test]
+fn only_a_few_copies_of_the_offsets_wait_for_a_commit() {
+    let mut broker = limited();
+    let mut long = committing("g", "t", 1);
+    long.topics[0].partitions[0].committed_metadata = Some("m".repeat(4_000).into());
+    broker.hold_disk(true);
+    broker.send(8, &long);
+    for _ in 0..2 {
+        let reader = broker.connect();
+        broker.send_on(reader, 8, &fetching("g", "t"));
+        broker.disconnect(reader);
+    }
+    let reader = broker.connect();
+    let postponed = broker.request_on(reader, 8, &fetching("g", "t"));
+    assert_eq!(code(postponed.groups[0].error_code), ErrorCode::CoordinatorLoadInProgress);
+    broker.hold_disk(false);
+    assert!(broker.response::<OffsetCommitRequest>(8).is_some());
+    assert_eq!(committed(&mut broker, "g", "t"), Ok(1));
+}
