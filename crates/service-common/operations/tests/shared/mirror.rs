@@ -48,8 +48,7 @@ pub(super) async fn pause_at(target: &AdminClient, topic: &str, end: i64) {
 }
 
 pub(crate) async fn force_stop(target: &AdminClient) {
-    let mut options = StopOptions::default();
-    options.is_forced = true;
+    let options = StopOptions { is_forced: true, ..Default::default() };
     let plan = mirror::plan_stop(target, "old", options).await.unwrap();
     plan.execute(target, |_| {}).await.unwrap();
 }

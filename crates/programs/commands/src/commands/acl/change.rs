@@ -79,8 +79,8 @@ impl Add {
 impl Remove {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
         let (filters, absences): (_, Vec<_>) = if self.all {
-            let mut filter = AclFilter::default();
-            filter.principal = Some(self.named.principal.clone());
+            let filter =
+                AclFilter { principal: Some(self.named.principal.clone()), ..Default::default() };
             (vec![filter], vec![format!("no ACL names {}", self.named.principal)])
         } else {
             self.named

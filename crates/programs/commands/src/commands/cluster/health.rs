@@ -5,7 +5,7 @@ use crate::options::Global;
 use crate::output::{alarming, print, printable};
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::http::ServiceUrl;
+use headwater_client::internal::http::ServiceUrl;
 use headwater_operations::cluster::health::{self, Finding, Options, Report, Severity};
 use headwater_types::BrokerId;
 use std::io::{self, Write};
@@ -36,11 +36,12 @@ pub struct Health {
 
 impl Health {
     pub async fn run(self, admin: &AdminClient, global: &Global) -> Result<(), Failures> {
-        let mut options = Options::default();
-        options.before_stop = self.before_stop.map(BrokerId);
-        options.wait = if self.wait { global.timeout } else { Duration::ZERO };
-        options.service_urls = self.service;
-        options.brokers_only = self.brokers_only;
+        let options = Options {
+            before_stop: self.before_stop.map(BrokerId),
+            wait: if self.wait { global.timeout } else { Duration::ZERO },
+            service_urls: self.service,
+            brokers_only: self.brokers_only,
+        };
         let report = health::check(admin, &options).await?;
         let printed = print(global.output, &report, table);
         if report.ok { printed } else { Err(Failures::Told(FAILED)) }

@@ -78,8 +78,7 @@ impl Replay {
     }
 
     async fn ask(&self, worker: &Worker<'_>) -> Result<ReplayReport, Failure> {
-        let mut options = ReplayOptions::default();
-        options.trust_dead_letters = self.trust_dead_letters;
+        let options = ReplayOptions { trust_dead_letters: self.trust_dead_letters };
         let request = Request { topic: &self.topic, action: "replay", label: "replaying" };
         request.send(worker, options).await?.map_err(|error| {
             Failure::failed(error)

@@ -34,9 +34,7 @@ pub struct Repair {
 
 impl Repair {
     pub fn run(self, format: Format) -> Result<(), Failures> {
-        let mut options = Options::default();
-        options.force = self.force;
-        options.start_offset = self.start_offset;
+        let options = Options { force: self.force, start_offset: self.start_offset };
         let plan = repair::plan(&self.paths, &options)?;
         let report = match self.execute {
             true => plan.execute(&mut Watcher::new("checking")),

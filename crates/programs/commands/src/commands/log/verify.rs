@@ -46,8 +46,7 @@ pub struct Verify {
 impl Verify {
     pub fn run(self, format: Format) -> Result<(), Failures> {
         let format = if self.json { Format::Json } else { format };
-        let mut options = Options::default();
-        options.deep = self.deep;
+        let options = Options { deep: self.deep };
         let report = match self.no_progress {
             true => verify::run(&self.paths, &options, &mut ())?,
             false => verify::run(&self.paths, &options, &mut Watcher::new("checking"))?,

@@ -28,8 +28,7 @@ pub struct Recover {
 
 impl Recover {
     pub fn run(self, format: Format) -> Result<(), Failures> {
-        let mut options = Options::default();
-        options.metadata_dir = self.metadata_dir;
+        let options = Options { metadata_dir: self.metadata_dir };
         let plan = quorum::plan(&self.folder, &options)?;
         let (mut report, node) = (plan.report().clone(), plan.report().node);
         // The execution checks by itself.

@@ -32,10 +32,11 @@ pub struct Describe {
 
 impl Describe {
     pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
-        let mut options = Options::default();
-        options.under_replicated = self.under_replicated;
-        options.unavailable = self.unavailable;
-        options.offsets = self.offsets;
+        let options = Options {
+            under_replicated: self.under_replicated,
+            unavailable: self.unavailable,
+            offsets: self.offsets,
+        };
         let report = topics::describe(admin, &self.topics, &options).await?;
         conclude(format, failures_of(&report.errors), &report, |report, out| {
             report.topics.iter().try_for_each(|topic| table(topic, self.offsets, out))

@@ -63,9 +63,7 @@ impl Abort {
                 if self.execute { plan.execute(admin).await? } else { plan.report().clone() };
             return print(format, &report, table_of_id);
         }
-        let mut options = Options::default();
-        options.producer = self.producer_id.map(ProducerId);
-        options.force = self.force;
+        let options = Options { producer: self.producer_id.map(ProducerId), force: self.force };
         let plan = hanging::plan(admin, &self.selection.into(), &options).await?;
         let report = if self.execute { plan.execute(admin).await? } else { plan.report().clone() };
         conclude(format, failures_of(&report.errors), &report, |report, out| {
