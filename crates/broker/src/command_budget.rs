@@ -1,7 +1,6 @@
 //! Limits the memory of the clients' commands that wait for the controller. A command outlives its connection.
 
-use headwater_metadata::command::CommandError;
-use headwater_metadata::internal::OpenCommand;
+use headwater_metadata::command::{Command, CommandError};
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -38,7 +37,7 @@ impl CommandBudget {
     }
 
     /// A command that is larger than its half takes all of it.
-    pub fn reserve(&self, command: &OpenCommand) -> Result<OwnedSemaphorePermit, CommandError> {
+    pub fn reserve(&self, command: &Command) -> Result<OwnedSemaphorePermit, CommandError> {
         let units = command.encode().len() / UNIT_BYTES;
         let half = if units <= ORDINARY_UNITS_MAX { &self.ordinary } else { &self.large };
         let units = units.min(self.units as usize) as u32;
@@ -55,7 +54,7 @@ mod tests {
     use super::*;
     use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 
-    fn command(bytes: usize) -> OpenCommand {
+    fn command(bytes: usize) -> Command {
         let topic = NewTopic {
             name: "n".repeat(bytes),
             partitions: 1,
@@ -63,7 +62,7 @@ mod tests {
             assignments: Vec::new(),
             configs: Vec::new(),
         };
-        Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: true }).into()
+        Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: true })
     }
 
     #[test]

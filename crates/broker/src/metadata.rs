@@ -4,12 +4,10 @@
 //! started. Otherwise the broker waits for an active controller, and registers with it.
 
 use crate::acceptor::BoundListener;
-use crate::changes;
-use crate::first_users;
-use crate::min_isr;
 use crate::shared::Shared;
 use crate::start::{PreparedBroker, StartError, endpoints};
 use crate::trust::guards;
+use crate::{changes, first_users, min_isr};
 use headwater_controller::core::SnapshotEvery;
 use headwater_controller::first_start::Profile;
 use headwater_controller::{
@@ -17,13 +15,11 @@ use headwater_controller::{
     VoterStatus,
 };
 use headwater_log::{Disk, LogDirError, inspect_log_dir};
-use headwater_metadata::command::{Command, CommandError, CommandReply};
+use headwater_metadata::command::{Command, CommandError, CommandOutcome, CommandReply};
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
 use headwater_metadata::image::{Endpoint, Image, Vote};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
 use headwater_node::quorum::{QuorumReplica, QuorumSource, QuorumStatus};
-use headwater_node::start;
-use headwater_node::{Node, Outbox};
+use headwater_node::{Node, Outbox, start};
 use headwater_types::{BrokerId, DirectoryId, ErrorCode};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -268,7 +264,7 @@ pub(crate) async fn join(prepared: &PreparedBroker) -> Result<(), StartError> {
     // Get the quorum's high watermark, and wait until the local metadata has reached it. The log directories must not
     // be checked against stale metadata.
     let committed = match submit_with_retries(shared, controller, Command::DescribeQuorum).await? {
-        OpenReply::Plain(CommandReply::Quorum(quorum)) => quorum.high_watermark,
+        CommandReply::Quorum(quorum) => quorum.high_watermark,
         other => return Err(StartError::CannotJoin(format!("the controller answers {other:?}"))),
     };
     let is_current =
@@ -371,9 +367,9 @@ fn is_registered(shared: &Shared) -> bool {
 pub(crate) async fn submit_with_retries(
     shared: &Shared,
     controller: &ControllerHandle,
-    command: impl Into<OpenCommand>,
-) -> Result<OpenReply, StartError> {
-    let (command, began): (OpenCommand, _) = (command.into(), Instant::now());
+    command: Command,
+) -> Result<CommandReply, StartError> {
+    let began = Instant::now();
     loop {
         match submit(controller, command.clone()).await {
             Ok(reply) => {
@@ -405,12 +401,9 @@ fn is_retriable(code: ErrorCode) -> bool {
 }
 
 /// Submits a command to the active controller.
-pub(crate) async fn submit(
-    controller: &ControllerHandle,
-    command: impl Into<OpenCommand>,
-) -> OpenOutcome {
+pub(crate) async fn submit(controller: &ControllerHandle, command: Command) -> CommandOutcome {
     let (sender, receiver) = oneshot::channel();
-    controller.submit_open_to_leader(
+    controller.submit_to_leader(
         command.into(),
         Box::new(move |outcome| {
             let _ = sender.send(outcome);

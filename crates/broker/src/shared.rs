@@ -23,8 +23,7 @@ use crate::trust::PeerSecurity;
 use crate::warning_limiter::WarningLimiter;
 use crate::worker::{Wakes, WorkerState, resume_inline};
 use headwater_controller::ControllerHandle;
-use headwater_metadata::command::{Command, CommandReply};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
+use headwater_metadata::command::{Command, CommandOutcome, CommandReply};
 use headwater_node::internal::{OutboundRequest, Shell, Wake};
 use headwater_node::{Node, Outbox, Pool, Requester, Task, Ticket, Timer};
 use headwater_types::ErrorCode;
@@ -170,8 +169,8 @@ impl Shared {
     }
 
     /// Logs which topics could not be created automatically, and why.
-    fn report_failed_auto_creation(&self, topics: &[String], outcome: OpenOutcome) {
-        let Ok(OpenReply::Plain(CommandReply::TopicsCreated(results))) = outcome else { return };
+    fn report_failed_auto_creation(&self, topics: &[String], outcome: CommandOutcome) {
+        let Ok(CommandReply::TopicsCreated(results)) = outcome else { return };
         for (topic, result) in topics.iter().zip(results) {
             // TOPIC_ALREADY_EXISTS is no failure, because several clients may request the same topic at once.
             let Err(error) = result else { continue };
@@ -214,12 +213,12 @@ impl Shell for Delivery<'_> {
         self.wakes.push((ticket, wake));
     }
 
-    fn submit(&mut self, command: OpenCommand, asker: Option<Requester>) {
+    fn submit(&mut self, command: Command, asker: Option<Requester>) {
         let shared = Arc::clone(self.shared);
         // Keep the topic names of an automatic creation, so that failures can be logged. No client request waits for
         // the result, so they would otherwise go unnoticed.
         let asked_about = match &command {
-            OpenCommand::Plain(Command::CreateTopics(create)) if asker.is_none() => {
+            Command::CreateTopics(create) if asker.is_none() => {
                 create.topics.iter().map(|topic| topic.name.clone()).collect()
             }
             _ => Vec::new(),
@@ -245,7 +244,7 @@ impl Shell for Delivery<'_> {
         if reload::applies_to(self.shared, &command) {
             reload::submit(self.shared, command, reply);
         } else if let Some(controller) = self.shared.controller.get() {
-            controller.submit_open_to_leader(command, Box::new(reply));
+            controller.submit_to_leader(command, Box::new(reply));
         }
     }
 

@@ -4,7 +4,7 @@ use crate::clock::Clock;
 use crate::options::BrokerOptions;
 use crate::shared::Shared;
 use headwater_client::{Address, AdminClient, ClientConfig};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_metadata::command::{Command, CommandOutcome};
 use headwater_node::{Node, Now, Outbox};
 use headwater_tiering::{Host, Runtime};
 use std::io;
@@ -35,15 +35,15 @@ impl Host for Shared {
         Shared::deliver(&self, out);
     }
 
-    fn submit(self: Arc<Self>, command: OpenCommand, reply: Box<dyn FnOnce(OpenOutcome) + Send>) {
+    fn submit(self: Arc<Self>, command: Command, reply: Box<dyn FnOnce(CommandOutcome) + Send>) {
         let Some(controller) = self.controller.get() else { return };
         let weak = Arc::downgrade(&self);
-        let reply = move |outcome: OpenOutcome| {
+        let reply = move |outcome: CommandOutcome| {
             if let Some(shared) = weak.upgrade() {
                 shared.applier.then(move || reply(outcome));
             }
         };
-        controller.submit_open_to_leader(command, Box::new(reply));
+        controller.submit_to_leader(command, Box::new(reply));
     }
 
     fn should_log(&self, kind: &str) -> bool {

@@ -17,9 +17,6 @@
 //! Start reading at [`driver::Driver`]. A quorum of one runs the same code as a larger one, but elects itself at
 //! once. `sessions.rs` tracks the brokers' heartbeats.
 //!
-//! A command travels as an `OpenCommand` from `ControllerHandle` to the core. The module `compat` converts the
-//! `Command` type of the released API to it.
-//!
 //! The crate does not know partitions' data or clients' requests. One Raft entry is one batch of one record.
 //! `docs/contributing/metadata-log.md` describes the files and their rules.
 //!
@@ -34,7 +31,6 @@
 
 #![warn(missing_docs)]
 
-mod compat;
 pub mod core;
 #[cfg(feature = "net")]
 mod drill;
@@ -60,8 +56,8 @@ pub use self::driver::{
 pub use self::sessions::{Heartbeat, SessionState};
 #[cfg(feature = "net")]
 pub use self::shell::{
-    Answer, ControllerHandle, MemberError, OnCommitted, QuorumNetwork, QuorumOptions, RaftTimings,
-    SessionAnswer, StartError,
+    CommandCallback, ControllerHandle, MemberError, OnCommitted, QuorumNetwork, QuorumOptions,
+    RaftTimings, SessionAnswer, StartError,
 };
 /// The crate that provides the disk and log types in which the metadata is stored.
 pub use headwater_log as log;
@@ -83,8 +79,6 @@ pub mod internal {
     #[cfg(feature = "net")]
     pub use crate::drill::{OriginalMetadata, write_drill_metadata};
     pub use crate::driver::{Incarnation, PeerSettings};
-    #[cfg(feature = "net")]
-    pub use crate::shell::handle::CommandCallback;
 }
 
 mod generated {

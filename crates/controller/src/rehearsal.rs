@@ -73,7 +73,7 @@ impl DriverEnvironment for NoopEnvironment {
 
     fn committed(&mut self, _: &Committed) {}
 
-    fn answer(&mut self, (): (), _: Result<CommandReply, CommandError>) {}
+    fn respond(&mut self, (): (), _: Result<CommandReply, CommandError>) {}
 
     fn stalled(&mut self, _: Option<&str>) {}
 

@@ -1,7 +1,7 @@
 //! The interface between the mirror tasks and the program that runs them: the broker or the simulation.
 
 use headwater_client::{AdminClient, Security};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_metadata::command::{Command, CommandOutcome};
 use headwater_node::{Now, Outbox};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ pub trait Host: Send + Sync {
 
     /// Sends a command to the active controller, and calls `reply` once this node's view has the result. If the
     /// controller cannot be reached, the host may drop `reply`.
-    fn submit(&self, command: OpenCommand, reply: Box<dyn FnOnce(OpenOutcome) + Send>);
+    fn submit(&self, command: Command, reply: Box<dyn FnOnce(CommandOutcome) + Send>);
 
     /// Resolves the secrets in a mirror's client settings, and builds a client for its source cluster.
     ///

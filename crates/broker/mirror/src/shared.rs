@@ -1,9 +1,8 @@
 //! The state that all mirror tasks of a broker share, and their way to the controller.
 
 use crate::host::{Host, Status};
-use headwater_metadata::command::CommandError;
-use headwater_metadata::extension::{Extension, MirrorChange, Reply};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_metadata::command::{Command, CommandError, CommandOutcome, CommandReply};
+use headwater_metadata::extension::MirrorChange;
 use headwater_node::Node;
 use headwater_node::internal::MirrorProgress;
 use headwater_types::ErrorCode;
@@ -33,7 +32,7 @@ impl Shared {
 
 /// Submits a command to the active controller, and returns once this node's view has the result. All nodes can read the
 /// command, because a mirror exists only at a feature level that supports every command its tasks send.
-pub(crate) async fn submit(shared: &Arc<Shared>, command: OpenCommand) -> OpenOutcome {
+pub(crate) async fn submit(shared: &Arc<Shared>, command: Command) -> CommandOutcome {
     let silence = || CommandError::new(ErrorCode::RequestTimedOut, "The controller is silent.");
     let (sender, receiver) = oneshot::channel();
     shared.host.submit(command, Box::new(move |outcome| drop(sender.send(outcome))));
@@ -49,8 +48,8 @@ pub(crate) async fn change(
     mirror: &str,
     change: MirrorChange,
 ) -> Result<Vec<Result<(), CommandError>>, CommandError> {
-    let command = OpenCommand::Extension(Extension::Mirror { name: mirror.to_owned(), change });
-    Reply::items(submit(shared, command).await?).ok_or_else(|| {
+    let command = Command::Mirror { name: mirror.to_owned(), change };
+    submit(shared, command).await?.into_items().ok_or_else(|| {
         CommandError::new(ErrorCode::UnknownServerError, "The controller's reply has no items.")
     })
 }

@@ -11,14 +11,10 @@ use crate::reply::Reply;
 use crate::security::login::Login;
 use bytes::BytesMut;
 use headwater_log::FileSlice;
-use headwater_metadata::command::Command;
-use headwater_metadata::command::CommandError;
+use headwater_metadata::command::{Command, CommandError};
 use headwater_metadata::decide::check_nodes_support;
-use headwater_metadata::extension::Extension;
-use headwater_metadata::internal::OpenCommand;
 use headwater_protocol::header::encode_response;
-use headwater_protocol::wire::{DecodeError, Reader, Writer};
-use headwater_protocol::wire::{RecordsPart, Str};
+use headwater_protocol::wire::{DecodeError, Reader, RecordsPart, Str, Writer};
 use headwater_protocol::{ApiKey, Request};
 use headwater_types::{ErrorCode, Now, PartitionIndex, Ticket};
 use std::marker::PhantomData;
@@ -150,27 +146,16 @@ impl<'a> Call<'a> {
 
     /// Sends a command to the controller. This request is resumed with the reply.
     pub fn command(&mut self, command: Command) {
-        let command = OpenCommand::from(command);
-        debug_assert!(
-            matches!(command, OpenCommand::Plain(_)),
-            "`Call::extension` checks the level"
-        );
-        let reply_to = self.ticket();
-        self.out.submit(command, reply_to);
-    }
-
-    /// Like `command`, for a controller command that was added later as an `Extension` instead of a [`Command`]
-    /// variant.
-    pub fn extension(&mut self, extension: Extension) {
         let reply_to = self.ticket();
         // Check on this broker that all nodes support the command, because an older controller could neither decode it
         // nor return a helpful error.
         if let Some(ticket) = reply_to
-            && let Err(error) = check_nodes_support(&self.view.image, extension.level())
+            && let Some(level) = command.level()
+            && let Err(error) = check_nodes_support(&self.view.image, level)
         {
             return self.out.resume(ticket, Wake::Command(Box::new(Err(error))));
         }
-        self.out.submit(extension, reply_to);
+        self.out.submit(command, reply_to);
     }
 
     /// Sends a command to the controller without waiting for the reply.

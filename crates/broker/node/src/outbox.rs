@@ -7,8 +7,7 @@
 use crate::peers::OutboundRequest;
 use crate::replication::mirror_state::MirrorProbeResult;
 use crate::shell::Timer;
-use headwater_metadata::command::{AlterPartition, CommandError};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_metadata::command::{AlterPartition, Command, CommandError, CommandOutcome};
 use headwater_protocol::messages::tier::TierResponse;
 use headwater_share::StateResult;
 use headwater_types::Ticket;
@@ -22,7 +21,7 @@ pub enum Wake {
     /// The parked request's deadline has passed.
     Deadline,
     /// The controller has responded to the parked request's command.
-    Command(Box<OpenOutcome>),
+    Command(Box<CommandOutcome>),
     /// The job that the request handed to the I/O threads is done.
     Job(JobOutcome),
     /// The group coordinator of an offsets topic partition has responded.
@@ -61,7 +60,7 @@ pub enum Pool {
 /// One thing for the shell to do. Each variant has a method of [`Outbox`] that queues it.
 pub(crate) enum Effect {
     Wake(Ticket, Wake),
-    Command { command: Box<OpenCommand>, reply_to: Option<Ticket> },
+    Command { command: Box<Command>, reply_to: Option<Ticket> },
     AlterPartition(AlterPartition),
     Job { job: Job, reply_to: Option<Ticket> },
     Task { pool: Pool, task: Task },
@@ -101,8 +100,8 @@ impl Outbox {
     }
 
     /// Sends a command to the controller, and resumes `reply_to` with the reply.
-    pub(crate) fn submit(&mut self, command: impl Into<OpenCommand>, reply_to: Option<Ticket>) {
-        self.effects.push(Effect::Command { command: Box::new(command.into()), reply_to });
+    pub(crate) fn submit(&mut self, command: Command, reply_to: Option<Ticket>) {
+        self.effects.push(Effect::Command { command: Box::new(command), reply_to });
     }
 
     /// Proposes ISR changes to the controller. The reply goes to the leader replicas that proposed them.

@@ -6,8 +6,7 @@
 use crate::node::Node;
 use crate::outbox::{Effect, JobOutcome, Outbox, Pool, Task, Wake};
 use crate::peers::{OutboundRequest, PeerConnection, RequestId};
-use headwater_metadata::command::{AlterPartition, Command};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_metadata::command::{AlterPartition, Command, CommandOutcome};
 use headwater_types::{BrokerId, Now, Ticket};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -18,7 +17,7 @@ pub trait Shell {
 
     /// Sends a command to the active controller. Once the node's metadata includes the decision, the shell passes the
     /// reply to [`Node::handle_command_reply`].
-    fn submit(&mut self, command: OpenCommand, requester: Option<Requester>);
+    fn submit(&mut self, command: Command, requester: Option<Requester>);
 
     /// Runs a task on an I/O thread and delivers its outbox, even after a panic. `pool` is `None` for a short job.
     fn run(&mut self, pool: Option<Pool>, task: Task);
@@ -162,7 +161,7 @@ impl Node {
     pub fn handle_command_reply(
         &self,
         requester: Requester,
-        outcome: OpenOutcome,
+        outcome: CommandOutcome,
         out: &mut Outbox,
     ) {
         match requester {

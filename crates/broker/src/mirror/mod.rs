@@ -7,7 +7,7 @@ pub(crate) use metrics::render as render_metrics;
 
 use crate::shared::Shared;
 use headwater_client::{AdminClient, Security};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_metadata::command::{Command, CommandOutcome};
 use headwater_mirror::{Host, Status, client, supervise};
 use headwater_node::{Now, Outbox};
 use parking_lot::Mutex;
@@ -110,11 +110,11 @@ impl Host for BrokerHost {
         self.0.deliver(out);
     }
 
-    fn submit(&self, command: OpenCommand, reply: Box<dyn FnOnce(OpenOutcome) + Send>) {
+    fn submit(&self, command: Command, reply: Box<dyn FnOnce(CommandOutcome) + Send>) {
         let Some(controller) = self.0.controller.get() else { return };
         let shared = Arc::clone(&self.0);
         let reply = move |outcome| shared.applier.then(move || reply(outcome));
-        controller.submit_open_to_leader(command, Box::new(reply));
+        controller.submit_to_leader(command, Box::new(reply));
     }
 
     fn source_client(&self, given: BTreeMap<String, String>) -> Result<AdminClient, String> {

@@ -4,10 +4,9 @@
 use super::certificates::Stores;
 use crate::shared::Shared;
 use crate::timer_thread::StopSignal;
-use headwater_metadata::command::{Command, CommandError, ConfigChange, ConfigOp};
+use headwater_metadata::command::{Command, CommandError, CommandOutcome, ConfigChange, ConfigOp};
 use headwater_metadata::config::{Layers, Overrides};
 use headwater_metadata::image::ConfigResource;
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +33,7 @@ pub(crate) fn refresh(shared: &Shared) {
 
 /// Whether a command alters this broker's own configs while it has TLS listeners. Such a command must go through
 /// [`submit`], which validates the TLS stores.
-pub(crate) fn applies_to(shared: &Shared, command: &OpenCommand) -> bool {
+pub(crate) fn applies_to(shared: &Shared, command: &Command) -> bool {
     !shared.certificates.listeners.is_empty() && own_changes(shared, command).is_some()
 }
 
@@ -42,8 +41,8 @@ pub(crate) fn applies_to(shared: &Shared, command: &OpenCommand) -> bool {
 /// broker reloads the stores before it replies.
 pub(crate) fn submit(
     shared: &Arc<Shared>,
-    command: OpenCommand,
-    reply: impl FnOnce(OpenOutcome) + Send + 'static,
+    command: Command,
+    reply: impl FnOnce(CommandOutcome) + Send + 'static,
 ) {
     run_blocking(shared, move |shared| {
         if let Err(reason) = check(&shared, &command) {
@@ -58,7 +57,7 @@ pub(crate) fn submit(
             };
             Arc::clone(&shared).applier.then(move || run_blocking(&shared, finish));
         };
-        controller.submit_open_to_leader(command, Box::new(decided));
+        controller.submit_to_leader(command, Box::new(decided));
     });
 }
 
@@ -67,10 +66,10 @@ fn run_blocking(shared: &Arc<Shared>, work: impl FnOnce(Arc<Shared>) + Send + 's
     shared.jobs.run_task(Box::new(move |_| work(for_work)), |_| ());
 }
 
-fn check(shared: &Shared, command: &OpenCommand) -> Result<(), String> {
+fn check(shared: &Shared, command: &Command) -> Result<(), String> {
     let changes = own_changes(shared, command).unwrap_or_default();
     let mut proposed = match command {
-        OpenCommand::Plain(Command::AlterConfigs(_)) => Overrides::new(),
+        Command::AlterConfigs(_) => Overrides::new(),
         _ => own_overrides(shared),
     };
     for ConfigChange { name, op, value } in changes {
@@ -94,8 +93,7 @@ fn check(shared: &Shared, command: &OpenCommand) -> Result<(), String> {
     })
 }
 
-fn own_changes<'a>(shared: &Shared, command: &'a OpenCommand) -> Option<&'a [ConfigChange]> {
-    let OpenCommand::Plain(command) = command else { return None };
+fn own_changes<'a>(shared: &Shared, command: &'a Command) -> Option<&'a [ConfigChange]> {
     let resources = match command {
         Command::AlterConfigs(command) => &command.resources,
         Command::IncrementalAlterConfigs(command) => &command.resources,

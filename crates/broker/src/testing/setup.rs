@@ -9,7 +9,6 @@ use headwater_metadata::command::{
     ResourceChanges,
 };
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
-use headwater_metadata::internal::{OpenCommand, OpenReply};
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -55,18 +54,18 @@ impl TestBroker {
         let (sender, receiver) = oneshot::channel();
         let own = Arc::clone(&shared);
         let reply = move |outcome| own.applier.then(move || drop(sender.send(outcome)));
-        controller.submit_open_to_leader(OpenCommand::Plain(command), Box::new(reply));
+        controller.submit_to_leader(command, Box::new(reply));
         match wait_within(self.timeout, "the controller", receiver)??? {
-            OpenReply::Plain(CommandReply::TopicsCreated(results)) => {
+            CommandReply::TopicsCreated(results) => {
                 Ok(results.into_iter().try_for_each(|result| result.map(drop))?)
             }
-            OpenReply::Plain(CommandReply::ConfigsAltered(results)) => {
+            CommandReply::ConfigsAltered(results) => {
                 Ok(results.into_iter().try_for_each(|(_, result)| result)?)
             }
-            OpenReply::Plain(CommandReply::PartitionsReassigned(results)) => {
+            CommandReply::PartitionsReassigned(results) => {
                 Ok(results.into_iter().try_for_each(|result| result)?)
             }
-            OpenReply::Plain(CommandReply::LeadersElected(results)) => {
+            CommandReply::LeadersElected(results) => {
                 let mut errors = results.into_iter().filter_map(|(_, result)| result.err());
                 Ok(errors.find(|it| it.code != ErrorCode::ElectionNotNeeded).map_or(Ok(()), Err)?)
             }

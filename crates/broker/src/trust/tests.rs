@@ -11,7 +11,6 @@ use headwater_controller::recovery::Recovery;
 use headwater_controller::shell::OtherControllers;
 use headwater_log::{DiskOptions, RealDisk};
 use headwater_metadata::command::Command;
-use headwater_metadata::extension::Extension;
 use headwater_producer::{Producer, Record};
 use headwater_security::acl::{
     Acl, CLUSTER, Fields, Operation, PatternType, Permission, ResourceType,
@@ -116,7 +115,7 @@ async fn nodes_with_certificates_replicate_and_the_controllers_reject_all_others
         operation: Operation::ClusterAction.code(),
         permission: Permission::Allow.code(),
     });
-    let (shared, grant) = (cluster.broker(1).shared(), Extension::CreateAcls(vec![right.unwrap()]));
+    let (shared, grant) = (cluster.broker(1).shared(), Command::CreateAcls(vec![right.unwrap()]));
     submit_with_retries(&shared, shared.controller.get().unwrap(), grant).await.unwrap();
     assert_eq!(rejection(cluster.broker(3), &tool), None);
 }

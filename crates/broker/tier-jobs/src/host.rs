@@ -1,6 +1,6 @@
 //! The interface between tiered storage and the program that runs it: the broker or the simulation.
 
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_metadata::command::{Command, CommandOutcome};
 use headwater_node::{Node, Now, Outbox};
 use std::io;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub trait Host: Send + Sync {
 
     /// Sends a command to the active controller, and calls `reply` once this node's view has the result. If the
     /// controller cannot be reached, the host may drop `reply`.
-    fn submit(self: Arc<Self>, command: OpenCommand, reply: Box<dyn FnOnce(OpenOutcome) + Send>);
+    fn submit(self: Arc<Self>, command: Command, reply: Box<dyn FnOnce(CommandOutcome) + Send>);
 
     /// Whether a repeated warning of this kind should be logged now.
     fn should_log(&self, kind: &str) -> bool;

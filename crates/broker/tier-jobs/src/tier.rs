@@ -6,12 +6,11 @@ use crate::store::Bucket;
 use crate::watch::Watch;
 use crate::{admin, deletions, growth, heartbeats, metrics, reader, replica_starts, uploads};
 use bytes::Bytes;
-use headwater_metadata::command::{Command, CommandError};
+use headwater_metadata::command::{Command, CommandError, CommandOutcome, CommandReply};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::decide::check_nodes_support;
-use headwater_metadata::extension::{Extension, Reply, TierChange};
+use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::{Image, Position};
-use headwater_metadata::internal::OpenOutcome;
 use headwater_node::internal::{Ownership, RemoteLookup, RemoteRead, RemoteTier, Throttle, Wake};
 use headwater_node::{Node, Outbox, Ticket};
 use headwater_protocol::extension::tier::action;
@@ -374,9 +373,9 @@ pub(crate) fn backoff_ms(settings: &BrokerConfig, failures: u32) -> u64 {
 }
 
 /// Submits a change to the controller. The outcome arrives once this node's metadata reflects the change.
-fn submit(shared: &Arc<Shared>, change: TierChange) -> Receiver<OpenOutcome> {
+fn submit(shared: &Arc<Shared>, change: TierChange) -> Receiver<CommandOutcome> {
     let (sender, receiver) = channel();
-    let extension = Extension::Tier(change);
+    let extension = Command::Tier(change);
     if let Err(error) = check_nodes_support(&shared.node.view().image, extension.level()) {
         drop(sender.send(Err(error)));
     } else {
@@ -386,7 +385,7 @@ fn submit(shared: &Arc<Shared>, change: TierChange) -> Receiver<OpenOutcome> {
     receiver
 }
 
-fn wait_for_reply(runtime: &dyn Runtime, receiver: &Receiver<OpenOutcome>) -> OpenOutcome {
+fn wait_for_reply(runtime: &dyn Runtime, receiver: &Receiver<CommandOutcome>) -> CommandOutcome {
     let silence = || CommandError::new(ErrorCode::RequestTimedOut, "The controller is silent.");
     let mut received = Err(RecvTimeoutError::Timeout);
     runtime.wait(SUBMIT_TIMEOUT, &mut |timeout| {
@@ -398,10 +397,10 @@ fn wait_for_reply(runtime: &dyn Runtime, receiver: &Receiver<OpenOutcome>) -> Op
 
 fn wait_for_controller(
     runtime: &dyn Runtime,
-    receiver: &Receiver<OpenOutcome>,
+    receiver: &Receiver<CommandOutcome>,
 ) -> Result<(), CommandError> {
     let reply = wait_for_reply(runtime, receiver)?;
-    Reply::items(reply).and_then(|items| items.into_iter().next()).unwrap_or_else(|| {
+    reply.into_items().and_then(|items| items.into_iter().next()).unwrap_or_else(|| {
         Err(CommandError::new(
             ErrorCode::UnknownServerError,
             "The controller's reply has no items.",

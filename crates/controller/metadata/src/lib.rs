@@ -26,14 +26,10 @@
 //!
 //! # Internals
 //!
-//! The broker and the controller pass commands as `OpenCommand`, and `decide/dispatch.rs` decides them. The `compat`
-//! module converts between these and the types of the released public API.
-//!
 //! Successive images share their structure. `config/table/mod.rs` is the one table of all broker and topic
 //! settings, and `docs/reference/configuration.md` is generated from it.
 
 pub mod command;
-mod compat;
 pub mod config;
 pub mod decide;
 mod drill;
@@ -48,12 +44,10 @@ pub mod version;
 #[doc(hidden)]
 pub mod internal {
     //! Items for Headwater's own crates. Any release may change them.
-    pub use crate::command::open::{OpenCommand, OpenOutcome, OpenReply, UnreadableExtension};
     pub use crate::config::topic_rules::{
         DELETION_PROTECTION, TOPIC_RULES, TopicFacts, TopicRule, TopicRules, Violation,
     };
     pub use crate::decide::capacity::{capacity_features, replica_limit};
-    pub use crate::decide::dispatch::{OpenDecision, decide_open};
     pub use crate::drill::rewrite_for_drill;
     pub use headwater_settings::{Budget, Memory, Servers};
 }

@@ -10,7 +10,6 @@ use headwater_metadata::command::{
     Command, CommandError, FeatureUpdate, UpdateFeatures, UpgradeType,
 };
 use headwater_metadata::image::{MemberImage, Vote};
-use headwater_metadata::internal::OpenCommand;
 use headwater_metadata::record::Kind;
 use headwater_metadata::version;
 use headwater_types::BrokerId;
@@ -167,7 +166,7 @@ impl<T> Core<T> {
         let command =
             Command::UpdateFeatures(UpdateFeatures { updates: vec![update], validate_only: false });
         let mut env = Environment { now_ms: 0, ids: &mut || [0; 16] };
-        let (_, outcome) = self.decide_and_propose(OpenCommand::Plain(command), &mut env)?;
+        let (_, outcome) = self.decide_and_propose(&command, &mut env)?;
         outcome.map(drop)
     }
 }

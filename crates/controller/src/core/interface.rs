@@ -2,10 +2,9 @@
 
 use super::{HardState, LogEntry, SnapshotMark};
 use crate::generated::controller as wire;
-use headwater_metadata::command::InitializeCluster;
+use headwater_metadata::command::{CommandOutcome, InitializeCluster};
 use headwater_metadata::decide::Policy;
 use headwater_metadata::image::{ApplyError, Delta, Image};
-use headwater_metadata::internal::OpenOutcome;
 use std::sync::Arc;
 
 /// The number of new log entries after which the controller writes a snapshot.
@@ -124,18 +123,33 @@ impl Write {
 
 /// An action for the driver to carry out.
 #[derive(Debug)]
-pub(crate) enum OpenEffect<T> {
+pub enum Effect<T> {
     /// Send this message immediately. It does not depend on a disk write.
     Send(wire::RaftMessage),
     /// Make `write` durable, then send `then` and call `Core::handle_persisted`.
-    Persist { write: Write, then: Vec<wire::RaftMessage> },
+    Persist {
+        /// The data to write.
+        write: Write,
+        /// The messages that must wait until the write is durable.
+        then: Vec<wire::RaftMessage>,
+    },
     /// Publish newly committed metadata. This precedes any response that depends on it.
     Publish(Committed),
-    /// Respond to the command that came with `ticket`.
-    Respond { ticket: T, outcome: OpenOutcome },
+    /// Respond to a command.
+    Respond {
+        /// The ticket that the caller passed with the command.
+        ticket: T,
+        /// The command's result.
+        outcome: CommandOutcome,
+    },
     /// Write a snapshot, then call `Core::handle_snapshot_written` or `Core::handle_snapshot_failed`. Later effects
     /// need not wait for it.
-    Snapshot { mark: SnapshotMark, image: Arc<Image> },
+    Snapshot {
+        /// The last log entry that the snapshot covers, and the quorum members at that point.
+        mark: SnapshotMark,
+        /// The image to write.
+        image: Arc<Image>,
+    },
 }
 
 /// A fatal error of the controller.

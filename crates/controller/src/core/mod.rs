@@ -28,15 +28,13 @@ mod timeouts;
 mod voters;
 mod writes;
 
-pub use crate::compat::core::Effect;
 pub use admission::Refusal;
 pub use disk_watch::{DiskHealth, DiskWatch};
 pub(crate) use entry::MEMBERS_MAX;
 pub use entry::{EntryKind, HardState, LogEntry, SnapshotMark};
-pub(crate) use interface::OpenEffect;
 pub use interface::{
-    Committed, CoreError, CoreOptions, ENTRY_BYTES_MAX, Environment, Restored, SNAPSHOT_BYTES,
-    SNAPSHOT_ENTRIES, SnapshotEvery, UNCOMMITTED_BYTES_MAX, VERSION_FEATURE, Write,
+    Committed, CoreError, CoreOptions, ENTRY_BYTES_MAX, Effect, Environment, Restored,
+    SNAPSHOT_BYTES, SNAPSHOT_ENTRIES, SnapshotEvery, UNCOMMITTED_BYTES_MAX, VERSION_FEATURE, Write,
 };
 pub use message::MessageError;
 #[cfg(feature = "net")]
@@ -58,10 +56,9 @@ use self::timeouts::{HEARTBEAT_TICKS, Timeouts};
 pub(crate) use self::voters::raft_id_of_directory;
 use self::writes::{Step, Writes};
 use crate::generated::controller as wire;
-use headwater_metadata::command::{Command, CommandError, CommandReply};
-use headwater_metadata::decide::DecideContext;
+use headwater_metadata::command::{Command, CommandError, CommandOutcome, CommandReply};
+use headwater_metadata::decide::{DecideContext, decide};
 use headwater_metadata::image::{Image, ImageBuilder};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply, decide_open};
 use headwater_types::{ErrorCode, buggify};
 use raft::eraftpb::{ConfState, MessageType};
 use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
@@ -83,7 +80,7 @@ struct PendingResponse<T> {
     /// The response is sent once this index is committed. It is the last entry that the command's outcome depends on.
     index: u64,
     ticket: T,
-    outcome: OpenOutcome,
+    outcome: CommandOutcome,
 }
 
 /// The controller without I/O. `T` is the ticket that a caller passes with a command and gets back with its response.
@@ -101,7 +98,7 @@ pub struct Core<T> {
     /// The responses that wait for a commit, ordered by log index.
     waiting: VecDeque<PendingResponse<T>>,
     /// The effects that the next poll returns, such as responses that need not wait for a commit.
-    ready: Vec<OpenEffect<T>>,
+    ready: Vec<Effect<T>>,
     writes: Writes,
     snapshots: Snapshots,
     snapshot_offers: SnapshotOffers,
@@ -370,20 +367,15 @@ impl<T> Core<T> {
         })
     }
 
-    /// Handles a command. A later [`Core::poll_open`] returns its response as an [`OpenEffect::Respond`].
-    pub(crate) fn handle_open_command(
-        &mut self,
-        ticket: T,
-        command: OpenCommand,
-        env: &mut Environment<'_>,
-    ) {
+    /// Handles a command. A later [`Core::poll`] returns its response as an [`Effect::Respond`].
+    pub fn handle_command(&mut self, ticket: T, command: &Command, env: &mut Environment<'_>) {
         let outcome = self.decide_and_propose(command, env);
         match outcome {
             Ok((index, outcome)) if index > applied_index(&self.committed) => {
                 self.waiting.push_back(PendingResponse { index, ticket, outcome });
             }
-            Ok((_, outcome)) => self.ready.push(OpenEffect::Respond { ticket, outcome }),
-            Err(error) => self.ready.push(OpenEffect::Respond { ticket, outcome: Err(error) }),
+            Ok((_, outcome)) => self.ready.push(Effect::Respond { ticket, outcome }),
+            Err(error) => self.ready.push(Effect::Respond { ticket, outcome: Err(error) }),
         }
     }
 
@@ -391,9 +383,9 @@ impl<T> Core<T> {
     /// responding, and the command's outcome.
     fn decide_and_propose(
         &mut self,
-        command: OpenCommand,
+        command: &Command,
         env: &mut Environment<'_>,
-    ) -> Result<(u64, OpenOutcome), CommandError> {
+    ) -> Result<(u64, CommandOutcome), CommandError> {
         if !self.is_active() {
             return Err(not_controller());
         }
@@ -403,21 +395,21 @@ impl<T> Core<T> {
         let changed = match command {
             // Respond to DescribeQuorum without waiting for a commit, because an operator needs it most when the quorum
             // cannot commit.
-            OpenCommand::Plain(Command::DescribeQuorum) => {
+            Command::DescribeQuorum => {
                 let reply = CommandReply::Quorum(self.progress(env.now_ms));
-                return Ok((0, Ok(OpenReply::Plain(reply))));
+                return Ok((0, Ok(reply)));
             }
-            OpenCommand::Plain(Command::AddVoter(key)) => Some(self.add_voter(key)),
-            OpenCommand::Plain(Command::RemoveVoter(key)) => Some(self.remove_voter(key)),
+            Command::AddVoter(key) => Some(self.add_voter(*key)),
+            Command::RemoveVoter(key) => Some(self.remove_voter(*key)),
             _ => None,
         };
         let proposed = self.proposed.as_mut().ok_or_else(not_controller)?;
         if let Some(changed) = changed {
-            return Ok((proposed.index, changed.map(|()| OpenReply::Plain(CommandReply::Done))));
+            return Ok((proposed.index, changed.map(|()| CommandReply::Done)));
         }
         let mut context = DecideContext::new(env.now_ms, env.ids, &self.options.policy);
         context.controller = node_of(self.options.raft_id);
-        let decision = match decide_open(&proposed.image, command, &mut context) {
+        let decision = match decide(&proposed.image, command, &mut context) {
             Ok(decision) => decision,
             Err(error) => return Ok((proposed.index, Err(error))),
         };
@@ -506,7 +498,7 @@ impl<T> Core<T> {
     /// # Errors
     ///
     /// The error is fatal, and the process must stop.
-    pub(crate) fn poll_open(&mut self, out: &mut Vec<OpenEffect<T>>) -> Result<(), CoreError> {
+    pub fn poll(&mut self, out: &mut Vec<Effect<T>>) -> Result<(), CoreError> {
         self.update_role(out);
         self.elect_sole_voter()?;
         self.update_role(out);
@@ -524,7 +516,7 @@ impl<T> Core<T> {
         Ok(())
     }
 
-    fn poll_raft(&mut self, out: &mut Vec<OpenEffect<T>>) -> Result<(), CoreError> {
+    fn poll_raft(&mut self, out: &mut Vec<Effect<T>>) -> Result<(), CoreError> {
         let mut ready = self.node.ready();
         let cluster_id = self.cluster_id().unwrap_or_default().to_owned();
         let wire = |message| to_wire(message, &cluster_id);
@@ -540,7 +532,7 @@ impl<T> Core<T> {
                 self.snapshot_offers.record_activity(message.to);
             }
             match is_term_durable {
-                true => out.push(OpenEffect::Send(wire(message))),
+                true => out.push(Effect::Send(wire(message))),
                 false => then.push(wire(message)),
             }
         }
@@ -565,7 +557,7 @@ impl<T> Core<T> {
                 // steps down if responses are delayed for too long.
                 MessageType::MsgHeartbeatResponse => {
                     let context = self.disk.encode();
-                    out.push(OpenEffect::Send(wire::RaftMessage { context, ..wire(message) }));
+                    out.push(Effect::Send(wire::RaftMessage { context, ..wire(message) }));
                 }
                 _ => then.push(wire(message)),
             }
@@ -584,19 +576,19 @@ impl<T> Core<T> {
     }
 
     /// Begins the next write, unless one is in flight.
-    fn begin_write(&mut self, out: &mut Vec<OpenEffect<T>>) {
+    fn begin_write(&mut self, out: &mut Vec<Effect<T>>) {
         let Some(Step { number, write, then }) = self.writes.begin() else { return };
         if write.is_empty() {
-            out.extend(then.into_iter().map(OpenEffect::Send));
+            out.extend(then.into_iter().map(Effect::Send));
             self.node.on_persist_ready(number);
             self.timeouts.set(&mut self.node);
         } else {
-            out.push(OpenEffect::Persist { write, then });
+            out.push(Effect::Persist { write, then });
         }
     }
 
     /// Installs the image of a peer's snapshot.
-    fn install(&mut self, out: &mut Vec<OpenEffect<T>>) -> Option<SnapshotMark> {
+    fn install(&mut self, out: &mut Vec<Effect<T>>) -> Option<SnapshotMark> {
         let (mark, image) = self.installing.take()?;
         let delta = headwater_metadata::image::delta(&self.committed, &image);
         self.committed = image;
@@ -605,7 +597,7 @@ impl<T> Core<T> {
             Snapshots { latest: mark.index, previous: mark.index, ..Snapshots::default() };
         self.node.mut_store().reset_to(mark.clone());
         let committed = Committed { image: Arc::clone(&self.committed), delta: Arc::new(delta) };
-        out.push(OpenEffect::Publish(committed));
+        out.push(Effect::Publish(committed));
         Some(mark)
     }
 
@@ -613,7 +605,7 @@ impl<T> Core<T> {
     fn apply(
         &mut self,
         entries: &[raft::eraftpb::Entry],
-        out: &mut Vec<OpenEffect<T>>,
+        out: &mut Vec<Effect<T>>,
     ) -> Result<(), CoreError> {
         let Some(last) = entries.last().map(LogEntry::from_raft) else { return Ok(()) };
         let mut builder = ImageBuilder::new(&self.committed);
@@ -638,12 +630,12 @@ impl<T> Core<T> {
             self.node.mut_store().compact_to(last.index);
         }
         let committed = Committed { image: Arc::clone(&self.committed), delta: Arc::new(delta) };
-        out.push(OpenEffect::Publish(committed));
+        out.push(Effect::Publish(committed));
         while let Some(waiting) = self.waiting.front()
             && waiting.index <= last.index
         {
             let Some(waiting) = self.waiting.pop_front() else { break };
-            out.push(OpenEffect::Respond { ticket: waiting.ticket, outcome: waiting.outcome });
+            out.push(Effect::Respond { ticket: waiting.ticket, outcome: waiting.outcome });
         }
         Ok(())
     }
@@ -658,12 +650,12 @@ impl<T> Core<T> {
     }
 
     /// Activates or deactivates this controller according to its Raft role.
-    fn update_role(&mut self, out: &mut Vec<OpenEffect<T>>) {
+    fn update_role(&mut self, out: &mut Vec<Effect<T>>) {
         if self.node.raft.state != StateRole::Leader {
             self.contacts = Contacts::default();
             if self.proposed.take().is_some() {
                 // The outcome of the waiting commands is unknown, because the next leader may or may not commit them.
-                out.extend(self.waiting.drain(..).map(|waiting| OpenEffect::Respond {
+                out.extend(self.waiting.drain(..).map(|waiting| Effect::Respond {
                     ticket: waiting.ticket,
                     outcome: Err(unknown_outcome()),
                 }));
@@ -684,14 +676,14 @@ impl<T> Core<T> {
             });
             if self.committed.cluster_id().is_none() {
                 let command = Command::InitializeCluster(self.options.initialize.clone());
-                self.decide_internal(OpenCommand::Plain(command));
+                self.decide_internal(&command);
             }
         }
     }
 
     /// Validates and proposes a command that the controller issues itself. Such a command needs no response, clock or
     /// random ids. Does nothing if this node is not the active controller, or cannot propose now.
-    pub(crate) fn decide_internal(&mut self, command: OpenCommand) {
+    pub(crate) fn decide_internal(&mut self, command: &Command) {
         let mut no_ids = || [0; 16];
         let mut env = Environment { now_ms: 0, ids: &mut no_ids };
         let _ = self.decide_and_propose(command, &mut env);
@@ -700,13 +692,13 @@ impl<T> Core<T> {
     /// Returns the tickets of all pending commands, when the controller stops without responding to them.
     pub fn give_up(&mut self) -> impl Iterator<Item = T> {
         let ready = std::mem::take(&mut self.ready).into_iter().filter_map(|effect| match effect {
-            OpenEffect::Respond { ticket, .. } => Some(ticket),
+            Effect::Respond { ticket, .. } => Some(ticket),
             _ => None,
         });
         ready.chain(self.waiting.drain(..).map(|waiting| waiting.ticket))
     }
 
-    fn maybe_snapshot(&mut self, out: &mut Vec<OpenEffect<T>>) {
+    fn maybe_snapshot(&mut self, out: &mut Vec<Effect<T>>) {
         let every = self.options.snapshot_every;
         let due = self.node.store().is_snapshot_wanted()
             || self.snapshots.is_requested
@@ -730,7 +722,7 @@ impl<T> Core<T> {
         self.snapshots.is_requested = false;
         self.snapshots.entries_since = 0;
         self.snapshots.bytes_since = 0;
-        out.push(OpenEffect::Snapshot { mark, image: Arc::clone(&self.committed) });
+        out.push(Effect::Snapshot { mark, image: Arc::clone(&self.committed) });
     }
 }
 

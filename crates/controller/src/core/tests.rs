@@ -123,7 +123,7 @@ impl Node {
                         assert!(at > self.published || self.published == 0);
                         self.published = at;
                     }
-                    Effect::Answer { ticket, outcome } => {
+                    Effect::Respond { ticket, outcome } => {
                         assert!(self.answers.insert(ticket, outcome).is_none(), "answered twice");
                     }
                     Effect::Snapshot { mark, image } => {
@@ -702,7 +702,7 @@ fn the_late_registration_of_a_dead_process_does_not_displace_its_successor() {
 #[test]
 fn a_command_without_a_ticket_is_committed() {
     let mut node = alone();
-    node.core.decide_unasked(&register(1));
+    node.core.decide_internal(&register(1));
     node.answer(create("orders")).unwrap();
     assert!(node.core.committed().broker(BrokerId(1)).is_some());
 }

@@ -4,8 +4,7 @@ use super::jobs::{DiskJob, EndedJob};
 use crate::core::Committed;
 use crate::generated::controller::{RaftMessage, SnapshotRequest};
 use crate::storage::SnapshotJob;
-use headwater_metadata::command::{CommandError, CommandReply};
-use headwater_metadata::internal::OpenOutcome;
+use headwater_metadata::command::CommandOutcome;
 
 /// The services that a driver needs from its host program.
 ///
@@ -24,13 +23,7 @@ pub trait DriverEnvironment {
     fn committed(&mut self, committed: &Committed);
 
     /// Delivers a command's response.
-    fn answer(&mut self, ticket: Self::Ticket, outcome: Result<CommandReply, CommandError>);
-
-    /// The driver delivers every response here. The default converts it for [`DriverEnvironment::answer`].
-    #[doc(hidden)]
-    fn respond(&mut self, ticket: Self::Ticket, outcome: OpenOutcome) {
-        self.answer(ticket, outcome.map(CommandReply::from));
-    }
+    fn respond(&mut self, ticket: Self::Ticket, outcome: CommandOutcome);
 
     /// Called with the reason when a full disk stalls commands, and with `None` when there is space again. The call
     /// comes before the response to a stalled command.

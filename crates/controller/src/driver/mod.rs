@@ -39,7 +39,7 @@ use self::peers::Peers;
 use self::snapshot_fetcher::{Identity, SnapshotFetcher};
 use self::split_brain::SplitBrainGuard;
 use crate::core::{
-    Committed, Core, CoreError, CoreOptions, Environment, MessageError, OpenEffect, QuorumStatus,
+    Committed, Core, CoreError, CoreOptions, Effect, Environment, MessageError, QuorumStatus,
     QuorumTimeouts, RaftMetrics, Restored, SnapshotEvery, SnapshotMark, node_of, not_controller,
     overloaded, raft_id_of,
 };
@@ -56,7 +56,6 @@ use headwater_metadata::command::{
 };
 use headwater_metadata::decide::Policy;
 use headwater_metadata::image::{BrokerImage, Image, Vote};
-use headwater_metadata::internal::OpenCommand;
 use headwater_types::BrokerId;
 use raft::eraftpb::MessageType;
 use std::collections::BTreeSet;
@@ -122,7 +121,7 @@ impl Membership {
 pub struct Driver<T> {
     core: Core<T>,
     raft_id: u64,
-    effects: Vec<OpenEffect<T>>,
+    effects: Vec<Effect<T>>,
     /// The metadata directory's storage. It is `None` while a job owns it, and stays `None` if that job fails.
     storage: Option<Box<Storage>>,
     /// The next Raft write. It waits here while another job uses the storage, or while the disk is full.
@@ -147,7 +146,7 @@ pub struct Driver<T> {
     sessions: Option<Sessions>,
     /// Commands that cannot run yet. After a controller failover, one that removes a broker from ISRs waits until the
     /// controller knows which other brokers are alive. A voter change waits until the previous voter change is done.
-    deferred: Vec<(T, OpenCommand)>,
+    deferred: Vec<(T, Command)>,
     introductions: Introductions,
     peers: Peers,
     leaders: Leaders,
@@ -296,15 +295,14 @@ impl<T> Driver<T> {
     }
 
     /// Accepts a command. [`Driver::work`] carries it out together with the other pending ones.
-    #[doc(hidden)]
-    pub fn submit_open(
+    pub fn submit(
         &mut self,
         ticket: T,
-        command: OpenCommand,
+        command: Command,
         env: &mut dyn DriverEnvironment<Ticket = T>,
     ) {
         let must_wait = match &command {
-            OpenCommand::Plain(Command::AddVoter(_) | Command::RemoveVoter(_)) => {
+            Command::AddVoter(_) | Command::RemoveVoter(_) => {
                 self.is_active() && !self.core.can_change_members()
             }
             _ => {
@@ -320,7 +318,7 @@ impl<T> Driver<T> {
         }
         let now_ms = env.now_ms();
         let mut ids = || env.random_id();
-        self.core.handle_open_command(ticket, command, &mut Environment { now_ms, ids: &mut ids });
+        self.core.handle_command(ticket, &command, &mut Environment { now_ms, ids: &mut ids });
     }
 
     /// Fences dead brokers before a live broker leaves its ISRs. Otherwise an ISR could end up with only dead brokers,
@@ -405,7 +403,7 @@ impl<T> Driver<T> {
         let (broker, broker_epoch) = (known.id, known.epoch);
         let command = ChangeBrokerState { broker, broker_epoch, change };
         let before = self.metrics().log_end;
-        self.core.decide_internal(OpenCommand::Plain(Command::ChangeBrokerState(command)));
+        self.core.decide_internal(&Command::ChangeBrokerState(command));
         self.metrics().log_end > before
     }
 
@@ -515,7 +513,7 @@ impl<T> Driver<T> {
             self.fetcher.retry(&identity, env);
         }
         for (ticket, command) in std::mem::take(&mut self.deferred) {
-            self.submit_open(ticket, command, env);
+            self.submit(ticket, command, env);
         }
         loop {
             self.start_next_job(env)?;
@@ -523,7 +521,7 @@ impl<T> Driver<T> {
                 return Err(error.into());
             }
             let mut effects = std::mem::take(&mut self.effects);
-            self.core.poll_open(&mut effects)?;
+            self.core.poll(&mut effects)?;
             if effects.is_empty() {
                 return Ok(());
             }
@@ -536,12 +534,12 @@ impl<T> Driver<T> {
 
     fn execute(
         &mut self,
-        effect: OpenEffect<T>,
+        effect: Effect<T>,
         env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<(), DriveError> {
         match effect {
-            OpenEffect::Send(message) => env.send(self.leaders.annotate(message)),
-            OpenEffect::Persist { write, then } => {
+            Effect::Send(message) => env.send(self.leaders.annotate(message)),
+            Effect::Persist { write, then } => {
                 debug_assert!(
                     self.pending_write.is_none(),
                     "the core asks for one write at a time"
@@ -549,12 +547,12 @@ impl<T> Driver<T> {
                 self.pending_write = Some(PendingWrite { write, then });
                 self.start_next_job(env)?;
             }
-            OpenEffect::Publish(committed) => {
+            Effect::Publish(committed) => {
                 self.introductions.addresses.update_from_image(&committed.image);
                 env.committed(&committed);
             }
-            OpenEffect::Respond { ticket, outcome } => env.respond(ticket, outcome),
-            OpenEffect::Snapshot { mark, image } => {
+            Effect::Respond { ticket, outcome } => env.respond(ticket, outcome),
+            Effect::Snapshot { mark, image } => {
                 self.pending_snapshot = Some((mark, image));
                 self.start_next_job(env)?;
             }
@@ -753,8 +751,7 @@ impl<T> Driver<T> {
 }
 
 /// The live broker that `command` removes from the ISRs, if any.
-fn departing_broker(command: &OpenCommand) -> Option<BrokerId> {
-    let OpenCommand::Plain(command) = command else { return None };
+fn departing_broker(command: &Command) -> Option<BrokerId> {
     match command {
         Command::RegisterBroker(registration)
         | Command::RegisterBrokerAfter { registration, .. } => Some(registration.broker),

@@ -13,7 +13,6 @@ use crate::core::{MEMBERS_MAX, MessageError, Refusal, node_of};
 use crate::first_start::Report;
 use crate::generated::controller::RaftMessage;
 use headwater_metadata::command::Command;
-use headwater_metadata::internal::OpenCommand;
 use headwater_types::BrokerId;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -250,10 +249,9 @@ impl<T> Driver<T> {
 
     /// Whether a forwarded command comes from a member or a tool.
     #[doc(hidden)]
-    pub fn accepts_command_from(&self, sender: Option<Incarnation>, command: &OpenCommand) -> bool {
+    pub fn accepts_command_from(&self, sender: Option<Incarnation>, command: &Command) -> bool {
         // The offline tools of earlier releases send these commands.
-        let is_of_tool =
-            matches!(command, OpenCommand::Plain(Command::AdoptTopic(_) | Command::DescribeQuorum));
+        let is_of_tool = matches!(command, Command::AdoptTopic(_) | Command::DescribeQuorum);
         (is_of_tool && sender.is_none()) || self.accepts_calls_from(sender)
     }
 

@@ -9,17 +9,16 @@ use super::Driver;
 use crate::core::node_of;
 use crate::sessions::SilentBrokers;
 use headwater_metadata::command::{BrokerStateChange, Command, CommandError};
-use headwater_metadata::internal::OpenCommand;
 use headwater_types::{BrokerId, ErrorCode};
 use std::sync::Arc;
 
 impl<T> Driver<T> {
     /// If `command` registers new addresses, fences the brokers whose addresses are not confirmed. Returns `false` if the
     /// command must wait, because some of them may still send a heartbeat.
-    pub(super) fn fence_unconfirmed_brokers(&mut self, command: &OpenCommand) -> bool {
+    pub(super) fn fence_unconfirmed_brokers(&mut self, command: &Command) -> bool {
         let (registration, replaced_epoch) = match command {
-            OpenCommand::Plain(Command::RegisterBroker(registration)) => (registration, None),
-            OpenCommand::Plain(Command::RegisterBrokerAfter { registration, replaced_epoch }) => {
+            Command::RegisterBroker(registration) => (registration, None),
+            Command::RegisterBrokerAfter { registration, replaced_epoch } => {
                 (registration, Some(*replaced_epoch))
             }
             _ => return true,

@@ -7,9 +7,8 @@ use super::timings::{RaftTimings, Stopwatch};
 use crate::core::{Committed, DiskHealth, QuorumStatus, RaftMetrics};
 use crate::driver::ControllerOptions;
 use crate::sessions::{Heartbeat, SessionState};
-use headwater_metadata::command::CommandError;
+use headwater_metadata::command::{Command, CommandError, CommandOutcome};
 use headwater_metadata::image::Image;
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_types::ErrorCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
@@ -18,7 +17,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, watch};
 
 /// The callback for a command's outcome. It runs on a controller thread, so it must be quick and not block.
-pub type CommandCallback = Box<dyn FnOnce(OpenOutcome) + Send>;
+pub type CommandCallback = Box<dyn FnOnce(CommandOutcome) + Send>;
 
 /// The callback for the active controller's heartbeat response. It may run on any thread, and must be quick and not
 /// block. It is dropped if no response arrives.
@@ -53,7 +52,7 @@ impl ControllerRequest {
 }
 
 pub(super) struct PendingCommand {
-    pub(super) command: OpenCommand,
+    pub(super) command: Command,
     pub(super) caller: Caller,
     /// Whether the command must run on this node, or may be forwarded to the active controller.
     pub(super) target: Target,
@@ -85,7 +84,7 @@ impl Caller {
         self.drop_error = error;
     }
 
-    pub(super) fn respond(mut self, outcome: OpenOutcome) {
+    pub(super) fn respond(mut self, outcome: CommandOutcome) {
         if let Some(answer) = self.callback.take() {
             answer(outcome);
         }
@@ -193,8 +192,7 @@ impl ControllerHandle {
 
     /// Submits a command. `callback` is called exactly once: on the controller's thread, or immediately on this thread if
     /// the controller accepts no more commands.
-    #[doc(hidden)]
-    pub fn submit_open(&self, command: OpenCommand, callback: CommandCallback) {
+    pub fn submit(&self, command: Command, callback: CommandCallback) {
         let caller = Caller::new(callback);
         self.enqueue(ControllerRequest::Command(PendingCommand {
             command,
@@ -204,12 +202,11 @@ impl ControllerHandle {
     }
 
     /// Submits a command to the active controller, which may be another node. The response arrives as with
-    /// [`ControllerHandle::submit_open`]. If there is no active controller, the command waits at most 10 s for one.
+    /// [`ControllerHandle::submit`]. If there is no active controller, the command waits at most 10 s for one.
     ///
     /// The response waits until this node's own metadata includes the decision, but at most 5 s. If the other node's
     /// response is lost, the error is `REQUEST_TIMED_OUT`: the command may have been carried out, and is not retried.
-    #[doc(hidden)]
-    pub fn submit_open_to_leader(&self, command: OpenCommand, callback: CommandCallback) {
+    pub fn submit_to_leader(&self, command: Command, callback: CommandCallback) {
         let target = Target::Leader(Instant::now() + LEADER_WAIT);
         let caller = Caller::new(callback);
         self.enqueue(ControllerRequest::Command(PendingCommand { command, caller, target }));

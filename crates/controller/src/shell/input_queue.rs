@@ -10,8 +10,7 @@ use crate::grpc::{
     SnapshotRequest, VoterReport,
 };
 use crate::sessions::Heartbeat;
-use headwater_metadata::command::CommandError;
-use headwater_metadata::internal::OpenReply;
+use headwater_metadata::command::{CommandError, CommandReply, encode_outcome};
 use headwater_types::{BrokerId, EndOffset};
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -240,7 +239,7 @@ impl Service for InputQueue {
 
 /// Rejects a forwarded command.
 pub(super) fn refuse(reply: Reply<CommandResponse>, error: CommandError) {
-    let outcome = OpenReply::encode_outcome(&Err(error)).into();
+    let outcome = encode_outcome(&Err(error)).into();
     let _ = reply.send(Ok(CommandResponse { reply: outcome, ..Default::default() }));
 }
 

@@ -13,8 +13,7 @@ use crate::grpc::{
     HeartbeatResponse, RaftMessage, STREAM_QUEUE_MAX, SnapshotRequest,
 };
 use crate::sessions::{Heartbeat, SessionState};
-use headwater_metadata::command::CommandError;
-use headwater_metadata::internal::{OpenOutcome, OpenReply};
+use headwater_metadata::command::{CommandError, CommandOutcome, CommandReply, decode_outcome};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -387,11 +386,11 @@ impl Links {
 }
 
 /// Sends a command once. Returns its outcome, and a metadata end offset that includes the command.
-async fn submit(connection: &LazyConnection, message: CommandRequest) -> (OpenOutcome, i64) {
+async fn submit(connection: &LazyConnection, message: CommandRequest) -> (CommandOutcome, i64) {
     let Ok(peer) = connection.peer().await else { return (Err(no_leader()), 0) };
     match tokio::time::timeout(FORWARD_TIMEOUT, peer.submit(message)).await {
         Ok(Ok(CommandResponse { reply, offset, .. })) => {
-            (OpenReply::decode_outcome(&reply).unwrap_or_else(|_| Err(unknown_outcome())), offset)
+            (decode_outcome(&reply).unwrap_or_else(|_| Err(unknown_outcome())), offset)
         }
         Ok(Err(status)) if is_unsent(&status) => (Err(no_leader()), 0),
         Ok(Err(_)) | Err(_) => (Err(unknown_outcome()), 0),
@@ -551,7 +550,7 @@ mod tests {
         let (sender, answers) = channel();
         let forward = || {
             let sender = sender.clone();
-            let answer = move |outcome: OpenOutcome| {
+            let answer = move |outcome: CommandOutcome| {
                 sender.send(outcome.unwrap_err().code).unwrap();
             };
             let caller = Caller::new(Box::new(answer));

@@ -1,6 +1,6 @@
 //! Runs the controller on its own thread, and connects it to storage and the network.
 
-pub(crate) mod handle;
+mod handle;
 mod input_queue;
 mod keep_alive;
 mod links;
@@ -16,8 +16,7 @@ mod tests;
 mod ticker;
 mod timings;
 
-pub use crate::compat::shell::Answer;
-pub use handle::{ControllerHandle, OnCommitted, SessionAnswer};
+pub use handle::{CommandCallback, ControllerHandle, OnCommitted, SessionAnswer};
 pub use member::{MemberError, QuorumNetwork, QuorumOptions};
 pub use other_controllers::OtherControllers;
 pub use runner::StartError;

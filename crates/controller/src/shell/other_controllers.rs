@@ -11,9 +11,10 @@ use crate::grpc::dial::{DialError, Purpose, Target};
 use crate::grpc::{CONNECT_TIMEOUT, CommandRequest, Credentials, Peer};
 use crate::recovery::Recovery;
 use headwater_client::Security;
-use headwater_metadata::command::CommandError;
+use headwater_metadata::command::{
+    Command, CommandError, CommandOutcome, CommandReply, decode_outcome,
+};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -99,8 +100,7 @@ impl OtherControllers {
     /// # Errors
     /// The controller's error. `NotController` if none is active, and `RequestTimedOut` if the outcome is unknown.
     /// `ClusterAuthorizationFailed` if the controllers reject the caller.
-    #[doc(hidden)]
-    pub fn submit_open(&mut self, command: &OpenCommand) -> OpenOutcome {
+    pub fn submit(&mut self, command: &Command) -> CommandOutcome {
         let request = CommandRequest {
             cluster_id: self.own.quorum().ok_or_else(no_leader)?.name(),
             broker_id: self.own.node.0,
@@ -223,9 +223,9 @@ async fn fetch_reports(
     responses
 }
 
-async fn submit_at(address: &str, peer: &Peer, request: CommandRequest) -> OpenOutcome {
+async fn submit_at(address: &str, peer: &Peer, request: CommandRequest) -> CommandOutcome {
     let response = timeout(RESPONSE_TIMEOUT, peer.submit(request)).await.ok().and_then(Result::ok);
-    let outcome = response.and_then(|response| OpenReply::decode_outcome(&response.reply).ok());
+    let outcome = response.and_then(|response| decode_outcome(&response.reply).ok());
     outcome.unwrap_or_else(|| {
         let text =
             format!("The controller at {address} did not answer, so the outcome is unknown.");

@@ -19,8 +19,9 @@ use crate::grpc::{
     CommandRequest, CommandResponse, RaftMessage, Reply, SnapshotChunk, SnapshotRequest,
 };
 use crate::storage::{SnapshotJob, StorageError, WrittenSnapshot};
-use headwater_metadata::command::{Command, CommandError, CommandReply};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
+use headwater_metadata::command::{
+    Command, CommandError, CommandOutcome, CommandReply, encode_outcome,
+};
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -184,11 +185,7 @@ impl DriverEnvironment for ThreadEnvironment {
         self.shared.applied.send_replace(committed.image.position().end.0);
     }
 
-    fn answer(&mut self, answer: CommandCallback, outcome: Result<CommandReply, CommandError>) {
-        self.respond(answer, outcome.map(OpenReply::from));
-    }
-
-    fn respond(&mut self, answer: CommandCallback, outcome: OpenOutcome) {
+    fn respond(&mut self, answer: CommandCallback, outcome: CommandOutcome) {
         answer(outcome);
     }
 
@@ -533,7 +530,7 @@ impl Runner {
         request: &CommandRequest,
         reply: Reply<CommandResponse>,
     ) {
-        let command = match OpenCommand::decode(&request.command) {
+        let command = match Command::decode(&request.command) {
             Ok(command) => command,
             Err(error) => {
                 self.env.shared.refused.record("malformed", &error);
@@ -545,21 +542,21 @@ impl Runner {
             // A real peer retries, and is verified by then.
             return refuse(reply, not_controller());
         }
-        if let OpenCommand::Plain(Command::AdoptTopic(topic)) = &command
+        if let Command::AdoptTopic(topic) = &command
             && let Err(error) = self.driver.check_stopped(topic.broker, request.broker_epoch)
         {
             // The tools of earlier releases retry only after NOT_CONTROLLER.
             return refuse(reply, if sender.is_some() { error } else { not_controller() });
         }
         let shared = Arc::clone(&self.env.shared);
-        let answer = move |outcome: OpenOutcome| {
+        let answer = move |outcome: CommandOutcome| {
             // This node has already committed the command, so the image includes it.
             let offset = lock(&shared.image).position().end.0;
-            let reply_bytes = OpenReply::encode_outcome(&outcome).into();
+            let reply_bytes = encode_outcome(&outcome).into();
             let response = CommandResponse { reply: reply_bytes, offset, ..Default::default() };
             let _ = reply.send(Ok(response));
         };
-        self.driver.submit_open(Box::new(answer), command, &mut self.env);
+        self.driver.submit(Box::new(answer), command, &mut self.env);
     }
 
     fn handle_request(&mut self, ask: ControllerRequest) {
@@ -593,7 +590,7 @@ impl Runner {
     }
 
     fn decide(&mut self, request: PendingCommand) {
-        self.driver.submit_open(request.caller.into_callback(), request.command, &mut self.env);
+        self.driver.submit(request.caller.into_callback(), request.command, &mut self.env);
     }
 
     /// Retries the commands that wait for an active controller.

@@ -10,9 +10,7 @@ use headwater_metadata::command::{
     RegisterBroker, TopicRef,
 };
 use headwater_metadata::decide::Policy;
-use headwater_metadata::extension::{Extension, Reply};
 use headwater_metadata::image::{Image, ImageBuilder};
-use headwater_metadata::internal::OpenReply;
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
@@ -330,16 +328,11 @@ fn a_full_disk_delays_commands_and_loses_none() {
 }
 
 #[test]
-fn an_extension_gets_the_same_reply_as_an_open_and_as_a_released_command() {
+fn a_command_of_a_higher_level_gets_its_reply() {
     let directory = tempfile::tempdir().unwrap();
     let running = start(options(directory.path()));
-    let (extension, reply) =
-        (Extension::CreateAcls(Vec::new()), OpenReply::Extension(Reply::Items(Vec::new())));
-    let (sender, receiver) = mpsc::channel();
-    let answer = Box::new(move |outcome| sender.send(outcome).unwrap());
-    running.handle.submit_open(extension.clone().into(), answer);
-    assert_eq!(receiver.recv_timeout(WAIT_MAX).unwrap(), Ok(reply.clone()));
-    assert_eq!(running.submit(extension.into()), Ok(reply.into()));
+    let reply = running.submit(Command::CreateAcls(Vec::new()));
+    assert_eq!(reply, Ok(CommandReply::Items(Vec::new())));
     running.stop();
 }
 

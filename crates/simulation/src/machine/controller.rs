@@ -5,8 +5,7 @@ use crate::random::Random;
 use headwater_controller::messages::{RaftMessage, SnapshotRequest};
 use headwater_controller::storage::SnapshotJob;
 use headwater_controller::{Committed, DiskJob, DriverEnvironment, EndedJob};
-use headwater_metadata::command::{CommandError, CommandReply};
-use headwater_metadata::internal::{OpenOutcome, OpenReply};
+use headwater_metadata::command::{CommandError, CommandOutcome, CommandReply};
 use headwater_node::{Node, Now, Outbox, Ticket};
 use std::sync::Arc;
 
@@ -43,7 +42,7 @@ pub struct ControllerEnvironment<'a> {
 #[derive(Default)]
 pub struct ControllerEffects {
     /// The results of commands.
-    pub results: Vec<(Waiter, OpenOutcome)>,
+    pub results: Vec<(Waiter, CommandOutcome)>,
     /// Snapshots that are to be written.
     pub snapshots: Vec<SnapshotJob>,
     /// Raft messages for the other quorum members.
@@ -81,11 +80,7 @@ impl DriverEnvironment for ControllerEnvironment<'_> {
         self.node.apply_image(Arc::clone(&committed.image), &committed.delta, self.out);
     }
 
-    fn answer(&mut self, ticket: Waiter, outcome: Result<CommandReply, CommandError>) {
-        self.respond(ticket, outcome.map(OpenReply::from));
-    }
-
-    fn respond(&mut self, ticket: Waiter, outcome: OpenOutcome) {
+    fn respond(&mut self, ticket: Waiter, outcome: CommandOutcome) {
         self.effects.results.push((ticket, outcome));
     }
 

@@ -5,8 +5,9 @@ use headwater_controller::first_start::Report;
 use headwater_controller::internal::Incarnation;
 use headwater_controller::messages::{RaftMessage, SnapshotChunk, SnapshotRequest};
 use headwater_controller::{Heartbeat, SessionState};
-use headwater_metadata::command::CommandError;
-use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
+use headwater_metadata::command::{
+    Command, CommandError, CommandOutcome, CommandReply, decode_outcome, encode_outcome,
+};
 use headwater_types::{BrokerId, EndOffset, ErrorCode};
 use prost::Message as _;
 
@@ -39,9 +40,9 @@ pub enum Body {
     /// The response to `SnapshotRequest`.
     SnapshotResponse(SnapshotChunk),
     /// A command for the active controller.
-    Submit(OpenCommand),
+    Submit(Command),
     /// The response to `Submit`, and the metadata log offset that a node must reach to see the command's effect.
-    Outcome(OpenOutcome, EndOffset),
+    Outcome(CommandOutcome, EndOffset),
     /// A broker's heartbeat for the active controller.
     HeartbeatRequest(Heartbeat),
     /// The response to `HeartbeatRequest`.
@@ -82,7 +83,7 @@ impl Envelope {
             Body::Outcome(outcome, end) => {
                 bytes.put_u8(6);
                 bytes.put_i64(end.0);
-                OpenReply::encode_outcome(outcome)
+                encode_outcome(outcome)
             }
             Body::HeartbeatRequest(heartbeat) => {
                 bytes.put_u8(7);
@@ -128,10 +129,10 @@ impl Envelope {
             2 => Body::ReportResponse(Report::decode(&bytes)?),
             3 => Body::SnapshotRequest(SnapshotRequest::decode(bytes).ok()?),
             4 => Body::SnapshotResponse(SnapshotChunk::decode(bytes).ok()?),
-            5 => Body::Submit(OpenCommand::decode(&bytes).ok()?),
+            5 => Body::Submit(Command::decode(&bytes).ok()?),
             6 => {
                 let end = EndOffset(bytes.try_get_i64().ok()?);
-                Body::Outcome(OpenReply::decode_outcome(&bytes).ok()?, end)
+                Body::Outcome(decode_outcome(&bytes).ok()?, end)
             }
             7 => Body::HeartbeatRequest(Heartbeat {
                 broker: BrokerId(bytes.try_get_i32().ok()?),

@@ -25,9 +25,9 @@ use headwater_controller::{
     ControllerOptions, DiskJob, Driver, Heartbeat, QuorumStatus, SessionState,
 };
 use headwater_metadata::command::{
-    AlterPartition, BrokerStateChange, ChangeBrokerState, Command, CommandError, RegisterBroker,
+    AlterPartition, BrokerStateChange, ChangeBrokerState, Command, CommandError, CommandOutcome,
+    RegisterBroker,
 };
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_node::{Node, Now, Outbox, Requester, Ticket};
 use headwater_types::{EndOffset, ErrorCode, Uuid};
 use joining::JoinState;
@@ -90,7 +90,7 @@ pub struct Member {
     /// Command results that wait until this node's own metadata includes the change.
     held: Vec<HeldResult>,
     /// Command results for parked requests.
-    results: Vec<(Ticket, OpenOutcome)>,
+    results: Vec<(Ticket, CommandOutcome)>,
     /// This broker's latest AlterPartition command, until its result arrives.
     pending_alter_partition: Option<AlterPartition>,
     /// AlterPartition commands are delayed until this time.
@@ -141,7 +141,7 @@ enum RequestKind {
 
 struct Request {
     waiter: Waiter,
-    command: OpenCommand,
+    command: Command,
     /// The deadline for finding an active controller.
     until: Micros,
     /// The earliest time of the next attempt.
@@ -152,7 +152,7 @@ struct HeldResult {
     end: EndOffset,
     until: Micros,
     waiter: Waiter,
-    outcome: OpenOutcome,
+    outcome: CommandOutcome,
 }
 
 /// The settings for starting a quorum member and registering its broker.
@@ -247,14 +247,14 @@ impl Member {
     }
 
     /// Takes the command results for parked requests.
-    pub fn take_results(&mut self) -> Vec<(Ticket, OpenOutcome)> {
+    pub fn take_results(&mut self) -> Vec<(Ticket, CommandOutcome)> {
         std::mem::take(&mut self.results)
     }
 
     /// Queues a command for the active controller.
-    pub fn submit(&mut self, waiter: Waiter, command: OpenCommand, now: Micros) {
+    pub fn submit(&mut self, waiter: Waiter, command: Command, now: Micros) {
         let mut not_before = now;
-        if let OpenCommand::Plain(Command::AlterPartition(alter_partition)) = &command
+        if let Command::AlterPartition(alter_partition) = &command
             && waiter == Waiter::AlterPartition
         {
             self.pending_alter_partition = Some(alter_partition.clone());
@@ -288,7 +288,7 @@ impl Member {
             broker_epoch: context.node.broker_epoch(),
             change: BrokerStateChange::ControlledShutdown,
         };
-        self.submit(Waiter::Stop, Command::ChangeBrokerState(leaving).into(), context.now);
+        self.submit(Waiter::Stop, Command::ChangeBrokerState(leaving), context.now);
         self.process_pending(context);
     }
 
@@ -468,7 +468,7 @@ impl Member {
         if driver.is_active() || matches!(request.waiter, Waiter::Peer(..)) {
             let Request { waiter, command, .. } = request;
             return self.drive(context, |driver, environment| {
-                driver.submit_open(waiter, command, environment);
+                driver.submit(waiter, command, environment);
                 Ok(())
             });
         }
@@ -486,7 +486,12 @@ impl Member {
         }
     }
 
-    fn respond(&mut self, waiter: Waiter, outcome: OpenOutcome, context: &mut MemberContext<'_>) {
+    fn respond(
+        &mut self,
+        waiter: Waiter,
+        outcome: CommandOutcome,
+        context: &mut MemberContext<'_>,
+    ) {
         match waiter {
             Waiter::Nobody => {}
             Waiter::Task(number) => context.step.replies.push((number, outcome)),

@@ -39,8 +39,8 @@ use headwater_controller::DiskJob;
 use headwater_controller::messages::RaftMessage;
 use headwater_controller::storage::SnapshotJob;
 use headwater_log::{Completion, DiskTask, MemoryDisk};
+use headwater_metadata::command::CommandOutcome;
 use headwater_metadata::config::ServerConfig;
-use headwater_metadata::internal::OpenOutcome;
 use headwater_node::{ConnectionId, Node, NodeEvent, Outbox, Ticket, Wake};
 use headwater_types::BrokerId;
 use metadata_dir::MetadataDamage;
@@ -253,7 +253,7 @@ pub struct Machine {
     metadata_damage: Option<MetadataDamage>,
     peaks: resources::Peaks,
     /// The outcomes of the commands of tasks outside the machine.
-    replies: Vec<(u64, OpenOutcome)>,
+    replies: Vec<(u64, CommandOutcome)>,
 }
 
 impl Machine {

@@ -11,7 +11,7 @@ use headwater_metadata::config::{ConfigTable, Layers, TableRules, describe_topic
 use headwater_metadata::decide::ConfigRules;
 use headwater_metadata::extension::MirrorTopic;
 use headwater_metadata::image::{ConfigResource, Configs};
-use headwater_metadata::internal::{DELETION_PROTECTION, OpenReply};
+use headwater_metadata::internal::DELETION_PROTECTION;
 use headwater_protocol::extension::mirror::finding;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -316,8 +316,8 @@ async fn alter(
             continue;
         }
         let command = IncrementalAlterConfigs { resources, validate_only: false };
-        match submit(pass.shared, Command::IncrementalAlterConfigs(command).into()).await {
-            Ok(OpenReply::Plain(CommandReply::ConfigsAltered(results))) => {
+        match submit(pass.shared, Command::IncrementalAlterConfigs(command)).await {
+            Ok(CommandReply::ConfigsAltered(results)) => {
                 for (resource, result) in results {
                     if let Err(error) = result {
                         let name = &*resource.name;

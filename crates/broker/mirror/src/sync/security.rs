@@ -8,10 +8,8 @@ use super::findings::{Findings, Side};
 use super::{Pass, fence};
 use crate::shared::submit;
 use headwater_client::{AdminError, CallError, SendError, admin};
-use headwater_metadata::command::CommandError;
-use headwater_metadata::extension::{
-    Extension, MirrorChange, QuotaChange, QuotaEntity, QuotaKey, Reply,
-};
+use headwater_metadata::command::{Command, CommandError, CommandReply};
+use headwater_metadata::extension::{MirrorChange, QuotaChange, QuotaEntity, QuotaKey};
 use headwater_metadata::image::Image;
 use headwater_protocol::extension::mirror::finding;
 use headwater_security::acl::{Acl, AclFilter, Fields};
@@ -310,8 +308,8 @@ pub(super) async fn copy(pass: &Pass<'_>, findings: &mut Findings) {
     if let Some(source) = read_acls(pass, findings).await {
         let local = local_acls(&pass.image());
         let command = |acls: &[Acl], is_set: bool| match is_set {
-            true => Extension::CreateAcls(acls.to_vec()),
-            false => Extension::DeleteAcls(acls.iter().map(AclFilter::from).collect()),
+            true => Command::CreateAcls(acls.to_vec()),
+            false => Command::DeleteAcls(acls.iter().map(AclFilter::from).collect()),
         };
         if let Err(error) = apply(pass, ACL_PREFIX, &source, &local, command).await {
             findings.warn(finding::ERROR, "", format!("Cannot copy ACLs: {error}"));
@@ -328,13 +326,13 @@ pub(super) async fn copy(pass: &Pass<'_>, findings: &mut Findings) {
 }
 
 /// Builds one command with the quotas grouped by entity, because a command may name an entity only once.
-fn alter_quotas(quotas: &[Quota], is_set: bool) -> Extension {
+fn alter_quotas(quotas: &[Quota], is_set: bool) -> Command {
     let mut by_entity: BTreeMap<QuotaEntity, Vec<(QuotaKey, Option<f64>)>> = BTreeMap::new();
     for (entity, key, value) in quotas {
         by_entity.entry(entity.clone()).or_default().push((*key, is_set.then_some(*value)));
     }
     let changes = by_entity.into_iter().map(|(entity, values)| QuotaChange { entity, values });
-    Extension::AlterQuotas { changes: changes.collect(), validate_only: false }
+    Command::AlterQuotas { changes: changes.collect(), validate_only: false }
 }
 
 /// Makes the ACLs or quotas that this mirror manages match the source's. `command(entries, true)` builds a command that
@@ -344,7 +342,7 @@ async fn apply<T: Clone + PartialEq>(
     prefix: &str,
     source: &Entries<T>,
     local: &Entries<T>,
-    command: impl Fn(&[T], bool) -> Extension,
+    command: impl Fn(&[T], bool) -> Command,
 ) -> Result<(), CommandError> {
     let (image, name) = (pass.image(), &pass.mirror.name);
     // Check the mirror's state again, because it may have stopped while the source's ACLs or quotas were being read.
@@ -354,7 +352,7 @@ async fn apply<T: Clone + PartialEq>(
     let marks: BTreeSet<&str> =
         image.mirror_marks(name).filter(|key| key.starts_with(prefix)).collect();
     let plan = plan(source, local, &marks, pass.mirror.settings.is_reverse());
-    let mark = |keys: &[String], is_set: bool| Extension::Mirror {
+    let mark = |keys: &[String], is_set: bool| Command::Mirror {
         name: name.clone(),
         change: MirrorChange::Mark { keys: keys.to_vec(), is_set },
     };
@@ -376,9 +374,9 @@ async fn apply<T: Clone + PartialEq>(
     outcome
 }
 
-async fn execute(pass: &Pass<'_>, command: Extension) -> Result<(), CommandError> {
+async fn execute(pass: &Pass<'_>, command: Command) -> Result<(), CommandError> {
     let reply = submit(pass.shared, command.into()).await?;
-    Reply::items(reply).unwrap_or_default().into_iter().collect()
+    reply.into_items().unwrap_or_default().into_iter().collect()
 }
 
 /// Reports the source's SCRAM users that are missing here. Kafka does not reveal credentials, so an operator must

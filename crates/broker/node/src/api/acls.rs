@@ -3,13 +3,11 @@
 
 use super::support::{
     CLUSTER_NOT_ALLOWED, RESPONSE_ITEMS_MAX, Refusal, code_and_message, controller_deadline,
-    extension_outcome, refusal_of_size,
+    outcome, refusal_of_size,
 };
 use crate::authorizer::Operation;
 use crate::call::{AwaitCommand, Call, HandlerResult};
-use headwater_metadata::command::{CommandError, ItemResult};
-use headwater_metadata::extension::{Extension, Reply};
-use headwater_metadata::internal::OpenReply;
+use headwater_metadata::command::{Command, CommandError, CommandReply, ItemResult};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::create_acls::{
     AclCreationResult, CreateAclsRequest, CreateAclsResponse,
@@ -97,7 +95,7 @@ pub(super) fn create(
             permission: acl.permission_type,
         })
     });
-    submit(call, acls, Extension::CreateAcls, Reply::items, |outcomes| {
+    submit(call, acls, Command::CreateAcls, CommandReply::into_items, |outcomes| {
         let results = outcomes.into_iter().map(|one| code_and_message(one.flatten())).map(
             |(error, error_message)| AclCreationResult {
                 error_code: error.code(),
@@ -128,9 +126,11 @@ pub(super) fn delete(
             permission: filter.permission_type,
         })
     });
-    submit(call, filters, Extension::DeleteAcls, Reply::acls, |outcomes| DeleteAclsResponse {
-        filter_results: outcomes.into_iter().map(filter_result).collect(),
-        ..Default::default()
+    submit(call, filters, Command::DeleteAcls, CommandReply::into_acls, |outcomes| {
+        DeleteAclsResponse {
+            filter_results: outcomes.into_iter().map(filter_result).collect(),
+            ..Default::default()
+        }
     })
 }
 
@@ -160,8 +160,8 @@ fn filter_result(outcome: ItemResult<Vec<Acl>>) -> DeleteAclsFilterResult {
 fn submit<I, O: 'static, T: 'static>(
     call: &mut Call<'_>,
     items: impl Iterator<Item = Result<I, InvalidAcl>>,
-    command: fn(Vec<I>) -> Extension,
-    pick: fn(OpenReply) -> Option<Vec<O>>,
+    command: fn(Vec<I>) -> Command,
+    pick: fn(CommandReply) -> Option<Vec<O>>,
     respond: fn(Vec<ItemResult<O>>) -> T,
 ) -> HandlerResult<T> {
     let mut valid = Vec::new();
@@ -182,10 +182,8 @@ fn submit<I, O: 'static, T: 'static>(
     if valid.is_empty() {
         return HandlerResult::Now(finish(Ok(Vec::new())));
     }
-    call.extension(command(valid));
-    AwaitCommand::park(controller_deadline(call), move |_, wake| {
-        finish(extension_outcome(wake, pick))
-    })
+    call.command(command(valid));
+    AwaitCommand::park(controller_deadline(call), move |_, wake| finish(outcome(wake, pick)))
 }
 
 fn refusal_of_change(call: &Call<'_>, items: usize) -> Option<Refusal> {

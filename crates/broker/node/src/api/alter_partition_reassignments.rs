@@ -1,17 +1,13 @@
 //! AlterPartitionReassignments: asks the controller to move partitions to other brokers, or to cancel such moves
 //! (KIP-455).
 
-use super::support::{
-    CLUSTER_NOT_ALLOWED, code_and_message, early_refusal, extension_outcome, refusal_of,
-};
+use super::support::{CLUSTER_NOT_ALLOWED, code_and_message, early_refusal, outcome, refusal_of};
 use crate::authorizer::Operation;
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{
     Command, CommandReply, ItemResult, ReassignPartitions, Reassignment,
 };
 use headwater_metadata::decide::check_nodes_support;
-use headwater_metadata::extension::{Extension, Reply};
-use headwater_metadata::internal::OpenReply;
 use headwater_metadata::limits::{REPLICAS_PER_PARTITION_MAX, TOPIC_NAME_CHARS_MAX};
 use headwater_metadata::version;
 use headwater_protocol::Refuse;
@@ -41,18 +37,14 @@ pub(super) fn handle(
     match Pinning::find_in(&request.unknown_tagged_fields) {
         // While a node is too old for this command, the ordinary one pins nothing either.
         Some(pinning) if check_nodes_support(&call.view.image, version::BALANCER).is_ok() => {
-            call.extension(Extension::ReassignPlanned {
-                command,
-                unpins: pinning == Pinning::Unpin,
-            });
+            call.command(Command::ReassignPlanned { command, unpins: pinning == Pinning::Unpin });
         }
         _ => call.command(Command::ReassignPartitions(command)),
     }
     let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
     AwaitCommand::park(deadline_ms, move |_, wake| {
-        let results = extension_outcome(wake, |reply| match reply {
-            OpenReply::Plain(CommandReply::PartitionsReassigned(results))
-            | OpenReply::Extension(Reply::Items(results))
+        let results = outcome(wake, |reply| match reply {
+            CommandReply::PartitionsReassigned(results) | CommandReply::Items(results)
                 if results.len() == count =>
             {
                 Some(results)

@@ -3,11 +3,12 @@
 
 use super::support::{
     CLUSTER_NOT_ALLOWED, RESPONSE_ITEMS_MAX, Refusal, code_and_message, controller_deadline,
-    extension_outcome, refusal_of, refusal_of_size, repeated,
+    outcome, refusal_of, refusal_of_size, repeated,
 };
 use crate::authorizer::Operation;
 use crate::call::{AwaitCommand, Call, HandlerResult};
-use headwater_metadata::extension::{Extension, Reply, ScramChange};
+use headwater_metadata::command::{Command, CommandReply};
+use headwater_metadata::extension::ScramChange;
 use headwater_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     AlterUserScramCredentialsResult, ScramCredentialUpsertion,
@@ -61,9 +62,9 @@ pub(super) fn handle(
     if changes.is_empty() {
         return HandlerResult::Now(response(results));
     }
-    call.extension(Extension::AlterScram(changes));
+    call.command(Command::AlterScram(changes));
     AwaitCommand::park(controller_deadline(call), move |_, wake| {
-        let decided = match extension_outcome(wake, Reply::items) {
+        let decided = match outcome(wake, CommandReply::into_items) {
             Ok(items) => items.into_iter().map(code_and_message).collect(),
             Err(error) => vec![refusal_of(error); requested.len()],
         };

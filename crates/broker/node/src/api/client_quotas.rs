@@ -2,13 +2,13 @@
 
 use super::support::{
     CLUSTER_NOT_ALLOWED, RESPONSE_ITEMS_MAX, Refusal, code_and_message, controller_deadline,
-    extension_outcome, refusal_of_size,
+    outcome, refusal_of_size,
 };
 use crate::authorizer::Operation;
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::context::KEPT_CHARS_MAX;
-use headwater_metadata::command::{CommandError, ItemResult};
-use headwater_metadata::extension::{Extension, QuotaChange, QuotaEntity, QuotaKey, Reply};
+use headwater_metadata::command::{Command, CommandError, CommandReply, ItemResult};
+use headwater_metadata::extension::{QuotaChange, QuotaEntity, QuotaKey};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::alter_client_quotas::{
     self, AlterClientQuotasRequest, AlterClientQuotasResponse, ResponseEntryData,
@@ -152,9 +152,9 @@ pub(super) fn alter(
     }
     let parsed: Vec<_> = request.entries.iter().map(parse).collect();
     let changes = parsed.iter().flatten().cloned().collect();
-    call.extension(Extension::AlterQuotas { changes, validate_only: request.validate_only });
+    call.command(Command::AlterQuotas { changes, validate_only: request.validate_only });
     AwaitCommand::park(controller_deadline(call), move |_, wake| {
-        let mut decided = extension_outcome(wake, Reply::items).map(Vec::into_iter);
+        let mut decided = outcome(wake, CommandReply::into_items).map(Vec::into_iter);
         let outcomes = parsed.iter().map(|parsed| {
             parsed.as_ref().map_err(Clone::clone)?;
             let next = decided.as_mut().map_err(|error| error.clone())?.next();

@@ -3,15 +3,16 @@
 //! A token's secret is never stored in the metadata. Brokers derive it from the token's id and
 //! `delegation.token.secret.key`.
 
-use super::support::{controller_deadline, extension_outcome};
+use super::support::{controller_deadline, outcome};
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
 use crate::security::login::Login;
 use bytes::Bytes;
 use headwater_metadata::KnownUsers;
+use headwater_metadata::command::{Command, CommandReply};
 use headwater_metadata::config::Layers;
-use headwater_metadata::extension::{DelegationToken, Extension, Reply};
+use headwater_metadata::extension::DelegationToken;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::create_delegation_token::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse,
@@ -75,9 +76,9 @@ pub(super) fn create(
     };
     let (lifetime_ms, period_ms) =
         (capped_ms(call, LIFETIME, request.max_lifetime_ms), capped_ms(call, PERIOD, -1));
-    call.extension(Extension::CreateToken { owner, requester, renewers, lifetime_ms, period_ms });
+    call.command(Command::CreateToken { owner, requester, renewers, lifetime_ms, period_ms });
     AwaitCommand::park(controller_deadline(call), move |_, wake| {
-        match extension_outcome(wake, Reply::token) {
+        match outcome(wake, CommandReply::into_token) {
             Err(error) => with_code(error.code),
             Ok(token) => CreateDelegationTokenResponse {
                 issue_timestamp_ms: token.issued_ms,
@@ -122,7 +123,7 @@ pub(super) fn renew(
         hmac: request.hmac.into(),
         has_caught_up: false,
         period_ms: capped_ms(call, PERIOD, request.renew_period_ms),
-        command: |id, by, period_ms| Extension::RenewToken { id, by, period_ms },
+        command: |id, by, period_ms| Command::RenewToken { id, by, period_ms },
         response: |error, expiry_timestamp_ms| RenewDelegationTokenResponse {
             error_code: error.code(),
             expiry_timestamp_ms,
@@ -140,7 +141,7 @@ pub(super) fn expire(
         hmac: request.hmac.into(),
         has_caught_up: false,
         period_ms: request.expiry_time_period_ms,
-        command: |id, by, period_ms| Extension::ExpireToken { id, by, period_ms },
+        command: |id, by, period_ms| Command::ExpireToken { id, by, period_ms },
         response: |error, expiry_timestamp_ms| ExpireDelegationTokenResponse {
             error_code: error.code(),
             expiry_timestamp_ms,
@@ -157,7 +158,7 @@ struct ExpiryChange<T> {
     /// request.
     has_caught_up: bool,
     period_ms: i64,
-    command: fn(String, String, i64) -> Extension,
+    command: fn(String, String, i64) -> Command,
     response: fn(ErrorCode, i64) -> T,
 }
 
@@ -184,10 +185,10 @@ impl<T: 'static> ExpiryChange<T> {
     }
 
     fn submit(&self, call: &mut Call<'_>, id: String) -> HandlerResult<T> {
-        call.extension((self.command)(id, call.context.principal.to_string(), self.period_ms));
+        call.command((self.command)(id, call.context.principal.to_string(), self.period_ms));
         let response = self.response;
         AwaitCommand::park(controller_deadline(call), move |_, wake| {
-            match extension_outcome(wake, Reply::token) {
+            match outcome(wake, CommandReply::into_token) {
                 Ok(token) => response(ErrorCode::None, token.expiry_ms),
                 Err(error) => response(error.code, -1),
             }
@@ -207,16 +208,14 @@ impl<T: 'static> Parked for ExpiryChange<T> {
                 // a harmless command and then search again, because this broker's metadata has caught up once the
                 // command completes.
                 Ok(None) => {
-                    call.extension(Extension::RemoveExpiredTokens);
+                    call.command(Command::RemoveExpiredTokens);
                     Ok(())
                 }
                 Err(_) => Err(ErrorCode::UnknownServerError),
             },
             wake => {
                 self.has_caught_up = true;
-                extension_outcome(wake, Some)
-                    .map_err(|error| error.code)
-                    .and_then(|_| self.search(call))
+                outcome(wake, Some).map_err(|error| error.code).and_then(|_| self.search(call))
             }
         };
         goes_on

@@ -9,7 +9,6 @@ use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
 use crate::transactions::change;
 use headwater_metadata::command::{AllocateProducerIds, Command, CommandReply};
-use headwater_metadata::internal::OpenReply;
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,
 };
@@ -143,8 +142,7 @@ impl<T> Parked for AwaitBlock<T> {
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
         match wake {
             Wake::Command(outcome) => {
-                let Ok(OpenReply::Plain(CommandReply::ProducerIds { first, count })) = *outcome
-                else {
+                let Ok(CommandReply::ProducerIds { first, count }) = *outcome else {
                     for waiting in call.node.clients.producer_ids.handle_failure() {
                         call.out.wake(waiting);
                     }

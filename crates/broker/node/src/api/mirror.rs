@@ -4,9 +4,7 @@
 //! broker's I/O layer (the shell): see `mirror_state.rs`.
 
 use super::mirror_recovery;
-use super::support::{
-    CLUSTER_NOT_ALLOWED, early_refusal, extension_outcome, refusal_of, refusal_of_size,
-};
+use super::support::{CLUSTER_NOT_ALLOWED, early_refusal, outcome, refusal_of, refusal_of_size};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::node::Node;
@@ -14,10 +12,10 @@ use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
 use crate::replication::mirror_state::{MirrorDiagnostic, MirrorProbe, MirrorProbeResult};
 use crate::replication::mirror_verifications::MirrorVerification;
-use headwater_metadata::command::CommandError;
+use headwater_metadata::command::{Command, CommandError, CommandReply};
 use headwater_metadata::decide::{check_nodes_support, check_topic_name};
 use headwater_metadata::extension::{
-    Extension, Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, Reply,
+    Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic,
 };
 use headwater_metadata::image::Image;
 use headwater_metadata::version;
@@ -207,9 +205,9 @@ fn submit(
     change: MirrorChange,
     deadline_ms: Option<u64>,
 ) -> HandlerResult<MirrorResponse> {
-    call.extension(Extension::Mirror { name, change });
+    call.command(Command::Mirror { name, change });
     AwaitCommand::park(deadline_ms, |_, wake| {
-        respond(extension_outcome(wake, Reply::items).map(|_| Vec::new()))
+        respond(outcome(wake, CommandReply::into_items).map(|_| Vec::new()))
     })
 }
 

@@ -5,7 +5,6 @@ use crate::call::Call;
 use crate::outbox::Wake;
 use crate::partition::Partition;
 use headwater_metadata::command::{CommandError, CommandReply};
-use headwater_metadata::internal::OpenReply;
 use headwater_metadata::limits;
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
@@ -68,14 +67,6 @@ pub(super) fn code_and_message<T>(outcome: Result<T, CommandError>) -> Refusal {
 pub(super) fn outcome<T>(
     wake: Wake,
     pick: impl FnOnce(CommandReply) -> Option<T>,
-) -> Result<T, CommandError> {
-    extension_outcome(wake, |reply| reply.into_plain().and_then(pick))
-}
-
-/// Like [`outcome`], for a command that [`Call::extension`] has sent.
-pub(super) fn extension_outcome<T>(
-    wake: Wake,
-    pick: impl FnOnce(OpenReply) -> Option<T>,
 ) -> Result<T, CommandError> {
     match wake {
         Wake::Command(outcome) => {

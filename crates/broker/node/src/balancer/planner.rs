@@ -9,7 +9,7 @@ use crate::outbox::Outbox;
 use headwater_balancer::{Balancer, Downtime, Move, Problem, ProblemKind, Round, Settings, Status};
 use headwater_metadata::command::{Command, ElectLeaders, ElectionType};
 use headwater_metadata::config::BrokerConfig;
-use headwater_metadata::extension::{AutomaticMove, Extension};
+use headwater_metadata::extension::AutomaticMove;
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
 use headwater_metadata::version;
@@ -109,7 +109,7 @@ impl Planner {
         if raises_level || !moves.is_empty() {
             let limit = view.settings.balancer_moves_per_broker_max;
             let moves_per_broker_max = limit.try_into().unwrap_or(u32::MAX);
-            out.submit(Extension::Balance { moves, moves_per_broker_max }, None);
+            out.submit(Command::Balance { moves, moves_per_broker_max }, None);
         }
     }
 

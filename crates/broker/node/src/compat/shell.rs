@@ -6,7 +6,6 @@ use crate::outbox::{self, Outbox, Pool, Task};
 use crate::peers::OutboundRequest;
 use crate::shell::{self, Requester, Timer};
 use headwater_metadata::command::{AlterPartition, Command, CommandError, CommandReply};
-use headwater_metadata::internal::{OpenCommand, OpenReply};
 use headwater_types::Ticket;
 
 /// The environment that carries out a node's effects.
@@ -44,7 +43,7 @@ impl<S: Shell> shell::Shell for Adapter<'_, S> {
         self.0.wake(ticket, Wake::from_internal(wake));
     }
 
-    fn submit(&mut self, command: OpenCommand, requester: Option<Requester>) {
+    fn submit(&mut self, command: Command, requester: Option<Requester>) {
         self.0.submit(command.into(), requester);
     }
 
@@ -72,7 +71,7 @@ impl Node {
         outcome: Result<CommandReply, CommandError>,
         out: &mut Outbox,
     ) {
-        self.handle_command_reply(requester, outcome.map(OpenReply::from), out);
+        self.handle_command_reply(requester, outcome, out);
     }
 
     /// Handles the controller's response to an [`Effect::AlterPartitions`](super::Effect::AlterPartitions), or an error
@@ -83,6 +82,6 @@ impl Node {
         outcome: Result<CommandReply, CommandError>,
         out: &mut Outbox,
     ) {
-        self.handle_alter_partition_reply(requested, outcome.map(OpenReply::from), out);
+        self.handle_alter_partition_reply(requested, outcome, out);
     }
 }

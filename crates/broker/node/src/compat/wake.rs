@@ -6,7 +6,6 @@ use crate::node::Node;
 use crate::outbox::{self, JobOutcome, Outbox};
 use crate::worker::Worker;
 use headwater_metadata::command::{CommandError, CommandReply};
-use headwater_metadata::internal::OpenReply;
 use headwater_types::{Now, Ticket};
 
 /// Why a parked request is resumed.
@@ -53,7 +52,7 @@ impl Wake {
         match self {
             Self::Reached => outbox::Wake::Reached,
             Self::Deadline => outbox::Wake::Deadline,
-            Self::Command(outcome) => outbox::Wake::Command(Box::new(outcome.map(OpenReply::from))),
+            Self::Command(outcome) => outbox::Wake::Command(Box::new(outcome)),
             Self::Job(outcome) => outcome.downcast().map_or_else(outbox::Wake::Job, |newer| *newer),
             Self::Group(reply) => {
                 let (partition, response) = *reply;

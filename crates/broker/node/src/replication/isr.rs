@@ -8,10 +8,9 @@ use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use crate::partition::Partition;
 use headwater_metadata::command::{
-    AlterPartition, AlteredPartition, CommandReply, ItemResult, PartitionAlteration,
+    AlterPartition, AlteredPartition, CommandOutcome, CommandReply, ItemResult, PartitionAlteration,
 };
 use headwater_metadata::image::Image;
-use headwater_metadata::internal::{OpenOutcome, OpenReply};
 use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
 use headwater_replication::{IsrLimits, IsrResponse};
 use headwater_types::{ErrorCode, Now, TopicPartition};
@@ -155,11 +154,11 @@ impl Node {
     pub(crate) fn handle_alter_partition_reply(
         &self,
         requested: &AlterPartition,
-        outcome: OpenOutcome,
+        outcome: CommandOutcome,
         out: &mut Outbox,
     ) {
         let results = match outcome {
-            Ok(OpenReply::Plain(CommandReply::PartitionsAltered(results))) => results,
+            Ok(CommandReply::PartitionsAltered(results)) => results,
             Ok(_) | Err(_) => Vec::new(),
         };
         self.replication.isr_checks.end(&results);

@@ -2,8 +2,8 @@
 
 use crate::node::View;
 use crate::outbox::Outbox;
+use headwater_metadata::command::Command;
 use headwater_metadata::config::{Layers, ServerConfig};
-use headwater_metadata::extension::Extension;
 use headwater_types::Now;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,7 +22,7 @@ impl TokenExpiry {
         let interval_ms = Layers::at_start(server).int("delegation.token.expiry.check.interval.ms");
         self.due_ms.store(now.deadline_after(interval_ms.unwrap_or(0)), Ordering::Relaxed);
         if view.image.delegation_tokens().any(|token| token.expiry_ms < now.wall_ms) {
-            out.submit(Extension::RemoveExpiredTokens, None);
+            out.submit(Command::RemoveExpiredTokens, None);
         }
     }
 }

@@ -6,7 +6,6 @@
 
 mod brokers;
 mod configs;
-pub(crate) mod open;
 mod partitions;
 mod quorum;
 mod topics;
@@ -27,19 +26,20 @@ pub use topics::{
     DeletedTopic, MorePartitions, NewTopic, TopicRef,
 };
 
-pub use crate::compat::commands::{decode_outcome, encode_outcome};
-pub use wire::WireError;
+pub use wire::{Unreadable, WireError, decode_outcome, encode_outcome};
 
+use crate::extension::{
+    AutomaticMove, DelegationToken, MirrorChange, QuotaChange, ScramChange, TierChange,
+};
 use crate::image::ConfigResource;
+use crate::version;
+use headwater_security::acl::{Acl, AclFilter};
 use headwater_types::{BrokerId, ErrorCode, ProducerId, TopicPartition};
 
-/// A request to change the metadata.
+/// A request to change the metadata. Principals include their type, as in `User:alice`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
     /// Sets the cluster id and the initial features. It is the first command of the quorum's first leader.
-    ///
-    /// This variant also carries extension commands, which were added after this enum was released. Forward it
-    /// unchanged.
     InitializeCluster(InitializeCluster),
     /// Registers a broker's incarnation.
     RegisterBroker(RegisterBroker),
@@ -94,10 +94,91 @@ pub enum Command {
     ReassignPartitions(ReassignPartitions),
     /// Runs leader elections.
     ElectLeaders(ElectLeaders),
+    /// Returns [`CommandReply::Items`]. Creating an existing ACL is not an error.
+    CreateAcls(Vec<Acl>),
+    /// Deletes the ACLs that match the filters. Returns [`CommandReply::Acls`].
+    DeleteAcls(Vec<AclFilter>),
+    /// Sets or deletes SCRAM credentials. Returns [`CommandReply::Items`].
+    AlterScram(Vec<ScramChange>),
+    /// Changes client quotas. Returns [`CommandReply::Items`].
+    AlterQuotas { changes: Vec<QuotaChange>, validate_only: bool },
+    /// Returns [`CommandReply::Token`]. The token expires after `period_ms`, and can be renewed within `lifetime_ms`.
+    CreateToken {
+        owner: String,
+        requester: String,
+        renewers: Vec<String>,
+        lifetime_ms: i64,
+        period_ms: i64,
+    },
+    /// Renews a delegation token. Returns [`CommandReply::Token`].
+    RenewToken { id: String, by: String, period_ms: i64 },
+    /// Changes a delegation token's expiry time, and returns [`CommandReply::Token`]. A negative `period_ms` removes the
+    /// token.
+    ExpireToken { id: String, by: String, period_ms: i64 },
+    /// Removes the expired delegation tokens. Returns an empty [`CommandReply::Items`].
+    RemoveExpiredTokens,
+    /// Changes the named mirror. Returns [`CommandReply::Items`].
+    Mirror { name: String, change: MirrorChange },
+    /// Applies a tiered storage change. Returns [`CommandReply::Items`] with one item.
+    Tier(TierChange),
+    /// Starts the balancer's moves, and raises `headwater.version` even if there are none. Returns [`CommandReply::Items`].
+    Balance { moves: Vec<AutomaticMove>, moves_per_broker_max: u32 },
+    /// Reassigns partitions without pinning them, and unpins them if `unpins` is set. Returns [`CommandReply::Items`].
+    ReassignPlanned { command: ReassignPartitions, unpins: bool },
+    /// A command that this version cannot decode. A node forwards it unchanged, and the active controller rejects it.
+    Unreadable(Unreadable),
+}
+
+impl Command {
+    /// The level of `headwater.version` that a controller must support to read this command. It is `None` if every
+    /// controller can read the command, or if the level is unknown.
+    pub fn level(&self) -> Option<i16> {
+        match self {
+            Self::InitializeCluster(_)
+            | Self::RegisterBroker(_)
+            | Self::RegisterBrokerAfter { .. }
+            | Self::UnregisterBroker(_)
+            | Self::FenceBroker(_)
+            | Self::UnfenceBroker(_)
+            | Self::ControlledShutdown(_)
+            | Self::ChangeBrokerState(_)
+            | Self::LoseDirectories(_)
+            | Self::AddVoter(_)
+            | Self::RemoveVoter(_)
+            | Self::DescribeQuorum
+            | Self::CreateTopics(_)
+            | Self::AdoptTopic(_)
+            | Self::DeleteTopics(_)
+            | Self::CreatePartitions(_)
+            | Self::AlterConfigs(_)
+            | Self::IncrementalAlterConfigs(_)
+            | Self::UpdateFeatures(_)
+            | Self::AllocateProducerIds(_)
+            | Self::AlterPartition(_)
+            | Self::AssignReplicasToDirs(_)
+            | Self::ReassignPartitions(_)
+            | Self::ElectLeaders(_)
+            | Self::Unreadable(_) => None,
+            Self::CreateAcls(_)
+            | Self::DeleteAcls(_)
+            | Self::AlterScram(_)
+            | Self::AlterQuotas { .. }
+            | Self::CreateToken { .. }
+            | Self::RenewToken { .. }
+            | Self::ExpireToken { .. }
+            | Self::RemoveExpiredTokens => Some(version::SECURITY),
+            Self::Mirror {
+                change: MirrorChange::Cut { .. } | MirrorChange::Recovered(_), ..
+            } => Some(version::RECOVERY),
+            Self::Mirror { .. } => Some(version::MIRRORS),
+            Self::Tier(change) => Some(change.level()),
+            Self::Balance { .. } | Self::ReassignPlanned { .. } => Some(version::BALANCER),
+        }
+    }
 }
 
 /// Sets the cluster id.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitializeCluster {
     /// The new cluster id. It is ignored if the cluster already has one.
     pub cluster_id: String,
@@ -146,7 +227,38 @@ pub enum CommandReply {
     /// One result per partition, in the command's order. If the command covered all partitions, only those with a
     /// successful or failed election are listed.
     LeadersElected(Vec<(TopicPartition, ItemResult<()>)>),
+    /// One result per item, in the command's order.
+    Items(Vec<ItemResult<()>>),
+    /// The ACLs that each filter has matched.
+    Acls(Vec<Vec<Acl>>),
+    /// The token after the change.
+    Token(DelegationToken),
+    /// The command succeeded, but this version cannot decode its reply.
+    Unreadable(Unreadable),
 }
+
+impl CommandReply {
+    /// Returns the results of [`Self::Items`], or `None` for another reply.
+    pub fn into_items(self) -> Option<Vec<ItemResult<()>>> {
+        let Self::Items(items) = self else { return None };
+        Some(items)
+    }
+
+    /// Returns the lists of [`Self::Acls`], or `None` for another reply.
+    pub fn into_acls(self) -> Option<Vec<Vec<Acl>>> {
+        let Self::Acls(acls) = self else { return None };
+        Some(acls)
+    }
+
+    /// Returns the token of [`Self::Token`], or `None` for another reply.
+    pub fn into_token(self) -> Option<DelegationToken> {
+        let Self::Token(token) = self else { return None };
+        Some(token)
+    }
+}
+
+/// The reply to a command, or the reason why the whole command was rejected.
+pub type CommandOutcome = Result<CommandReply, CommandError>;
 
 /// The result of one item of a command.
 pub type ItemResult<T> = Result<T, CommandError>;

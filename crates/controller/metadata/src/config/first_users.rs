@@ -4,8 +4,8 @@
 //! because it contains a password.
 
 use super::ServerConfig;
-use crate::command::open::OpenCommand;
-use crate::extension::{Extension, ScramChange};
+use crate::command::Command;
+use crate::extension::ScramChange;
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine as _};
 use headwater_security::Secret;
 use headwater_security::sasl::{SCRAM_ITERATIONS, ScramCredential, ScramHash};
@@ -15,7 +15,7 @@ use std::str::FromStr;
 /// The maximum length of one user's definition, so that the user's metadata record stays within the record size limit.
 const TEXT_BYTES_MAX: usize = 8192;
 
-/// The file's first line, which includes the format version. An encoded [`Extension::AlterScram`] follows.
+/// The file's first line, which includes the format version. An encoded [`Command::AlterScram`] follows.
 const FILE_HEADER: &[u8] = b"headwater first users 1\n";
 
 const EXPECTED: &str =
@@ -105,13 +105,13 @@ impl FirstUser {
     }
 
     pub fn to_file(users: Vec<ScramChange>) -> Vec<u8> {
-        [FILE_HEADER, &OpenCommand::from(Extension::AlterScram(users)).encode()].concat()
+        [FILE_HEADER, &Command::AlterScram(users).encode()].concat()
     }
 
     /// Parses the `first-users` file. Returns `None` if it is damaged, or of a newer version.
     pub fn from_file(bytes: &[u8]) -> Option<Vec<ScramChange>> {
-        let command = OpenCommand::decode(bytes.strip_prefix(FILE_HEADER)?).ok()?;
-        let OpenCommand::Extension(Extension::AlterScram(users)) = command else {
+        let command = Command::decode(bytes.strip_prefix(FILE_HEADER)?).ok()?;
+        let Command::AlterScram(users) = command else {
             return None;
         };
         Some(users)

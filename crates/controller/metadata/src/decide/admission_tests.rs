@@ -2,9 +2,9 @@
 
 use super::tests::{TestCluster, broker, create};
 use super::*;
-use crate::command::*;
+use crate::command::{Command, CommandReply, *};
 use crate::config::{ServerConfig, TableRules};
-use crate::extension::{Extension, MirrorChange, MirrorSettings, Reply, SourceTopic};
+use crate::extension::{MirrorChange, MirrorSettings, SourceTopic};
 use crate::version;
 use headwater_types::{LeaderEpoch, PartitionIndex};
 
@@ -64,7 +64,7 @@ impl Cluster {
             CommandReply::PartitionsCreated(all) | CommandReply::PartitionsReassigned(all) => {
                 all.into_iter().map(outcome).collect()
             }
-            other => Reply::items(other).unwrap().into_iter().map(outcome).collect(),
+            other => other.into_items().unwrap().into_iter().map(outcome).collect(),
         }
     }
 
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     fn mirror(&mut self, change: MirrorChange) -> Outcome {
-        self.run(Command::from(Extension::Mirror { name: "m".into(), change }))
+        self.run(Command::Mirror { name: "m".into(), change })
     }
 }
 

@@ -2,11 +2,10 @@
 
 use super::tests::{TestCluster, broker, create};
 use super::*;
-use crate::command::*;
+use crate::command::{Command, CommandReply, *};
 use crate::config::{ServerConfig, TableRules};
-use crate::extension::{AutomaticMove, Extension, Reply};
+use crate::extension::AutomaticMove;
 use crate::image::{PartitionImage, apply};
-use crate::internal::OpenCommand;
 use crate::version;
 use headwater_types::{PartitionIndex, TopicPartition};
 
@@ -25,7 +24,7 @@ impl Cluster {
         for (index, replicas) in (0..).zip(replicas) {
             let mut command = reassignment(Some(replicas));
             command.partitions[0].partition = PartitionIndex(index);
-            cluster.run(Extension::ReassignPlanned { command, unpins: true });
+            cluster.run(Command::ReassignPlanned { command, unpins: true });
         }
         cluster
     }
@@ -55,15 +54,15 @@ impl Cluster {
     }
 
     /// Runs a command, and checks that a snapshot keeps its result.
-    fn try_run(&mut self, command: impl Into<OpenCommand>) -> ItemResult<CommandReply> {
-        let reply = self.0.run(Command::from(command.into()))?;
+    fn try_run(&mut self, command: Command) -> ItemResult<CommandReply> {
+        let reply = self.0.run(command)?;
         let loaded =
             self.0.image.to_records().try_fold(Image::default(), |image, one| apply(&image, &one));
         assert_eq!(loaded.unwrap(), self.0.image);
         Ok(reply)
     }
 
-    fn run(&mut self, command: impl Into<OpenCommand>) {
+    fn run(&mut self, command: Command) {
         self.try_run(command).unwrap();
     }
 
@@ -100,8 +99,8 @@ impl Cluster {
 
     fn submit(&mut self, planned: AutomaticMove) -> ErrorCode {
         let reply =
-            self.try_run(Extension::Balance { moves: vec![planned], moves_per_broker_max: 1 });
-        let result = reply.and_then(|reply| Reply::items(reply).unwrap().remove(0));
+            self.try_run(Command::Balance { moves: vec![planned], moves_per_broker_max: 1 });
+        let result = reply.and_then(|reply| reply.into_items().unwrap().remove(0));
         result.map_or_else(|error| error.code, |()| OK)
     }
 
@@ -251,7 +250,7 @@ fn an_operator_takes_over_a_move_and_pins_the_partition() {
     for target in [Some(&[1, 3][..]), Some(&[1, 4]), None] {
         let mut cluster = Cluster::pinned(&[&[1, 2]]);
         let planned =
-            |unpins| Extension::ReassignPlanned { command: reassignment(Some(&[1, 2])), unpins };
+            |unpins| Command::ReassignPlanned { command: reassignment(Some(&[1, 2])), unpins };
         for (unpins, is_pinned) in [(false, true), (true, false), (false, false)] {
             cluster.run(planned(unpins));
             assert_eq!(cluster.is_pinned(0), is_pinned);
@@ -290,7 +289,7 @@ fn the_level_rises_only_if_the_balancer_is_on_and_all_nodes_know_it() {
     let mut upgraded = Cluster::start(false, version::BALANCER, &[&[1, 2]]);
     let reassign = || Command::ReassignPartitions(reassignment(Some(&[2, 1])));
     upgraded.run(reassign());
-    upgraded.run(Extension::ReassignPlanned { command: reassignment(Some(&[1, 2])), unpins: true });
+    upgraded.run(Command::ReassignPlanned { command: reassignment(Some(&[1, 2])), unpins: true });
     assert_eq!(upgraded.level(), version::FIRST);
     upgraded.set(ConfigResource::all_brokers(), "confluent.balancer.enable", "true");
     upgraded.run(reassign());

@@ -5,10 +5,8 @@
 //! its limit keeps working, and topics can be deleted.
 
 use super::{Emitter, INTERNAL_TOPICS};
-use crate::command::open::OpenCommand;
 use crate::command::{Command, CommandError};
 use crate::config::BrokerConfig;
-use crate::extension::Extension;
 use crate::image::{BrokerImage, ConfigResourceKind, FeatureRange, Image, PartitionImage};
 use crate::limits::PARTITIONS_PER_TOPIC_MAX;
 use crate::record::Kind;
@@ -46,18 +44,15 @@ pub(super) enum Check {
 }
 
 impl Check {
-    pub(super) fn of(command: &OpenCommand) -> Self {
+    pub(super) fn of(command: &Command) -> Self {
         match command {
             // CreateTopics checks the replicas of each topic itself.
-            OpenCommand::Plain(
-                Command::CreateTopics(_)
-                | Command::AlterConfigs(_)
-                | Command::IncrementalAlterConfigs(_),
-            ) => Self::Configs,
-            OpenCommand::Plain(Command::ReassignPartitions(_))
-            | OpenCommand::Extension(Extension::ReassignPlanned { .. }) => Self::Moves,
+            Command::CreateTopics(_)
+            | Command::AlterConfigs(_)
+            | Command::IncrementalAlterConfigs(_) => Self::Configs,
+            Command::ReassignPartitions(_) | Command::ReassignPlanned { .. } => Self::Moves,
             // An adopted topic is on the broker's disk already.
-            OpenCommand::Plain(Command::AdoptTopic(_)) => Self::Nothing,
+            Command::AdoptTopic(_) => Self::Nothing,
             _ => Self::NewPartitions,
         }
     }
@@ -319,7 +314,7 @@ mod tests {
             let partitions = vec![Reassignment { topic: "b".into(), partition, replicas }];
             ReassignPartitions { partitions, allow_replication_factor_change: true }
         };
-        let planned = Extension::ReassignPlanned { command: moving(), unpins: false };
+        let planned = Command::ReassignPlanned { command: moving(), unpins: false };
         assert!(matches!(Check::of(&planned.into()), Check::Moves));
         assert_eq!(run(cluster, Command::ReassignPartitions(moving())), FULL);
         cluster.run(Command::FenceBroker(BrokerId(2))).unwrap();

@@ -1,23 +1,24 @@
 //! Passes each command to the function that decides it.
 
 use super::capacity::Check;
+use super::extensions::{balancer, mirrors, quotas, tiers, tokens};
 use super::{
     DecideContext, Emitter, adopt, brokers, configs, elections, extensions, features,
     initialize_cluster, log_dirs, partitions, producer_ids, reassignments, topic_changes, topics,
 };
-use crate::command::open::{OpenCommand, OpenReply};
-use crate::command::{Command, CommandError, CommandReply};
+use crate::command::{Command, CommandError, CommandOutcome, CommandReply};
+use crate::extension::DelegationToken;
 use crate::image::{Image, ImageBuilder};
 use crate::record::MetadataRecord;
-use headwater_types::ErrorCode;
+use headwater_types::{ErrorCode, Uuid};
 
 /// The result of deciding a command.
 #[derive(Clone, Debug)]
-pub struct OpenDecision {
+pub struct Decision {
     /// The records to commit as one entry of the metadata log. Empty if nothing changes.
     pub records: Vec<MetadataRecord>,
     /// The reply to send to the caller once the records are committed.
-    pub reply: OpenReply,
+    pub reply: CommandReply,
     /// The metadata image with the records applied, but with its log position unchanged. The controller validates the
     /// next command against it, even before the records are committed.
     pub after: ImageBuilder,
@@ -28,35 +29,24 @@ pub struct OpenDecision {
 /// # Errors
 ///
 /// The whole command is rejected. The failure of a single item appears in the reply instead.
-pub fn decide_open(
+pub fn decide(
     image: &Image,
-    command: OpenCommand,
+    command: &Command,
     context: &mut DecideContext<'_>,
-) -> Result<OpenDecision, CommandError> {
+) -> Result<Decision, CommandError> {
     let mut out = Emitter::new(image);
-    let capacity = Check::of(&command);
-    let reply = match command {
-        OpenCommand::Plain(command) => OpenReply::Plain(decide_plain(&mut out, &command, context)?),
-        OpenCommand::Extension(command) => {
-            OpenReply::Extension(extensions::decide(&mut out, command, context)?)
-        }
-        OpenCommand::Unreadable(command) => {
-            return Err(CommandError::new(
-                ErrorCode::UnsupportedVersion,
-                command.error.to_string(),
-            ));
-        }
-    };
-    capacity.run(&out)?;
-    extensions::tiers::record_unclean_elections(&mut out)?;
-    Ok(OpenDecision { records: out.records, reply, after: out.image })
+    let reply = dispatch(&mut out, command, context)?;
+    Check::of(command).run(&out)?;
+    tiers::record_unclean_elections(&mut out)?;
+    Ok(Decision { records: out.records, reply, after: out.image })
 }
 
-fn decide_plain(
+fn dispatch(
     out: &mut Emitter,
     command: &Command,
     context: &mut DecideContext<'_>,
-) -> Result<CommandReply, CommandError> {
+) -> CommandOutcome {
+    let now_ms = context.now_ms;
     Ok(match command {
         Command::InitializeCluster(command) => initialize_cluster(out, command, context.policy)?,
         Command::RegisterBroker(command) => brokers::register(out, command, context)?,
@@ -92,5 +82,53 @@ fn decide_plain(
         }
         Command::ReassignPartitions(command) => reassignments::reassign(out, command, context)?,
         Command::ElectLeaders(command) => elections::elect(out, command, context)?,
+        Command::CreateAcls(acls) => extensions::create_acls(out, acls)?,
+        Command::DeleteAcls(filters) => extensions::delete_acls(out, filters)?,
+        Command::AlterScram(changes) => extensions::alter_scram(out, changes)?,
+        Command::AlterQuotas { changes, validate_only } => {
+            let reply = quotas::alter(out, changes)?;
+            if *validate_only {
+                out.discard();
+            }
+            reply
+        }
+        Command::CreateToken { owner, requester, renewers, lifetime_ms, period_ms } => {
+            let max_ms = now_ms.saturating_add(*lifetime_ms);
+            let token = DelegationToken {
+                id: Uuid::from_random((context.ids)()).to_string(),
+                owner: owner.clone(),
+                requester: requester.clone(),
+                renewers: renewers.clone(),
+                issued_ms: now_ms,
+                expiry_ms: now_ms.saturating_add(*period_ms).min(max_ms),
+                max_ms,
+            };
+            tokens::create(out, token)?
+        }
+        Command::RenewToken { id, by, period_ms } => {
+            tokens::Change { id, by, period_ms: *period_ms, now_ms }.renew(out)?
+        }
+        Command::ExpireToken { id, by, period_ms } => {
+            tokens::Change { id, by, period_ms: *period_ms, now_ms }.expire(out)?
+        }
+        Command::RemoveExpiredTokens => {
+            tokens::remove_expired(out, now_ms)?;
+            CommandReply::Items(Vec::new())
+        }
+        Command::Mirror { name, change } => mirrors::decide(out, name, change.clone(), context)?,
+        Command::Tier(change) => tiers::decide(out, change.clone(), context)?,
+        Command::Balance { moves, moves_per_broker_max } => {
+            balancer::start_moves(out, moves, *moves_per_broker_max as usize, context)?
+        }
+        Command::ReassignPlanned { command, unpins } => {
+            let pins = unpins.then_some(false);
+            CommandReply::Items(reassignments::reassign_and_pin(out, command, pins, context)?)
+        }
+        Command::Unreadable(command) => {
+            return Err(CommandError::new(
+                ErrorCode::UnsupportedVersion,
+                command.error.to_string(),
+            ));
+        }
     })
 }

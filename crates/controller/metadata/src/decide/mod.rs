@@ -12,7 +12,7 @@ mod balancer_tests;
 mod brokers;
 pub(crate) mod capacity;
 mod configs;
-pub(crate) mod dispatch;
+mod dispatch;
 mod elections;
 mod emptied;
 mod extensions;
@@ -34,7 +34,7 @@ mod topic_changes;
 mod topics;
 mod transition;
 
-pub use crate::compat::decide::{Decision, decide};
+pub use dispatch::{Decision, decide};
 #[doc(hidden)]
 pub use features::check_nodes_support;
 pub use placement::Placer;

@@ -1,9 +1,7 @@
-//! Commands, replies and records from `headwater.version` 3 on: ACLs, SCRAM users, quotas, delegation tokens, mirrors,
-//! tiered storage and the balancer.
+//! The records from `headwater.version` 3 on, and the types that they share with their commands: ACLs, SCRAM users,
+//! quotas, delegation tokens, mirrors, tiered storage and the balancer.
 //!
-//! `Command`, `CommandReply` and `record::Kind` are released and cannot get variants. The enums here can. Commands and
-//! replies travel as `OpenCommand` and `OpenReply`, and `envelope` wraps records for the log.
-//! `docs/contributing/recipes.md` lists the steps for a new variant.
+//! `envelope` wraps these records for the log. `docs/contributing/recipes.md` lists the steps for a new one.
 
 mod balancer;
 mod cut;
@@ -21,11 +19,9 @@ pub use mirror::{Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic,
 pub use quota::{QuotaChange, QuotaEntity, QuotaKey, Quotas};
 pub use tier::{TierChange, TierDeletion, TierPartition, TierStore, TierTopic};
 
-use crate::command::open::OpenReply;
-use crate::command::{ItemResult, ReassignPartitions};
 use crate::record::Kind;
 use crate::version;
-use headwater_security::acl::{Acl, AclFilter};
+use headwater_security::acl::Acl;
 use headwater_security::sasl::{ScramCredential, ScramHash};
 use headwater_types::{BrokerId, PartitionIndex, TopicId, TopicPartition, Uuid};
 
@@ -34,94 +30,6 @@ pub(crate) enum OpenKind<'a> {
     /// An ordinary record. If it is a `Config` record, it sets a config and does not wrap an extension.
     Plain(&'a Kind),
     Extension(Record),
-}
-
-/// A command that was added after the `Command` enum was released. Principals include their type, as in `User:alice`.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub enum Extension {
-    /// Returns [`Reply::Items`]. Creating an existing ACL is not an error.
-    CreateAcls(Vec<Acl>),
-    /// Deletes the ACLs that match the filters. Returns [`Reply::Acls`].
-    DeleteAcls(Vec<AclFilter>),
-    /// Sets or deletes SCRAM credentials. Returns [`Reply::Items`].
-    AlterScram(Vec<ScramChange>),
-    /// Changes client quotas. Returns [`Reply::Items`].
-    AlterQuotas { changes: Vec<QuotaChange>, validate_only: bool },
-    /// Returns [`Reply::Token`]. The token expires after `period_ms`, and can be renewed within `lifetime_ms`.
-    CreateToken {
-        owner: String,
-        requester: String,
-        renewers: Vec<String>,
-        lifetime_ms: i64,
-        period_ms: i64,
-    },
-    /// Renews a delegation token. Returns [`Reply::Token`].
-    RenewToken { id: String, by: String, period_ms: i64 },
-    /// Changes a delegation token's expiry time, and returns [`Reply::Token`]. A negative `period_ms` removes the
-    /// token.
-    ExpireToken { id: String, by: String, period_ms: i64 },
-    /// Removes the expired delegation tokens. Returns an empty [`Reply::Items`].
-    RemoveExpiredTokens,
-    /// Changes the named mirror. Returns [`Reply::Items`].
-    Mirror { name: String, change: MirrorChange },
-    /// Applies a tiered storage change. Returns [`Reply::Items`] with one item.
-    Tier(TierChange),
-    /// Starts the balancer's moves, and raises `headwater.version` even if there are none. Returns [`Reply::Items`].
-    Balance { moves: Vec<AutomaticMove>, moves_per_broker_max: u32 },
-    /// Reassigns partitions without pinning them, and unpins them if `unpins` is set. Returns [`Reply::Items`].
-    ReassignPlanned { command: ReassignPartitions, unpins: bool },
-}
-
-impl Extension {
-    /// The minimum `headwater.version` at which a controller can read this command.
-    pub fn level(&self) -> i16 {
-        match self {
-            Self::CreateAcls(_)
-            | Self::DeleteAcls(_)
-            | Self::AlterScram(_)
-            | Self::AlterQuotas { .. }
-            | Self::CreateToken { .. }
-            | Self::RenewToken { .. }
-            | Self::ExpireToken { .. }
-            | Self::RemoveExpiredTokens => version::SECURITY,
-            Self::Mirror {
-                change: MirrorChange::Cut { .. } | MirrorChange::Recovered(_), ..
-            } => version::RECOVERY,
-            Self::Mirror { .. } => version::MIRRORS,
-            Self::Tier(change) => change.level(),
-            Self::Balance { .. } | Self::ReassignPlanned { .. } => version::BALANCER,
-        }
-    }
-}
-
-/// The reply to an [`Extension`]. It must hold no secret, because the `Debug` of `CommandReply` prints its bytes.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub enum Reply {
-    /// One result per item, in the command's order.
-    Items(Vec<ItemResult<()>>),
-    /// The ACLs that each filter has matched.
-    Acls(Vec<Vec<Acl>>),
-    /// The token after the change.
-    Token(DelegationToken),
-}
-
-impl Reply {
-    pub fn items(reply: impl Into<OpenReply>) -> Option<Vec<ItemResult<()>>> {
-        let OpenReply::Extension(Self::Items(items)) = reply.into() else { return None };
-        Some(items)
-    }
-
-    pub fn acls(reply: impl Into<OpenReply>) -> Option<Vec<Vec<Acl>>> {
-        let OpenReply::Extension(Self::Acls(acls)) = reply.into() else { return None };
-        Some(acls)
-    }
-
-    pub fn token(reply: impl Into<OpenReply>) -> Option<DelegationToken> {
-        let OpenReply::Extension(Self::Token(token)) = reply.into() else { return None };
-        Some(token)
-    }
 }
 
 /// An extension record, which makes one change to the metadata image.

@@ -2,16 +2,14 @@
 //! must never change.
 
 use super::*;
-use crate::command::open::OpenCommand;
 use crate::command::{
-    Command, CommandError, CommandReply, InitializeCluster, NewTopic, decode_outcome,
+    Command, CommandError, CommandReply, NewTopic, ReassignPartitions, decode_outcome,
     encode_outcome,
 };
-use crate::decide::dispatch::decide_open;
-use crate::decide::{DecideContext, Policy};
+use crate::decide::{DecideContext, Policy, decide};
 use crate::image::Image;
 use crate::record::{ConfigRecord, MetadataRecord};
-use headwater_security::acl::Fields;
+use headwater_security::acl::{AclFilter, Fields};
 use headwater_types::{
     EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid,
 };
@@ -25,23 +23,6 @@ const SOURCE_ID: Uuid = Uuid([2; 16]);
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
-}
-
-/// Decodes an `OpenCommand`. Also checks that the public `Command` type has the same encoding, and that the two types
-/// convert into each other.
-fn decode_command(bytes: &[u8]) -> OpenCommand {
-    let command = OpenCommand::decode(bytes).unwrap();
-    assert_eq!(OpenCommand::from(Command::decode(bytes).unwrap()), command);
-    assert_eq!(Command::from(command.clone()).encode(), bytes);
-    command
-}
-
-/// Decodes a reply, and asserts that the released public API decodes and encodes it the same way.
-fn decode_reply(bytes: &[u8]) -> OpenReply {
-    let reply = OpenReply::decode_outcome(bytes).unwrap().unwrap();
-    assert_eq!(OpenReply::from(decode_outcome(bytes).unwrap().unwrap()), reply);
-    assert_eq!(encode_outcome(&Ok(CommandReply::from(reply.clone()))), bytes);
-    reply
 }
 
 fn acl() -> Acl {
@@ -97,7 +78,7 @@ fn settings() -> MirrorSettings {
 
 #[test]
 fn commands_keep_their_bytes() {
-    let mirror = |change| Extension::Mirror { name: "m".into(), change };
+    let mirror = |change| Command::Mirror { name: "m".into(), change };
     let topic = NewTopic {
         name: "t".into(),
         partitions: 2,
@@ -107,7 +88,7 @@ fn commands_keep_their_bytes() {
     };
     let source = SourceTopic { topic, source_id: SOURCE_ID, epoch: LeaderEpoch(5) };
     let partition = TopicPartition { topic: ID, partition: PartitionIndex(1) };
-    let create_token = Extension::CreateToken {
+    let create_token = Command::CreateToken {
         owner: "o".into(),
         requester: "q".into(),
         renewers: vec!["r".into()],
@@ -123,30 +104,27 @@ fn commands_keep_their_bytes() {
         uploaded: vec![1],
         configs: vec![("k".into(), "v".into())],
     };
-    for (extension, expected) in [
+    for (command, expected) in [
+        (Command::CreateAcls(vec![acl()]), "c202170a150a13080212017418032203553a612a012a30043803"),
+        (Command::DeleteAcls(vec![AclFilter::default()]), "c2020c120a0a080801180130013801"),
         (
-            Extension::CreateAcls(vec![acl()]),
-            "c202170a150a13080212017418032203553a612a012a30043803",
-        ),
-        (Extension::DeleteAcls(vec![AclFilter::default()]), "c2020c120a0a080801180130013801"),
-        (
-            Extension::AlterScram(vec![scram()]),
+            Command::AlterScram(vec![scram()]),
             "c202171a150a130a017510021a0c0a017312016b1a0176208020",
         ),
         (
-            Extension::AlterQuotas { changes: vec![quota()], validate_only: true },
+            Command::AlterQuotas { changes: vec![quota()], validate_only: true },
             "c2022a22280a240a01751200221d0a1270726f64756365725f627974655f726174651100000000000014401001",
         ),
         (create_token, "c2020f2a0d0a016f1201711a017220012802"),
         (
-            Extension::RenewToken { id: "i".into(), by: "o".into(), period_ms: 1 },
+            Command::RenewToken { id: "i".into(), by: "o".into(), period_ms: 1 },
             "c2020a32080a016912016f1801",
         ),
         (
-            Extension::ExpireToken { id: "i".into(), by: "o".into(), period_ms: 1 },
+            Command::ExpireToken { id: "i".into(), by: "o".into(), period_ms: 1 },
             "c2020a3a080a016912016f1801",
         ),
-        (Extension::RemoveExpiredTokens, "c202024200"),
+        (Command::RemoveExpiredTokens, "c202024200"),
         (
             mirror(MirrorChange::Create { source_cluster_id: "c".into(), settings: settings() }),
             "c202144a120a016d120d0a016312080a060a016b120176",
@@ -190,23 +168,20 @@ fn commands_keep_their_bytes() {
             "c202174a150a016d621001010101010101010101010101010101",
         ),
         (
-            Extension::Tier(TierChange::Uploaded(vec![(ID, SOURCE_ID, 1)])),
+            Command::Tier(TierChange::Uploaded(vec![(ID, SOURCE_ID, 1)])),
             "c2022c522a0a280a260a10010101010101010101010101010101011210020202020202020202020202020202021801",
         ),
+        (Command::Tier(TierChange::Deleted(ID)), "c202145212121001010101010101010101010101010101"),
         (
-            Extension::Tier(TierChange::Deleted(ID)),
-            "c202145212121001010101010101010101010101010101",
-        ),
-        (
-            Extension::Tier(TierChange::Renew { replaces: ID, store: STORE }),
+            Command::Tier(TierChange::Renew { replaces: ID, store: STORE }),
             "c20250524e524c0a100101010101010101010101010101010112380a100101010101010101010101010101010110031a1002020202020202020202020202020202221001010101010101010101010101010101",
         ),
         (
-            Extension::Tier(TierChange::Resume { topic: ID, epoch: LeaderEpoch(5) }),
+            Command::Tier(TierChange::Resume { topic: ID, epoch: LeaderEpoch(5) }),
             "c2021852165a140a10010101010101010101010101010101011005",
         ),
         (
-            Extension::Tier(TierChange::MoveStart {
+            Command::Tier(TierChange::MoveStart {
                 partition: PARTITION,
                 tier_id: SOURCE_ID,
                 start: headwater_types::Offset(4),
@@ -215,14 +190,13 @@ fn commands_keep_their_bytes() {
             "c2022e522c622a0a100101010101010101010101010101010110011a100202020202020202020202020202020220042805",
         ),
         (
-            Extension::Tier(restore),
+            Command::Tier(restore),
             "c2022a52281a260a01741210010101010101010101010101010101011802200328053201013a060a016b120176",
         ),
     ] {
-        let command = OpenCommand::from(extension);
         let bytes = command.encode();
         assert_eq!(hex(&bytes), expected, "{command:?}");
-        assert_eq!(decode_command(&bytes), command);
+        assert_eq!(Command::decode(&bytes).unwrap(), command);
     }
 }
 
@@ -232,33 +206,31 @@ fn the_balancers_commands_keep_their_bytes() {
     let moves = vec![AutomaticMove { partition: PARTITION, partition_epoch: 7, replicas }];
     let command =
         ReassignPartitions { partitions: Vec::new(), allow_replication_factor_change: false };
-    for (extension, expected) in [
+    for (command, expected) in [
         (
-            Extension::Balance { moves, moves_per_broker_max: 5 },
+            Command::Balance { moves, moves_per_broker_max: 5 },
             "c202215a1f0a1b0a140a1001010101010101010101010101010101100110071a01041005",
         ),
-        (Extension::ReassignPlanned { command, unpins: true }, "c2020662040a001001"),
+        (Command::ReassignPlanned { command, unpins: true }, "c2020662040a001001"),
     ] {
-        let command = OpenCommand::from(extension);
         assert_eq!(hex(&command.encode()), expected);
-        assert_eq!(decode_command(&command.encode()), command);
+        assert_eq!(Command::decode(&command.encode()).unwrap(), command);
     }
 }
 
 #[test]
 fn replies_keep_their_bytes() {
     for (reply, expected) in [
-        (Reply::Items(vec![Ok(())]), "c202040a020a00"),
+        (CommandReply::Items(vec![Ok(())]), "c202040a020a00"),
         (
-            Reply::Acls(vec![vec![acl()]]),
+            CommandReply::Acls(vec![vec![acl()]]),
             "c2021912170a150a13080212017418032203553a612a012a30043803",
         ),
-        (Reply::Token(token()), "c202141a120a016912016f1a0171220172280130023803"),
+        (CommandReply::Token(token()), "c202141a120a016912016f1a0171220172280130023803"),
     ] {
-        let reply = OpenReply::Extension(reply);
-        let bytes = OpenReply::encode_outcome(&Ok(reply.clone()));
+        let bytes = encode_outcome(&Ok(reply.clone()));
         assert_eq!(hex(&bytes), expected, "{reply:?}");
-        assert_eq!(decode_reply(&bytes), reply);
+        assert_eq!(decode_outcome(&bytes).unwrap().unwrap(), reply);
     }
 }
 
@@ -357,11 +329,7 @@ fn records_keep_their_bytes() {
 }
 
 #[test]
-fn a_real_cluster_id_and_a_real_config_are_plain() {
-    let initialize = InitializeCluster { cluster_id: "extension".into(), features: Vec::new() };
-    let command = Command::InitializeCluster(initialize);
-    assert!(matches!(OpenCommand::from(command), OpenCommand::Plain(_)));
-
+fn a_real_config_is_plain() {
     let Kind::Config(wrapped) = Record::Acl(acl()).wrap() else { panic!("no config") };
     let config = Kind::Config(ConfigRecord { topic_id: None, ..wrapped });
     assert!(matches!(OpenKind::read(&config), Ok(OpenKind::Plain(_))));
@@ -371,13 +339,13 @@ fn a_real_cluster_id_and_a_real_config_are_plain() {
 fn a_command_of_a_newer_version_is_passed_on_but_not_read() {
     // These bytes encode an extension command whose only field, number 1000, is unknown to this version.
     let bytes = b"\xc2\x02\x03\xc2\x3e\x00";
-    let command = decode_command(bytes);
+    let command = Command::decode(bytes).unwrap();
     assert_eq!(command.encode(), bytes);
     assert_eq!(format!("{command:?}"), r#"Unreadable(Invalid("kind"))"#, "the bytes may be secret");
 
     let (mut ids, policy) = (|| [1; 16], Policy::free());
     let context = &mut DecideContext::new(0, &mut ids, &policy);
-    let error = decide_open(&Image::default(), command, context).unwrap_err();
+    let error = decide(&Image::default(), &command, context).unwrap_err();
     let text = "a command or its outcome has no valid kind";
     assert_eq!(error, CommandError::new(ErrorCode::UnsupportedVersion, text));
 }
@@ -385,7 +353,7 @@ fn a_command_of_a_newer_version_is_passed_on_but_not_read() {
 #[test]
 fn a_reply_of_a_newer_version_is_passed_on_but_not_read() {
     let bytes = b"\xc2\x02\x03\xc2\x3e\x00";
-    let reply = decode_reply(bytes);
-    assert_eq!(Reply::items(reply.clone()), None);
-    assert_eq!(OpenReply::encode_outcome(&Ok(reply)), bytes);
+    let reply = decode_outcome(bytes).unwrap().unwrap();
+    assert_eq!(reply.clone().into_items(), None);
+    assert_eq!(encode_outcome(&Ok(reply)), bytes);
 }

@@ -97,7 +97,7 @@ impl DriverEnvironment for TestEnvironment {
         self.committed.push(committed.clone());
     }
 
-    fn answer(&mut self, ticket: u64, outcome: Result<CommandReply, CommandError>) {
+    fn respond(&mut self, ticket: u64, outcome: Result<CommandReply, CommandError>) {
         self.responses.push((ticket, outcome));
     }
 
@@ -518,7 +518,7 @@ impl Cluster {
     /// Sends a command to the active controller without waiting for the response.
     pub(super) fn command(&mut self, command: &Command) {
         let leader = self.leader().expect("somebody leads");
-        self.with(leader, |driver, env| driver.take(0, command, env));
+        self.with(leader, |driver, env| driver.submit(0, command.clone(), env));
     }
 
     /// Sends a broker's heartbeat to the active controller.
@@ -673,7 +673,7 @@ impl Cluster {
             } else {
                 create(&format!("t{ticket}"))
             };
-            driver.take(ticket, &command, env);
+            driver.submit(ticket, command, env);
         });
     }
 

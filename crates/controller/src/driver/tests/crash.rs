@@ -42,7 +42,7 @@ impl DriverEnvironment for TestEnvironment {
 
     fn committed(&mut self, _: &Committed) {}
 
-    fn answer(&mut self, ticket: usize, outcome: Result<CommandReply, CommandError>) {
+    fn respond(&mut self, ticket: usize, outcome: Result<CommandReply, CommandError>) {
         self.responses.push((ticket, outcome));
     }
 
@@ -70,7 +70,7 @@ impl Machine {
     }
 
     fn submit(&mut self, ticket: usize, command: &Command) -> Result<(), String> {
-        self.driver.take(ticket, command, &mut self.env);
+        self.driver.submit(ticket, command.clone(), &mut self.env);
         self.driver.work(&mut self.env).map_err(|error| error.to_string())
     }
 

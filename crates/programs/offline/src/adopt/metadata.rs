@@ -12,12 +12,10 @@ use headwater_metadata::command::{
 };
 use headwater_metadata::config::TableRules;
 use headwater_metadata::decide::Policy;
-use headwater_metadata::internal::OpenReply;
 use headwater_metadata::version;
 use headwater_types::ErrorCode;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 
 type Outcome = Result<(), CommandError>;
 
@@ -101,7 +99,7 @@ fn decide_in(
 ) -> Result<Vec<Outcome>, Error> {
     let decide = |command: AdoptTopic| {
         let name = command.name.clone();
-        let error = match cluster.submit_open(&Command::AdoptTopic(command).into()) {
+        let error = match cluster.submit(&Command::AdoptTopic(command)) {
             Ok(reply) => return Ok(outcome_of(reply)),
             Err(error) => error,
         };
@@ -151,7 +149,7 @@ fn decide_alone(
             // Nobody has gone: this thread waits.
             let _ = answer.send(outcome);
         });
-        handle.submit_open(Command::AdoptTopic(command).into(), answer);
+        handle.submit(Command::AdoptTopic(command), answer);
         let stopped = || Err(CommandError::bare(ErrorCode::NotController));
         answered.recv().unwrap_or_else(|_| stopped()).and_then(outcome_of)
     };
@@ -163,9 +161,9 @@ fn decide_alone(
     handle.failure().map_or(Ok(outcomes), |failure| Err(Error::Controller(failure.into())))
 }
 
-fn outcome_of(reply: OpenReply) -> Outcome {
+fn outcome_of(reply: CommandReply) -> Outcome {
     match reply {
-        OpenReply::Plain(CommandReply::TopicsCreated(outcomes)) => {
+        CommandReply::TopicsCreated(outcomes) => {
             outcomes.into_iter().try_for_each(|outcome| outcome.map(|_| ()))
         }
         _ => Ok(()),

@@ -5,8 +5,7 @@ use super::{Member, MemberContext, Stage};
 use crate::machine::controller::Waiter;
 use crate::machine::process::Output;
 use headwater_log::LogDirError;
-use headwater_metadata::command::{Command, CommandReply};
-use headwater_metadata::internal::{OpenOutcome, OpenReply};
+use headwater_metadata::command::{Command, CommandOutcome, CommandReply};
 use headwater_node::{Node, start};
 use headwater_types::{EndOffset, ErrorCode};
 
@@ -41,7 +40,7 @@ impl Member {
             Ok((joining, command)) => {
                 self.joining = joining;
                 if let Some(command) = command {
-                    self.submit(Waiter::Start, command.into(), context.now);
+                    self.submit(Waiter::Start, command, context.now);
                 }
             }
             Err(error) => context.step.outputs.push(Output::Refuses(error.to_string())),
@@ -95,11 +94,11 @@ impl Member {
     /// been lost.
     pub(super) fn handle_join_result(
         &mut self,
-        outcome: OpenOutcome,
+        outcome: CommandOutcome,
         context: &mut MemberContext<'_>,
     ) {
         let committed = match &outcome {
-            Ok(OpenReply::Plain(CommandReply::Quorum(quorum))) => quorum.high_watermark,
+            Ok(CommandReply::Quorum(quorum)) => quorum.high_watermark,
             _ => EndOffset(0),
         };
         let (before, after) = match self.joining {

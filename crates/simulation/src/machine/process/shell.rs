@@ -5,7 +5,7 @@ use crate::agenda::{MS, Micros};
 use crate::compat::lane_of;
 use crate::machine::controller::Waiter;
 use crate::machine::{BackgroundTask, Clock, Observed, ScheduledTask};
-use headwater_metadata::internal::OpenCommand;
+use headwater_metadata::command::Command;
 use headwater_node::internal::{OutboundRequest, Shell, Wake};
 use headwater_node::{Outbox, Pool, Requester, Task, Ticket, Timer};
 
@@ -21,7 +21,7 @@ impl Process {
     pub(in crate::machine) fn queue_command(
         &mut self,
         waiter: Waiter,
-        command: OpenCommand,
+        command: Command,
         step: &mut Step,
     ) {
         self.commands.push_back((waiter, command));
@@ -49,7 +49,7 @@ impl Shell for Delivery<'_> {
         self.process.post_wake(ticket, wake, self.step);
     }
 
-    fn submit(&mut self, command: OpenCommand, asker: Option<Requester>) {
+    fn submit(&mut self, command: Command, asker: Option<Requester>) {
         let waiter = match asker {
             Some(Requester::Request(ticket)) => Waiter::Request(ticket),
             Some(Requester::InSync(proposal)) => {

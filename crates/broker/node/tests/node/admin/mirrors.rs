@@ -3,8 +3,8 @@
 
 use crate::admin::{code, create, text};
 use crate::support::{Broker, Options};
-use headwater_metadata::command::{CommandError, NewTopic};
-use headwater_metadata::extension::{Extension, MirrorChange, MirrorState, SourceTopic};
+use headwater_metadata::command::{Command, CommandError, NewTopic};
+use headwater_metadata::extension::{MirrorChange, MirrorState, SourceTopic};
 use headwater_node::authorizer::{Authorizer, Operation, Resource, Verdict};
 use headwater_node::internal::{
     MirrorDiagnostic, MirrorPosition, MirrorProbe, MirrorProbeResult, MirrorProgress,
@@ -75,7 +75,7 @@ fn mirror(broker: &mut Broker) {
         epoch: LeaderEpoch(100),
     });
     let change = MirrorChange::AddTopics(topics.into());
-    broker.command(Extension::Mirror { name: "m".to_owned(), change }.into());
+    broker.command(Command::Mirror { name: "m".to_owned(), change });
 }
 
 /// Returns the mirror's state, followed by the state of each of its topics.

@@ -5,7 +5,7 @@ use crate::admin::{code, text};
 use crate::support::{Broker, Options};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use headwater_metadata::extension::Extension;
+use headwater_metadata::command::Command;
 use headwater_protocol::messages::create_delegation_token::{
     CreatableRenewers, CreateDelegationTokenRequest, CreateDelegationTokenResponse as Token,
 };
@@ -51,7 +51,7 @@ fn allow(
         operation,
         permission,
     });
-    broker.command(Extension::CreateAcls(vec![acl.expect("an ACL")]).into());
+    broker.command(Command::CreateAcls(vec![acl.expect("an ACL")]));
 }
 
 /// Creates a delegation token that alice owns and bob may renew.

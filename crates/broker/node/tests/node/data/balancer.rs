@@ -11,9 +11,8 @@ use headwater_metadata::command::{
     ResourceChanges,
 };
 use headwater_metadata::config::{ServerConfig, TableRules};
-use headwater_metadata::extension::{AutomaticMove, Extension};
+use headwater_metadata::extension::AutomaticMove;
 use headwater_metadata::image::{ConfigResource, PartitionImage};
-use headwater_metadata::internal::OpenCommand;
 use headwater_node::internal::{BalancerEvent, PeerConnection, PeerResponse};
 use headwater_protocol::extension::balancer::{BalancerState, Traffic};
 use headwater_protocol::messages::describe_log_dirs::{
@@ -325,7 +324,7 @@ fn progress_of_move(replicas: [i32; 3], is_written: bool) -> i64 {
         partition_epoch: state.partition_epoch,
         replicas: replicas.map(BrokerId).into(),
     }];
-    broker.command(OpenCommand::from(Extension::Balance { moves, moves_per_broker_max: 5 }).into());
+    broker.command(Command::Balance { moves, moves_per_broker_max: 5 });
     for _ in 0..200 {
         broker.advance_time(50);
         if is_written && broker.now.monotonic_ms.is_multiple_of(200) {

@@ -8,9 +8,7 @@ use crate::support::{Broker, ME};
 use bytes::{BufMut, Bytes};
 use headwater_log::{Disk, Fate};
 use headwater_metadata::command::{Command, NewTopic};
-use headwater_metadata::extension::{
-    Extension, MirrorChange, MirrorSettings, MirrorState, SourceTopic,
-};
+use headwater_metadata::extension::{MirrorChange, MirrorSettings, MirrorState, SourceTopic};
 use headwater_node::internal::{LastBatch, MirrorError, MirrorFetchData, MirrorPosition};
 use headwater_node::{Outbox, Partition};
 use headwater_protocol::messages::delete_records::{
@@ -38,7 +36,7 @@ const EPOCH: i32 = 100;
 const TIME_MS: i64 = 1_700_000_000_000;
 
 pub(super) fn change(broker: &mut Broker, change: MirrorChange) {
-    broker.command(Command::from(Extension::Mirror { name: "old".into(), change }));
+    broker.command(Command::Mirror { name: "old".into(), change });
 }
 
 pub(super) fn set_state(broker: &mut Broker, state: MirrorState) {

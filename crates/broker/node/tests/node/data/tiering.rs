@@ -12,7 +12,7 @@ use super::{
 use crate::support::{Broker, ME, produce};
 use fake::{Fake, Mode, TIERED, lead, partition, record, start, upload};
 use headwater_metadata::command::{AlterConfigs, Command, ConfigChange, ConfigOp, ResourceChanges};
-use headwater_metadata::extension::{Extension, TierChange};
+use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::ConfigResource;
 use headwater_node::internal::{MirrorError, MirrorFetchData};
 use headwater_protocol::messages::fetch::FetchRequest;
@@ -362,7 +362,7 @@ fn a_leader_with_an_empty_log_continues_after_the_uploaded_records() {
     let (_, fake, manifest) = tiered();
     let (mut broker, restored) = start(&[]);
     restored.batches.lock().clone_from(&fake.batches.lock());
-    broker.command(Command::from(Extension::Tier(TierChange::Restore {
+    broker.command(Command::Tier(TierChange::Restore {
         name: "t".into(),
         tier_id: Uuid([9; 16]),
         partitions: 1,
@@ -370,7 +370,7 @@ fn a_leader_with_an_empty_log_continues_after_the_uploaded_records() {
         epoch: LeaderEpoch(5),
         uploaded: vec![0],
         configs: Vec::new(),
-    })));
+    }));
     let refused = ErrorCode::NotLeaderOrFollower;
     assert_eq!(write(&mut broker, "x"), (refused, -1));
     assert_eq!(fetch(&mut broker, 0), Some((refused, -1, String::new())));

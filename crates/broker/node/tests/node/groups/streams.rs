@@ -2,7 +2,8 @@
 
 use super::{code, coordinator_with};
 use crate::support::{Broker, Options};
-use headwater_metadata::extension::{Extension, QuotaChange, QuotaEntity, QuotaKey};
+use headwater_metadata::command::Command;
+use headwater_metadata::extension::{QuotaChange, QuotaEntity, QuotaKey};
 use headwater_protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, Subtopology, TopicInfo, Topology,
 };
@@ -82,7 +83,7 @@ fn internal_topics_wait_for_the_mutation_quota() {
     let mut broker = broker();
     let entity = QuotaEntity { user: Some("".into()), ..Default::default() };
     let changes = vec![QuotaChange { entity, values: vec![(QuotaKey::Mutation, Some(0.1))] }];
-    broker.command(Extension::AlterQuotas { changes, validate_only: false }.into());
+    broker.command(Command::AlterQuotas { changes, validate_only: false });
     // The mutation quota's burst allowance is 1.1 partitions. The first topic, with two partitions, is admitted and
     // uses it up.
     broker.request(0, &joining("first", 0));

@@ -5,12 +5,13 @@ pub mod acls;
 
 use bytes::{Buf, Bytes, BytesMut};
 use headwater_log::{Disk, Fate, LogDir, LogDirOptions, MemoryDisk, OperationKind};
-use headwater_metadata::command::{AlterPartition, InitializeCluster, RegisterBroker};
-use headwater_metadata::command::{Command, CommandError, CommandReply, DeleteTopics, TopicRef};
+use headwater_metadata::command::{
+    AlterPartition, Command, CommandError, CommandOutcome, CommandReply, DeleteTopics,
+    InitializeCluster, RegisterBroker, TopicRef,
+};
 use headwater_metadata::config::{ServerConfig, TableRules};
-use headwater_metadata::decide::{DecideContext, Policy};
+use headwater_metadata::decide::{DecideContext, Policy, decide};
 use headwater_metadata::image::{Delta, Endpoint, Image, Position, SecurityProtocol, delta};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply, decide_open};
 use headwater_metadata::version::{SHARE_FEATURE, SHARE_LEVELS};
 use headwater_node::authorizer::{AllowAll, Authorizer};
 use headwater_node::internal::{Lookup, OutboundRequest, PeerResponse, Shell, Wake};
@@ -599,7 +600,7 @@ impl Broker {
         failed
     }
 
-    fn decide(&mut self, command: OpenCommand) -> OpenOutcome {
+    fn decide(&mut self, command: Command) -> CommandOutcome {
         let (reply, news) = self.commit(command)?;
         if let Some((image, delta)) = news {
             self.node.apply_image(image, &delta, &mut self.out);
@@ -611,15 +612,15 @@ impl Broker {
     /// metadata changed.
     pub fn commit(
         &mut self,
-        command: impl Into<OpenCommand>,
-    ) -> Result<(OpenReply, Option<Change>), CommandError> {
+        command: Command,
+    ) -> Result<(CommandReply, Option<Change>), CommandError> {
         let ids_drawn = &mut self.ids_drawn;
         let mut ids = || {
             *ids_drawn += 1;
             [*ids_drawn; 16]
         };
         let mut context = DecideContext::new(self.now.wall_ms, &mut ids, &self.policy);
-        let decision = decide_open(&self.image, command.into(), &mut context)?;
+        let decision = decide(&self.image, &command, &mut context)?;
         if decision.records.is_empty() {
             return Ok((decision.reply, None));
         }
@@ -657,12 +658,12 @@ impl Shell for Broker {
         self.worker.handle_wake(&self.node, ticket, wake, self.now, &mut self.out);
     }
 
-    fn submit(&mut self, command: OpenCommand, asker: Option<Requester>) {
+    fn submit(&mut self, command: Command, asker: Option<Requester>) {
         if self.controller_answers {
             if let (outcome, Some(asker)) = (self.decide(command), asker) {
                 self.node.handle_command_reply(asker, outcome, &mut self.out);
             }
-        } else if let OpenCommand::Plain(Command::AlterPartition(asked)) = command {
+        } else if let Command::AlterPartition(asked) = command {
             self.in_sync_asked.push(asked);
         }
     }

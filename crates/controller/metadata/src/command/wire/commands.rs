@@ -1,6 +1,7 @@
-//! The wire encoding of the commands that are not extensions.
+//! The wire encoding of commands.
 
-use super::{Wire, WireError, message, narrow, read_all, required, write_all};
+use super::extensions::{nest_command, read_command};
+use super::{Unreadable, Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::command::{
     AdoptTopic, AdoptedPartition, AllocateProducerIds, AlterConfigs, AlterPartition,
     AssignReplicasToDirs, BrokerStateChange, ChangeBrokerState, Command, ConfigChange, ConfigOp,
@@ -12,6 +13,7 @@ use crate::command::{
 use crate::image::{ConfigResource, ConfigResourceKind, Endpoint, FeatureRange, SecurityProtocol};
 use headwater_types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicPartition, Uuid};
 use message::command::Kind;
+use message::extension::Kind as Nested;
 
 impl Wire for Command {
     type Message = message::Command;
@@ -57,6 +59,55 @@ impl Wire for Command {
             Self::AssignReplicasToDirs(command) => Kind::AssignReplicasToDirs(command.write()),
             Self::ReassignPartitions(command) => Kind::ReassignPartitions(command.write()),
             Self::ElectLeaders(command) => Kind::ElectLeaders(command.write()),
+            Self::CreateAcls(acls) => nest_command(Nested::CreateAcls(acls.write())),
+            Self::DeleteAcls(filters) => nest_command(Nested::DeleteAcls(filters.write())),
+            Self::AlterScram(changes) => nest_command(Nested::AlterScram(message::AlterScram {
+                changes: write_all(changes),
+            })),
+            Self::AlterQuotas { changes, validate_only } => {
+                nest_command(Nested::AlterQuotas(message::AlterQuotas {
+                    changes: write_all(changes),
+                    validate_only: *validate_only,
+                }))
+            }
+            Self::CreateToken { owner, requester, renewers, lifetime_ms, period_ms } => {
+                nest_command(Nested::CreateToken(message::CreateToken {
+                    owner: owner.clone(),
+                    requester: requester.clone(),
+                    renewers: renewers.clone(),
+                    lifetime_ms: *lifetime_ms,
+                    period_ms: *period_ms,
+                }))
+            }
+            Self::RenewToken { id, by, period_ms } => {
+                nest_command(Nested::RenewToken(change_token(id, by, *period_ms)))
+            }
+            Self::ExpireToken { id, by, period_ms } => {
+                nest_command(Nested::ExpireToken(change_token(id, by, *period_ms)))
+            }
+            Self::RemoveExpiredTokens => {
+                nest_command(Nested::RemoveExpiredTokens(message::Done {}))
+            }
+            Self::Mirror { name, change } => nest_command(Nested::Mirror(message::ChangeMirror {
+                name: name.clone(),
+                kind: Some(change.write()),
+            })),
+            Self::Tier(change) => {
+                nest_command(Nested::Tier(message::ChangeTier { kind: Some(change.write()) }))
+            }
+            Self::Balance { moves, moves_per_broker_max } => {
+                nest_command(Nested::Balance(message::Balance {
+                    moves: write_all(moves),
+                    moves_per_broker_max: *moves_per_broker_max,
+                }))
+            }
+            Self::ReassignPlanned { command, unpins } => {
+                nest_command(Nested::ReassignPlanned(message::ReassignPlanned {
+                    command: Some(command.write()),
+                    unpins: *unpins,
+                }))
+            }
+            Self::Unreadable(command) => Kind::Extension(command.bytes.clone()),
         };
         message::Command { kind: Some(kind) }
     }
@@ -64,8 +115,6 @@ impl Wire for Command {
     fn read(message: message::Command) -> Result<Self, WireError> {
         Ok(match message.kind.ok_or(WireError::Invalid("kind"))? {
             Kind::InitializeCluster(command) => Self::InitializeCluster(Wire::read(command)?),
-            // An extension is invalid here, because `OpenCommand::decode` handles extensions before it calls this.
-            Kind::Extension(_) => return Err(WireError::Invalid("kind")),
             Kind::RegisterBroker(command) => match command.replaced_epoch {
                 None => Self::RegisterBroker(Wire::read(command)?),
                 Some(replaced_epoch) => {
@@ -109,8 +158,14 @@ impl Wire for Command {
             Kind::AssignReplicasToDirs(command) => Self::AssignReplicasToDirs(Wire::read(command)?),
             Kind::ReassignPartitions(command) => Self::ReassignPartitions(Wire::read(command)?),
             Kind::ElectLeaders(command) => Self::ElectLeaders(Wire::read(command)?),
+            Kind::Extension(bytes) => read_command(&bytes)
+                .unwrap_or_else(|error| Self::Unreadable(Unreadable { bytes, error })),
         })
     }
+}
+
+fn change_token(id: &str, by: &str, period_ms: i64) -> message::ChangeToken {
+    message::ChangeToken { id: id.to_owned(), by: by.to_owned(), period_ms }
 }
 
 fn alter_configs(resources: &[ResourceChanges], validate_only: bool) -> message::AlterConfigs {

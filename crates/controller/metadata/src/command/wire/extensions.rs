@@ -1,9 +1,9 @@
-//! The wire encoding of extension commands, their replies and their metadata records.
+//! The wire encoding of the field `extension` in commands and outcomes, and of extension records.
 
 use super::{Wire, WireError, message, narrow, read_all, required, write_all};
+use crate::command::{Command, CommandReply};
 use crate::extension::{
-    AutomaticMove, DelegationToken, Extension, QuotaChange, QuotaEntity, QuotaKey, Record, Reply,
-    ScramChange,
+    AutomaticMove, DelegationToken, QuotaChange, QuotaEntity, QuotaKey, Record, ScramChange,
 };
 use headwater_security::acl::{Acl, AclFilter, Fields};
 use headwater_security::sasl::{ScramCredential, ScramHash};
@@ -11,111 +11,61 @@ use headwater_types::{BrokerId, PartitionIndex};
 use message::extension::Kind;
 use message::extension_record::Kind as RecordKind;
 use message::extension_reply::Kind as ReplyKind;
+use prost::Message as _;
 
-impl Wire for Extension {
-    type Message = message::Extension;
-
-    fn write(&self) -> Self::Message {
-        let kind = match self.clone() {
-            Self::CreateAcls(acls) => Kind::CreateAcls(acls.write()),
-            Self::DeleteAcls(filters) => Kind::DeleteAcls(filters.write()),
-            Self::AlterScram(changes) => {
-                Kind::AlterScram(message::AlterScram { changes: write_all(&changes) })
-            }
-            Self::AlterQuotas { changes, validate_only } => {
-                Kind::AlterQuotas(message::AlterQuotas {
-                    changes: write_all(&changes),
-                    validate_only,
-                })
-            }
-            Self::CreateToken { owner, requester, renewers, lifetime_ms, period_ms } => {
-                Kind::CreateToken(message::CreateToken {
-                    owner,
-                    requester,
-                    renewers,
-                    lifetime_ms,
-                    period_ms,
-                })
-            }
-            Self::RenewToken { id, by, period_ms } => {
-                Kind::RenewToken(message::ChangeToken { id, by, period_ms })
-            }
-            Self::ExpireToken { id, by, period_ms } => {
-                Kind::ExpireToken(message::ChangeToken { id, by, period_ms })
-            }
-            Self::RemoveExpiredTokens => Kind::RemoveExpiredTokens(message::Done {}),
-            Self::Mirror { name, change } => {
-                Kind::Mirror(message::ChangeMirror { name, kind: Some(change.write()) })
-            }
-            Self::Tier(change) => Kind::Tier(message::ChangeTier { kind: Some(change.write()) }),
-            Self::Balance { moves, moves_per_broker_max } => {
-                Kind::Balance(message::Balance { moves: write_all(&moves), moves_per_broker_max })
-            }
-            Self::ReassignPlanned { command, unpins } => {
-                Kind::ReassignPlanned(message::ReassignPlanned {
-                    command: Some(command.write()),
-                    unpins,
-                })
-            }
-        };
-        message::Extension { kind: Some(kind) }
-    }
-
-    fn read(message: Self::Message) -> Result<Self, WireError> {
-        Ok(match message.kind.ok_or(WireError::Invalid("kind"))? {
-            Kind::CreateAcls(acls) => Self::CreateAcls(Wire::read(acls)?),
-            Kind::DeleteAcls(filters) => Self::DeleteAcls(Wire::read(filters)?),
-            Kind::AlterScram(all) => Self::AlterScram(read_all(all.changes)?),
-            Kind::AlterQuotas(message::AlterQuotas { changes, validate_only }) => {
-                Self::AlterQuotas { changes: read_all(changes)?, validate_only }
-            }
-            Kind::CreateToken(message::CreateToken {
-                owner,
-                requester,
-                renewers,
-                lifetime_ms,
-                period_ms,
-            }) => Self::CreateToken { owner, requester, renewers, lifetime_ms, period_ms },
-            Kind::RenewToken(message::ChangeToken { id, by, period_ms }) => {
-                Self::RenewToken { id, by, period_ms }
-            }
-            Kind::ExpireToken(message::ChangeToken { id, by, period_ms }) => {
-                Self::ExpireToken { id, by, period_ms }
-            }
-            Kind::RemoveExpiredTokens(_) => Self::RemoveExpiredTokens,
-            Kind::Mirror(message::ChangeMirror { name, kind }) => {
-                Self::Mirror { name, change: required(kind, "change")? }
-            }
-            Kind::Tier(change) => Self::Tier(required(change.kind, "change")?),
-            Kind::Balance(message::Balance { moves, moves_per_broker_max }) => {
-                Self::Balance { moves: read_all(moves)?, moves_per_broker_max }
-            }
-            Kind::ReassignPlanned(message::ReassignPlanned { command, unpins }) => {
-                Self::ReassignPlanned { command: required(command, "command")?, unpins }
-            }
-        })
-    }
+/// Nests a command in the field `extension`.
+pub(super) fn nest_command(kind: Kind) -> message::command::Kind {
+    message::command::Kind::Extension(message::Extension { kind: Some(kind) }.encode_to_vec())
 }
 
-impl Wire for Reply {
-    type Message = message::ExtensionReply;
+/// Decodes the field `extension` of a command.
+pub(super) fn read_command(bytes: &[u8]) -> Result<Command, WireError> {
+    Ok(match message::Extension::decode(bytes)?.kind.ok_or(WireError::Invalid("kind"))? {
+        Kind::CreateAcls(acls) => Command::CreateAcls(Wire::read(acls)?),
+        Kind::DeleteAcls(filters) => Command::DeleteAcls(Wire::read(filters)?),
+        Kind::AlterScram(all) => Command::AlterScram(read_all(all.changes)?),
+        Kind::AlterQuotas(message::AlterQuotas { changes, validate_only }) => {
+            Command::AlterQuotas { changes: read_all(changes)?, validate_only }
+        }
+        Kind::CreateToken(message::CreateToken {
+            owner,
+            requester,
+            renewers,
+            lifetime_ms,
+            period_ms,
+        }) => Command::CreateToken { owner, requester, renewers, lifetime_ms, period_ms },
+        Kind::RenewToken(message::ChangeToken { id, by, period_ms }) => {
+            Command::RenewToken { id, by, period_ms }
+        }
+        Kind::ExpireToken(message::ChangeToken { id, by, period_ms }) => {
+            Command::ExpireToken { id, by, period_ms }
+        }
+        Kind::RemoveExpiredTokens(_) => Command::RemoveExpiredTokens,
+        Kind::Mirror(message::ChangeMirror { name, kind }) => {
+            Command::Mirror { name, change: required(kind, "change")? }
+        }
+        Kind::Tier(change) => Command::Tier(required(change.kind, "change")?),
+        Kind::Balance(message::Balance { moves, moves_per_broker_max }) => {
+            Command::Balance { moves: read_all(moves)?, moves_per_broker_max }
+        }
+        Kind::ReassignPlanned(message::ReassignPlanned { command, unpins }) => {
+            Command::ReassignPlanned { command: required(command, "command")?, unpins }
+        }
+    })
+}
 
-    fn write(&self) -> Self::Message {
-        let kind = match self {
-            Self::Items(items) => ReplyKind::Items(message::Items { items: write_all(items) }),
-            Self::Acls(lists) => ReplyKind::Acls(message::AclLists { lists: write_all(lists) }),
-            Self::Token(token) => ReplyKind::Token(token.write()),
-        };
-        message::ExtensionReply { kind: Some(kind) }
-    }
+/// Nests a reply in the field `extension`.
+pub(super) fn nest_reply(kind: ReplyKind) -> message::outcome::Kind {
+    message::outcome::Kind::Extension(message::ExtensionReply { kind: Some(kind) }.encode_to_vec())
+}
 
-    fn read(message: Self::Message) -> Result<Self, WireError> {
-        Ok(match message.kind.ok_or(WireError::Invalid("kind"))? {
-            ReplyKind::Items(all) => Self::Items(read_all(all.items)?),
-            ReplyKind::Acls(all) => Self::Acls(read_all(all.lists)?),
-            ReplyKind::Token(token) => Self::Token(Wire::read(token)?),
-        })
-    }
+/// Decodes the field `extension` of an outcome.
+pub(super) fn read_reply(bytes: &[u8]) -> Result<CommandReply, WireError> {
+    Ok(match message::ExtensionReply::decode(bytes)?.kind.ok_or(WireError::Invalid("kind"))? {
+        ReplyKind::Items(all) => CommandReply::Items(read_all(all.items)?),
+        ReplyKind::Acls(all) => CommandReply::Acls(read_all(all.lists)?),
+        ReplyKind::Token(token) => CommandReply::Token(Wire::read(token)?),
+    })
 }
 
 impl Wire for Record {

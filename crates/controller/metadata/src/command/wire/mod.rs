@@ -2,6 +2,9 @@
 //!
 //! The messages are defined in `proto/headwater/command.proto`. Each type implements [`Wire`] to encode and decode
 //! itself, and a test round-trips every command and every reply.
+//!
+//! Commands and replies from `headwater.version` 3 on are nested as bytes in the field `extension`. So a node can
+//! forward one that it cannot decode.
 
 mod commands;
 mod extensions;
@@ -12,13 +15,12 @@ mod quorum;
 mod tests;
 mod tiers;
 
-use super::open::{OpenCommand, OpenOutcome, OpenReply, UnreadableExtension};
-use super::{Command, CommandError};
+use super::{Command, CommandError, CommandOutcome};
 use crate::generated::command as message;
 use headwater_types::{BrokerId, PartitionIndex, TopicPartition, Uuid};
-use message::command::Kind as CommandKind;
 use message::outcome::Kind as OutcomeKind;
 use prost::Message;
+use std::fmt;
 
 /// The bytes are not a command or outcome that this version can read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,71 +33,56 @@ pub enum WireError {
     Invalid(&'static str),
 }
 
-impl OpenCommand {
+/// A command or reply that this version cannot decode. A newer version may have written it.
+#[derive(Clone, PartialEq)]
+pub struct Unreadable {
+    bytes: Vec<u8>,
+    pub(crate) error: WireError,
+}
+
+/// Omits the bytes, because they may hold a secret.
+impl fmt::Debug for Unreadable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.error.fmt(f)
+    }
+}
+
+impl Command {
     /// The command as bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let extension = |bytes| message::Command { kind: Some(CommandKind::Extension(bytes)) };
-        let message = match self {
-            Self::Plain(command) => command.write(),
-            Self::Extension(command) => extension(encode(command)),
-            Self::Unreadable(command) => extension(command.bytes.clone()),
-        };
-        message.encode_to_vec()
+        encode(self)
     }
 
     /// Decodes a command from its Protobuf encoding.
     ///
     /// # Errors
     ///
-    /// The bytes are not a valid command. An unknown extension is not an error: it decodes to
-    /// [`OpenCommand::Unreadable`].
+    /// The bytes are not a valid command. A newer version's command is not an error: it decodes to
+    /// [`Command::Unreadable`].
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
-        let message = message::Command::decode(bytes)?;
-        match message.kind {
-            Some(CommandKind::Extension(bytes)) => Ok(Self::decode_extension(bytes)),
-            _ => Command::read(message).map(Self::Plain),
-        }
-    }
-
-    pub(crate) fn decode_extension(bytes: Vec<u8>) -> Self {
-        match decode(&bytes) {
-            Ok(extension) => Self::Extension(extension),
-            Err(error) => Self::Unreadable(UnreadableExtension { bytes, error }),
-        }
+        decode(bytes)
     }
 }
 
-impl OpenReply {
-    /// The outcome of a command as bytes.
-    pub fn encode_outcome(outcome: &OpenOutcome) -> Vec<u8> {
-        let kind = match outcome {
-            Ok(Self::Plain(reply)) => reply.write(),
-            Ok(Self::Extension(reply)) => OutcomeKind::Extension(encode(reply)),
-            Ok(Self::Unreadable(reply)) => OutcomeKind::Extension(reply.bytes.clone()),
-            Err(error) => OutcomeKind::Error(error.write()),
-        };
-        message::Outcome { kind: Some(kind) }.encode_to_vec()
-    }
+/// The outcome of a command as bytes.
+pub fn encode_outcome(outcome: &CommandOutcome) -> Vec<u8> {
+    let kind = match outcome {
+        Ok(reply) => reply.write(),
+        Err(error) => OutcomeKind::Error(error.write()),
+    };
+    message::Outcome { kind: Some(kind) }.encode_to_vec()
+}
 
-    /// Reads the outcome of a command.
-    ///
-    /// # Errors
-    ///
-    /// The bytes are not an outcome that this version can read. The command's result is then unknown.
-    pub fn decode_outcome(bytes: &[u8]) -> Result<OpenOutcome, WireError> {
-        Ok(match message::Outcome::decode(bytes)?.kind {
-            Some(OutcomeKind::Error(error)) => Err(CommandError::read(error)?),
-            Some(OutcomeKind::Extension(bytes)) => Ok(Self::decode_extension(bytes)),
-            kind => Ok(Self::Plain(required(kind, "kind")?)),
-        })
-    }
-
-    pub(crate) fn decode_extension(bytes: Vec<u8>) -> Self {
-        match decode(&bytes) {
-            Ok(reply) => Self::Extension(reply),
-            Err(error) => Self::Unreadable(UnreadableExtension { bytes, error }),
-        }
-    }
+/// Reads the outcome of a command.
+///
+/// # Errors
+///
+/// The bytes are not an outcome that this version can read. The command's result is then unknown.
+pub fn decode_outcome(bytes: &[u8]) -> Result<CommandOutcome, WireError> {
+    Ok(match message::Outcome::decode(bytes)?.kind {
+        Some(OutcomeKind::Error(error)) => Err(CommandError::read(error)?),
+        kind => Ok(required(kind, "kind")?),
+    })
 }
 
 /// Converts a type to and from its Protobuf message.

@@ -1,11 +1,13 @@
-//! The wire encoding of command errors, and of the replies to commands that are not extensions.
+//! The wire encoding of command errors and replies.
 
-use super::{Wire, WireError, message, narrow, read_all, required, write_all};
+use super::extensions::{nest_reply, read_reply};
+use super::{Unreadable, Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::command::{
     AlteredPartition, CommandError, CommandReply, CreatedTopic, DeletedTopic, ItemResult,
 };
 use crate::image::ConfigResource;
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, ProducerId, TopicPartition, Uuid};
+use message::extension_reply::Kind as Nested;
 use message::outcome::Kind;
 
 impl Wire for CommandReply {
@@ -45,14 +47,21 @@ impl Wire for CommandReply {
             Self::LeadersElected(items) => {
                 Kind::LeadersElected(message::PartitionItems { items: write_all(items) })
             }
+            Self::Items(items) => {
+                nest_reply(Nested::Items(message::Items { items: write_all(items) }))
+            }
+            Self::Acls(lists) => {
+                nest_reply(Nested::Acls(message::AclLists { lists: write_all(lists) }))
+            }
+            Self::Token(token) => nest_reply(Nested::Token(token.write())),
+            Self::Unreadable(reply) => Kind::Extension(reply.bytes.clone()),
         }
     }
 
     fn read(message: Kind) -> Result<Self, WireError> {
         Ok(match message {
-            // Errors and extensions are invalid here, because `OpenReply::decode_outcome` handles them before it calls
-            // this.
-            Kind::Error(_) | Kind::Extension(_) => return Err(WireError::Invalid("kind")),
+            // An error is no reply. `decode_outcome` handles it before it calls this.
+            Kind::Error(_) => return Err(WireError::Invalid("kind")),
             Kind::Done(_) => Self::Done,
             Kind::ClusterInitialized(cluster_id) => Self::ClusterInitialized { cluster_id },
             Kind::Quorum(quorum) => Self::Quorum(Wire::read(quorum)?),
@@ -68,6 +77,8 @@ impl Wire for CommandReply {
             Kind::PartitionsAltered(all) => Self::PartitionsAltered(read_all(all.partitions)?),
             Kind::ReplicasAssigned(all) => Self::ReplicasAssigned(read_all(all.items)?),
             Kind::LeadersElected(all) => Self::LeadersElected(read_all(all.items)?),
+            Kind::Extension(bytes) => read_reply(&bytes)
+                .unwrap_or_else(|error| Self::Unreadable(Unreadable { bytes, error })),
         })
     }
 }

@@ -223,7 +223,7 @@ fn every_command_round_trips() {
     for command in commands() {
         let bytes = command.encode();
         assert_eq!(Command::decode(&bytes).as_ref(), Ok(&command));
-        assert_eq!(OpenCommand::Plain(command).encode(), bytes);
+        assert_eq!(command.encode(), bytes);
         // A truncated message may decode as another command or fail, but must never panic.
         (0..bytes.len()).for_each(|end| drop(Command::decode(&bytes[..end])));
     }

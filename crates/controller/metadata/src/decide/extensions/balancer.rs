@@ -4,14 +4,14 @@
 //! each move again.
 
 use super::emit;
-use crate::command::{CommandError, ItemResult};
+use crate::command::{CommandError, CommandReply, ItemResult};
 use crate::decide::configs::ElectionRules;
 use crate::decide::transition::Transition;
 use crate::decide::{
     DecideContext, Emitter, check_assignment, check_item_count, features, is_cordoned,
     reassignments,
 };
-use crate::extension::{AutomaticMove, Record, Reply};
+use crate::extension::{AutomaticMove, Record};
 use crate::image::{BALANCER_ENABLE, ConfigResource, Image, PartitionImage, PartitionState};
 use crate::record::Kind;
 use crate::version;
@@ -22,7 +22,7 @@ pub(super) fn start_moves(
     moves: &[AutomaticMove],
     moves_per_broker_max: usize,
     context: &DecideContext<'_>,
-) -> Result<Reply, CommandError> {
+) -> Result<CommandReply, CommandError> {
     check_item_count(moves.len())?;
     if cluster_setting(out.image()) == Some(false) {
         return Err(CommandError::new(ErrorCode::PolicyViolation, "The balancer is turned off."));
@@ -40,7 +40,7 @@ pub(super) fn start_moves(
         }
         results.push(planned.map(drop));
     }
-    Ok(Reply::Items(results))
+    Ok(CommandReply::Items(results))
 }
 
 /// The replicas to which a partition shall return after a move, if an operator has chosen them or excluded its topic.

@@ -3,91 +3,45 @@
 
 pub(super) mod balancer;
 pub(super) mod dead_letters;
-mod mirrors;
-mod quotas;
+pub(super) mod mirrors;
+pub(super) mod quotas;
 #[cfg(test)]
 mod tests;
 pub(super) mod tiers;
-mod tokens;
+pub(super) mod tokens;
 
 pub(super) use mirrors::check_not_mirrored;
 
 use super::topics::duplicates;
-use super::{DecideContext, Emitter, check_item_count, features, reassignments};
-use crate::command::{CommandError, ItemResult};
-use crate::extension::{DelegationToken, Extension, Record, Reply, ScramChange};
+use super::{Emitter, check_item_count, features};
+use crate::command::{CommandError, CommandReply, ItemResult};
+use crate::extension::{Record, ScramChange};
 use crate::image::Image;
 use crate::limits::{CONFIG_VALUE_BYTES_MAX, RECORDS_PER_COMMAND_MAX, SECURITY_ENTRIES_MAX};
 use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::SCRAM_ITERATIONS;
-use headwater_types::{ErrorCode, Uuid};
+use headwater_types::ErrorCode;
 
 /// The maximum number of filter-to-ACL comparisons in one command. The limit is needed because the controller sends no
 /// heartbeats while it compares.
 const COMPARISONS_MAX: usize = 10_000_000;
 
-pub(super) fn decide(
+pub(super) fn create_acls(out: &mut Emitter, acls: &[Acl]) -> Result<CommandReply, CommandError> {
+    decide_each(out, acls, create_acl)
+}
+
+pub(super) fn alter_scram(
     out: &mut Emitter,
-    extension: Extension,
-    context: &mut DecideContext<'_>,
-) -> Result<Reply, CommandError> {
-    let now_ms = context.now_ms;
-    match extension {
-        Extension::CreateAcls(acls) => decide_each(out, &acls, create_acl),
-        Extension::DeleteAcls(filters) => delete_acls(out, &filters),
-        Extension::AlterScram(changes) => {
-            let twice = duplicates(changes.iter().map(|change| &change.user));
-            decide_each(out, &changes, |image, change| {
-                if twice.contains(&change.user) {
-                    let text = "A user credential cannot be altered twice in the same request";
-                    return Err(CommandError::new(ErrorCode::DuplicateResource, text));
-                }
-                alter_scram(image, change)
-            })
+    changes: &[ScramChange],
+) -> Result<CommandReply, CommandError> {
+    let twice = duplicates(changes.iter().map(|change| &change.user));
+    decide_each(out, changes, |image, change| {
+        if twice.contains(&change.user) {
+            let text = "A user credential cannot be altered twice in the same request";
+            return Err(CommandError::new(ErrorCode::DuplicateResource, text));
         }
-        Extension::AlterQuotas { changes, validate_only } => {
-            let reply = quotas::alter(out, &changes)?;
-            if validate_only {
-                out.discard();
-            }
-            Ok(reply)
-        }
-        Extension::CreateToken { owner, requester, renewers, lifetime_ms, period_ms } => {
-            let id = Uuid::from_random((context.ids)()).to_string();
-            let max_ms = now_ms.saturating_add(lifetime_ms);
-            let expiry_ms = now_ms.saturating_add(period_ms).min(max_ms);
-            tokens::create(
-                out,
-                DelegationToken {
-                    id,
-                    owner,
-                    requester,
-                    renewers,
-                    issued_ms: now_ms,
-                    expiry_ms,
-                    max_ms,
-                },
-            )
-        }
-        Extension::RenewToken { id, by, period_ms } => {
-            tokens::Change { id, by, period_ms, now_ms }.renew(out)
-        }
-        Extension::ExpireToken { id, by, period_ms } => {
-            tokens::Change { id, by, period_ms, now_ms }.expire(out)
-        }
-        Extension::Mirror { name, change } => mirrors::decide(out, &name, change, context),
-        Extension::Tier(change) => tiers::decide(out, change, context),
-        Extension::Balance { moves, moves_per_broker_max } => {
-            balancer::start_moves(out, &moves, moves_per_broker_max as usize, context)
-        }
-        Extension::ReassignPlanned { command, unpins } => {
-            reassignments::reassign_and_pin(out, &command, unpins.then_some(false), context)
-                .map(Reply::Items)
-        }
-        Extension::RemoveExpiredTokens => {
-            tokens::remove_expired(out, now_ms).map(|()| Reply::Items(Vec::new()))
-        }
-    }
+        alter_credential(image, change)
+    })
 }
 
 /// Emits an extension record. It is encoded first and decoded again to update the image, so a record that cannot be
@@ -103,7 +57,7 @@ fn decide_each<T>(
     out: &mut Emitter,
     items: &[T],
     decide: impl Fn(&Image, &T) -> ItemResult<Option<Record>>,
-) -> Result<Reply, CommandError> {
+) -> Result<CommandReply, CommandError> {
     check_item_count(items.len())?;
     let mut results = Vec::with_capacity(items.len());
     for item in items {
@@ -114,7 +68,7 @@ fn decide_each<T>(
         }
         results.push(decided.map(drop));
     }
-    Ok(Reply::Items(results))
+    Ok(CommandReply::Items(results))
 }
 
 /// Rejects a record that exceeds the size limit of a config value. The limit is needed because snapshots are split by
@@ -150,7 +104,10 @@ fn create_acl(image: &Image, acl: &Acl) -> ItemResult<Option<Record>> {
 
 /// Deletes the matching ACLs. As in Kafka, each filter's result lists all of its matches, including those that an
 /// earlier filter also matched.
-fn delete_acls(out: &mut Emitter, filters: &[AclFilter]) -> Result<Reply, CommandError> {
+pub(super) fn delete_acls(
+    out: &mut Emitter,
+    filters: &[AclFilter],
+) -> Result<CommandReply, CommandError> {
     check_item_count(filters.len())?;
     let before = out.image().acls().clone();
     // Count only the filters without a resource name, because they scan all ACLs. The others use the index by name.
@@ -172,10 +129,10 @@ fn delete_acls(out: &mut Emitter, filters: &[AclFilter]) -> Result<Reply, Comman
         }
         lists.push(matched);
     }
-    Ok(Reply::Acls(lists))
+    Ok(CommandReply::Acls(lists))
 }
 
-fn alter_scram(image: &Image, change: &ScramChange) -> ItemResult<Option<Record>> {
+fn alter_credential(image: &Image, change: &ScramChange) -> ItemResult<Option<Record>> {
     let unacceptable = |text| Err(CommandError::new(ErrorCode::UnacceptableCredential, text));
     let exists = image.scram(change.hash, &change.user).is_some();
     match change.credential.as_ref().map(|credential| credential.iterations) {

@@ -1,14 +1,17 @@
 //! Sets and removes quotas. The changes of one entity succeed or fail together.
 
 use super::{Emitter, check_capacity, decide_each, duplicates, invalid};
-use crate::command::{CommandError, ItemResult};
-use crate::extension::{QuotaChange, QuotaEntity, QuotaKey, Record, Reply};
+use crate::command::{CommandError, CommandReply, ItemResult};
+use crate::extension::{QuotaChange, QuotaEntity, QuotaKey, Record};
 use crate::limits::SECURITY_ENTRIES_MAX;
 
 /// Kafka treats a number as an integer if its fractional part is at most this.
 const FRACTION_MAX: f64 = 1e-6;
 
-pub(super) fn alter(out: &mut Emitter, changes: &[QuotaChange]) -> Result<Reply, CommandError> {
+pub(in crate::decide) fn alter(
+    out: &mut Emitter,
+    changes: &[QuotaChange],
+) -> Result<CommandReply, CommandError> {
     let twice = duplicates(changes.iter().map(|change| &change.entity));
     decide_each(out, changes, |image, QuotaChange { entity, values }| {
         if twice.contains(entity) {

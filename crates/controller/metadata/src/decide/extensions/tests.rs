@@ -1,12 +1,14 @@
 //! These tests encode and decode each command, and round-trip each image through a snapshot.
 
 use super::*;
-use crate::command::{Command, InitializeCluster, RegisterBroker};
-use crate::decide::Policy;
+use crate::command::{
+    Command, CommandOutcome, CommandReply, InitializeCluster, RegisterBroker, decode_outcome,
+    encode_outcome,
+};
 use crate::decide::tests::{TestCluster, broker};
+use crate::decide::{DecideContext, Policy, decide};
 use crate::extension::{QuotaChange, QuotaEntity, QuotaKey, describe_if_secret};
 use crate::image::{ApplyError, FeatureRange, apply};
-use crate::internal::{OpenCommand, OpenOutcome, OpenReply, decide_open};
 use crate::record::{ConfigRecord, FeatureLevelRecord, Kind, MetadataEntry};
 use crate::version;
 use headwater_security::acl::Fields;
@@ -14,20 +16,20 @@ use headwater_security::sasl::{ScramCredential, ScramHash};
 use proptest::prelude::*;
 use prost::Message as _;
 
-fn run(image: &mut Image, now_ms: i64, extension: Extension) -> OpenOutcome {
-    let command = OpenCommand::decode(&OpenCommand::from(extension).encode()).unwrap();
+fn run(image: &mut Image, now_ms: i64, command: Command) -> CommandOutcome {
+    let command = Command::decode(&command.encode()).unwrap();
     let (mut ids, policy) = (|| [now_ms as u8; 16], Policy::free());
-    let decision = decide_open(image, command, &mut DecideContext::new(now_ms, &mut ids, &policy))?;
+    let decision = decide(image, &command, &mut DecideContext::new(now_ms, &mut ids, &policy))?;
     *image =
         decision.records.iter().try_fold(image.clone(), |image, one| apply(&image, one)).unwrap();
     let loaded = image.to_records().try_fold(Image::default(), |image, one| apply(&image, &one));
     assert_eq!(loaded.unwrap(), *image);
     assert_eq!(image.config_resources().count(), 0, "DescribeConfigs shows none of it");
-    OpenReply::decode_outcome(&OpenReply::encode_outcome(&Ok(decision.reply))).unwrap()
+    decode_outcome(&encode_outcome(&Ok(decision.reply))).unwrap()
 }
 
-fn codes(image: &mut Image, extension: Extension) -> Vec<i16> {
-    let items = Reply::items(run(image, 0, extension).unwrap()).unwrap();
+fn codes(image: &mut Image, command: Command) -> Vec<i16> {
+    let items = run(image, 0, command).unwrap().into_items().unwrap();
     items.into_iter().map(|item| item.err().map_or(0, |error| error.code.code())).collect()
 }
 
@@ -62,13 +64,13 @@ fn the_first_record_raises_the_level_once_all_nodes_support_it() {
         world.run(Command::RegisterBroker(RegisterBroker { features, ..broker(7) })).unwrap();
         world.image
     };
-    let create = Extension::CreateAcls(vec![acl("a")]);
+    let create = Command::CreateAcls(vec![acl("a")]);
     let error = run(&mut cluster(2), 0, create.clone()).unwrap_err();
     assert_eq!(error.code, ErrorCode::UnsupportedVersion);
     assert!(error.to_string().contains("Broker 7 only supports versions 1-2"), "{error}");
 
     let mut image = cluster(3);
-    assert_eq!(codes(&mut image, Extension::AlterScram(vec![scram("nobody", None)])), [91]);
+    assert_eq!(codes(&mut image, Command::AlterScram(vec![scram("nobody", None)])), [91]);
     assert_eq!(image.feature_level(version::FEATURE), version::FIRST);
     assert_eq!(codes(&mut image, create), [0]);
     assert_eq!(image.feature_level(version::FEATURE), version::SECURITY);
@@ -90,13 +92,13 @@ fn an_unknown_record_is_damage_unless_the_level_explains_it() {
 fn an_acl_exists_once_and_each_filter_lists_it() {
     let image = &mut Image::default();
     let acls = vec![acl("a"), acl("a"), acl(&"x".repeat(30_000))];
-    assert_eq!(codes(image, Extension::CreateAcls(acls)), [0, 0, 42]);
-    let delete = |filters| Extension::DeleteAcls(vec![AclFilter::default(); filters]);
+    assert_eq!(codes(image, Command::CreateAcls(acls)), [0, 0, 42]);
+    let delete = |filters| Command::DeleteAcls(vec![AclFilter::default(); filters]);
     assert_eq!(
         run(image, 0, delete(RECORDS_PER_COMMAND_MAX + 1)).unwrap_err().code,
         ErrorCode::InvalidRequest
     );
-    assert_eq!(Reply::acls(run(image, 0, delete(2)).unwrap()).unwrap(), [[acl("a")], [acl("a")]]);
+    assert_eq!(run(image, 0, delete(2)).unwrap().into_acls().unwrap(), [[acl("a")], [acl("a")]]);
     assert!(image.acls().is_empty());
 }
 
@@ -113,9 +115,9 @@ fn each_scram_change_succeeds_or_fails_on_its_own() {
         ("e", 4096),
     ];
     let changes = users.map(|(user, count)| scram(user, Some(count))).into();
-    assert_eq!(codes(image, Extension::AlterScram(changes)), [0, 0, 93, 93, 93, 92, 92]);
+    assert_eq!(codes(image, Command::AlterScram(changes)), [0, 0, 93, 93, 93, 92, 92]);
     assert_eq!(
-        codes(image, Extension::AlterScram(vec![scram("a", None), scram("e", None)])),
+        codes(image, Command::AlterScram(vec![scram("a", None), scram("e", None)])),
         [0, 91]
     );
     assert!(image.scram_users().eq(["b"]));
@@ -124,8 +126,8 @@ fn each_scram_change_succeeds_or_fails_on_its_own() {
 #[test]
 fn no_debug_and_no_dump_shows_a_key() {
     let (mut image, change) = (Image::default(), scram("alice", Some(4096)));
-    let extension = Extension::AlterScram(vec![change.clone()]);
-    run(&mut image, 0, extension.clone()).unwrap();
+    let command = Command::AlterScram(vec![change.clone()]);
+    run(&mut image, 0, command.clone()).unwrap();
     let password = ConfigRecord {
         resource_type: 4,
         name: "listener.name.a.ssl.key.password".into(),
@@ -136,8 +138,7 @@ fn no_debug_and_no_dump_shows_a_key() {
     let entry = MetadataEntry { records, continues: false };
     let stored = Record::Scram(change).stored_value();
     for shown in [
-        format!("{:?}", OpenCommand::from(extension.clone())),
-        format!("{:?}", Command::from(extension)),
+        format!("{command:?}"),
         format!("{image:?}"),
         format!("{entry:?}"),
         describe_if_secret(&entry.encode_to_vec()).unwrap(),
@@ -150,18 +151,18 @@ fn no_debug_and_no_dump_shows_a_key() {
 #[test]
 fn a_token_is_valid_until_it_times_out_or_its_owner_expires_it() {
     let image = &mut Image::default();
-    let create = Extension::CreateToken {
+    let create = Command::CreateToken {
         owner: "User:o".into(),
         requester: "User:q".into(),
         renewers: vec!["User:r".into()],
         lifetime_ms: 100,
         period_ms: 10,
     };
-    let id = Reply::token(run(image, 1, create.clone()).unwrap()).unwrap().id;
+    let id = run(image, 1, create.clone()).unwrap().into_token().unwrap().id;
     let renew =
-        |by: &str, period_ms| Extension::RenewToken { id: id.clone(), by: by.into(), period_ms };
+        |by: &str, period_ms| Command::RenewToken { id: id.clone(), by: by.into(), period_ms };
     let expire =
-        |by: &str, period_ms| Extension::ExpireToken { id: id.clone(), by: by.into(), period_ms };
+        |by: &str, period_ms| Command::ExpireToken { id: id.clone(), by: by.into(), period_ms };
     for (now_ms, command, expected) in [
         (2, renew("User:x", 5), Err(63)),
         (2, expire("User:x", -1), Err(63)),
@@ -175,10 +176,10 @@ fn a_token_is_valid_until_it_times_out_or_its_owner_expires_it() {
         (21, create, Ok(31)),
     ] {
         let expiry_ms =
-            run(image, now_ms, command).map(|reply| Reply::token(reply).unwrap().expiry_ms);
+            run(image, now_ms, command).map(|reply| reply.into_token().unwrap().expiry_ms);
         assert_eq!(expiry_ms.map_err(|error| error.code.code()), expected, "at {now_ms}");
     }
-    run(image, 31, Extension::RemoveExpiredTokens).unwrap();
+    run(image, 31, Command::RemoveExpiredTokens).unwrap();
     assert!(image.delegation_tokens().map(|token| token.expiry_ms).eq([31]));
 }
 
@@ -206,7 +207,7 @@ fn the_most_specific_quota_applies() {
             entity: entity.clone(),
             values: vec![(QuotaKey::Fetch, Some(5.0))],
         }];
-        assert_eq!(codes(image, Extension::AlterQuotas { changes, validate_only: false }), [0]);
+        assert_eq!(codes(image, Command::AlterQuotas { changes, validate_only: false }), [0]);
         assert_eq!(image.quotas().find(&order[0], QuotaKey::Fetch), Some((5.0, entity.clone())));
     }
     assert_eq!(image.quotas().find(&order[0], QuotaKey::Produce), None);
@@ -215,9 +216,10 @@ fn the_most_specific_quota_applies() {
 proptest! {
     #[test]
     fn arbitrary_bytes_are_decided_or_rejected(kind in 1..10u8, body in proptest::collection::vec(0..40u8, 0..8)) {
-        let bytes = [&[kind << 3 | 2, body.len() as u8], &body[..]].concat();
+        // The first three bytes begin the field `extension`.
+        let bytes = [&[0xc2, 0x02, body.len() as u8 + 2, kind << 3 | 2, body.len() as u8], &body[..]].concat();
         let mut cluster = TestCluster::default();
-        let _ = cluster.run(OpenCommand::decode_extension(bytes).into());
+        let _ = cluster.run(Command::decode(&bytes).unwrap());
         prop_assert_eq!(cluster.image.cluster_id(), None);
     }
 }

@@ -1,12 +1,15 @@
 //! Creates, renews and expires delegation tokens (KIP-48).
 
 use super::{Emitter, check_capacity, check_record_size, emit};
-use crate::command::CommandError;
-use crate::extension::{DelegationToken, Record, Reply};
+use crate::command::{CommandError, CommandReply};
+use crate::extension::{DelegationToken, Record};
 use crate::limits::{RECORDS_PER_COMMAND_MAX, SECURITY_ENTRIES_MAX, TOKENS_PER_REQUESTER_MAX};
 use headwater_types::ErrorCode;
 
-pub(super) fn create(out: &mut Emitter, token: DelegationToken) -> Result<Reply, CommandError> {
+pub(in crate::decide) fn create(
+    out: &mut Emitter,
+    token: DelegationToken,
+) -> Result<CommandReply, CommandError> {
     let check = |out: &Emitter| {
         let all = out.image().delegation_tokens();
         check_capacity(all.len(), SECURITY_ENTRIES_MAX, "delegation tokens")?;
@@ -18,11 +21,14 @@ pub(super) fn create(out: &mut Emitter, token: DelegationToken) -> Result<Reply,
         check(out)?;
     }
     emit(out, &check_record_size(Record::Token(token.clone()))?)?;
-    Ok(Reply::Token(token))
+    Ok(CommandReply::Token(token))
 }
 
 /// Removes expired tokens, at most `RECORDS_PER_COMMAND_MAX - 1` of them, so that the caller can still emit one record.
-pub(super) fn remove_expired(out: &mut Emitter, now_ms: i64) -> Result<(), CommandError> {
+pub(in crate::decide) fn remove_expired(
+    out: &mut Emitter,
+    now_ms: i64,
+) -> Result<(), CommandError> {
     let image = out.image().clone();
     let expired = image.delegation_tokens().filter(|token| token.expiry_ms < now_ms);
     expired
@@ -32,15 +38,15 @@ pub(super) fn remove_expired(out: &mut Emitter, now_ms: i64) -> Result<(), Comma
 
 /// A request to renew or expire a token. Both operations make the same checks, each in the order that Kafka uses for
 /// it.
-pub(super) struct Change {
-    pub id: String,
-    pub by: String,
+pub(in crate::decide) struct Change<'a> {
+    pub id: &'a str,
+    pub by: &'a str,
     pub period_ms: i64,
     pub now_ms: i64,
 }
 
-impl Change {
-    pub fn renew(&self, out: &mut Emitter) -> Result<Reply, CommandError> {
+impl Change<'_> {
+    pub fn renew(&self, out: &mut Emitter) -> Result<CommandReply, CommandError> {
         let mut token = self.find(out)?;
         if token.expiry_ms < self.now_ms {
             return Err(ErrorCode::DelegationTokenExpired.into());
@@ -48,25 +54,25 @@ impl Change {
         self.check_sender(&token)?;
         token.expiry_ms = self.now_ms.saturating_add(self.period_ms).min(token.max_ms);
         emit(out, &Record::Token(token.clone()))?;
-        Ok(Reply::Token(token))
+        Ok(CommandReply::Token(token))
     }
 
-    pub fn expire(&self, out: &mut Emitter) -> Result<Reply, CommandError> {
+    pub fn expire(&self, out: &mut Emitter) -> Result<CommandReply, CommandError> {
         let token = self.find(out)?;
         self.check_sender(&token)?;
         if self.period_ms >= 0 {
             return self.renew(out);
         }
         emit(out, &Record::RemoveToken(token.id.clone()))?;
-        Ok(Reply::Token(DelegationToken { expiry_ms: self.now_ms, ..token }))
+        Ok(CommandReply::Token(DelegationToken { expiry_ms: self.now_ms, ..token }))
     }
 
     fn find(&self, out: &Emitter) -> Result<DelegationToken, ErrorCode> {
-        out.image().delegation_token(&self.id).cloned().ok_or(ErrorCode::DelegationTokenNotFound)
+        out.image().delegation_token(self.id).cloned().ok_or(ErrorCode::DelegationTokenNotFound)
     }
 
     fn check_sender(&self, token: &DelegationToken) -> Result<(), ErrorCode> {
-        let is_allowed = token.owner == self.by || token.renewers.contains(&self.by);
+        let is_allowed = token.owner == self.by || token.renewers.iter().any(|one| one == self.by);
         is_allowed.then_some(()).ok_or(ErrorCode::DelegationTokenOwnerMismatch)
     }
 }

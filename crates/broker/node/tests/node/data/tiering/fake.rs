@@ -4,7 +4,7 @@ use crate::support::{Broker, Options};
 use bytes::Bytes;
 use headwater_metadata::command::Command;
 use headwater_metadata::config::{ServerConfig, TableRules};
-use headwater_metadata::extension::{Extension, TierChange};
+use headwater_metadata::extension::TierChange;
 use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier, Shell, TierLeadership, Wake};
 use headwater_node::{Outbox, Partition, Ticket};
 use headwater_protocol::messages::tier::TierRequest;
@@ -162,7 +162,7 @@ pub fn record(broker: &mut Broker, manifest: &Manifest, local_start: i64) {
 pub fn mark_uploaded(broker: &mut Broker) {
     let id = partition(broker).id().topic;
     let tier_id = broker.image.tier_topic(id).expect("tiered").tier_id;
-    broker.command(Command::from(Extension::Tier(TierChange::Uploaded(vec![(id, tier_id, 0)]))));
+    broker.command(Command::Tier(TierChange::Uploaded(vec![(id, tier_id, 0)])));
 }
 
 /// Advances time until the active segment rolls, uploads all closed segments, and moves the local log start offset past

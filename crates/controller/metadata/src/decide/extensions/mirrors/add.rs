@@ -1,14 +1,14 @@
 //! Creates, takes over and replaces the topics of a mirror, and adds partitions to them.
 
 use super::{emit, epoch_above, frozen, invalid, put_topic, raise_epochs};
-use crate::command::{CommandError, ItemResult, MorePartitions, NewTopic};
+use crate::command::{CommandError, CommandReply, ItemResult, MorePartitions, NewTopic};
 use crate::decide::admission::Admission;
 use crate::decide::configs::ElectionRules;
 use crate::decide::extensions::{dead_letters, tiers};
 use crate::decide::topic_changes::plan_new_partitions;
 use crate::decide::topics::{check_cluster_size, emit_records, make_absent_eligible, plan};
 use crate::decide::{DecideContext, Emitter, INTERNAL_TOPICS, Placer, check_item_count};
-use crate::extension::{Mirror, MirrorState, MirrorTopic, Record, Reply, SourceTopic};
+use crate::extension::{Mirror, MirrorState, MirrorTopic, Record, SourceTopic};
 use crate::image::TopicImage;
 use crate::limits::PARTITIONS_PER_TOPIC_MAX;
 use crate::record::{Kind, RemoveTopicRecord};
@@ -20,7 +20,7 @@ pub(super) fn add(
     mirror: &Mirror,
     topics: &[SourceTopic],
     context: &mut DecideContext<'_>,
-) -> Result<Reply, CommandError> {
+) -> Result<CommandReply, CommandError> {
     check_item_count(topics.len())?;
     let mut placer = Placer::new(out.image(), (context.ids)());
     let mut results = Vec::with_capacity(topics.len());
@@ -34,7 +34,7 @@ pub(super) fn add(
         }
         results.push(result);
     }
-    Ok(Reply::Items(results))
+    Ok(CommandReply::Items(results))
 }
 
 fn add_one(

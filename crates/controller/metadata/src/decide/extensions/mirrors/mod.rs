@@ -10,11 +10,9 @@ mod tests;
 pub(super) use add::create_topic;
 
 use super::{check_capacity, check_record_size, emit, invalid};
-use crate::command::{CommandError, ItemResult};
+use crate::command::{CommandError, CommandReply, ItemResult};
 use crate::decide::{DecideContext, Emitter, check_item_count, check_topic_name, producer_ids};
-use crate::extension::{
-    Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, Record, Reply,
-};
+use crate::extension::{Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, Record};
 use crate::image::Image;
 use crate::limits::{
     MIRROR_FAILURES_MAX, MIRROR_REASON_CHARS_MAX, MIRROR_STOP_EPOCH_JUMP, MIRRORS_MAX,
@@ -22,12 +20,12 @@ use crate::limits::{
 use crate::record::Kind;
 use headwater_types::{ErrorCode, LeaderEpoch, TopicId, TopicPartition};
 
-pub(super) fn decide(
+pub(in crate::decide) fn decide(
     out: &mut Emitter,
     name: &str,
     change: MirrorChange,
     context: &mut DecideContext<'_>,
-) -> Result<Reply, CommandError> {
+) -> Result<CommandReply, CommandError> {
     // Lift the limit on metadata records per command, because a mirror change may touch every partition of the cluster.
     out.lift_limit();
     let mirror = out.image().mirror(name).cloned().ok_or_else(|| {
@@ -73,7 +71,7 @@ pub(super) fn decide(
             }
         }
     }
-    Ok(Reply::Items(Vec::new()))
+    Ok(CommandReply::Items(Vec::new()))
 }
 
 /// Rejects a change to a read-only mirrored topic. Such a topic can be changed only in the source cluster.

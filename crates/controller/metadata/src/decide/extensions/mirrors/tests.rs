@@ -7,7 +7,7 @@ use crate::command::{
     MorePartitions, NewTopic, TopicRef,
 };
 use crate::decide::tests::{TestCluster, broker, create as new_topic};
-use crate::extension::{Cut, Extension, SourceTopic};
+use crate::extension::{Cut, SourceTopic};
 use crate::image::apply;
 use crate::limits::MIRROR_PRODUCER_ID_STEP;
 use headwater_types::{BrokerId, EndOffset, Offset, PartitionIndex, Uuid};
@@ -16,13 +16,13 @@ const SOURCE_ID: TopicId = Uuid([7; 16]);
 
 /// Runs a change to a mirror. Returns each item's error code, or the code that rejected the whole command.
 fn run(cluster: &mut TestCluster, change: MirrorChange) -> Result<Vec<ErrorCode>, ErrorCode> {
-    let command = Command::from(Extension::Mirror { name: "old".into(), change });
+    let command = Command::Mirror { name: "old".into(), change };
     let reply =
         cluster.run(Command::decode(&command.encode()).unwrap()).map_err(|error| error.code)?;
     let loaded =
         cluster.image.to_records().try_fold(Image::default(), |image, one| apply(&image, &one));
     assert_eq!(loaded.unwrap(), cluster.image);
-    let items = Reply::items(reply).unwrap().into_iter();
+    let items = reply.into_items().unwrap().into_iter();
     Ok(items.map(|item| item.err().map_or(ErrorCode::None, |error| error.code)).collect())
 }
 
@@ -119,7 +119,7 @@ fn only_another_topics_dead_letters_are_marked() {
     ] {
         let (mut cluster, mut deleted) = (one_broker(), TopicId::ZERO);
         let acl = Acl::deny("User:a", Operation::Read, Resource::literal(ResourceType::Topic, "t"));
-        cluster.run(Command::from(Extension::CreateAcls(vec![acl.unwrap()]))).unwrap();
+        cluster.run(Command::CreateAcls(vec![acl.unwrap()])).unwrap();
         run(&mut cluster, creation(&[])).unwrap();
         for step in steps.split(' ') {
             match step {

@@ -9,12 +9,12 @@ mod tests;
 pub(in crate::decide) use partitions::record_unclean_elections;
 
 use super::{check_record_size, emit, invalid, mirrors};
-use crate::command::{CommandError, ItemResult, NewTopic};
+use crate::command::{CommandError, CommandReply, ItemResult, NewTopic};
 use crate::config::{REMOTE_STORAGE_ENABLE, is_tiered};
 use crate::decide::{
     DecideContext, Emitter, Placer, check_item_count, check_nodes_support, producer_ids, too_large,
 };
-use crate::extension::{Record, Reply, SourceTopic, TierChange, TierDeletion, TierTopic};
+use crate::extension::{Record, SourceTopic, TierChange, TierDeletion, TierTopic};
 use crate::image::{Configs, Image, TopicImage};
 use crate::limits::PARTITIONS_PER_TOPIC_MAX;
 use crate::version;
@@ -24,11 +24,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The number of metadata records that deleting a tiered topic emits.
 const DELETION_RECORDS: usize = 3;
 
-pub(super) fn decide(
+pub(in crate::decide) fn decide(
     out: &mut Emitter,
     change: TierChange,
     context: &mut DecideContext<'_>,
-) -> Result<Reply, CommandError> {
+) -> Result<CommandReply, CommandError> {
     // Lift the limit on metadata records, because the partitions of a single topic may be enough to reach it.
     out.lift_limit();
     match change {
@@ -71,7 +71,7 @@ pub(super) fn decide(
             }
         }
     }
-    Ok(Reply::Items(vec![Ok(())]))
+    Ok(CommandReply::Items(vec![Ok(())]))
 }
 
 /// Fails if `configs` enable tiered storage while any node's version is too old to support it.

@@ -8,7 +8,7 @@ use crate::command::{
     TopicRef,
 };
 use crate::decide::tests::{TestCluster, broker, create};
-use crate::extension::{Extension, MirrorChange, MirrorSettings, MirrorState, TierStore};
+use crate::extension::{MirrorChange, MirrorSettings, MirrorState, TierStore};
 use crate::image::{ConfigResource, FeatureRange, ImageBuilder, apply, delta};
 use headwater_types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
@@ -25,8 +25,8 @@ fn cluster(max_level: i16) -> TestCluster {
     cluster
 }
 
-fn run(cluster: &mut TestCluster, command: impl Into<Command>) -> Result<CommandReply, ErrorCode> {
-    let command: Command = command.into();
+fn run(cluster: &mut TestCluster, command: Command) -> Result<CommandReply, ErrorCode> {
+    let command: Command = command;
     let reply = cluster.run(Command::decode(&command.encode()).unwrap());
     let loaded =
         cluster.image.to_records().try_fold(Image::default(), |image, one| apply(&image, &one));
@@ -58,8 +58,8 @@ fn deletion(name: &str) -> Command {
     Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(name.to_owned())] })
 }
 
-fn restoring(name: &str, tier_id: Uuid, partitions: i32) -> Extension {
-    Extension::Tier(TierChange::Restore {
+fn restoring(name: &str, tier_id: Uuid, partitions: i32) -> Command {
+    Command::Tier(TierChange::Restore {
         name: name.to_owned(),
         tier_id,
         partitions,
@@ -102,7 +102,7 @@ fn enabling_tiering_assigns_a_new_tier_id_and_ending_it_schedules_a_deletion() {
     let second = tier(&world, "t").unwrap().tier_id;
     assert_ne!(second, first);
 
-    run(&mut world, Extension::Tier(TierChange::Deleted(first))).unwrap();
+    run(&mut world, Command::Tier(TierChange::Deleted(first))).unwrap();
     run(&mut world, deletion("t")).unwrap();
     run(&mut world, deletion("plain")).unwrap();
     assert_eq!((world.image.tier_topics().count(), deletions(&world)), (0, vec![("t", second)]));
@@ -130,7 +130,7 @@ fn an_upload_counts_only_for_the_current_tier_id_and_marks_the_topic_changed() {
     let (before, count) = (world.image.clone(), world.records.len());
     let all = vec![(topic_id, tier_id, 1), (topic_id, STORED, 0), (topic_id, tier_id, 2)];
     for _ in 0..2 {
-        run(&mut world, Extension::Tier(TierChange::Uploaded(all.clone()))).unwrap();
+        run(&mut world, Command::Tier(TierChange::Uploaded(all.clone()))).unwrap();
     }
     assert_eq!(tier(&world, "t").unwrap().uploaded, BTreeSet::from([1]));
     assert_eq!(world.records.len(), count + 1);
@@ -189,7 +189,7 @@ fn an_adopted_topic_is_tiered_by_its_configs() {
 #[test]
 fn a_recovered_mirror_gets_a_new_tier_id_and_keeps_the_old_data() {
     let mut world = cluster(version::TIERS);
-    let mirror = |change| Extension::Mirror { name: "m".to_owned(), change };
+    let mirror = |change| Command::Mirror { name: "m".to_owned(), change };
     let source = SourceTopic { topic: tiered("t"), source_id: STORED, epoch: LeaderEpoch(1) };
     let add = mirror(MirrorChange::AddTopics(vec![source]));
     let settings = MirrorSettings::default();
@@ -208,10 +208,10 @@ fn a_recovered_mirror_gets_a_new_tier_id_and_keeps_the_old_data() {
     assert_eq!((world.image.tier_topics().count(), deletions(&world)), (1, Vec::new()));
 }
 
-fn renewal(replaces: Uuid, token: u8) -> Extension {
+fn renewal(replaces: Uuid, token: u8) -> Command {
     let (generation, token) = (token.into(), Uuid([token; 16]));
     let store = TierStore { id: STORED, generation, token, previous_token: replaces };
-    Extension::Tier(TierChange::Renew { replaces, store })
+    Command::Tier(TierChange::Renew { replaces, store })
 }
 
 /// A cluster with a recorded store, and a tiered partition on the brokers 1 and 2 that allows unclean elections.
@@ -265,13 +265,13 @@ fn an_unclean_election_is_recorded_until_tiering_ends() {
 fn a_resumed_partition_has_a_new_epoch_and_ignores_the_old_leaders_start() {
     let (mut world, key) = replicated();
     let resume = TierChange::Resume { topic: key.topic, epoch: LeaderEpoch(7) };
-    run(&mut world, Extension::Tier(resume)).unwrap();
+    run(&mut world, Command::Tier(resume)).unwrap();
     let (epoch, resumed) = (LeaderEpoch(1_000_007), state(&world, key));
     assert_eq!((resumed.leader_epoch, resumed.isr), (epoch, vec![BrokerId(1)]));
     let tier_id = tier(&world, "t").unwrap().tier_id;
     for (start, epoch) in [(5, epoch), (4, epoch), (9, LeaderEpoch(0))] {
         let change = TierChange::MoveStart { partition: key, tier_id, start: Offset(start), epoch };
-        run(&mut world, Extension::Tier(change)).unwrap();
+        run(&mut world, Command::Tier(change)).unwrap();
     }
     assert_eq!(tier(&world, "t").unwrap().resume_epoch, Some(epoch));
     assert_eq!(world.image.tier_partition(key).start, Some((Offset(5), epoch)));
