@@ -125,7 +125,7 @@ impl Cluster {
     /// The leader and the next leader of partition 0.
     fn leaders(&self) -> [Option<i32>; 2] {
         let state = partitions::find(&self.0.image, self.id(0)).unwrap();
-        [state.image.leader, state.next_leader].map(|id| Some(id?.0))
+        [state.leader, state.next_leader].map(|id| Some(id?.0))
     }
 
     fn elect(&mut self, election: ElectionType) -> bool {

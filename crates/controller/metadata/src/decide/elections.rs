@@ -4,7 +4,7 @@ use super::configs::ElectionRules;
 use super::transition::Transition;
 use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{CommandError, CommandReply, ElectLeaders, ElectionType, ItemResult};
-use crate::image::{Image, PartitionState};
+use crate::image::{Image, PartitionImage};
 use crate::record::Kind;
 use headwater_types::{BrokerId, ErrorCode, TopicPartition};
 
@@ -55,17 +55,17 @@ fn plan(
     topic_partition: TopicPartition,
     election: ElectionType,
     context: &DecideContext<'_>,
-) -> ItemResult<Option<PartitionState>> {
+) -> ItemResult<Option<PartitionImage>> {
     let unknown = |text: String| CommandError::new(ErrorCode::UnknownTopicOrPartition, text);
     let topic = image
         .topic(topic_partition.topic)
         .ok_or_else(|| unknown(format!("No such topic id as {}", topic_partition.topic)))?;
-    let state = topic.partition_state(topic_partition.partition).ok_or_else(|| {
+    let state = topic.partition(topic_partition.partition).ok_or_else(|| {
         unknown(format!("No such partition as {}-{}", topic.name, topic_partition.partition))
     })?;
-    let is_done = |state: &PartitionState| match election {
-        ElectionType::Preferred => state.image.has_preferred_leader(),
-        ElectionType::Unclean => state.image.leader.is_some(),
+    let is_done = |state: &PartitionImage| match election {
+        ElectionType::Preferred => state.has_preferred_leader(),
+        ElectionType::Unclean => state.leader.is_some(),
     };
     if is_done(state) {
         return Err(CommandError::new(
@@ -81,14 +81,12 @@ fn plan(
         // An operator who has lost a broker for good can unregister it, or take the move over.
         let may_return = |id: &BrokerId| image.broker(*id).is_some_and(|one| !one.is_active());
         transition.is_automatic_move = image.is_automatic_move(topic_partition)
-            && state.image.original_replicas().iter().any(may_return);
+            && state.original_replicas().iter().any(may_return);
         recreate_missing_replica(&mut transition);
     }
     let new = transition.finish();
     let result = new.as_ref().unwrap_or(state);
-    if is_done(result)
-        || result.next_leader.is_some_and(|id| result.image.replicas.starts_with(&[id]))
-    {
+    if is_done(result) || result.next_leader.is_some_and(|id| result.replicas.starts_with(&[id])) {
         return Ok(new);
     }
     Err(match election {

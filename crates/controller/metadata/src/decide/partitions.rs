@@ -7,7 +7,7 @@ use crate::command::{
     AlterPartition, AlteredPartition, AssignReplicasToDirs, CommandError, CommandReply, ItemResult,
     PartitionAlteration, ReplicaDirectory,
 };
-use crate::image::{Image, PartitionState};
+use crate::image::{Image, PartitionImage};
 use crate::record::Kind;
 use headwater_types::{BrokerId, DirectoryId, ErrorCode, TopicPartition};
 use std::collections::BTreeSet;
@@ -44,19 +44,18 @@ fn alter_one(
     transition.is_automatic_move = image.is_automatic_move(proposal.partition);
     let names = |broker| proposal.new_isr.iter().any(|(id, _)| Some(*id) == broker);
     // A leader confirms a transfer by leaving itself out. It stays in sync.
-    transition.is_transferred = names(state.next_leader) && !names(state.image.leader);
+    transition.is_transferred = names(state.next_leader) && !names(state.leader);
     if !transition.is_transferred {
         transition.new.isr = proposal.new_isr.iter().map(|(id, _)| *id).collect();
     }
     transition.new.leader_recovering = proposal.leader_recovering;
-    let old_leader = state.image.leader;
+    let old_leader = state.leader;
     // Bump the partition epoch even if the ISR is unchanged. A leader proposes the current ISR when it does not know
     // the outcome of an earlier request, and the bump invalidates that request if it is still in flight.
     let new = transition.finish().unwrap_or_else(|| state.with_next_partition_epoch());
     out.emit(Kind::Partition(
         new.to_record(proposal.partition.topic, proposal.partition.partition),
     ))?;
-    let new = new.image;
     if new.leader != old_leader {
         return Ok(Err(ErrorCode::NewLeaderElected.into()));
     }
@@ -78,8 +77,7 @@ fn check_alteration(
     if image.topic(proposal.partition.topic).is_none() {
         return Err(ErrorCode::UnknownTopicId);
     }
-    let partition =
-        &find(image, proposal.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?.image;
+    let partition = find(image, proposal.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     if proposal.leader_epoch > partition.leader_epoch
         || proposal.partition_epoch > partition.partition_epoch
     {
@@ -150,14 +148,14 @@ fn plan_directory(
     broker: BrokerId,
     replica: &ReplicaDirectory,
     context: &DecideContext<'_>,
-) -> Result<Option<PartitionState>, ErrorCode> {
+) -> Result<Option<PartitionImage>, ErrorCode> {
     let topic = image.topic(replica.partition.topic).ok_or(ErrorCode::UnknownTopicId)?;
-    let state = find(image, replica.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let partition = &state.image;
+    let partition = find(image, replica.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let before = partition.directory_of(broker).ok_or(ErrorCode::NotLeaderOrFollower)?;
     let is_online =
         |log_dir| image.broker(broker).is_some_and(|one| one.log_dirs.contains(&log_dir));
-    let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
+    let mut transition =
+        Transition::new(image, partition, ElectionRules::of(image, topic, context));
     transition.is_automatic_move = image.is_automatic_move(replica.partition);
     transition.set_directory(broker, replica.directory);
     if replica.directory == DirectoryId::LOST && before != DirectoryId::LOST {
@@ -186,8 +184,8 @@ fn plan_directory(
 }
 
 /// Looks up a partition's state in the metadata image.
-pub(super) fn find(image: &Image, partition: TopicPartition) -> Option<&PartitionState> {
-    image.topic(partition.topic)?.partition_state(partition.partition)
+pub(super) fn find(image: &Image, partition: TopicPartition) -> Option<&PartitionImage> {
+    image.topic(partition.topic)?.partition(partition.partition)
 }
 
 /// Rejects a request from an earlier incarnation of a broker.

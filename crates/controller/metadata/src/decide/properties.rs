@@ -252,10 +252,8 @@ proptest! {
             let _ = cluster.run(command(step, &before));
             for topic in before.topics() {
                 let Some(now) = cluster.image.topic(topic.id) else { continue };
-                for (index, old) in topic.partition_states() {
-                    let new = now.partition_state(index).unwrap();
-                    let is_unchanged = new == old;
-                    let (old, new) = (&old.image, &new.image);
+                for (index, old) in topic.partitions() {
+                    let new = now.partition(index).unwrap();
                     prop_assert!(new.leader_epoch >= old.leader_epoch);
                     prop_assert!(new.partition_epoch >= old.partition_epoch);
                     let loses_replica = old.replicas.iter().any(|id| !new.replicas.contains(id));
@@ -270,7 +268,7 @@ proptest! {
                     if new.leader != old.leader || loses_replica {
                         prop_assert!(new.leader_epoch > old.leader_epoch);
                     }
-                    prop_assert_eq!(is_unchanged, new.partition_epoch == old.partition_epoch);
+                    prop_assert_eq!(new == old, new.partition_epoch == old.partition_epoch);
                 }
             }
         }

@@ -12,7 +12,7 @@ use super::topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment};
 use super::transition::{Transition, change_topic};
 use super::{DecideContext, Emitter, check_item_count, emptied};
 use crate::command::{CommandError, CommandReply, ItemResult, ReassignPartitions, Reassignment};
-use crate::image::{Image, PartitionImage, PartitionState};
+use crate::image::{Image, PartitionImage};
 use crate::record::Kind;
 use headwater_types::{BrokerId, ErrorCode, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,7 @@ pub(super) fn reassign_and_pin(
         if let Ok((topic, Some(new))) = &planned {
             let old = out.image().topic(*topic).and_then(|it| it.partition(request.partition));
             let before = old.map(PartitionImage::target_replicas).unwrap_or_default();
-            let after = new.image.target_replicas();
+            let after = new.target_replicas();
             joined.extend(after.iter().filter(|id| !before.contains(id)));
             // A cancellation says nothing about the future of the move's target.
             left.extend(
@@ -84,21 +84,21 @@ fn plan(
     request: &Reassignment,
     admission: &Admission,
     context: &DecideContext<'_>,
-) -> ItemResult<(TopicId, Option<PartitionState>)> {
+) -> ItemResult<(TopicId, Option<PartitionImage>)> {
     let unknown = |text: String| CommandError::new(ErrorCode::UnknownTopicOrPartition, text);
     let (name, index) = (&request.topic, request.partition);
     let topic = image
         .topic_named(name)
         .ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
     let state = topic
-        .partition_state(index)
+        .partition(index)
         .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
     let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
     let Some(target) = &request.replicas else {
         return Ok((topic.id, cancel(transition, request)?));
     };
     check_assignment(image, target, None)?;
-    let (from, to) = (state.image.original_replicas().len(), target.len());
+    let (from, to) = (state.original_replicas().len(), target.len());
     if from != to && !command.allow_replication_factor_change {
         let text = format!("The replication factor is changed from {from} to {to}");
         return Err(CommandError::new(ErrorCode::InvalidReplicationFactor, text));
@@ -141,7 +141,7 @@ pub(super) fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
 fn cancel(
     mut transition: Transition<'_>,
     request: &Reassignment,
-) -> ItemResult<Option<PartitionState>> {
+) -> ItemResult<Option<PartitionImage>> {
     let old = transition.old;
     if !old.is_reassigning() {
         let text = "No partition reassignment is in progress.";
@@ -169,7 +169,7 @@ fn cancel(
     if !old.adding_replicas.iter().any(|id| is_electable(old, id)) {
         return Ok(new);
     }
-    let leader = new.as_ref().and_then(|new| new.image.leader);
+    let leader = new.as_ref().and_then(|new| new.leader);
     let reason = if !leader.is_some_and(|id| allows_loss || is_complete(&id)) {
         "it would require an unclean leader election."
     } else if is_short && !allows_loss {

@@ -13,7 +13,7 @@
 use super::configs::ElectionRules;
 use super::{DecideContext, Emitter};
 use crate::command::CommandError;
-use crate::image::{Image, PartitionImage, PartitionState, TopicImage};
+use crate::image::{Image, PartitionImage, TopicImage};
 use crate::record::Kind;
 use crate::version;
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, TopicPartition};
@@ -24,10 +24,8 @@ pub(super) struct Transition<'a> {
     pub(super) image: &'a Image,
     /// The state before the change.
     pub(super) old: &'a PartitionImage,
-    /// The value of `PartitionState::former_isr` before the change.
-    old_former_isr: &'a [BrokerId],
-    /// The new state, as it is being built. [`Transition::finish`] decides the leader, the eligible replicas and the
-    /// epochs.
+    /// The new state, as it is being built. [`Transition::finish`] decides the leader, the eligible replicas, the
+    /// former ISR, the next leader and the epochs.
     pub(super) new: PartitionImage,
     /// The topic's configs that affect elections.
     pub(super) rules: ElectionRules,
@@ -35,8 +33,6 @@ pub(super) struct Transition<'a> {
     pub(super) elect_preferred: bool,
     /// The replica to which the leader is asked to transfer its leadership.
     pub(super) next_leader: Option<BrokerId>,
-    /// The value of `next_leader` before the change.
-    old_next_leader: Option<BrokerId>,
     /// The leader has confirmed that `next_leader` can take over.
     pub(super) is_transferred: bool,
     /// An operator has asked for this election.
@@ -54,16 +50,14 @@ pub(super) struct Transition<'a> {
 
 impl<'a> Transition<'a> {
     /// Starts a transition whose new state is initially a copy of `old`.
-    pub(super) fn new(image: &'a Image, old: &'a PartitionState, rules: ElectionRules) -> Self {
+    pub(super) fn new(image: &'a Image, old: &'a PartitionImage, rules: ElectionRules) -> Self {
         Self {
             image,
-            old: &old.image,
-            old_former_isr: &old.former_isr,
-            new: old.image.clone(),
+            old,
+            new: old.clone(),
             rules,
             elect_preferred: false,
             next_leader: old.next_leader,
-            old_next_leader: old.next_leader,
             is_transferred: false,
             is_requested: false,
             is_automatic_move: false,
@@ -116,7 +110,7 @@ impl<'a> Transition<'a> {
     }
 
     /// Returns the partition's new state, or `None` if nothing changed.
-    pub(super) fn finish(mut self) -> Option<PartitionState> {
+    pub(super) fn finish(mut self) -> Option<PartitionImage> {
         self.complete_reassignment();
         self.new.elr = self.eligible();
         self.elect();
@@ -141,8 +135,9 @@ impl<'a> Transition<'a> {
         };
         let last_leader = last_leader.filter(|id| lost != Some(*id) && new.replicas.contains(id));
         new.last_known_elr = last_leader.into_iter().collect();
-        let is_same = former_isr == self.old_former_isr && next_leader == self.old_next_leader;
-        if new == *old && is_same && !self.restart_leader {
+        new.former_isr = former_isr;
+        new.next_leader = next_leader;
+        if new == *old && !self.restart_leader {
             return None;
         }
         // A removed replica deletes its log. Bump the leader epoch, so that its earlier fetches do not count if it is
@@ -152,7 +147,7 @@ impl<'a> Transition<'a> {
             new.leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(1));
         }
         new.partition_epoch = old.partition_epoch.saturating_add(1);
-        Some(PartitionState { image: new, former_isr, next_leader })
+        Some(new)
     }
 
     /// The leader, if only a transfer may replace it. One that has failed, or is of an older release, is replaced at once.
@@ -279,10 +274,10 @@ impl<'a> Transition<'a> {
             && self.image.broker(id).is_some_and(|broker| self.new.is_online_on(broker))
     }
 
-    /// The new value of [`PartitionState::former_isr`].
+    /// The new value of [`PartitionImage::former_isr`].
     fn former_isr(&self) -> Vec<BrokerId> {
         let Self { old, new, .. } = self;
-        let all = old.isr.iter().chain(&old.elr).chain(self.old_former_isr).copied();
+        let all = old.isr.iter().chain(&old.elr).chain(&old.former_isr).copied();
         all.filter(|id| !new.isr.contains(id) && !new.elr.contains(id))
             .filter(|id| self.lost != Some(*id) && new.replicas.contains(id))
             .collect()
@@ -314,7 +309,7 @@ pub(super) fn change_topic(
     out.lift_limit();
     let image = out.image().clone();
     let rules = ElectionRules::of(&image, topic, context);
-    for (index, state) in topic.partition_states().filter(|(_, state)| select(&state.image)) {
+    for (index, state) in topic.partitions().filter(|(_, state)| select(state)) {
         let mut transition = Transition::new(&image, state, rules);
         transition.is_automatic_move =
             image.is_automatic_move(TopicPartition { topic: topic.id, partition: index });

@@ -5,7 +5,7 @@
 
 use super::{
     BrokerImage, Changes, ConfigResource, ConfigResourceKind, Configs, Delta, Endpoint,
-    FeatureRange, Image, MemberImage, PartitionState, Position, TopicImage, has_collision_chars,
+    FeatureRange, Image, MemberImage, PartitionImage, Position, TopicImage, has_collision_chars,
     normalize_name,
 };
 use crate::extension::{OpenKind, Record, TierTopic};
@@ -264,10 +264,10 @@ impl ImageBuilder {
 
     fn partition(&mut self, record: &PartitionRecord) -> Result<(), ApplyError> {
         let id = uuid(record.topic_id);
-        let partition = PartitionState::from_record(record);
-        if !partition.image.is_reassigning() {
+        let partition = PartitionImage::from_record(record);
+        if !partition.is_reassigning() {
             let key = TopicPartition { topic: id, partition: PartitionIndex(record.partition) };
-            self.image.extensions.balancer.end_move(key, &partition.image.replicas);
+            self.image.extensions.balancer.end_move(key, &partition.replicas);
         }
         let topic = self.topic_mut(id)?;
         let count = topic.partitions.len();

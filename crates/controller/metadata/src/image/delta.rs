@@ -119,8 +119,8 @@ fn topic_change(
 ) -> Option<TopicChange> {
     let configs_changed = old.configs != new.configs;
     let partitions: Vec<_> = new
-        .partition_states()
-        .filter(|(index, partition)| old.partition_state(*index) != Some(*partition))
+        .partitions()
+        .filter(|(index, partition)| old.partition(*index) != Some(*partition))
         .map(|(index, _)| index)
         .collect();
     (configs_changed || tier_changed || !partitions.is_empty()).then(|| TopicChange {

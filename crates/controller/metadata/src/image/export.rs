@@ -51,7 +51,7 @@ impl Image {
                 &topic.configs,
             );
             let partitions = topic
-                .partition_states()
+                .partitions()
                 .map(|(index, partition)| Kind::Partition(partition.to_record(topic.id, index)));
             std::iter::once(Kind::Topic(record)).chain(configs).chain(partitions)
         });

@@ -14,7 +14,7 @@ mod extensions;
 mod full;
 mod member;
 mod mirrors;
-mod partition_state;
+mod partition_record;
 mod tiers;
 mod topic;
 
@@ -24,7 +24,6 @@ pub use broker::{BrokerImage, Endpoint, FeatureRange, SecurityProtocol};
 pub use configs::{ConfigResource, ConfigResourceKind, Configs};
 pub use delta::{Changes, Delta, TopicChange, delta};
 pub use member::{MemberImage, Vote};
-pub(crate) use partition_state::PartitionState;
 pub use topic::{MIN_IN_SYNC_UNSET, PartitionImage, TopicImage, default_min_in_sync};
 
 use deleted::DeletedTopics;

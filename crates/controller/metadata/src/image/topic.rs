@@ -1,6 +1,6 @@
 //! The cluster metadata of a topic and its partitions.
 
-use super::{BrokerImage, Configs, PartitionState};
+use super::{BrokerImage, Configs};
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicId};
 use rpds::VectorSync;
 use std::sync::Arc;
@@ -24,36 +24,24 @@ pub struct TopicImage {
     /// The topic's config overrides.
     pub configs: Arc<Configs>,
     /// The topic's partitions. The position in the vector is the partition index.
-    pub(super) partitions: VectorSync<PartitionState>,
+    pub(super) partitions: VectorSync<PartitionImage>,
 }
 
 impl TopicImage {
     /// Returns the partition with this index, if the topic has it.
     pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionImage> {
-        self.partition_state(index).map(|state| &state.image)
+        self.partitions.get(usize::try_from(index.0).ok()?)
     }
 
     /// All partitions in order.
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionIndex, &PartitionImage)> {
-        self.partition_states().map(|(index, state)| (index, &state.image))
+        (0..).map(PartitionIndex).zip(self.partitions.iter())
     }
 
     /// The replica to which a partition's leader is asked to transfer its leadership.
     #[doc(hidden)]
     pub fn next_leader(&self, index: PartitionIndex) -> Option<BrokerId> {
-        self.partition_state(index)?.next_leader
-    }
-
-    /// The full state of one partition.
-    pub(crate) fn partition_state(&self, index: PartitionIndex) -> Option<&PartitionState> {
-        self.partitions.get(usize::try_from(index.0).ok()?)
-    }
-
-    /// The full states of all partitions in order.
-    pub(crate) fn partition_states(
-        &self,
-    ) -> impl Iterator<Item = (PartitionIndex, &PartitionState)> {
-        (0..).map(PartitionIndex).zip(self.partitions.iter())
+        self.partition(index)?.next_leader
     }
 
     /// How many partitions it has.
@@ -64,7 +52,7 @@ impl TopicImage {
     /// The replica count of its first partition, which new partitions also get, as in Kafka. Replicas that a
     /// reassignment removes do not count.
     pub fn replication_factor(&self) -> usize {
-        self.partitions.first().map_or(0, |state| state.image.target_replicas().len())
+        self.partitions.first().map_or(0, |state| state.target_replicas().len())
     }
 }
 
@@ -94,6 +82,11 @@ pub struct PartitionImage {
     pub partition_epoch: i32,
     /// Whether the leader was elected uncleanly and has not recovered yet.
     pub leader_recovering: bool,
+    /// The replicas that have left the ISR and the ELR and still have their logs. The last one to leave comes first,
+    /// because it has the most committed records. An unclean election tries them in this order.
+    pub former_isr: Vec<BrokerId>,
+    /// The in-sync replica to which the leader is asked to transfer its leadership.
+    pub next_leader: Option<BrokerId>,
 }
 
 impl PartitionImage {
@@ -133,6 +126,13 @@ impl PartitionImage {
     #[doc(hidden)]
     pub fn last_known_leader(&self) -> Option<BrokerId> {
         self.last_known_elr.first().copied()
+    }
+
+    /// A copy with the next partition epoch.
+    pub(crate) fn with_next_partition_epoch(&self) -> Self {
+        let mut next = self.clone();
+        next.partition_epoch = self.partition_epoch.saturating_add(1);
+        next
     }
 
     /// Whether a reassignment is in progress.

@@ -12,7 +12,7 @@ use crate::decide::{
     reassignments,
 };
 use crate::extension::{AutomaticMove, Record};
-use crate::image::{BALANCER_ENABLE, ConfigResource, Image, PartitionImage, PartitionState};
+use crate::image::{BALANCER_ENABLE, ConfigResource, Image, PartitionImage};
 use crate::record::Kind;
 use crate::version;
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition};
@@ -33,9 +33,9 @@ pub(super) fn start_moves(
         let planned = plan(out.image(), one, moves_per_broker_max, context);
         if let Ok(Some(new)) = &planned {
             let partition = one.partition;
-            let placement = placement_after(out.image(), partition, &new.image, context);
+            let placement = placement_after(out.image(), partition, &new, context);
             out.emit(Kind::Partition(new.to_record(partition.topic, partition.partition)))?;
-            mark_move(out, partition, new.image.is_reassigning())?;
+            mark_move(out, partition, new.is_reassigning())?;
             set_placement(out, partition, placement)?;
         }
         results.push(planned.map(drop));
@@ -83,11 +83,10 @@ fn plan(
     wanted: &AutomaticMove,
     moves_per_broker_max: usize,
     context: &DecideContext<'_>,
-) -> ItemResult<Option<PartitionState>> {
+) -> ItemResult<Option<PartitionImage>> {
     let id = wanted.partition;
     let topic = image.topic(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
-    let state = topic.partition_state(id.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let old = &state.image;
+    let old = topic.partition(id.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     if old.partition_epoch != wanted.partition_epoch {
         return Err(ErrorCode::InvalidUpdateVersion.into());
     }
@@ -122,7 +121,7 @@ fn plan(
         check_targets(image, old, &added)?;
         check_limit(image, (id, old), &added, moves_per_broker_max)?;
     }
-    let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
+    let mut transition = Transition::new(image, old, ElectionRules::of(image, topic, context));
     transition.is_automatic_move = true;
     transition.elect_preferred = added.is_empty() && !old.is_reassigning();
     reassignments::begin(&mut transition, &wanted.replicas);

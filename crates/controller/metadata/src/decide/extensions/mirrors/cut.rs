@@ -25,23 +25,22 @@ pub(super) fn record(
     for cut in cuts {
         let index = cut.partition.partition;
         let topic = out.image().topic(id).filter(|_| cut.partition.topic == id);
-        let old = topic.and_then(|topic| topic.partition_state(index));
+        let old = topic.and_then(|topic| topic.partition(index));
         // A topic takes writes only after its epochs were raised. So if the epoch is the same, the saved tail is whole.
         let Some(old) = old.filter(|old| {
-            old.image.leader.is_some()
-                && old.image.leader_epoch.0.checked_add(1) == Some(cut.leader_epoch.0)
+            old.leader.is_some() && old.leader_epoch.0.checked_add(1) == Some(cut.leader_epoch.0)
         }) else {
             let name = &entry.name;
             return Err(invalid(format!("The leader of {name}-{index} has changed meanwhile.")));
         };
         let mut new = old.with_next_partition_epoch();
-        new.image.leader_epoch = cut.leader_epoch;
+        new.leader_epoch = cut.leader_epoch;
         if shrinks_isr {
-            let (leader, image) = (new.image.leader, &mut new.image);
-            let others = image.isr.drain(..).chain(image.elr.drain(..));
+            let leader = new.leader;
+            let others = new.isr.drain(..).chain(new.elr.drain(..));
             new.former_isr.splice(..0, others.filter(|id| Some(*id) != leader));
-            image.isr.extend(leader);
-            image.last_known_elr.clear();
+            new.isr.extend(leader);
+            new.last_known_elr.clear();
         }
         emit(out, &check_record_size(Record::Cut(cut))?)?;
         out.emit(Kind::Partition(new.to_record(id, index)))?;

@@ -280,9 +280,9 @@ fn epoch_above(image: &Image, id: TopicId, distance: i32) -> ItemResult<LeaderEp
 
 fn raise_epochs(out: &mut Emitter, id: TopicId, epoch: LeaderEpoch) -> Result<(), CommandError> {
     let Some(topic) = out.image().topic(id).cloned() else { return Ok(()) };
-    for (index, old) in topic.partition_states().filter(|(_, old)| old.image.leader_epoch < epoch) {
+    for (index, old) in topic.partitions().filter(|(_, old)| old.leader_epoch < epoch) {
         let mut new = old.with_next_partition_epoch();
-        new.image.leader_epoch = epoch;
+        new.leader_epoch = epoch;
         out.emit(Kind::Partition(new.to_record(id, index)))?;
     }
     Ok(())

@@ -334,7 +334,7 @@ fn raising_the_leader_epoch_keeps_the_former_isr() {
     run(&mut cluster, MirrorChange::RaiseEpochs(vec![(SOURCE_ID, LeaderEpoch(50))])).unwrap();
     assert_eq!(epochs(&cluster), [50]);
     let topic = cluster.image.topic(SOURCE_ID).unwrap();
-    assert_eq!(topic.partition_state(PartitionIndex(0)).unwrap().former_isr, [BrokerId(2)]);
+    assert_eq!(topic.partition(PartitionIndex(0)).unwrap().former_isr, [BrokerId(2)]);
 }
 
 #[test]

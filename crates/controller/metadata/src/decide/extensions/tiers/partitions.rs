@@ -43,15 +43,15 @@ pub(super) fn resume(out: &mut Emitter, id: TopicId, stored: LeaderEpoch) -> Ite
     let highest = topic.partitions().map(|(_, one)| one.leader_epoch).fold(stored, Ord::max);
     let epoch = highest.0.checked_add(RECOVERY_EPOCH_JUMP).map(LeaderEpoch);
     let epoch = epoch.ok_or_else(|| invalid("No leader epoch is left."))?;
-    for (index, old) in topic.partition_states() {
+    for (index, old) in topic.partitions() {
         let mut new = old.with_next_partition_epoch();
-        new.image.leader_epoch = epoch;
+        new.leader_epoch = epoch;
         // The leader may replace its log. The followers may then have to truncate committed records, which an in-sync
         // replica refuses.
-        if let Some(leader) = new.image.leader {
-            let followers = old.image.isr.iter().chain(&old.image.elr).filter(|id| **id != leader);
+        if let Some(leader) = new.leader {
+            let followers = old.isr.iter().chain(&old.elr).filter(|id| **id != leader);
             new.former_isr = followers.chain(&old.former_isr).copied().collect();
-            (new.image.isr, new.image.elr) = (vec![leader], Vec::new());
+            (new.isr, new.elr) = (vec![leader], Vec::new());
         }
         out.emit(Kind::Partition(new.to_record(id, index)))?;
     }

@@ -1,4 +1,4 @@
-//! A partition's full state, and its conversion from and to a record.
+//! Converts a partition's metadata from and to its record.
 //!
 //! A record's `last_known_elr` holds the last leader, followed by `-1 - id` for each formerly in-sync replica. Release
 //! 0.1.1 ignores the negative entries. It would mistake a plain id for the last leader, and elect it even with unclean
@@ -9,22 +9,7 @@ use super::PartitionImage;
 use crate::record::PartitionRecord;
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicId};
 
-/// Everything that the image stores about a partition. New fields go here, because [`PartitionImage`] is a released
-/// public struct that cannot gain any.
-///
-/// A record replaces the whole state, so build the record for an existing partition from this type.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct PartitionState {
-    /// The part of the state that the crate's public API exposes.
-    pub image: PartitionImage,
-    /// The replicas that have left the ISR and the ELR and still have their logs. The last one to leave comes first,
-    /// because it has the most committed records. An unclean election tries them in this order.
-    pub former_isr: Vec<BrokerId>,
-    /// The in-sync replica to which the leader is asked to transfer its leadership.
-    pub next_leader: Option<BrokerId>,
-}
-
-impl PartitionState {
+impl PartitionImage {
     pub(super) fn from_record(record: &PartitionRecord) -> Self {
         let brokers = |ids: &[i32]| ids.iter().map(|&id| BrokerId(id)).collect::<Vec<_>>();
         let mut directories: Vec<DirectoryId> =
@@ -32,10 +17,13 @@ impl PartitionState {
         directories.resize(record.replicas.len(), DirectoryId::ZERO);
         let (former_isr, last_known_elr): (Vec<i32>, Vec<i32>) =
             record.last_known_elr.iter().partition(|&&id| id < 0);
-        let image = PartitionImage {
+        let isr = brokers(&record.isr);
+        let mut former_isr: Vec<_> = former_isr.into_iter().map(|id| BrokerId(-1 - id)).collect();
+        let next_leader = former_isr.pop_if(|id| isr.contains(id));
+        Self {
             replicas: brokers(&record.replicas),
             directories,
-            isr: brokers(&record.isr),
+            isr,
             elr: brokers(&record.elr),
             last_known_elr: brokers(&last_known_elr),
             adding_replicas: brokers(&record.adding_replicas),
@@ -44,34 +32,17 @@ impl PartitionState {
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: record.partition_epoch,
             leader_recovering: record.leader_recovering,
-        };
-        let mut former_isr: Vec<_> = former_isr.into_iter().map(|id| BrokerId(-1 - id)).collect();
-        let next_leader = former_isr.pop_if(|id| image.isr.contains(id));
-        Self { image, former_isr, next_leader }
+            former_isr,
+            next_leader,
+        }
     }
 
-    pub fn to_record(&self, topic: TopicId, index: PartitionIndex) -> PartitionRecord {
-        let mut record = self.image.to_record(topic, index);
-        let next_leader = self.next_leader.filter(|id| self.image.isr.contains(id));
-        record
-            .last_known_elr
-            .extend(self.former_isr.iter().chain(&next_leader).map(|id| -1 - id.0));
-        record
-    }
-
-    /// A copy with the next partition epoch.
-    pub fn with_next_partition_epoch(&self) -> Self {
-        let mut next = self.clone();
-        next.image.partition_epoch = self.image.partition_epoch.saturating_add(1);
-        next
-    }
-}
-
-impl PartitionImage {
-    /// The record with this partition's fields. It lacks the ranking of replicas for an unclean election, which
-    /// [`Image::to_records`](super::Image::to_records) includes.
+    /// The record that replaces the whole state of the partition.
     pub fn to_record(&self, topic: TopicId, index: PartitionIndex) -> PartitionRecord {
         let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect::<Vec<_>>();
+        let next_leader = self.next_leader.filter(|id| self.isr.contains(id));
+        let mut last_known_elr = ids(&self.last_known_elr);
+        last_known_elr.extend(self.former_isr.iter().chain(&next_leader).map(|id| -1 - id.0));
         PartitionRecord {
             topic_id: Some(topic.into()),
             partition: index.0,
@@ -79,7 +50,7 @@ impl PartitionImage {
             directories: self.directories.iter().map(|&id| id.into()).collect(),
             isr: ids(&self.isr),
             elr: ids(&self.elr),
-            last_known_elr: ids(&self.last_known_elr),
+            last_known_elr,
             adding_replicas: ids(&self.adding_replicas),
             removing_replicas: ids(&self.removing_replicas),
             leader: self.leader.map_or(-1, |id| id.0),
@@ -128,7 +99,7 @@ mod tests {
             let image = image_with(stored);
             let topic = image.topic(TOPIC).unwrap();
             assert_eq!(topic.partition(FIRST).unwrap().last_known_elr, ids(public));
-            assert_eq!(topic.partition_state(FIRST).unwrap().former_isr, ids(former));
+            assert_eq!(topic.partition(FIRST).unwrap().former_isr, ids(former));
             assert_eq!(image.to_records().last(), Some(record(stored)));
         }
     }
