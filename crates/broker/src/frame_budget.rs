@@ -5,7 +5,7 @@
 //! larger than [`MEDIUM_FRAME_MAX`] needs one of a few slots, so that huge frames, real or only declared, starve only
 //! each other. A client with a reservation must send at [`MIN_RATE_BYTES_PER_S`], or it is disconnected.
 
-use headwater_metadata::internal::{Budget, Memory};
+use headwater_settings::{Budget, Memory};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn under_a_memory_limit_a_huge_frame_takes_slots_by_its_length() {
-        let memory = Memory::new(256 << 20, headwater_metadata::internal::Servers::Broker);
+        let memory = Memory::new(256 << 20, headwater_settings::Servers::Broker);
         let (budget, all) = (FrameBudget::new(memory), memory.bytes(Budget::HugeFrames).unwrap());
         let held = [try_reserve(&budget, all / 2).unwrap(), try_reserve(&budget, all / 2).unwrap()];
         assert!(try_reserve(&budget, MEDIUM_FRAME_MAX + 1).is_none());

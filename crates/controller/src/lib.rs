@@ -78,7 +78,6 @@ pub mod internal {
     //! Items for Headwater's own crates. Any release may change them.
     #[cfg(feature = "net")]
     pub use crate::drill::{OriginalMetadata, write_drill_metadata};
-    pub use crate::driver::{Incarnation, PeerSettings};
 }
 
 mod generated {

@@ -10,9 +10,8 @@ use headwater_log::{
 };
 use headwater_metadata::command::{Command, InitializeCluster, LoseDirectories, RegisterBroker};
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, TableRules};
-use headwater_metadata::decide::{DEFAULT_REPLICATION_FACTOR_MAX, Policy};
+use headwater_metadata::decide::{DEFAULT_REPLICATION_FACTOR_MAX, Policy, capacity_features};
 use headwater_metadata::image::{Endpoint, FeatureRange};
-use headwater_metadata::internal::capacity_features;
 use headwater_metadata::version;
 use headwater_metadata::version::LEADER_TRANSFER;
 use headwater_types::{DirectoryId, TopicId, TopicPartition, Uuid};

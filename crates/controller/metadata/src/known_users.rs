@@ -10,7 +10,6 @@ use headwater_security::{Principal, Secret};
 const DECOY_CANDIDATES_MAX: usize = 32;
 
 /// The credentials that a node knows at one position of the metadata log.
-#[doc(hidden)]
 pub struct KnownUsers<'a> {
     image: &'a Image,
     token_key: Option<Secret>,

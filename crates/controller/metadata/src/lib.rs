@@ -26,14 +26,13 @@
 //!
 //! # Internals
 //!
-//! Successive images share their structure. `config/table/mod.rs` is the one table of all broker and topic
-//! settings, and `docs/reference/configuration.md` is generated from it.
+//! Successive images share their structure. `config/table/mod.rs` lists all broker and topic settings, and
+//! `docs/reference/configuration.md` is generated from it.
 
 pub mod command;
 pub mod config;
 pub mod decide;
 mod drill;
-#[doc(hidden)]
 pub mod extension;
 pub mod image;
 mod known_users;
@@ -41,23 +40,12 @@ pub mod limits;
 pub mod record;
 pub mod version;
 
-#[doc(hidden)]
-pub mod internal {
-    //! Items for Headwater's own crates. Any release may change them.
-    pub use crate::config::topic_rules::{
-        DELETION_PROTECTION, TOPIC_RULES, TopicFacts, TopicRule, TopicRules, Violation,
-    };
-    pub use crate::decide::capacity::{capacity_features, replica_limit};
-    pub use crate::drill::rewrite_for_drill;
-    pub use headwater_settings::{Budget, Memory, Servers};
-}
+pub use drill::rewrite_for_drill;
+pub use known_users::KnownUsers;
 
 mod generated {
     //! Committed output of `cargo xtask codegen`.
-    #![allow(missing_docs, clippy::all)]
+    #![allow(clippy::all)]
     pub mod command;
     pub mod metadata;
 }
-
-#[doc(hidden)]
-pub use known_users::KnownUsers;

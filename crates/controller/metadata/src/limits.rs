@@ -71,7 +71,6 @@ pub const MIRROR_REASON_CHARS_MAX: usize = 300;
 
 /// The number of cuts that the metadata keeps for a partition. A replica that has missed an older one finds its
 /// divergence as any follower does.
-#[doc(hidden)]
 pub const CUTS_PER_PARTITION_MAX: usize = 16;
 
 /// The amount added to a topic's leader epochs when its mirroring stops. A source that keeps running must not reach the

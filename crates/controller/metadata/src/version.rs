@@ -24,17 +24,14 @@ pub const TIERS: i16 = 4;
 
 /// The feature level that allows the records for a failback and for a restore: recorded cuts, and the identity of the
 /// remote store. The cluster upgrades to it with the first such record.
-#[doc(hidden)]
 pub const RECOVERY: i16 = 5;
 
 /// The feature level that allows the balancer's moves and pinned partitions. Only a cluster whose balancer is on
 /// upgrades to it.
-#[doc(hidden)]
 pub const BALANCER: i16 = 6;
 
 /// The feature level that allows the recorded placement of a pinned partition. The cluster upgrades to it when the
 /// balancer first heals one.
-#[doc(hidden)]
 pub const PLACEMENTS: i16 = 7;
 
 /// The feature level whose nodes enforce `topic.rules` and `deletion.protection`. The cluster upgrades to it when one of
@@ -45,13 +42,10 @@ pub(crate) const RULES: i16 = 7;
 pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: PLACEMENTS };
 
 /// A broker registers this feature if its leaders transfer their leadership on request. It is never finalised.
-#[doc(hidden)]
 pub const LEADER_TRANSFER: &str = "headwater.leader.transfer";
 
 /// Kafka's feature flag for share groups (KIP-932). Level 1 enables both share groups and their dead-letter topics.
-#[doc(hidden)]
 pub const SHARE_FEATURE: &str = "share.version";
 
 /// The supported levels of [`SHARE_FEATURE`]. Releases without share groups advertise level 1 as their maximum.
-#[doc(hidden)]
 pub const SHARE_LEVELS: FeatureRange = FeatureRange { min_level: 0, max_level: 2 };

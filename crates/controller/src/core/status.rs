@@ -66,7 +66,6 @@ pub struct RaftMetrics {
     /// Whether this node is the leader and has an uncommitted membership change.
     pub is_changing_members: bool,
     /// An epoch in which a member has recently seen two leaders.
-    #[doc(hidden)]
     pub epoch_with_two_leaders: Option<LeaderEpoch>,
 }
 

@@ -69,7 +69,6 @@ impl<T> Driver<T> {
     }
 
     /// Like [`Driver::handle_introduction`], with the incarnation of the process that has sent the request.
-    #[doc(hidden)]
     pub fn handle_introduction_from(
         &mut self,
         sender: Option<Incarnation>,
@@ -143,7 +142,6 @@ impl<T> Driver<T> {
     }
 
     /// Like [`Driver::take_report`], with the address that was asked and the incarnation of the process that has answered.
-    #[doc(hidden)]
     pub fn take_report_from(
         &mut self,
         address: &str,

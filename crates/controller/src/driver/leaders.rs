@@ -107,7 +107,6 @@ impl Leaders {
 
 impl<T> Driver<T> {
     /// An epoch in which a member has recently seen two leaders.
-    #[doc(hidden)]
     pub fn epoch_with_two_leaders(&self) -> Option<LeaderEpoch> {
         let conflict = self.leaders.seen.or(self.leaders.relayed)?;
         Some(LeaderEpoch(i32::try_from(conflict.term).unwrap_or(i32::MAX)))

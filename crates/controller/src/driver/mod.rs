@@ -21,12 +21,10 @@ mod split_brain;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use addresses::PeerSettings;
 pub use environment::DriverEnvironment;
 pub use errors::{DriveError, OpenError};
 pub use jobs::{ChunkJob, DiskJob, EndedJob};
-#[doc(hidden)]
 pub use peers::Incarnation;
 #[cfg(feature = "net")]
 pub(crate) use split_brain::refusal_of_survivor;

@@ -118,7 +118,6 @@ impl<T> Driver<T> {
     /// Makes the driver distrust copied addresses and verify its peers. Call it once, right after
     /// [`Driver::open_member`]. The shell must then connect only to [`Driver::controllers`] and the bootstrap servers,
     /// and pass each caller's incarnation.
-    #[doc(hidden)]
     pub fn verify_peers(&mut self, settings: PeerSettings) {
         let state = &mut self.introductions;
         state.addresses = Addresses::new(state.own.as_ref(), Some(settings), self.core.committed());
@@ -146,7 +145,6 @@ impl<T> Driver<T> {
 
     /// The addresses whose processes must be checked, and the introduction to send there at once. Call this after each
     /// [`Driver::work`].
-    #[doc(hidden)]
     pub fn take_peer_checks(&mut self) -> Option<(Report, Vec<String>)> {
         let Peers { unchecked, asked, .. } = &mut self.peers;
         let due = Vec::from_iter(unchecked.difference(asked).copied());
@@ -164,7 +162,6 @@ impl<T> Driver<T> {
     ///
     /// # Errors
     /// The message is rejected.
-    #[doc(hidden)]
     pub fn receive_from(
         &mut self,
         sender: Option<Incarnation>,
@@ -205,14 +202,12 @@ impl<T> Driver<T> {
     }
 
     /// The claimed sender of each message that was dropped since the last call, because it came from another process.
-    #[doc(hidden)]
     pub fn take_refused_senders(&mut self) -> Vec<BrokerId> {
         std::mem::take(&mut self.peers.refused)
     }
 
     /// Decides whether `sender` may receive the messages of a member without a listener. Call this only if no other
     /// process receives them.
-    #[doc(hidden)]
     pub fn accept_follower(&mut self, raft_id: u64, sender: Option<Incarnation>) -> bool {
         // A voter's messages go only to its own address.
         if self.core.is_voter(raft_id) {
@@ -235,7 +230,6 @@ impl<T> Driver<T> {
     }
 
     /// Whether a heartbeat or a snapshot request comes from a member or a tool.
-    #[doc(hidden)]
     pub fn accepts_calls_from(&self, sender: Option<Incarnation>) -> bool {
         let Peers { controllers, followers, .. } = &self.peers;
         let is_controller = |(node, process): (&BrokerId, &Option<Incarnation>)| {
@@ -248,7 +242,6 @@ impl<T> Driver<T> {
     }
 
     /// Whether a forwarded command comes from a member or a tool.
-    #[doc(hidden)]
     pub fn accepts_command_from(&self, sender: Option<Incarnation>, command: &Command) -> bool {
         // The offline tools of earlier releases send these commands.
         let is_of_tool = matches!(command, Command::AdoptTopic(_) | Command::DescribeQuorum);

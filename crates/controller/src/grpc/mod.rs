@@ -26,12 +26,9 @@ pub(crate) use caller::Credentials;
 pub use client::Peer;
 pub(crate) use client::{CONNECT_TIMEOUT, url};
 pub(crate) use listener::{Acceptor, Metadata};
+pub use listener::{Admission, Guard, PermissionCheck, plain};
+pub use login::{Frame, refuse};
 pub use server::{Reply, Service, router};
-#[doc(hidden)]
-pub use {
-    listener::{Admission, Guard, PermissionCheck, plain},
-    login::{Frame, refuse},
-};
 
 use crate::core::PROPOSED_BYTES_MAX;
 use crate::storage::CHUNK_BYTES;

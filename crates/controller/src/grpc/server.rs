@@ -65,13 +65,11 @@ pub trait Service: Send + Sync + 'static {
     fn metadata(&self, request: MetadataRequest, out: mpsc::Sender<Result<MetadataChunk, Status>>);
 
     /// This process's incarnation, which the response to an introduction carries.
-    #[doc(hidden)]
     fn incarnation(&self) -> Option<Incarnation> {
         None
     }
 
     /// The service for the calls of one process. `None` if this service does not tell its callers apart.
-    #[doc(hidden)]
     fn for_caller(&self, _caller: Incarnation) -> Option<Arc<dyn Service>> {
         None
     }

@@ -171,7 +171,6 @@ impl ControllerHandle {
     /// # Errors
     ///
     /// The same as for `start`.
-    #[doc(hidden)]
     pub fn start_unlocked(
         options: ControllerOptions,
         on_committed: OnCommitted,
@@ -293,13 +292,11 @@ impl ControllerHandle {
     }
 
     /// Whether the controller has rejected an input for this reason, such as `authorization`.
-    #[doc(hidden)]
     pub fn has_refused(&self, reason: &str) -> bool {
         self.shared.refused.contains(reason)
     }
 
     /// Makes the controller stop without waiting for another voter to lead.
-    #[doc(hidden)]
     pub fn skip_leadership_transfer(&self) {
         self.shared.skips_transfer.store(true, Ordering::Release);
     }

@@ -62,11 +62,9 @@ pub struct QuorumNetwork {
     pub broker_listener: String,
     /// The TLS and SASL settings for connecting to each listener in `controller.listener.names`, in that order. If
     /// empty, this node uses plain TCP.
-    #[doc(hidden)]
     pub credentials: Vec<(String, Security)>,
     /// Each listener's authentication and authorization: first for [`QuorumOptions::listener`], then for
     /// `more_listeners`. If empty, all listeners admit any caller.
-    #[doc(hidden)]
     pub guards: Vec<Arc<dyn Guard>>,
 }
 

@@ -2,7 +2,7 @@
 
 use headwater_broker::{BrokerOptions, ServerConfig};
 use headwater_metadata::config::Layers;
-use headwater_metadata::internal::{Memory, Servers};
+use headwater_settings::{Memory, Servers};
 
 /// The budgets do not shrink further below this limit.
 const USABLE_BYTES_MIN: usize = 64 << 20;

@@ -1,8 +1,8 @@
 //! Encodes the messages between simulated controllers. Real controllers use gRPC.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use headwater_controller::driver::Incarnation;
 use headwater_controller::first_start::Report;
-use headwater_controller::internal::Incarnation;
 use headwater_controller::messages::{RaftMessage, SnapshotChunk, SnapshotRequest};
 use headwater_controller::{Heartbeat, SessionState};
 use headwater_metadata::command::{

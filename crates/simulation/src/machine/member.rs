@@ -18,8 +18,8 @@ use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId};
 use crate::random::Random;
 use headwater_controller::core::{VoterStatus, raft_id_of};
+use headwater_controller::driver::{Incarnation, PeerSettings};
 use headwater_controller::first_start::{FirstStart, FirstVoters, MetadataDir, Profile, Report};
-use headwater_controller::internal::{Incarnation, PeerSettings};
 use headwater_controller::storage::SnapshotJob;
 use headwater_controller::{
     ControllerOptions, DiskJob, Driver, Heartbeat, QuorumStatus, SessionState,

@@ -8,9 +8,8 @@ use headwater_balancer::{
 };
 use headwater_log::LogConfig;
 use headwater_metadata::config::{BrokerConfig, ServerConfig};
-use headwater_metadata::decide::is_cordoned;
+use headwater_metadata::decide::{is_cordoned, replica_limit};
 use headwater_metadata::image::{BrokerImage, Image, PartitionImage, TopicImage};
-use headwater_metadata::internal::replica_limit;
 use headwater_protocol::extension::balancer::{Reserve, Traffic};
 use headwater_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult,

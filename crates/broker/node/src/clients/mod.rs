@@ -18,7 +18,7 @@ use crate::node::View;
 use crate::worker::REQUEST_MEMORY_BYTES_MAX;
 use fetch_session::{CACHED_PARTITIONS_MAX, FetchSessions, PARTITION_BYTES_MAX};
 use headwater_metadata::config::BrokerConfig;
-use headwater_metadata::internal::{Budget, Memory};
+use headwater_settings::{Budget, Memory};
 use headwater_types::Now;
 use omitted_producers::OmittedProducers;
 use parking_lot::Mutex;

@@ -14,7 +14,7 @@ use crate::node::Node;
 use headwater_coordinator::Shard;
 use headwater_group::{Api, Groups, Response};
 use headwater_metadata::config::BrokerConfig;
-use headwater_metadata::internal::Budget;
+use headwater_settings::Budget;
 use headwater_share::ShareStates;
 use headwater_transaction::Transactions;
 use headwater_types::Now;
@@ -124,7 +124,6 @@ impl MemoryBudget {
 
 /// The state of one memory budget, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BudgetUsage {
     /// The budget's name.
     pub name: &'static str,

@@ -50,11 +50,10 @@ pub(crate) use following::{
     Busy, FetchedData, FollowError, NextFetch, PendingTruncation, truncate_all,
 };
 use headwater_log::{AppendError, Appended, ChangeError, DiskError, OpenError, ReadError};
-use headwater_metadata::config::BrokerConfig;
-use headwater_metadata::config::TopicConfig;
+use headwater_metadata::config::{BrokerConfig, TopicConfig};
 use headwater_metadata::image::PartitionImage;
-use headwater_metadata::internal::Budget;
 use headwater_replication::Leader;
+use headwater_settings::Budget;
 use headwater_types::{
     BrokerId, EndOffset, LeaderEpoch, Offset, ProducerId, Ticket, TopicPartition,
 };
@@ -89,7 +88,6 @@ const LOG_DIR_FAILED: &str = "its log directory has failed";
 
 /// Why an operation on a partition failed.
 #[derive(Debug, Error)]
-#[expect(missing_docs, reason = "each message says it")]
 pub enum PartitionError {
     #[error("this broker does not lead the partition")]
     NotLeader,

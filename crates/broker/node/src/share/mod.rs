@@ -31,8 +31,8 @@ use crate::partition::{Partition, PartitionError};
 use crate::shell::Timer;
 use headwater_metadata::config::{BrokerConfig, ShareGroupConfig};
 use headwater_metadata::image::PartitionImage;
-use headwater_metadata::internal::Budget;
 use headwater_protocol::extension::share::ShareProgress;
+use headwater_settings::Budget;
 use headwater_share::{ConnectionKey, SessionRequest, SessionStep, ShareKey};
 use headwater_types::{
     BrokerId, ErrorCode, LeaderEpoch, Now, PartitionIndex, TopicId, TopicPartition,

@@ -2,7 +2,7 @@
 //! ended.
 
 use headwater_metadata::config::BrokerConfig;
-use headwater_metadata::internal::Budget;
+use headwater_settings::Budget;
 use headwater_share::{ConnectionKey, SessionRequest, SessionStep, Sessions};
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;

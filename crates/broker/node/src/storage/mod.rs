@@ -25,7 +25,7 @@ use crate::outbox::Outbox;
 use crate::partition::UnreadCache;
 use cleaning::CleanerManager;
 use headwater_metadata::config::BrokerConfig;
-use headwater_metadata::internal::Budget;
+use headwater_settings::Budget;
 use headwater_types::Now;
 use moves::Moves;
 use parking_lot::Mutex;

@@ -34,7 +34,6 @@ const RETAINED_SNAPSHOT_INTERVALS: usize = 2;
 typed_config! {
     /// The broker configs that subsystems read at runtime. Times are in ms, sizes in bytes.
     #[derive(Clone, Debug, PartialEq)]
-    #[non_exhaustive]
     pub struct BrokerConfig from Layers<'_> {
         /// The default partition count of a new topic.
         num_partitions: i32 = "num.partitions";
@@ -46,7 +45,6 @@ typed_config! {
         auto_create_topics_enable: bool = "auto.create.topics.enable";
         delete_topic_enable: bool = "delete.topic.enable";
         /// The static rules together with the dynamic ones.
-        #[doc(hidden)]
         topic_rules: TopicRules = "topic.rules", topic_rules;
         message_max_bytes: i32 = "message.max.bytes";
         /// The maximum size of a Fetch response.
@@ -147,18 +145,13 @@ typed_config! {
         log_dir_reserved_bytes: i64 = "log.dir.reserved.bytes";
         max_producer_ids: u64 = "max.producer.ids",
             |from, name| capped(from, name, Budget::ProducerIds, PRODUCER_ID_BYTES) as u64;
-        #[doc(hidden)]
         memory: Memory = "memory.limit.bytes", |from, _| memory(from);
-        #[doc(hidden)]
         max_replicas: Option<usize> = "max.replicas",
             |from, name| budget(from, name, Budget::Replicas, REPLICA_BYTES);
-        #[doc(hidden)]
         group_memory_bytes: Option<usize> = "group.coordinator.memory.bytes",
             |from, name| budget(from, name, Budget::Groups, 1);
-        #[doc(hidden)]
         transaction_memory_bytes: Option<usize> = "transaction.coordinator.memory.bytes",
             |from, name| budget(from, name, Budget::Transactions, 1);
-        #[doc(hidden)]
         connection_memory_bytes: Option<usize> = "connections.memory.bytes",
             |from, name| budget(from, name, Budget::Connections, 1);
         num_recovery_threads_per_data_dir: usize = "num.recovery.threads.per.data.dir";
@@ -254,7 +247,6 @@ typed_config! {
         group_share_max_size: usize = "group.share.max.size";
         group_share_max_share_sessions: usize = "group.share.max.share.sessions";
         /// Whether it defaults to `earliest`.
-        #[doc(hidden)]
         share_groups_start_earliest: bool = "share.auto.offset.reset", |from, _| from.server.share_groups_start_earliest;
         group_share_delivery_count_limit: i16 = "group.share.delivery.count.limit";
         group_share_partition_max_record_locks: usize = "group.share.partition.max.record.locks";

@@ -22,7 +22,6 @@ const EXPECTED: &str =
     "expected SCRAM-SHA-256=[name=NAME,password=PASSWORD], or the same with SCRAM-SHA-512";
 
 /// An initial SCRAM user, parsed from one `--add-scram` argument.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FirstUser {
     name: String,
@@ -118,7 +117,6 @@ impl FirstUser {
     }
 }
 
-#[doc(hidden)]
 impl ServerConfig {
     /// Parses one `--add-scram` argument, and adds the user that it defines.
     pub fn add_scram(&mut self, text: &str) -> Result<(), String> {

@@ -47,7 +47,6 @@ pub use describe::{
     ConfigSource, DescribedConfig, Synonym, describe_broker, describe_client_metrics,
     describe_cluster_default, describe_group, describe_topic,
 };
-#[doc(hidden)]
 pub use first_users::FirstUser;
 pub use layers::{Layers, Overrides};
 pub use lints::LintWarning;
@@ -58,12 +57,10 @@ pub use quorum::{QuorumSettings, VoterAddress};
 pub use reference::reference_markdown;
 pub use rules::{BrokerScope, TableRules, validate_broker_configs};
 pub(crate) use secrets::Redacted;
-#[doc(hidden)]
 pub use secrets::printable;
 pub use server::{
     MetricsListener, Role, ServerConfig, ServerConfigBuilder, ServerConfigError, ServerConfigErrors,
 };
-#[doc(hidden)]
 pub use share::{ShareGroupConfig, ShareStart};
 pub use sources::{SourceError, SourceLocation};
 pub use spec::{
@@ -71,12 +68,9 @@ pub use spec::{
 };
 pub use table::ConfigTable;
 pub(crate) use tiering::REMOTE_STORAGE_ENABLE;
-#[doc(hidden)]
 pub use tiering::is_tiered;
-#[doc(hidden)]
-pub use topic::Mirroring;
 pub use topic::{
-    CleanupPolicy, CompressionType, Durability, RecordValidation, SubjectNameStrategy,
+    CleanupPolicy, CompressionType, Durability, Mirroring, RecordValidation, SubjectNameStrategy,
     TimestampType, TopicConfig,
 };
 pub use warnings::Warning;

@@ -33,7 +33,6 @@ impl ServerConfig {
     ///
     /// # Errors
     /// A reference has no value, or its provider is not listed.
-    #[doc(hidden)]
     pub fn resolve_references(
         &self,
         settings: &BTreeMap<String, String>,

@@ -37,7 +37,6 @@ pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 
 /// The `controller.quorum.*` settings other than the lists of nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct QuorumSettings {
     /// `auto.join.enable`.
     pub auto_join_enable: bool,

@@ -7,7 +7,6 @@ use std::fmt;
 
 /// Returns a broker setting's value for logs and dumps, or a placeholder if it is sensitive. The value of an unknown
 /// setting is hidden too, because it may be a password under a misspelt name.
-#[doc(hidden)]
 pub fn printable<'a>(name: &str, text: &'a str) -> &'a str {
     if find_spec(name).is_none_or(ConfigSpec::sensitive) { "[hidden]" } else { text }
 }

@@ -70,7 +70,6 @@ pub enum RecordValidation {
 
 /// `confluent.value.subject.name.strategy`: how serializers name the subject of a schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum SubjectNameStrategy {
     /// `TOPIC-key` or `TOPIC-value`.
     #[default]
@@ -82,7 +81,6 @@ pub enum SubjectNameStrategy {
 }
 
 /// Whether a topic mirrors a topic of another cluster.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mirroring {
     /// The topic has never been mirrored.
@@ -101,7 +99,6 @@ pub enum Mirroring {
 typed_config! {
     /// The effective configs of one topic. Times are in ms, and sizes in bytes.
     #[derive(Clone, Debug, PartialEq)]
-    #[non_exhaustive]
     pub struct TopicConfig from Finder<'_> {
         /// If the policy includes neither `delete` nor `compact`, data is kept forever.
         cleanup_policy: CleanupPolicy = "cleanup.policy", cleanup_policy;
@@ -157,16 +154,12 @@ typed_config! {
         record_validation: RecordValidation = "record.validation", record_validation;
         /// Whether the topic is mirrored. This is not a real config: the node sets it from the metadata image, so that
         /// it changes together with the configs.
-        #[doc(hidden)]
         mirroring: Mirroring = "mirroring", not_mirrored;
         /// Whether a mirror checks that this local topic is unused. This is not a real config either.
-        #[doc(hidden)]
         is_frozen: bool = "frozen", |_, _| false;
         /// The topic's recorded cuts. This is not a real config either.
-        #[doc(hidden)]
         cuts: TopicCuts = "cuts", |_, _| TopicCuts::default();
         /// The topic's tiered storage state. This is not a real config: the node sets it if the topic is tiered.
-        #[doc(hidden)]
         tier: Option<Arc<TierTopic>> = "tier", |_, _| None;
     }
 }

@@ -27,7 +27,6 @@ pub struct TopicRules(Vec<TopicRule>);
 
 /// The values that some topics may have for one config or count.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct TopicRule {
     /// A topic's name, or a prefix that ends with `*`.
     pub topics: String,
@@ -50,7 +49,6 @@ enum Choice {
 
 /// A value that a rule does not allow.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Violation<'a> {
     /// The rule.
     pub rule: &'a TopicRule,

@@ -114,7 +114,6 @@ fn is_below(image: &Image, level: i16) -> bool {
 /// # Errors
 ///
 /// A node does not support `level`. The error message names that node.
-#[doc(hidden)]
 pub fn check_nodes_support(image: &Image, level: i16) -> Result<(), CommandError> {
     match unsupported_by_node(image, version::FEATURE, level).filter(|_| is_below(image, level)) {
         None => Ok(()),

@@ -10,7 +10,7 @@ mod adopt;
 #[cfg(test)]
 mod balancer_tests;
 mod brokers;
-pub(crate) mod capacity;
+mod capacity;
 mod configs;
 mod dispatch;
 mod elections;
@@ -34,12 +34,10 @@ mod topic_changes;
 mod topics;
 mod transition;
 
+pub use capacity::{capacity_features, replica_limit};
 pub use dispatch::{Decision, decide};
-#[doc(hidden)]
 pub use features::check_nodes_support;
-pub use placement::Placer;
-#[doc(hidden)]
-pub use placement::is_cordoned;
+pub use placement::{Placer, is_cordoned};
 pub use topic_changes::{INTERNAL_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 pub use topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment, check_topic_name};
 
@@ -137,19 +135,16 @@ pub trait ConfigRules: Send + Sync {
     }
 
     /// The value that a topic config inherits from the cluster's dynamic defaults and this node's settings.
-    #[doc(hidden)]
     fn inherited(&self, _cluster_default: &Configs, _name: &str) -> Option<Value> {
         None
     }
 
     /// The SCRAM users that a new cluster begins with.
-    #[doc(hidden)]
     fn first_users(&self) -> &[ScramChange] {
         &[]
     }
 
     /// Whether a new cluster begins with the balancer on.
-    #[doc(hidden)]
     fn balances_by_default(&self) -> bool {
         false
     }

@@ -243,7 +243,6 @@ impl Placer {
 /// Whether all of a broker's log directories are cordoned. The controller does not know the broker's paths, so it
 /// compares the count of cordoned paths with the count of log directories. The broker has already validated the paths.
 /// A cordon in the broker's static config is not visible here.
-#[doc(hidden)]
 pub fn is_cordoned(image: &Image, broker: &BrokerImage) -> bool {
     let configs = image.configs(&ConfigResource::broker(broker.id));
     let Some(log_dirs) = configs.and_then(|configs| configs.get(CORDONED)) else { return false };

@@ -1,4 +1,4 @@
-//! Stores the records of extensions inside the released `record::Kind`, in a form that no client request can produce.
+//! Stores the records of extensions inside `record::Kind`, in a form that no client request can produce.
 //!
 //! Only this module knows that encoding. Code that interprets a record matches on [`OpenKind`].
 //!

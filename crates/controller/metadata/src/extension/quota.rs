@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 /// The rate that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum QuotaKey {
     /// The rate of Produce requests, in bytes per second.
     Produce,

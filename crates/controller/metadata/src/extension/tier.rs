@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 /// A topic with tiered storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TierTopic {
     pub topic_id: TopicId,
     /// Identifies the topic's directory in the remote store. A new id is generated each time tiering is enabled.
@@ -20,7 +19,6 @@ pub struct TierTopic {
 
 /// The remote directory of a topic that was deleted, or is no longer tiered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TierDeletion {
     pub name: String,
     pub tier_id: Uuid,
@@ -62,7 +60,6 @@ impl TierPartition {
 
 /// A change of the tiered storage metadata that a broker requests. Each is safe to repeat.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum TierChange {
     /// Reports partitions that have a segment in the remote store, each as topic id, tier id and partition index. An
     /// entry with an outdated tier id is ignored.
@@ -91,7 +88,6 @@ pub enum TierChange {
 impl TierChange {
     /// Under this name, the configs of a `Restore` may have `TOPIC_ID@CLUSTER_ID`: the topic's identity in the lost
     /// cluster. It is not stored as a config, and an earlier controller rejects it.
-    #[doc(hidden)]
     pub const IDENTITY: &'static str = "headwater.restored.identity";
 
     /// The minimum `headwater.version` at which a controller can read this change.

@@ -97,7 +97,6 @@ impl Marks {
 
 impl PartitionImage {
     /// The new replicas that are still copying from the leader. Without a leader there are none.
-    #[doc(hidden)]
     pub fn copying_replicas(&self) -> impl Iterator<Item = BrokerId> {
         self.adding_replicas
             .iter()
@@ -106,7 +105,6 @@ impl PartitionImage {
     }
 }
 
-#[doc(hidden)]
 impl Image {
     /// The running reassignments that the balancer has started.
     pub fn automatic_moves(&self) -> impl Iterator<Item = (TopicPartition, &PartitionImage)> {

@@ -95,7 +95,6 @@ impl Extensions {
     }
 }
 
-#[doc(hidden)]
 impl Image {
     pub fn acls(&self) -> &Acls {
         &self.extensions.acls

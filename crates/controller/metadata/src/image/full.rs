@@ -8,23 +8,19 @@ use headwater_types::{BrokerId, DirectoryId};
 
 impl Image {
     /// The broker config that lists the ids of the full log directories.
-    #[doc(hidden)]
     pub const FULL_LOG_DIRS: &str = "full.log.dirs";
 
     /// A broker's value of [`Image::FULL_LOG_DIRS`].
-    #[doc(hidden)]
     pub fn full_log_dirs(&self, broker: BrokerId) -> Option<&str> {
         Some(self.configs(&ConfigResource::broker(broker))?.get(Self::FULL_LOG_DIRS)?)
     }
 
     /// Whether all log directories of a broker are full.
-    #[doc(hidden)]
     pub fn is_full(&self, broker: BrokerId) -> bool {
         self.broker(broker).is_some_and(|one| self.are_full(broker, &one.log_dirs))
     }
 
     /// Whether a broker's replica is in a full log directory.
-    #[doc(hidden)]
     pub fn is_replica_full(&self, partition: &PartitionImage, broker: BrokerId) -> bool {
         match partition.directory_of(broker).filter(|log_dir| !log_dir.is_zero()) {
             Some(log_dir) => self.are_full(broker, &[log_dir]),

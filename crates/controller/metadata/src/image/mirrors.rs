@@ -64,7 +64,6 @@ impl Mirrors {
     }
 }
 
-#[doc(hidden)]
 impl Image {
     pub fn mirror(&self, name: &str) -> Option<&Mirror> {
         self.extensions.mirrors.all.get(name)

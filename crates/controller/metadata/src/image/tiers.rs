@@ -36,7 +36,6 @@ impl Tiers {
     }
 }
 
-#[doc(hidden)]
 impl Image {
     /// A topic's tiered storage entry; `None` if the topic is not tiered.
     pub fn tier_topic(&self, topic: TopicId) -> Option<&Arc<TierTopic>> {

@@ -39,7 +39,6 @@ impl TopicImage {
     }
 
     /// The replica to which a partition's leader is asked to transfer its leadership.
-    #[doc(hidden)]
     pub fn next_leader(&self, index: PartitionIndex) -> Option<BrokerId> {
         self.partition(index)?.next_leader
     }
@@ -123,7 +122,6 @@ impl PartitionImage {
     }
 
     /// The last leader of a leaderless partition, unless that replica has lost its log.
-    #[doc(hidden)]
     pub fn last_known_leader(&self) -> Option<BrokerId> {
         self.last_known_elr.first().copied()
     }

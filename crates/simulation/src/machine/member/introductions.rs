@@ -6,8 +6,8 @@ use crate::machine::envelope::Body;
 use crate::machine::process::Output;
 use crate::network::MachineId;
 use headwater_controller::core::raft_id_of;
+use headwater_controller::driver::{Incarnation, PeerSettings};
 use headwater_controller::first_start::{Next, Report};
-use headwater_controller::internal::{Incarnation, PeerSettings};
 use headwater_controller::{ControllerOptions, Driver, Membership};
 use headwater_metadata::config::ServerConfig;
 

@@ -13,7 +13,7 @@ use crate::node::Node;
 use bucket::{Bucket, Limit};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::extension::{QuotaEntity, QuotaKey};
-use headwater_metadata::internal::Budget;
+use headwater_settings::Budget;
 use headwater_types::Now;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -90,7 +90,6 @@ impl Meters {
     }
 }
 
-#[doc(hidden)]
 impl Node {
     /// Counts a new connection.
     ///
