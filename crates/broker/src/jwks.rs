@@ -3,8 +3,8 @@
 //! Logins never wait for keys to be fetched. The URL comes only from the configuration, never from a token. If a fetch
 //! fails, the old keys stay in use.
 
-use headwater_client::internal::ExponentialBackoff;
-use headwater_client::{Security, http};
+use headwater_client::Security;
+use headwater_client::internal::{ExponentialBackoff, http};
 use headwater_security::jaas::Module;
 use headwater_security::sasl::{Mechanism, Server};
 use std::fs::File;
@@ -117,7 +117,7 @@ fn read(path: &str) -> io::Result<Vec<u8>> {
     }
     let mut bytes = Vec::new();
     File::open(path)?.take(BYTES_MAX as u64).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    Ok(headwater_types::text::decode(&bytes)?.into_bytes())
 }
 
 /// The path in `file:/PATH` or `file:///PATH`.

@@ -73,6 +73,22 @@ impl Desk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_schema_in_windows_1252_is_refused_and_its_conversion_keeps_the_euro_sign() {
+    let desk = Desk::new().await;
+    let start = "{\"type\": \"record\", \"name\": \"Price\", \"fields\":\r\n\
+                 [{\"name\": \"currency\", \"type\": \"string\", \"default\": \"";
+    desk.save("price.avsc", [start.as_bytes(), b"\x80\"}]}"].concat());
+    let words = ["price.avsc: line 2 is not UTF-8", "save the file as UTF-8"];
+    desk.fails("schema register p price.avsc", "", 1, &words);
+    desk.fails("schema get p", "", 1, &["schema list"]);
+
+    desk.save("price.avsc", [start, "€\"}]}"].concat());
+    desk.ok("schema register p price.avsc", "");
+    let stored: Value = serde_json::from_str(&desk.ok("schema get p", "")).unwrap();
+    assert_eq!(stored["fields"][0]["default"], "€");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn files_are_registered_checked_compared_and_moved() {
     let desk = Desk::new().await;
     desk.save("order.avsc", format!("\u{feff}{}\r\n", ORDER.replace(", ", ",\r\n")));

@@ -36,7 +36,7 @@ fn the_broker_takes_its_variables_and_a_check_writes_nothing() {
 #[test]
 fn a_mistake_is_named_and_gives_exit_code_2() {
     let folder = TempDir::new().unwrap();
-    std::fs::write(folder.path().join("wide"), b"\xff\xfea\0=\0b\0").unwrap();
+    std::fs::write(folder.path().join("wide"), b"a\0=\0b\0").unwrap();
     for (line, expected) in [
         ("registry missing", "missing"),
         ("registry wide", "UTF-8"),
@@ -104,9 +104,9 @@ fn each_service_takes_secrets_from_providers_hides_them_and_warns_of_a_misspelle
             assert!(code == 2 && said.contains(expected), "{part} {value}: {said}");
         }
     }
-    // Release 0.1.1 ignored these lines.
     let unused = "rest --check --set config.providers=k --set config.providers.k.class=a.Vault";
-    assert_eq!(finish(&mut program(&folder, unused)), (0, "rest settings good".to_owned()));
+    let (code, said) = finish(&mut program(&folder, unused));
+    assert!(code == 2 && said.contains("only Kafka's own providers"), "{said}");
 }
 
 #[test]
@@ -157,16 +157,52 @@ fn an_error_in_the_settings_of_an_embedded_service_names_their_prefix() {
 }
 
 #[test]
-fn a_limit_may_be_as_high_as_in_the_first_release() {
+fn a_limit_may_be_as_high_as_a_long() {
     let folder = TempDir::new().unwrap();
     for start in [
         "sql --set ksql.max.push.queries",
         "rest --set consumer.instance.timeout.ms",
         "rest --set schema.registry.url=http://localhost:1 --set max.schemas.per.subject",
     ] {
-        for (value, expected) in [(u64::MAX.to_string(), 0), ("-1".to_owned(), 2)] {
+        for (value, expected) in [(i128::from(i64::MAX), 0), (i128::from(i64::MAX) + 1, 2), (-1, 2)]
+        {
             let (code, said) = finish(&mut program(&folder, &format!("{start}={value} --check")));
             assert_eq!(code, expected, "{start}={value}: {said}");
+        }
+    }
+}
+
+#[test]
+fn the_api_of_another_release_is_refused_from_each_source() {
+    const SETTING: &str = "api.compatibility=0.1.1";
+    let folder = TempDir::new().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    write("own", SETTING);
+    write("release", "0.1.1");
+    let provider = "config.providers=dir\nconfig.providers.dir.class=DirectoryConfigProvider";
+    write("provided", &format!("{provider}\napi.compatibility=${{dir:.:release}}"));
+    for (part, prefix, step) in [
+        ("rest", "KAFKA_REST", "with its stored text"),
+        ("registry", "SCHEMA_REGISTRY", "the HTTP status 409"),
+    ] {
+        write("node", &format!("{part}.{SETTING}"));
+        let of_node = format!("HEADWATER_{}_API_COMPATIBILITY", part.to_uppercase());
+        let own = format!("{prefix}_API_COMPATIBILITY");
+        for (line, variable) in [
+            (format!("{part} own"), None),
+            (format!("{part} provided"), None),
+            (format!("{part} --set {SETTING}"), None),
+            (part.to_owned(), Some(&own)),
+            (format!("--{part}-config own"), None),
+            (format!("--{part}-set {SETTING}"), None),
+            ("--config node".to_owned(), None),
+            (format!("--set {part}.{SETTING}"), None),
+            (String::new(), Some(&own)),
+            (String::new(), Some(&of_node)),
+        ] {
+            let mut command = program(&folder, &format!("{line} --check"));
+            let (code, said) = finish(command.envs(variable.map(|name| (name, "0.1.1"))));
+            assert!(code == 2 && said.contains(step), "{line} {variable:?}: {said}");
         }
     }
 }

@@ -6,7 +6,7 @@
 use crate::secrets::Secrets;
 use crate::table::list;
 use crate::{Finding, Properties};
-use headwater_types::properties;
+use headwater_types::{properties, text};
 use regex::bytes::{Regex, RegexBuilder};
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -209,9 +209,8 @@ pub fn check_path(path: &str, allowed: Option<&[PathBuf]>) -> Result<(), String>
 /// The text of a file, without a byte order mark and final line ends.
 pub fn file_text(path: &str, bytes: io::Result<Vec<u8>>) -> Result<String, String> {
     let bytes = bytes.map_err(|error| format!("the file {path} cannot be read: {error}"))?;
-    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or_else(|| format!("the file {path} is not UTF-8: save it as UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
+    let text = text::decode(&bytes).map_err(|error| format!("the file {path}: {error}"))?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// All bytes of a file, unless it is too long for a provider.

@@ -18,6 +18,7 @@
 
 pub mod buggify;
 pub mod drill;
+pub mod duration;
 mod error_code;
 mod ids;
 pub mod java;
@@ -25,6 +26,7 @@ mod nearest;
 mod offset;
 pub mod properties;
 mod split_mix;
+pub mod text;
 mod ticket;
 mod time;
 mod uuid;

@@ -1,6 +1,7 @@
 //! Reads a connector's config from JSON or from a properties file.
 
 use crate::Properties;
+use headwater_types::text;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
@@ -17,6 +18,16 @@ pub struct Definition {
 }
 
 impl Definition {
+    /// Decodes a file for [`Definition::parse`]. A properties file may be in Latin-1, but JSON may not.
+    ///
+    /// # Errors
+    /// The file has the wrong encoding.
+    pub fn decode(bytes: &[u8]) -> Result<String, String> {
+        let is_json = bytes.trim_ascii_start().starts_with(b"{");
+        let text = if is_json { text::decode(bytes) } else { text::decode_properties(bytes) };
+        text.map_err(|error| error.to_string())
+    }
+
     /// Reads a properties file, a JSON object of settings, or the body of `POST /connectors`.
     ///
     /// # Errors
@@ -141,6 +152,13 @@ mod tests {
             let lines: Vec<_> = config.iter().map(|(name, it)| format!("{name}={it}")).collect();
             assert_eq!(lines, ["connector.class=C", "name=a", "on=true", "ratio=1.50"]);
         }
+    }
+
+    #[test]
+    fn only_a_properties_file_may_be_latin_1() {
+        assert_eq!(Definition::decode(b"name=\xe9").unwrap(), "name=é");
+        let error = Definition::decode(b"\n{\"name\": \"\xe9\"}").unwrap_err();
+        assert!(error.starts_with("line 2 is not UTF-8"), "{error}");
     }
 
     #[test]

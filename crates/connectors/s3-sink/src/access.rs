@@ -16,7 +16,7 @@ pub(crate) type Options = BTreeMap<String, String>;
 /// The variables and files that may hold a login.
 pub(crate) trait Environment {
     fn variable(&self, name: &str) -> Option<String>;
-    fn file(&self, path: &str) -> Option<String>;
+    fn file(&self, path: &str) -> Option<Vec<u8>>;
 }
 
 /// The environment of the worker.
@@ -27,8 +27,8 @@ impl Environment for Process {
         std::env::var(name).ok().filter(|it| !it.is_empty())
     }
 
-    fn file(&self, path: &str) -> Option<String> {
-        std::fs::read_to_string(path).ok()
+    fn file(&self, path: &str) -> Option<Vec<u8>> {
+        std::fs::read(path).ok()
     }
 }
 
@@ -124,7 +124,7 @@ fn login(settings: &Settings, around: &dyn Environment) -> Result<Options, Findi
             Place::WebIdentity => {
                 variables(&web, &["aws_role_session_name", "aws_endpoint_url_sts"])
             }
-            Place::Profile => profile(around).filter(|it| has(it, &pair)),
+            Place::Profile => profile(around)?.filter(|it| has(it, &pair)),
             Place::Container => variables(&["aws_container_credentials_relative_uri"], &[])
                 .or_else(|| variables(&pod, &[])),
             Place::Instance => (!around.variable("AWS_EC2_METADATA_DISABLED").is_some_and(is_off))
@@ -140,14 +140,19 @@ fn login(settings: &Settings, around: &dyn Environment) -> Result<Options, Findi
 }
 
 /// The keys in the worker's file of credentials.
-fn profile(around: &dyn Environment) -> Option<Options> {
+fn profile(around: &dyn Environment) -> Result<Option<Options>, Finding> {
     let at_home = || Some(format!("{}/.aws/credentials", around.variable("HOME")?));
-    let text = around.file(&around.variable("AWS_SHARED_CREDENTIALS_FILE").or_else(at_home)?)?;
+    let Some(path) = around.variable("AWS_SHARED_CREDENTIALS_FILE").or_else(at_home) else {
+        return Ok(None);
+    };
+    let Some(bytes) = around.file(&path) else { return Ok(None) };
+    let text = headwater_types::text::decode(&bytes)
+        .map_err(|error| Finding::new(KEY_ID.name, format!("the worker's file {path}: {error}")))?;
     let head = format!("[{}]", around.variable("AWS_PROFILE").as_deref().unwrap_or("default"));
     let lines = text.lines().map(str::trim).skip_while(|it| *it != head).skip(1);
     let pairs = lines.take_while(|it| !it.starts_with('[')).filter_map(|it| it.split_once('='));
     let pairs = pairs.map(|(name, value)| (name.trim().to_lowercase(), value.trim().to_owned()));
-    Some(pairs.filter(|(name, _)| KEYS.contains(&name.as_str())).collect())
+    Ok(Some(pairs.filter(|(name, _)| KEYS.contains(&name.as_str())).collect()))
 }
 
 /// The URL of a service and the region that its signatures name.
@@ -259,10 +264,9 @@ mod tests {
             pairs.find_map(|it| it.strip_prefix(name)?.strip_prefix('=')).map(str::to_owned)
         }
 
-        fn file(&self, path: &str) -> Option<String> {
-            let text =
-                "[default]\naws_access_key_id = f\naws_secret_access_key=g\nregion=x\n[sso]\na=b";
-            (path == "/h/.aws/credentials").then(|| text.to_owned())
+        fn file(&self, path: &str) -> Option<Vec<u8>> {
+            let text = "\u{feff}[default]\naws_access_key_id = f\naws_secret_access_key=g\nregion=x\n[sso]\na=b";
+            (path == "/h/.aws/credentials").then(|| text.into())
         }
     }
 

@@ -5,7 +5,8 @@
 
 use crate::exit::Failure;
 use crate::outages::tell;
-use headwater_client::{CLIENT_SETTINGS, ClientConfig, ConfigError, Security};
+use headwater_client::internal::core::CLIENT_SETTINGS;
+use headwater_client::{ClientConfig, ConfigError, Security};
 use headwater_consumer::ConsumerConfig;
 use headwater_producer::ProducerConfig;
 use std::path::Path;
@@ -57,7 +58,8 @@ impl Pairs {
     }
 
     fn read(path: &Path) -> Result<Self, Failure> {
-        let text = crate::text_file::read(path)
+        let text = std::fs::read(path)
+            .and_then(|bytes| Ok(headwater_types::text::decode_properties(&bytes)?))
             .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
         Self::parse(&text).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
     }
@@ -160,7 +162,7 @@ impl ClientSettings {
                 let _ = set(config, value);
             }
         }
-        if headwater_client::core::reconnects_evenly(&self.others.0) {
+        if headwater_client::internal::core::reconnects_evenly(&self.others.0) {
             config.reconnect_backoff.max_ms = config.reconnect_backoff.initial_ms;
         }
         config.bootstrap = bootstrap;

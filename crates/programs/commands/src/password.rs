@@ -1,11 +1,11 @@
 //! Makes and reads passwords. None is an argument, because other users of a machine can see arguments.
 
 use crate::exit::Failure;
-use std::fs::File;
-use std::io::{self, Read};
+use crate::text_file;
+use std::fmt::Display;
 use std::path::Path;
 
-const PASSWORD_BYTES_MAX: usize = 4096;
+const PASSWORD_BYTES_MAX: u64 = 4096;
 
 /// 128 random bits in hexadecimal digits, which no file format or shell needs quoted.
 pub fn random() -> Result<String, Failure> {
@@ -17,19 +17,12 @@ pub fn random() -> Result<String, Failure> {
 
 /// The one line of a file, or of standard input for `-`.
 pub fn read(path: &Path) -> Result<String, Failure> {
-    let password =
-        if path == Path::new("-") { line(io::stdin()) } else { File::open(path).and_then(line) };
-    password.map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
-}
-
-fn line(source: impl Read) -> io::Result<String> {
-    let text = io::read_to_string(source.take(PASSWORD_BYTES_MAX as u64 + 1))?;
+    let wrong = |cause: &dyn Display| Failure::usage(format!("{}: {cause}", path.display()));
+    let text = text_file::read_input(path, PASSWORD_BYTES_MAX).map_err(|error| wrong(&error))?;
     // A client's settings drop the blanks around a value too.
-    let line = text.trim_start_matches('\u{feff}').trim();
-    if text.len() > PASSWORD_BYTES_MAX || line.is_empty() || line.contains(char::is_control) {
-        return Err(io::Error::other(format!(
-            "one line of 1 to {PASSWORD_BYTES_MAX} bytes in UTF-8 is expected"
-        )));
+    let line = text.trim();
+    if line.is_empty() || line.contains(char::is_control) {
+        return Err(wrong(&format!("one line of 1 to {PASSWORD_BYTES_MAX} bytes is expected")));
     }
     Ok(line.to_owned())
 }
@@ -40,10 +33,15 @@ mod tests {
 
     #[test]
     fn a_password_is_one_line_without_the_marks_of_an_editor() {
-        assert_eq!(line("\u{feff}a b \r\n".as_bytes()).unwrap(), "a b");
-        for text in ["", "\n", "a\nb", "a\0b\0"] {
-            assert!(line(text.as_bytes()).is_err(), "{text:?}");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let password = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).unwrap();
+            read(file.path())
+        };
+        assert_eq!(password("\u{feff}a b \r\n".as_bytes()).unwrap(), "a b");
+        assert_eq!(password(b"\xff\xfe\xe9\0\r\0\n\0").unwrap(), "é");
+        for bytes in [&b""[..], b"\n", b"a\nb", b"a\0b\0", b"\xe9", &[b'a'; 4097]] {
+            assert!(password(bytes).is_err(), "{bytes:?}");
         }
-        assert!(line(io::repeat(b'a')).is_err());
     }
 }

@@ -4,7 +4,6 @@ use crate::exit::Failure;
 use crate::text_file;
 use clap::Args;
 use headwater_registry_client::{Definition, Reference, SchemaType};
-use std::io::{self, Read};
 use std::path::Path;
 
 /// No registry takes a longer schema. The limit ends the reading of a file that is something else.
@@ -40,24 +39,13 @@ impl SchemaOptions {
     }
 }
 
-/// The text of a file in any common encoding. The path `-` is standard input.
+/// The text of a file. The path `-` is standard input.
 ///
 /// # Errors
 /// The file cannot be read, is too long, or is no text.
 pub fn read_text(path: &Path, bytes_max: u64) -> Result<String, Failure> {
-    let read = || {
-        let input: Box<dyn Read> = if path == Path::new("-") {
-            Box::new(io::stdin())
-        } else {
-            Box::new(std::fs::File::open(path)?)
-        };
-        let mut bytes = Vec::new();
-        if input.take(bytes_max + 1).read_to_end(&mut bytes)? as u64 > bytes_max {
-            return Err(io::Error::other(format!("it is longer than {bytes_max} bytes")));
-        }
-        text_file::text_of(&bytes)
-    };
-    read().map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))
+    text_file::read_input(path, bytes_max)
+        .map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))
 }
 
 fn parse_type(text: &str) -> Result<SchemaType, &'static str> {

@@ -1,45 +1,43 @@
-//! Reads small files that people write, in the encodings that their editors and shells use.
+//! Reads the small files that people write. `headwater_types::text` decodes them, and the caller names them in errors.
 
-use std::io;
+use headwater_types::text;
+use std::io::{self, Read};
 use std::path::Path;
 
-/// The text of a file in UTF-8, in UTF-16 with a byte-order mark (PowerShell), or in Latin-1 (Java).
+/// The text of a file.
 ///
 /// # Errors
-/// The file cannot be read, or is in none of these encodings.
+/// The file cannot be read, or has the wrong encoding.
 pub fn read(path: &Path) -> io::Result<String> {
-    text_of(&std::fs::read(path)?)
+    Ok(text::decode(&std::fs::read(path)?)?)
 }
 
-/// The same for the bytes of a file.
+/// The bytes of a file, or of standard input for `-`.
 ///
 /// # Errors
-/// They are in none of these encodings.
-pub fn text_of(bytes: &[u8]) -> io::Result<String> {
-    decode(bytes).ok_or_else(|| {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            "the encoding is unknown: save the file as UTF-8",
-        )
-    })
+/// The file cannot be read, or is too long.
+pub fn bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    if path == Path::new("-") {
+        bounded(io::stdin(), bytes_max)
+    } else {
+        bounded(std::fs::File::open(path)?, bytes_max)
+    }
 }
 
-fn decode(bytes: &[u8]) -> Option<String> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => match std::str::from_utf8(rest) {
-            Ok(text) => text.to_owned(),
-            Err(_) => rest.iter().copied().map(char::from).collect(),
-        },
-    };
-    // Zeros come from UTF-32, from UTF-16 without its mark, or from a file that is no text.
-    (!text.contains('\0')).then_some(text)
+/// The text of a file, or of standard input for `-`.
+///
+/// # Errors
+/// The file cannot be read, is too long, or has the wrong encoding.
+pub fn read_input(path: &Path, bytes_max: u64) -> io::Result<String> {
+    Ok(text::decode(&bytes(path, bytes_max)?)?)
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let units = bytes.chunks(2).map(|pair| pair.try_into().ok().map(unit));
-    String::from_utf16(&units.collect::<Option<Vec<_>>>()?).ok()
+fn bounded(input: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if input.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)? as u64 > bytes_max {
+        return Err(io::Error::other(format!("it is longer than {bytes_max} bytes")));
+    }
+    Ok(bytes)
 }
 
 #[cfg(test)]
@@ -47,21 +45,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn common_encodings_are_read_and_others_refused() {
-        let known: [&[u8]; 5] = [
-            b"x\xc3\xa9",
-            b"\xef\xbb\xbfx\xc3\xa9",
-            b"x\xe9",
-            b"\xff\xfex\0\xe9\0",
-            b"\xfe\xff\0x\0\xe9",
-        ];
-        for bytes in known {
-            assert_eq!(decode(bytes).as_deref(), Some("xé"), "{bytes:?}");
-        }
-        let others: [&[u8]; 4] =
-            [b"x\0y\0", b"\xff\xfex", b"\xff\xfe\0\xd8", b"\xff\xfe\0\0x\0\0\0"];
-        for bytes in others {
-            assert_eq!(decode(bytes), None, "{bytes:?}");
-        }
+    fn a_long_input_is_refused() {
+        assert_eq!(bounded(&b"abc"[..], 3).unwrap(), b"abc");
+        assert!(bounded(&b"abcd"[..], 3).is_err());
+        assert!(bounded(io::repeat(b'a'), 3).is_err());
     }
 }

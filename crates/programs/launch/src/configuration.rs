@@ -27,32 +27,15 @@ pub struct Loaded {
     pub server: ServerConfig,
     /// Warnings about stores and login modules. A start logs them itself.
     pub security_warnings: Vec<String>,
+    /// The settings of the platform's services, with the values of config providers. A broker alone gets none.
+    pub services: Settings,
 }
 
 /// Reads and checks everything, and logs the warnings about settings.
 ///
 /// # Errors
 /// All that is wrong, and where, for the user: a line each.
-pub fn load(arguments: &BrokerArguments) -> Result<Loaded, String> {
-    let (loaded, services) = load_for(arguments, Reader::Broker)?;
-    if !services.is_empty() {
-        let names: Vec<String> = services.into_keys().collect();
-        tracing::warn!("without effect, because no service runs here: {}", names.join(", "));
-    }
-    Ok(loaded)
-}
-
-/// The same for the platform. It also gives the settings of the services, with the values of config providers.
-///
-/// # Errors
-/// As [`load`].
-pub fn load_with_services(
-    arguments: &BrokerArguments,
-) -> Result<(Loaded, BTreeMap<String, String>), String> {
-    load_for(arguments, Reader::Platform)
-}
-
-fn load_for(arguments: &BrokerArguments, reader: Reader) -> Result<(Loaded, Settings), String> {
+pub fn load(arguments: &BrokerArguments, reader: Reader) -> Result<Loaded, String> {
     let builder = gather(arguments)?.strict(arguments.strict);
     let names = reader.of_services(&builder.names());
     let mut server = builder.unchecked(names.clone()).build_or_errors().map_err(|faults| {
@@ -60,7 +43,7 @@ fn load_for(arguments: &BrokerArguments, reader: Reader) -> Result<(Loaded, Sett
         lines.join("\n")
     })?;
     let with_value = |name: String| server.setting(&name).map(|value| (name, value));
-    let services: Settings = names.into_iter().filter_map(with_value).collect();
+    let mut services: Settings = names.into_iter().filter_map(with_value).collect();
     arguments.add_scram.iter().try_for_each(|user| server.add_scram(user))?;
     let alone = zookeeper::check(&server, folders::has_metadata(&server))?;
     for warning in summarize(&server.warnings).into_iter().chain(alone) {
@@ -71,7 +54,11 @@ fn load_for(arguments: &BrokerArguments, reader: Reader) -> Result<(Loaded, Sett
     }
     // A bad store or login module is a fault of the configuration.
     let security_warnings = headwater_broker::check_security(&server)?;
-    Ok((Loaded { server, security_warnings }, services))
+    if reader == Reader::Broker && !services.is_empty() {
+        let names: Vec<String> = std::mem::take(&mut services).into_keys().collect();
+        tracing::warn!("without effect, because no service runs here: {}", names.join(", "));
+    }
+    Ok(Loaded { server, security_warnings, services })
 }
 
 /// All sources of settings.
@@ -88,7 +75,7 @@ fn gather(arguments: &BrokerArguments) -> Result<ServerConfigBuilder, String> {
         config = config.or(Some(Path::new(KAFKA_IMAGE_FILE)).filter(|file| may_exist(file)));
     }
     if let Some(path) = config {
-        builder = builder.file(&path.display().to_string(), &read(path)?).map_err(told)?;
+        builder = builder.file(&path.display().to_string(), read(path)?).map_err(told)?;
     }
     for default in &arguments.default {
         let (name, value) = default.split_once('=').ok_or_else(|| {
@@ -111,24 +98,15 @@ fn may_exist(file: &Path) -> bool {
     !matches!(file.try_exists(), Ok(false))
 }
 
-fn read(path: &Path) -> Result<String, String> {
+fn read(path: &Path) -> Result<Vec<u8>, String> {
     if path.as_os_str().is_empty() {
         return Err(
             "--config or HEADWATER_CONFIG is empty: name a file, or leave it out".to_owned()
         );
     }
     let shown = path.display();
-    let bytes = fs::read(path)
-        .map_err(|error| format!("the configuration file {shown} cannot be read: {error}"))?;
-    // Without its mark UTF-16 is known by the zeros, which no setting has.
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") || bytes.contains(&0) {
-        return Err(format!(
-            "the configuration file {shown} is UTF-16, as PowerShell writes it: save it as UTF-8"
-        ));
-    }
-    // Java reads such files as Latin-1; ours are UTF-8, and what is not is most likely the former.
-    Ok(String::from_utf8(bytes)
-        .unwrap_or_else(|error| error.as_bytes().iter().map(|&byte| char::from(byte)).collect()))
+    fs::read(path)
+        .map_err(|error| format!("the configuration file {shown} cannot be read: {error}"))
 }
 
 /// The variables that can be settings.
@@ -247,18 +225,18 @@ mod tests {
         let (set, default, add_scram) = Default::default();
         let mut arguments =
             BrokerArguments { config, set, default, env: None, add_scram, strict: true };
-        let services = load_with_services(&arguments).unwrap().1;
+        let services = load(&arguments, Reader::Platform).unwrap().services;
         assert_eq!(
             Vec::from_iter(services.iter().map(|(name, value)| format!("{name}={value}"))),
             ["services.ssl.client.authentication=REQUIRED", "sql.ssl.key.password=hunter2"]
         );
-        assert!(load(&arguments).unwrap().server.warnings.is_empty());
+        assert!(load(&arguments, Reader::Broker).unwrap().server.warnings.is_empty());
 
         arguments.set.push("log.dris=x".to_owned());
         let unknown = "--set: unknown configuration key log.dris; did you mean log.dirs?";
-        assert_eq!(load_with_services(&arguments).unwrap_err(), unknown);
+        assert_eq!(load(&arguments, Reader::Platform).unwrap_err(), unknown);
         arguments.set.push("num.partitions=many".to_owned());
-        let both = load_with_services(&arguments).unwrap_err();
+        let both = load(&arguments, Reader::Platform).unwrap_err();
         assert!(both.lines().count() == 2 && both.contains(unknown), "{both}");
     }
 
@@ -278,9 +256,12 @@ mod tests {
         let arguments =
             BrokerArguments { config, set, default, env: None, add_scram, strict: false };
         write("sql.ssl.client");
-        assert_eq!(load_with_services(&arguments).unwrap().1["sql.ssl.client.auth"], "required");
+        assert_eq!(
+            load(&arguments, Reader::Platform).unwrap().services["sql.ssl.client.auth"],
+            "required"
+        );
         write("slq.ssl.client");
-        assert!(load_with_services(&arguments).unwrap_err().contains("no certificate"));
+        assert!(load(&arguments, Reader::Platform).unwrap_err().contains("no certificate"));
     }
 
     #[test]
@@ -297,15 +278,22 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_latin_1_is_read_and_one_in_utf_16_refused() {
+    fn a_file_may_be_in_utf_16_and_only_properties_in_latin_1() {
         let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("server.properties");
-        fs::write(&file, b"broker.rack=M\xfcnchen\n").unwrap();
-        assert_eq!(read(&file).unwrap(), "broker.rack=München\n");
-        for utf_16 in [&b"\xff\xfea\0=\0b\0"[..], b"\xfe\xff\0a\0=\0b", b"a\0=\0b\0"] {
-            fs::write(&file, utf_16).unwrap();
-            assert!(read(&file).unwrap_err().ends_with("save it as UTF-8"));
+        let settings = |name: &str, bytes: &[u8]| {
+            let file = folder.path().join(name);
+            fs::write(&file, bytes).unwrap();
+            let builder = ServerConfig::builder().file(name, read(&file).unwrap());
+            builder.map(|it| it.file_settings()).map_err(|error| error.to_string())
+        };
+        let utf_16 = "\u{feff}broker.rack=München".encode_utf16().flat_map(u16::to_le_bytes);
+        for bytes in [b"broker.rack=M\xfcnchen\n".to_vec(), utf_16.collect()] {
+            assert_eq!(settings("a.properties", &bytes).unwrap()["broker.rack"], "München");
         }
+        let error = settings("a.toml", b"\nbroker.rack='M\xfcnchen'").unwrap_err();
+        assert!(error.contains("a.toml: line 2 is not UTF-8: save the file as UTF-8"), "{error}");
+        let error = settings("a.properties", b"a\0=\0b\0").unwrap_err();
+        assert!(error.contains("a.properties: line 1 is not UTF-8"), "{error}");
         let missing = read(&folder.path().join("none")).unwrap_err();
         assert!(missing.contains("cannot be read"), "{missing}");
     }

@@ -67,8 +67,7 @@ const OF_DEBEZIUM: [(&str, &str, Option<&str>); 14] = [
 
 type Variables = BTreeMap<OsString, OsString>;
 
-/// The settings that the variables of Debezium's image stand for. Each other source wins over them, so the file of a
-/// worker that has ignored them keeps its meaning.
+/// The settings that the variables of Debezium's image stand for. Each other source wins over them.
 ///
 /// Names such as `GROUP_ID` have other uses too. So they count only beside one of the two that the image requires.
 fn of_debezium(variables: &Variables) -> Result<BTreeMap<String, String>, String> {
@@ -90,24 +89,6 @@ fn of_debezium(variables: &Variables) -> Result<BTreeMap<String, String>, String
         }
     }
     crate::variables::settings(NAMES.variables, derived.into_iter())
-}
-
-/// Warns if Debezium's variables have chosen the worker's group or topics, because that may be news to its owner.
-fn choice_warning(
-    debeziums: &BTreeMap<String, String>,
-    all: &BTreeMap<String, String>,
-) -> Option<String> {
-    let chosen = ["group.id", "config.storage.topic", "offset.storage.topic"].map(|name| {
-        let value = debeziums.get(name).filter(|it| all.get(name) == Some(it))?;
-        Some(format!("{name}={value}"))
-    });
-    let chosen = chosen.into_iter().flatten().collect::<Vec<_>>().join(", ");
-    (!chosen.is_empty()).then(|| {
-        format!(
-            "the variables of Debezium's image set {chosen}. Release 0.1.1 ignored them: to keep the connectors and \
-             offsets of such a worker, remove CONFIG_STORAGE_TOPIC and OFFSET_STORAGE_TOPIC"
-        )
-    })
 }
 
 struct ConnectService {
@@ -132,18 +113,17 @@ fn options(command: Command, mode: Mode) -> Command {
 
 fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>, String> {
     let debeziums = of_debezium(&std::env::vars_os().collect())?;
-    let mut gathered = NAMES.gather_over(matches, context, debeziums.clone())?;
+    let mut gathered = NAMES.gather_over(matches, context, debeziums)?;
     if gathered.properties.uses_node() {
         gathered.properties.set_default("", "status.storage.segment.bytes", STATUS_SEGMENT_BYTES);
     }
-    let warning = choice_warning(&debeziums, &gathered.properties.given);
     let log_level = (context.mode == Mode::Alone).then(|| Arc::clone(&context.log_level));
     let node =
         context.node.as_ref().filter(|it| it.id.is_some() && gathered.properties.uses_node());
     let mut part = ConnectService {
         log_directory: node.and_then(|it| it.log_dirs.first().cloned()),
         connectors: Vec::new(),
-        warnings: warning.into_iter().map(|it| ("warning", it)).collect(),
+        warnings: Vec::new(),
         client_warnings: Vec::new(),
         log_level,
     };
@@ -187,14 +167,9 @@ fn check_warehouse(config: &WorkerConfig, node: &Node) -> Result<Facts, String> 
     Ok(Vec::from_iter(is_at_risk.then(|| ("warning", risk.to_owned()))))
 }
 
-/// Reads a file in UTF-8, or in Latin-1 as Java does.
 fn read(path: &Path) -> Result<Definition, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    if bytes.contains(&0) {
-        return Err("the file is no text in UTF-8".to_owned());
-    }
-    let latin = || bytes.iter().copied().map(char::from).collect();
-    Definition::parse(&str::from_utf8(&bytes).map_or_else(|_| latin(), str::to_owned))
+    Definition::parse(&Definition::decode(&bytes)?)
 }
 
 impl Service for ConnectService {
@@ -268,12 +243,5 @@ mod tests {
         let conflict =
             settings("CONFIG_STORAGE_TOPIC=c GROUP_ID=a CONNECT_GROUP_ID=b").unwrap_err();
         assert!(conflict.contains("GROUP_ID and CONNECT_GROUP_ID"), "{conflict}");
-    }
-
-    #[test]
-    fn only_a_choice_that_takes_effect_gives_a_warning() {
-        let group = |id: &str| BTreeMap::from([("group.id".to_owned(), id.to_owned())]);
-        assert!(choice_warning(&group("1"), &group("1")).unwrap().contains("group.id=1"));
-        assert_eq!(choice_warning(&group("1"), &group("of-the-file")), None);
     }
 }

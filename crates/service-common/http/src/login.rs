@@ -241,8 +241,9 @@ fn users_file_of_jaas(given: &Settings) -> Result<String, String> {
     let path = path.trim_start_matches('=').trim_start_matches("file:");
     let unusable = |why: String| format!("the JAAS file {path} is unusable: {why}");
     let bytes = files::read(path).map_err(|error| unusable(error.to_string()))?;
-    let file = jaas::File::parse(&String::from_utf8_lossy(&bytes))
-        .map_err(|error| unusable(error.to_string()))?;
+    let text =
+        headwater_types::text::decode(&bytes).map_err(|error| unusable(error.to_string()))?;
+    let file = jaas::File::parse(&text).map_err(|error| unusable(error.to_string()))?;
     match file.section(realm) {
         None => Err(unusable(format!("it has no section {realm}, which {REALM} names"))),
         Some([module]) if module.class().ends_with(".PropertyFileLoginModule") => {

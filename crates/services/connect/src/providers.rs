@@ -72,7 +72,7 @@ impl Source for Providers {
         let file = file.ok_or_else(|| format!("the file {path} does not exist"))?;
         let bytes = shared::read_bounded(file)
             .map_err(|error| format!("the file {path} cannot be read: {error}"))?;
-        String::from_utf8(bytes).map_err(|_| format!("the file {path} is not UTF-8"))
+        headwater_types::text::decode(&bytes).map_err(|error| format!("the file {path}: {error}"))
     }
 
     /// A connector's value may have a `${` of its own in front of a reference.

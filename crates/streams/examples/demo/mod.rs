@@ -40,8 +40,12 @@ impl Demo {
                 .await
                 .map(|it| (it.bootstrap().to_string(), Some(it)))?,
         };
-        let file = arguments.next().map(std::fs::read_to_string).transpose()?.unwrap_or_default();
-        let config = file.parse::<StreamsConfig>()?.set("bootstrap.servers", bootstrap);
+        let file = arguments
+            .next()
+            .map(headwater_client::read_properties)
+            .transpose()?
+            .unwrap_or_default();
+        let config = StreamsConfig::from_properties(file).set("bootstrap.servers", bootstrap);
         let start_ms = (i64::try_from(environment::wall_time().as_secs())? / 3600 - 1) * 3_600_000;
         Ok(Self {
             id: format!("{name}-{:08x}", environment::seed() as u32),

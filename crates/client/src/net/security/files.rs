@@ -2,6 +2,7 @@
 
 use super::unusable;
 use crate::core::ConfigError;
+use headwater_types::text;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -19,10 +20,11 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// ```
 ///
 /// # Errors
-/// The file cannot be read, or is neither in UTF-8 nor in Latin-1.
+/// The file cannot be read, or is not in UTF-8, in Latin-1, or in UTF-16 with a byte order mark.
 pub fn read_properties(path: impl AsRef<Path>) -> Result<Vec<(String, String)>, ConfigError> {
     let path = path.as_ref();
-    pairs(&read_text(path).map_err(|error| unusable(format!("{}: {error}", path.display())))?)
+    let content = read(path).and_then(|bytes| Ok(text::decode_properties(&bytes)?));
+    pairs(&content.map_err(|error| unusable(format!("{}: {error}", path.display())))?)
 }
 
 pub(super) fn pairs(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
@@ -37,12 +39,5 @@ pub(super) fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
 }
 
 pub(super) fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
-    let bytes = read(path)?;
-    if bytes.contains(&0) {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is no text in UTF-8"));
-    }
-    Ok(match str::from_utf8(&bytes) {
-        Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
-        Err(_) => bytes.into_iter().map(char::from).collect(),
-    })
+    Ok(text::decode(&read(path)?)?)
 }

@@ -35,7 +35,6 @@ pub(in crate::net) struct Tls(Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>);
 impl Security {
     /// Uses TLS, and calls `current` to get the config for each new connection. Only the other crates of Headwater use
     /// it.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_tls_config(
         self,
@@ -46,7 +45,6 @@ impl Security {
 
     /// Makes all later clients of this process use `stores` in place of the files at those paths. After another call,
     /// their new connections use the new content. Only the other crates of Headwater use it.
-    #[doc(hidden)]
     pub fn share_stores(stores: BTreeMap<String, Vec<u8>>) {
         *SHARED.lock() = Arc::new(stores);
     }
@@ -96,8 +94,10 @@ impl Tls {
             let is_file =
                 |path: &String| name != "ssl.ca.location" || (path != "probe" && folder.is_none());
             if let Some(path) = lookup(name).filter(is_file) {
-                let text = files::read_text(&path)
+                let bytes = files::read(&path)
                     .map_err(|error| unusable(format!("{name}={path}: {error}")))?;
+                // PEM's blocks are ASCII, and the comments between them may have any encoding.
+                let text = String::from_utf8_lossy(&bytes).into_owned();
                 // An empty file must not count as an unset setting, because the client would then trust the system's
                 // certificates.
                 if !text.contains("-----BEGIN") {

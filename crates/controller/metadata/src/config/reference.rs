@@ -36,6 +36,9 @@ partitions = 4
 (TOML cannot hold a name that is also the beginning of another one unless one of them is quoted:
 write `\"log.dir.failure.timeout.ms\" = 30000` beside `log.dir`.)
 
+The file is UTF-8, or UTF-16 with a byte order mark, and so are the text files that its settings name.
+A properties file may also be Latin-1, unless a config provider reads it.
+
 An environment variable is a config's name in capitals after `HEADWATER_`, with an underscore for
 each dot: `HEADWATER_LOG_DIRS` is `log.dirs`. Two underscores are an underscore, three are a hyphen.
 `--env kafka` reads the variables of Apache Kafka's container images as well, by the same rule

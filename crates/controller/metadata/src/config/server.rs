@@ -22,7 +22,7 @@ use super::{protections, providers};
 use headwater_security::sasl::ScramHash;
 use headwater_security::{Secret, jaas};
 use headwater_settings::PROVIDERS;
-use headwater_types::BrokerId;
+use headwater_types::{BrokerId, text};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -58,7 +58,6 @@ pub struct MetricsListener {
 /// # Ok::<(), headwater_metadata::config::ServerConfigError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ServerConfig {
     pub(super) given: Redacted,
     pub(super) jaas: jaas::File,
@@ -69,13 +68,10 @@ pub struct ServerConfig {
     /// Additional initial users, from `--add-scram`.
     pub(super) added_users: Vec<super::FirstUser>,
     /// The SCRAM credentials of all initial users. The shell derives them, because salts are random.
-    #[doc(hidden)]
     pub first_credentials: Vec<crate::extension::ScramChange>,
     /// Whether `share.auto.offset.reset` defaults to `earliest`. Kafka has no such setting, and only test brokers use it.
-    #[doc(hidden)]
     pub share_groups_start_earliest: bool,
     /// Whether the balancer runs if `confluent.balancer.enable` is not set. Only Headwater's own programs set this.
-    #[doc(hidden)]
     pub balances_by_default: bool,
     /// `node.id`, or its older name `broker.id`.
     pub node_id: BrokerId,
@@ -202,12 +198,19 @@ impl ServerConfigBuilder {
     /// Adds a configuration file. It is parsed as TOML if its name ends in `.toml`, and as properties otherwise.
     ///
     /// # Errors
-    /// The text is not of that format.
-    pub fn file(self, name: &str, text: &str) -> Result<ServerConfigBuilder, ServerConfigError> {
+    /// The content is not of that format, or has the wrong encoding.
+    pub fn file(
+        self,
+        name: &str,
+        content: impl AsRef<[u8]>,
+    ) -> Result<ServerConfigBuilder, ServerConfigError> {
+        let not_text = |error| SourceError::Encoding { file: name.to_owned(), error };
         let extension = Path::new(name).extension();
         match extension.is_some_and(|extension| extension.eq_ignore_ascii_case("toml")) {
-            true => self.toml(name, text),
-            false => self.properties(name, text),
+            true => self.toml(name, &text::decode(content.as_ref()).map_err(not_text)?),
+            false => {
+                self.properties(name, &text::decode_properties(content.as_ref()).map_err(not_text)?)
+            }
         }
     }
 
@@ -292,7 +295,6 @@ impl ServerConfigBuilder {
     }
 
     /// The names of all settings that were added to this builder.
-    #[doc(hidden)]
     pub fn names(&self) -> Vec<&str> {
         let sources = [
             &self.program,
@@ -305,14 +307,12 @@ impl ServerConfigBuilder {
     }
 
     /// The settings of the files as they are written, without any check.
-    #[doc(hidden)]
     pub fn file_settings(self) -> BTreeMap<String, String> {
         self.file.into_iter().map(|setting| (setting.name, setting.value)).collect()
     }
 
     /// Declares the settings that belong to other parts of the program. Their config provider references are resolved,
     /// but they are not validated and cause no warnings.
-    #[doc(hidden)]
     pub fn unchecked(self, unchecked: Vec<String>) -> ServerConfigBuilder {
         ServerConfigBuilder { unchecked, ..self }
     }

@@ -72,6 +72,14 @@ pub enum SourceError {
         /// The location of the malformed escape sequence.
         place: SourceLocation,
     },
+    /// The file has the wrong encoding.
+    #[error("{file}: {error}")]
+    Encoding {
+        /// The file.
+        file: String,
+        /// The line of the first invalid byte.
+        error: headwater_types::text::EncodingError,
+    },
     /// The file is not valid TOML.
     #[error("{file}: {what}")]
     Toml {

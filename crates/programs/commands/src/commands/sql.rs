@@ -7,8 +7,8 @@ use crate::options::{Format, Global};
 use crate::sql_shell::{Output, Server, Shell, ShellError};
 use crate::text_file;
 use clap::Args;
-use std::io::{self, BufWriter, ErrorKind, IsTerminal, Read};
-use std::path::PathBuf;
+use std::io::{self, BufWriter, ErrorKind, IsTerminal};
+use std::path::{Path, PathBuf};
 
 /// The server, and the statements for it.
 #[derive(Args)]
@@ -59,7 +59,7 @@ impl Sql {
             Format::Table if io::stdout().is_terminal() => Output::Window,
             Format::Table => Output::Table,
         };
-        let mut shell = Shell::new(server, output, text_file::read)?;
+        let mut shell = Shell::new(server, output)?;
         for (name, value) in &self.define {
             shell.define(name, value);
         }
@@ -77,8 +77,7 @@ impl Sql {
 }
 
 fn standard_input() -> Result<String, Failure> {
-    let mut bytes = Vec::new();
-    let text = io::stdin().read_to_end(&mut bytes).and_then(|_| text_file::text_of(&bytes));
+    let text = text_file::read_input(Path::new("-"), u64::MAX);
     text.map_err(|error| Failure::failed(format!("standard input: {error}")))
 }
 

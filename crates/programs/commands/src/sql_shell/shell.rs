@@ -24,7 +24,6 @@ const OWN_STATEMENTS: [&str; 5] = ["SET", "UNSET", "DEFINE", "UNDEFINE", "RUN"];
 pub struct Shell {
     pub(crate) server: Server,
     output: Output,
-    read_file: fn(&Path) -> io::Result<String>,
     runtime: OwnRuntime,
     settings: BTreeMap<String, String>,
     variables: Variables,
@@ -38,19 +37,14 @@ pub struct Shell {
 }
 
 impl Shell {
-    /// A session that has not connected yet. `read_file` reads scripts.
+    /// A session that has not connected yet.
     ///
     /// # Errors
     /// The system has no resources for it.
-    pub fn new(
-        server: Server,
-        output: Output,
-        read_file: fn(&Path) -> io::Result<String>,
-    ) -> Result<Self, ShellError> {
+    pub fn new(server: Server, output: Output) -> Result<Self, ShellError> {
         Ok(Self {
             server,
             output,
-            read_file,
             runtime: runtime()?,
             settings: BTreeMap::new(),
             variables: Variables::default(),
@@ -94,7 +88,7 @@ impl Shell {
     /// The file cannot be read, or a statement failed. The error names the file.
     pub fn run_file(&mut self, path: &Path, out: &mut dyn Write) -> Result<(), ShellError> {
         self.scripts += 1;
-        let outcome = match (self.read_file)(path) {
+        let outcome = match crate::text_file::read(path) {
             _ if self.scripts > SCRIPTS_MAX => Err(ShellError::Refused(format!(
                 "At most {SCRIPTS_MAX} scripts may run within each other."
             ))),

@@ -79,7 +79,7 @@ fn read(path: &str) -> io::Result<String> {
     if !facts.is_file() || facts.len() > FILE_BYTES_MAX {
         return Err(io::Error::other("it is not a small regular file"));
     }
-    fs::read_to_string(path)
+    Ok(headwater_types::text::decode(&fs::read(path)?)?)
 }
 
 fn derive(secret: &[u8], label: &str) -> hmac::Tag {

@@ -21,8 +21,7 @@ pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20));
     }
-    let text = String::from_utf8(bytes).map_err(|_| "it is not in UTF-8. Save it as UTF-8.")?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    headwater_types::text::decode(&bytes).map_err(|error| error.to_string())
 }
 
 fn read_json(file: &Path) -> Result<Json, String> {

@@ -9,9 +9,8 @@ use crate::output::{NOT_EXECUTED, Table, conclude, print, printable};
 use crate::{json_file, text_file};
 use clap::Args;
 use headwater_connector::Definition;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -67,14 +66,14 @@ pub struct Offsets {
     execute: bool,
 }
 
-fn read<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, Failure> {
-    let mut bytes = Vec::new();
-    let content = match path == Path::new("-") {
-        true => io::stdin().read_to_end(&mut bytes).and_then(|_| text_file::text_of(&bytes)),
-        false => text_file::read(path),
-    };
+fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, Failure> {
+    let content = text_file::bytes(path, u64::MAX);
     let parsed = content.map_err(|error| error.to_string()).and_then(|content| parse(&content));
     parsed.map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
+}
+
+fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    json_file::parse(&headwater_types::text::decode(bytes).map_err(|error| error.to_string())?)
 }
 
 /// Prints the outcome for each connector.
@@ -92,7 +91,8 @@ fn report(format: Format, failures: Vec<Failure>, rows: &[(&str, &str)]) -> Resu
 impl File {
     /// The connector and its name.
     fn read(&self) -> Result<(Definition, String), Failure> {
-        let mut definition = read(&self.file, |text| {
+        let mut definition = read(&self.file, |bytes| {
+            let text = &Definition::decode(bytes)?;
             if text.trim_start().starts_with(['{', '[']) {
                 json_file::parse::<IgnoredAny>(text)?;
             }
@@ -190,7 +190,7 @@ impl Offsets {
     pub async fn run(self, worker: &Worker<'_>, format: Format) -> Result<(), Failures> {
         let path = format!("{}/offsets", path_of(&self.name));
         let wanted: Option<Value> =
-            self.from_file.map(|file| read(&file, json_file::parse)).transpose()?;
+            self.from_file.map(|file| read(&file, parse_json)).transpose()?;
         let is_plan = !self.execute && (self.reset || wanted.is_some());
         if self.execute {
             let method = if self.reset { "DELETE" } else { "PATCH" };

@@ -2,7 +2,6 @@
 //! directory of the original reaches the drill.
 
 use crate::exit::Failure;
-use crate::text_file;
 use headwater_metadata::config::ServerConfig;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -130,8 +129,8 @@ fn begins_with(name: &str, beginnings: &[&str]) -> bool {
 
 fn read_file(path: &Path) -> Result<Settings, Failure> {
     let name = path.display().to_string();
-    let text = text_file::read(path).map_err(|error| Failure::usage(format!("{name}: {error}")))?;
-    Ok(ServerConfig::builder().file(&name, &text).map_err(Failure::usage)?.file_settings())
+    let bytes = std::fs::read(path).map_err(|error| Failure::usage(format!("{name}: {error}")))?;
+    Ok(ServerConfig::builder().file(&name, bytes).map_err(Failure::usage)?.file_settings())
 }
 
 #[cfg(test)]

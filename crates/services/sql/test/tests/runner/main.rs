@@ -133,6 +133,6 @@ fn a_wrong_file_gets_a_clear_error() {
         let report = run_text(text);
         assert!(report.contains(why) && report.ends_with(" 1 failed, 0 skipped\n"), "{report}");
     }
-    assert!(run_text(b"\xff\xfe{\0").contains("UTF-8"));
+    assert!(run_text(b"{\n\"\x80").contains("line 2 is not UTF-8"));
     assert!(run(&["no such file".into()]).starts_with("FAIL no such file: "));
 }
