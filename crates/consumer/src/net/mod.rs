@@ -6,7 +6,6 @@ mod blocking;
 mod checkpoint;
 mod config;
 mod consumer;
-mod duration;
 mod engine;
 mod handle;
 mod listener;

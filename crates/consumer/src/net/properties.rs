@@ -3,10 +3,11 @@
 mod librdkafka;
 
 use super::config::ConsumerConfig;
-use super::duration;
 use crate::core::{Assignor, GroupProtocol, GroupSettings, Isolation, OffsetReset, Settings};
-use headwater_client::core::{reconnects_evenly, setting_without_effect};
-use headwater_client::{CLIENT_SETTINGS, ClientConfig, ConfigError};
+use headwater_client::internal::core::{
+    CLIENT_SETTINGS, reconnects_evenly, setting_without_effect,
+};
+use headwater_client::{ClientConfig, ConfigError};
 use std::str::FromStr;
 
 type Setter = fn(&mut ConsumerConfig, &str) -> Result<(), &'static str>;
@@ -27,7 +28,8 @@ const CONSUMER_SETTINGS: &[(&str, Setter)] = &[
             "latest" => OffsetReset::Latest,
             "none" => OffsetReset::None,
             other => {
-                let age = other.strip_prefix("by_duration:").and_then(duration::parse);
+                let age =
+                    other.strip_prefix("by_duration:").and_then(headwater_types::duration::parse);
                 OffsetReset::ByDuration(age.ok_or("earliest, latest, none or by_duration:PT1H")?)
             }
         };

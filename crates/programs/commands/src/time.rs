@@ -3,12 +3,8 @@
 use jiff::civil::Time;
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
+use jiff::{Span, SpanRelativeTo};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-const SECOND_MS: u64 = 1_000;
-const MINUTE_MS: u64 = 60 * SECOND_MS;
-const HOUR_MS: u64 = 60 * MINUTE_MS;
-const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// The longest time that a request can be given, in milliseconds.
 const DURATION_MS_MAX: u64 = u32::MAX as u64;
@@ -18,36 +14,28 @@ const DURATION_MS_MAX: u64 = u32::MAX as u64;
 const MOMENT_MS_MIN: i64 = 100_000_000_000;
 
 /// Reads `500ms`, `90s`, `1h30m` or `7d` into milliseconds; also ISO 8601 as Kafka's tools want it, e.g.
-/// `P7D` or `PT1H30M`. A bare number counts seconds.
+/// `P7D` or `PT1H30M`. A bare number counts seconds, and a day has 24 hours.
 ///
 /// # Errors
 /// What is wrong with it, in words.
 pub fn parse_span_ms(text: &str) -> Result<u64, String> {
-    let mut plain = text.strip_prefix(['P', 'p']).unwrap_or(text).replace(['T', 't'], "");
-    if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        plain.push('s');
+    let malformed = || format!("{text:?} is no time; write 90s, 1h30m or 7d");
+    // The library takes a comma for a decimal point, so 1,500ms would be less than two milliseconds.
+    if text.contains(',') {
+        return Err(malformed());
     }
-    let mut rest = plain.as_str();
-    let mut sum_ms: u64 = 0;
-    while !rest.is_empty() {
-        let digits = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-        let (number, behind) = rest.split_at(digits);
-        let letters = behind.len() - behind.trim_start_matches(|c: char| c.is_alphabetic()).len();
-        let (unit, behind) = behind.split_at(letters);
-        let each_ms = match unit.to_ascii_lowercase().as_str() {
-            "ms" => 1,
-            "s" => SECOND_MS,
-            "m" => MINUTE_MS,
-            "h" => HOUR_MS,
-            "d" => DAY_MS,
-            _ => return Err(format!("{text:?} is no time; write 90s, 1h30m or 7d")),
-        };
-        let number: u64 = number.parse().map_err(|_| format!("a number is missing in {text:?}"))?;
-        let ms = number.checked_mul(each_ms).and_then(|ms| ms.checked_add(sum_ms));
-        sum_ms = ms.ok_or_else(|| format!("{text:?} is too long"))?;
-        rest = behind;
+    let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
+    let span = if is_number { format!("{text}s").parse::<Span>() } else { text.parse() };
+    let duration = span.map_err(|_| malformed())?.to_duration(SpanRelativeTo::days_are_24_hours());
+    let duration = duration.map_err(|_| {
+        format!(
+            "{text:?} counts months or years, whose lengths vary; write days, such as 30d or P30D"
+        )
+    })?;
+    match u64::try_from(duration.as_millis()) {
+        Ok(ms @ 1..) => Ok(ms),
+        _ => Err("must be longer than nothing".to_owned()),
     }
-    if sum_ms == 0 { Err("must be longer than nothing".to_owned()) } else { Ok(sum_ms) }
 }
 
 /// Reads how long something may take, as [`parse_span_ms`].
@@ -145,9 +133,24 @@ mod tests {
         assert_eq!(parse_span_ms("P7DT1S"), Ok(7 * 86_400_000 + 1_000));
         assert_eq!(parse_span_ms("250ms"), Ok(250));
         assert_eq!(parse_span_ms("5"), Ok(5_000));
-        for wrong in ["", "P", "0s", "0", "s", "1y", "-1s", "1.5h", "99999999999999999d", "1ü"] {
+        assert_eq!(parse_span_ms("1.5h"), Ok(5_400_000));
+        assert_eq!(parse_span_ms("pt0.5s"), Ok(500));
+        for wrong in ["", "P", "0s", "0", "s", "1y", "-1s", "1,500ms", "99999999999999999d", "1ü"]
+        {
             assert!(parse_span_ms(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_month_is_not_taken_for_a_minute() {
+        assert_eq!(parse_span_ms("PT1M"), Ok(60_000));
+        assert_eq!(parse_span_ms("P30D"), Ok(30 * 86_400_000));
+        for months in ["P1M", "p1m", "P1M2D", "P1MT1M", "P1Y", "1mo"] {
+            let error = parse_span_ms(months).unwrap_err();
+            assert!(error.contains("counts months or years"), "{months}: {error}");
+        }
+        assert!(parse_span_ms("1M").is_err());
+        assert!(parse_moment_ms("-P1M").is_err());
     }
 
     #[test]

@@ -18,8 +18,6 @@ pub enum ShareStart {
 /// The effective configs of a share group: its own `share.*` and `errors.deadletterqueue.*` overrides, or else the
 /// broker's `group.share.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-#[allow(missing_docs, reason = "each field is the setting of its name")]
 pub struct ShareGroupConfig {
     pub session_timeout_ms: i32,
     pub heartbeat_interval_ms: i32,
@@ -58,7 +56,7 @@ impl ShareGroupConfig {
                 .unwrap_or(broker.group_share_assignment_interval_ms),
             start: match text("share.auto.offset.reset") {
                 "" if broker.share_groups_start_earliest => ShareStart::Earliest,
-                reset => start(reset),
+                reset => ShareStart::parse(reset).unwrap_or(ShareStart::Latest),
             },
             is_read_committed: is("share.isolation.level", "read_committed"),
             delivery_count_limit: number(own, "share.delivery.count.limit")
@@ -78,26 +76,19 @@ fn number<T: FromStr>(own: &Configs, name: &str) -> Option<T> {
     own.get(name)?.trim().parse().ok()
 }
 
-fn start(text: &str) -> ShareStart {
-    let text = text.to_ascii_lowercase();
-    match text.strip_prefix("by_duration:p") {
-        Some(duration) => ShareStart::ByDuration(duration_ms(duration)),
-        None if text == "earliest" => ShareStart::Earliest,
-        None => ShareStart::Latest,
-    }
-}
-
-/// Parses a lower-case ISO 8601 duration without its leading `p`.
-fn duration_ms(text: &str) -> i64 {
-    let text = text.replace('t', "");
-    let (mut rest, mut seconds) = (text.as_str(), 0.0_f64);
-    for (unit, factor) in [('d', 86_400.0), ('h', 3_600.0), ('m', 60.0), ('s', 1.0)] {
-        if let Some((number, after)) = rest.split_once(unit) {
-            seconds += number.parse::<f64>().unwrap_or(0.0) * factor;
-            rest = after;
+impl ShareStart {
+    /// Parses a value of `share.auto.offset.reset`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        match text.to_ascii_lowercase().as_str() {
+            "latest" => Some(Self::Latest),
+            "earliest" => Some(Self::Earliest),
+            other => {
+                let age = headwater_types::duration::parse(other.strip_prefix("by_duration:")?)?;
+                let rounded_ms = (age.as_micros() + 500) / 1_000;
+                Some(Self::ByDuration(i64::try_from(rounded_ms).unwrap_or(i64::MAX)))
+            }
         }
     }
-    (seconds * 1_000.0).round() as i64
 }
 
 #[cfg(test)]
@@ -108,12 +99,16 @@ mod tests {
     #[test]
     fn each_form_of_share_auto_offset_reset_is_parsed() {
         for (text, expected) in [
-            ("", ShareStart::Latest),
+            ("latest", ShareStart::Latest),
             ("Earliest", ShareStart::Earliest),
+            ("BY_DURATION:pt+1.0005s", ShareStart::ByDuration(1_001)),
             ("by_duration:PT1H", ShareStart::ByDuration(3_600_000)),
             ("by_duration:P1DT2H3M4.5S", ShareStart::ByDuration(93_784_500)),
         ] {
-            assert_eq!(start(text), expected, "{text}");
+            assert_eq!(ShareStart::parse(text), Some(expected), "{text}");
+        }
+        for text in ["", "by_duration:P1M"] {
+            assert_eq!(ShareStart::parse(text), None, "{text}");
         }
     }
 

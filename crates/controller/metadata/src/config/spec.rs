@@ -4,6 +4,7 @@
 //! them. Start reading at [`ConfigSpec::parse`].
 
 use super::ConfigProblem;
+use super::share::ShareStart;
 use headwater_types::java::double_text;
 use std::collections::BTreeSet;
 
@@ -326,7 +327,7 @@ impl ConfigSpec {
             Check::NonEmpty if text.is_empty() => {
                 Err(self.invalid(text, "String must be non-empty"))
             }
-            Check::ShareOffsetReset if !is_share_offset_reset(text) => {
+            Check::ShareOffsetReset if ShareStart::parse(text).is_none() => {
                 let why = format!(
                     "Invalid value `{text}` for configuration {}. The value must be either \
                      'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.",
@@ -383,52 +384,4 @@ fn parse_double(text: &str) -> Option<f64> {
         return None;
     }
     text.parse().ok()
-}
-
-fn is_share_offset_reset(text: &str) -> bool {
-    let name = text.to_ascii_lowercase();
-    match name.strip_prefix("by_duration:") {
-        Some(duration) => is_positive_duration(duration),
-        None => name == "latest" || name == "earliest",
-    }
-}
-
-/// Whether the text is an ISO 8601 duration (`PnDTnHnMn.nS`) with at least one part and no sign.
-fn is_positive_duration(text: &str) -> bool {
-    let Some(rest) = text.to_ascii_uppercase().strip_prefix('P').map(str::to_owned) else {
-        return false;
-    };
-    let (days, time) = match rest.split_once('T') {
-        Some((days, time)) => (days.to_owned(), Some(time.to_owned())),
-        None => (rest, None),
-    };
-    let days_fit =
-        days.is_empty() || days.strip_suffix('D').is_some_and(|n| n.parse::<u32>().is_ok());
-    let time_fits = match &time {
-        None => !days.is_empty(),
-        Some(time) => is_duration_time_part(time),
-    };
-    days_fit && time_fits
-}
-
-/// Whether the time part of an ISO 8601 duration has at least one of hours, minutes and seconds, in that order.
-fn is_duration_time_part(time: &str) -> bool {
-    let mut rest = time;
-    for unit in ['H', 'M', 'S'] {
-        let Some((number, after)) = rest.split_once(unit) else { continue };
-        let whole = match (unit, number.split_once('.')) {
-            ('S', Some((whole, fraction))) => {
-                if fraction.len() > 9 || !fraction.chars().all(|c| c.is_ascii_digit()) {
-                    return false;
-                }
-                whole
-            }
-            _ => number,
-        };
-        if whole.parse::<u32>().is_err() {
-            return false;
-        }
-        rest = after;
-    }
-    rest.is_empty() && !time.is_empty()
 }

@@ -1,9 +1,11 @@
 //! Parses ISO 8601 durations, as Java's `Duration.parse` does: `P7D`, `PT1H30M`, `P1DT0.5S`.
+//!
+//! The consumer and the broker read `by_duration:` with it. Months and years have no fixed length, so it refuses them.
 
 use std::time::Duration;
 
 /// Parses an ISO 8601 duration, such as `PT1H30M`. Returns `None` if it is malformed or negative.
-pub(super) fn parse(text: &str) -> Option<Duration> {
+pub fn parse(text: &str) -> Option<Duration> {
     let text = text.to_ascii_uppercase();
     let rest = text.strip_prefix('P')?;
     let (days, time) = match rest.split_once('T') {
@@ -16,7 +18,7 @@ pub(super) fn parse(text: &str) -> Option<Duration> {
     }
     let mut seconds = 0u64;
     let mut add = |number: &str, each: u64| {
-        seconds = seconds.checked_add(digits(number)?.checked_mul(each)?)?;
+        seconds = seconds.checked_add(number.parse::<u64>().ok()?.checked_mul(each)?)?;
         Some(())
     };
     if !days.is_empty() {
@@ -34,19 +36,12 @@ pub(super) fn parse(text: &str) -> Option<Duration> {
         let (whole, fraction) =
             time.strip_suffix('S')?.split_once('.').unwrap_or((time.strip_suffix('S')?, ""));
         add(whole, 1)?;
-        if fraction.len() > 9 {
+        if fraction.len() > 9 || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        if !fraction.is_empty() {
-            nanos = u32::try_from(digits(&format!("{fraction:0<9}"))?).ok()?;
-        }
+        nanos = format!("{fraction:0<9}").parse().ok()?;
     }
     Some(Duration::new(seconds, nanos))
-}
-
-fn digits(text: &str) -> Option<u64> {
-    let all = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    all.then(|| text.parse().ok()).flatten()
 }
 
 #[cfg(test)]
@@ -63,6 +58,7 @@ mod tests {
             ("P1D", 86_400_000),
             ("PT1H30S", 3_630_000),
             ("PT0S", 0),
+            ("PT+5.S", 5_000),
         ] {
             assert_eq!(parse(text), Some(Duration::from_millis(ms)), "{text}");
         }
@@ -72,6 +68,9 @@ mod tests {
             "PT",
             "P1DT",
             "P1W",
+            "P1M",
+            "P1Y",
+            "PT1.+5S",
             "1H",
             "PT1M1H",
             "P-1D",
