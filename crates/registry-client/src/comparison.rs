@@ -1,9 +1,8 @@
 //! The comparison of two schemas: the lines that differ, and the effects on readers.
 
 use headwater_schemas::{Difference, ParsedSchema, SchemaType};
+use similar::{Algorithm, ChangeTag};
 
-/// The largest table for the search of common lines. Beyond it the changed stretch counts as replaced.
-const CELLS_MAX: usize = 4 << 20;
 /// Deeper levels of JSON are not indented further, so that the text stays proportional to the schema.
 const INDENT_MAX: usize = 32;
 
@@ -62,51 +61,21 @@ pub fn readable(schema_type: SchemaType, text: &str) -> String {
     out
 }
 
-/// Marks the lines outside a longest common subsequence. A comma at the end of a line makes no difference.
+/// Marks the lines that differ. A comma at the end of a line makes no difference.
 fn marked(old: &[&str], new: &[&str]) -> Vec<String> {
-    let same = |old: &str, new: &str| old.trim_end_matches(',') == new.trim_end_matches(',');
-    let head = old.iter().zip(new).take_while(|(old, new)| same(old, new)).count();
-    let ((_, old), (first, new)) = (old.split_at(head), new.split_at(head));
-    let tail =
-        old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| same(old, new)).count();
-    let ((old, _), (new, last)) = (old.split_at(old.len() - tail), new.split_at(new.len() - tail));
-
-    let width = new.len() + 1;
-    let cell = |table: &[u32], row: usize, column: usize| {
-        table.get(row * width + column).copied().unwrap_or(0)
-    };
-    let mut common = Vec::new();
-    if old.len().saturating_mul(width) <= CELLS_MAX {
-        common.resize(old.len() * width, 0);
-        for (row, before) in old.iter().enumerate().rev() {
-            for (column, after) in new.iter().enumerate().rev() {
-                let length = match same(before, after) {
-                    true => cell(&common, row + 1, column + 1) + 1,
-                    false => cell(&common, row + 1, column).max(cell(&common, row, column + 1)),
-                };
-                common.get_mut(row * width + column).into_iter().for_each(|cell| *cell = length);
-            }
+    let operations = similar::capture_diff_slices_by_key(Algorithm::Myers, old, new, |line| {
+        line.trim_end_matches(',')
+    });
+    let changes = operations.iter().flat_map(|operation| operation.iter_changes(old, new));
+    let marked = changes.map(|change| match change.tag() {
+        ChangeTag::Delete => format!("-{}", change.value()),
+        ChangeTag::Insert => format!("+{}", change.value()),
+        // The library gives the older line, whose comma may differ.
+        ChangeTag::Equal => {
+            format!(" {}", change.new_index().and_then(|at| new.get(at)).unwrap_or(&change.value()))
         }
-    }
-    let mut lines: Vec<_> = first.iter().map(|line| format!(" {line}")).collect();
-    let (mut row, mut column) = (0, 0);
-    loop {
-        let (mark, line) = match (old.get(row), new.get(column)) {
-            (Some(before), Some(after)) if same(before, after) => (' ', after),
-            (Some(before), _)
-                if cell(&common, row + 1, column) >= cell(&common, row, column + 1) =>
-            {
-                ('-', before)
-            }
-            (Some(before), None) => ('-', before),
-            (_, Some(after)) => ('+', after),
-            (None, None) => break,
-        };
-        lines.push(format!("{mark}{line}"));
-        (row, column) = (row + usize::from(mark != '+'), column + usize::from(mark != '-'));
-    }
-    lines.extend(last.iter().map(|line| format!(" {line}")));
-    lines
+    });
+    marked.collect()
 }
 
 #[cfg(test)]

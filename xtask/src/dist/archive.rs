@@ -52,8 +52,7 @@ pub fn pack(stage: &Path, name: &str, timestamp: u64, out: &Path) -> Result<Path
 /// The line that `sha256sum` prints for a file.
 fn checksum_line(directory: &Path, file: &Path) -> Result<String> {
     let sum = Sha256::digest(fs::read(directory.join(file))?);
-    let hex: String = sum.iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(format!("{hex}  {}\n", file.display()))
+    Ok(format!("{}  {}\n", hex::encode(sum), file.display()))
 }
 
 #[cfg(test)]

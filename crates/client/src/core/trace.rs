@@ -10,7 +10,7 @@ const TEXT_BYTES: usize = 55;
 /// consumer continues the trace from it.
 ///
 /// ```
-/// use headwater_client::core::TraceContext;
+/// use headwater_client::TraceContext;
 ///
 /// let text = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 /// let context = TraceContext::parse(text.as_bytes()).ok_or("no trace")?;
@@ -36,10 +36,10 @@ impl TraceContext {
     pub fn parse(value: &[u8]) -> Option<Self> {
         let (text, rest) = value.split_at_checked(TEXT_BYTES)?;
         let mut fields = text.split(|&byte| byte == b'-');
-        let [version] = hex(fields.next()?)?;
-        let trace_id = hex(fields.next()?)?;
-        let parent_id = hex(fields.next()?)?;
-        let [flags] = hex(fields.next()?)?;
+        let [version] = lower_hex(fields.next()?)?;
+        let trace_id = lower_hex(fields.next()?)?;
+        let parent_id = lower_hex(fields.next()?)?;
+        let [flags] = lower_hex(fields.next()?)?;
         // A later version may add fields after another hyphen. Version 255 is invalid.
         let ends = match version {
             0 => rest.is_empty(),
@@ -65,19 +65,12 @@ impl fmt::Display for TraceContext {
 }
 
 /// Decodes exactly `N` pairs of lower-case hex digits.
-fn hex<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    if digits.len() != 2 * N {
+fn lower_hex<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
+    if digits.iter().any(u8::is_ascii_uppercase) {
         return None;
     }
     let mut bytes = [0; N];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = (digit(*pair.first()?)? << 4) | digit(*pair.last()?)?;
-    }
+    hex::decode_to_slice(digits, &mut bytes).ok()?;
     Some(bytes)
 }
 

@@ -39,19 +39,6 @@ pub fn readable(bytes: &[u8], allows_control: impl Fn(char) -> bool) -> Option<&
     (!needs_check || text.chars().all(is_plain)).then_some(text)
 }
 
-/// Two lower-case digits for each byte.
-pub fn to_hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
-}
-
-/// Reads pairs of hex digits.
-pub fn from_hex(digits: impl Iterator<Item = char>) -> Option<Vec<u8>> {
-    let digits: Vec<u8> = digits.map(|it| Some(it.to_digit(16)? as u8)).collect::<Option<_>>()?;
-    let (pairs, rest) = digits.as_chunks();
-    rest.is_empty().then(|| pairs.iter().map(|[high, low]| high << 4 | low).collect())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -23,32 +23,8 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
 /// Ignores case and the choice of separator (`_`, `-`, `.`).
 fn distance(a: &str, b: &str) -> usize {
     let fold = |c: char| if matches!(c, '_' | '-') { '.' } else { c.to_ascii_lowercase() };
-    let a: Vec<char> = a.chars().map(fold).collect();
-    let b: Vec<char> = b.chars().map(fold).collect();
-    // Rows of the table: two above, one above, and the one that is being filled.
-    let mut before: Vec<usize> = Vec::new();
-    let mut above: Vec<usize> = (0..=b.len()).collect();
-    let mut last_a = None;
-    for (i, &ca) in a.iter().enumerate() {
-        let mut row = Vec::with_capacity(b.len() + 1);
-        row.push(i + 1);
-        let mut last_b = None;
-        for (j, &cb) in b.iter().enumerate() {
-            let at = |row: &[usize], column: usize| row.get(column).copied().unwrap_or(usize::MAX);
-            let replaced = at(&above, j) + usize::from(ca != cb);
-            let dropped = at(&above, j + 1) + 1;
-            let inserted = at(&row, j) + 1;
-            let mut best = replaced.min(dropped).min(inserted);
-            if last_a == Some(cb) && last_b == Some(ca) {
-                best = best.min(at(&before, j.saturating_sub(1)).saturating_add(1));
-            }
-            row.push(best);
-            last_b = Some(cb);
-        }
-        before = std::mem::replace(&mut above, row);
-        last_a = Some(ca);
-    }
-    above.last().copied().unwrap_or(a.len())
+    let folded = |name: &str| name.chars().map(fold).collect::<String>();
+    strsim::osa_distance(&folded(a), &folded(b))
 }
 
 #[cfg(test)]

@@ -1,12 +1,15 @@
 //! 128-bit ids in Kafka's text format: URL-safe base64 without padding.
 
+use base64::alphabet::URL_SAFE;
+use base64::display::Base64Display;
+use base64::engine::general_purpose::NO_PAD;
+use base64::engine::{Engine, GeneralPurpose};
 use std::fmt;
 use std::str::FromStr;
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-/// Characters of the text form: 128 bits at 6 a character.
-const TEXT_CHARS: usize = 22;
+/// The last character has four unused bits. Kafka ignores them, and ids that people invent often have them set.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
 /// A 128-bit id as Kafka sends it (16 bytes, big-endian) and prints it (22 characters).
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -59,14 +62,7 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bits = u128::from_be_bytes(self.0);
-        for position in 0..TEXT_CHARS {
-            let shift = 128 - 6 * (position as i32 + 1);
-            let six = if shift >= 0 { bits >> shift } else { bits << -shift } & 0x3f;
-            let letter = ALPHABET.get(six as usize).copied().unwrap_or(b'A');
-            write!(f, "{}", letter as char)?;
-        }
-        Ok(())
+        Base64Display::new(&self.0, &BASE64).fmt(f)
     }
 }
 
@@ -80,17 +76,11 @@ impl FromStr for Uuid {
     type Err = UuidParseError;
 
     fn from_str(text: &str) -> Result<Self, UuidParseError> {
-        let bad = || UuidParseError { text: text.chars().take(64).collect() };
-        if text.len() != TEXT_CHARS {
-            return Err(bad());
+        let mut bytes = [0; 16];
+        match BASE64.decode_slice(text, &mut bytes) {
+            Ok(16) => Ok(Self(bytes)),
+            _ => Err(UuidParseError { text: text.chars().take(64).collect() }),
         }
-        let mut bits: u128 = 0;
-        for (position, letter) in text.bytes().enumerate() {
-            let six = ALPHABET.iter().position(|&known| known == letter).ok_or_else(bad)? as u128;
-            let shift = 128 - 6 * (position as i32 + 1);
-            bits |= if shift >= 0 { six << shift } else { six >> -shift };
-        }
-        Ok(Self(bits.to_be_bytes()))
     }
 }
 
@@ -104,6 +94,11 @@ mod tests {
         assert_eq!(id.to_string(), "ASNFZ4mrTe-BI0VniavN7w");
         assert_eq!("ASNFZ4mrTe-BI0VniavN7w".parse(), Ok(id));
         assert_eq!(Uuid::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");
+    }
+
+    #[test]
+    fn the_unused_bits_of_the_last_character_are_ignored() {
+        assert_eq!("ASNFZ4mrTe-BI0VniavN7x".parse::<Uuid>(), "ASNFZ4mrTe-BI0VniavN7w".parse());
     }
 
     #[test]

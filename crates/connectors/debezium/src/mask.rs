@@ -1,7 +1,6 @@
 //! Masks, hashes and truncates the values of a column.
 
 use crate::filter::Patterns;
-use crate::modes::hex;
 use crate::settings::{HASH, MASK, TRUNCATE};
 use bytestring::ByteString;
 use headwater_connector::{Finding, Setting, Settings};
@@ -66,7 +65,7 @@ fn stars(count: &str) -> Option<Mask> {
 
 fn hash(name: &str) -> Option<Mask> {
     fn digest<D: Digest>(bytes: &[u8]) -> String {
-        hex(&D::digest(bytes))
+        hex::encode(D::digest(bytes))
     }
     let v2 = name.strip_prefix("v2.");
     let (algorithm, salt) = v2.unwrap_or(name).split_once(".with.salt.")?;

@@ -4,6 +4,7 @@ use crate::{named, required};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use bytes::Bytes;
+use headwater_formats::time::date_of;
 use headwater_formats::{Decimal, FormatError, Logical, SchemaBuilder, Type, Value};
 
 pub const MICROS_PER_DAY: i64 = 86_400_000_000;
@@ -103,14 +104,9 @@ impl BinaryMode {
             Self::Bytes => bytes.into(),
             Self::Base64 => STANDARD.encode(bytes).into(),
             Self::UrlSafe => URL_SAFE.encode(bytes).into(),
-            Self::Hex => hex(&bytes).into(),
+            Self::Hex => hex::encode(bytes).into(),
         }
     }
-}
-
-pub fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 /// The UUID with these bits, apart from those of its version and variant.
@@ -232,22 +228,8 @@ pub fn clamp(number: i128) -> i64 {
     number.clamp(i64::MIN.into(), i64::MAX.into()) as i64
 }
 
-/// The days from 1970-01-01 to a date of the Gregorian calendar. Years go beyond those of date libraries.
-pub fn days_of(year: i64, month: i64, day: i64) -> i64 {
-    // The year starts in March, so that the leap day is its last day.
-    let (year, month) = if month <= 2 { (year - 1, month + 9) } else { (year, month - 3) };
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    year * 365 + leap_days + (153 * month + 2) / 5 + day - 719_469
-}
-
 fn iso_date(days: i64) -> String {
-    // The estimate is at most one year too late.
-    let mut year = 1971 + (days * 400).div_euclid(146_097);
-    while days_of(year, 1, 1) > days {
-        year -= 1;
-    }
-    let month = (1..=12).rfind(|month| days_of(year, *month, 1) <= days).unwrap_or(1);
-    let day = days - days_of(year, month, 1) + 1;
+    let (year, month, day) = date_of(days.into());
     let sign = match year {
         ..0 => "-",
         0..10_000 => "",
@@ -281,6 +263,7 @@ pub fn iso_timestamp(micros: i128, digits: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use headwater_formats::time::days_of;
 
     #[test]
     fn the_calendar_agrees_with_a_date_library() {

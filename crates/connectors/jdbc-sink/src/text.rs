@@ -2,6 +2,7 @@
 
 use crate::form::Form;
 use crate::json;
+use headwater_formats::time::date_of;
 use headwater_formats::{Decimal, Value};
 use std::fmt::{Arguments, Display};
 use std::io::Write;
@@ -199,16 +200,9 @@ fn timestamp(count: i64, unit: i64, out: &mut Vec<u8>) {
     put(out, format_args!("+00{era}"));
 }
 
-/// Writes the Gregorian date, and returns the era, which ends the value. PostgreSQL's years pass those of date crates.
+/// Writes the Gregorian date, and returns the era, which ends the value.
 fn day(since_1970: i128, out: &mut Vec<u8>) -> &'static str {
-    // Years begin in March here, and repeat after 400.
-    let days = since_1970 + 719_468;
-    let (cycle, day) = (days.div_euclid(146_097), days.rem_euclid(146_097) as u32);
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let (day, month) = (day - (153 * month + 2) / 5 + 1, (month + 2) % 12 + 1);
-    let year = cycle * 400 + i128::from(year + u32::from(month <= 2));
+    let (year, month, day) = date_of(since_1970);
     let (year, era) = if year > 0 { (year, "") } else { (1 - year, " BC") };
     put(out, format_args!("{year:04}-{month:02}-{day:02}"));
     era

@@ -7,7 +7,8 @@ use crate::jsonb;
 use crate::table_map::Storage;
 use bytes::Bytes;
 use headwater_connector::Error;
-use headwater_debezium::modes::{MICROS_PER_DAY, days_of};
+use headwater_debezium::modes::MICROS_PER_DAY;
+use headwater_formats::time::days_of;
 use mysql_async::Value;
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -2,7 +2,6 @@
 
 use encoding_rs::{BIG5, EUC_JP, EUC_KR, Encoding, GB18030, GBK, SHIFT_JIS, UTF_16BE, UTF_16LE};
 use headwater_connector::Error;
-use headwater_debezium::modes::hex;
 use headwater_mysql::Session;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,7 +90,8 @@ fn doubtful_codes(encoding: &'static Encoding) -> Vec<Vec<u8>> {
 
 /// Asks the server for the characters of these bytes.
 async fn convert(session: &mut Session, name: &str, bytes: &[u8]) -> Result<Vec<char>, Error> {
-    let sql = format!("select convert(convert(x'{}' using {name}) using utf8mb4)", hex(bytes));
+    let sql =
+        format!("select convert(convert(x'{}' using {name}) using utf8mb4)", hex::encode(bytes));
     Ok(session.row(&sql).await?.text(0).chars().collect())
 }
 

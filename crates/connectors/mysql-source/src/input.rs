@@ -68,8 +68,3 @@ pub(crate) fn signed(number: u64, bytes: usize) -> i64 {
     let shift = 64 - 8 * bytes;
     (number << shift).cast_signed() >> shift
 }
-
-pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let pair = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    (0..text.len()).step_by(2).map(pair).collect()
-}

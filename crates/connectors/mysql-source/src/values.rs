@@ -6,8 +6,9 @@ use crate::input::Input;
 use crate::settings::Config;
 use bytes::Bytes;
 use bytestring::ByteString;
-use headwater_debezium::modes::{DecimalMode, MICROS_PER_DAY, Unit, days_of, iso_timestamp};
+use headwater_debezium::modes::{DecimalMode, MICROS_PER_DAY, Unit, iso_timestamp};
 use headwater_debezium::{named, optional, required};
+use headwater_formats::time::days_of;
 use headwater_formats::{Decimal, FormatError, SchemaBuilder, Type, Value};
 
 /// Debezium prints a timestamp of a query without the zeros at its end, and one of the log with all digits.

@@ -1,6 +1,7 @@
 //! Parses the texts in which PostgreSQL prints its values.
 
-use headwater_debezium::modes::{MICROS_PER_DAY, days_of};
+use headwater_debezium::modes::MICROS_PER_DAY;
+use headwater_formats::time::days_of;
 
 /// The numbers that Debezium sends for `infinity` and `-infinity`: milliseconds for a timestamp, days for a date.
 const ENDLESS_MILLIS: (i128, i128) = (9_223_372_036_825_200_000, -9_223_372_036_832_400_000);
@@ -89,9 +90,7 @@ pub(crate) fn interval(text: &str) -> Option<[i64; 6]> {
 
 /// `\x00ff`.
 pub(crate) fn bytea(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let byte = |pair: &[u8]| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok();
-    text.strip_prefix("\\x")?.as_bytes().chunks(2).map(byte).collect()
+    hex::decode(text.strip_prefix("\\x")?).ok()
 }
 
 /// `1011` as the bytes of Java's `BitSet`: the lowest first, and no zeros at the end.

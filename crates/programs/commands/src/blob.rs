@@ -1,6 +1,6 @@
 //! Keys, values and headers, as people and programs can read them.
 
-use headwater_registry_client::formats::show::{readable, to_hex};
+use headwater_registry_client::formats::show::readable;
 use serde::Serialize;
 
 /// Bytes of a record: a text where a person can read them as one, else hexadecimal digits.
@@ -17,7 +17,7 @@ impl From<&[u8]> for Blob {
     fn from(bytes: &[u8]) -> Self {
         match readable(bytes, |_| false) {
             Some(text) => Self::Text(text.to_owned()),
-            None => Self::Hex { hex: to_hex(bytes) },
+            None => Self::Hex { hex: hex::encode(bytes) },
         }
     }
 }

@@ -45,8 +45,7 @@ fn text(value: &Any<'_>) -> Option<String> {
 }
 
 fn hex(value: &Any<'_>) -> String {
-    let der = value.to_der_vec().unwrap_or_default();
-    der.iter().fold("#".to_owned(), |text, byte| text + &format!("{byte:02x}"))
+    format!("#{}", hex::encode(value.to_der_vec().unwrap_or_default()))
 }
 
 fn escape(text: &str) -> String {

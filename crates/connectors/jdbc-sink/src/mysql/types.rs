@@ -106,8 +106,7 @@ pub(super) fn definition(
         let mut literal = Vec::new();
         match value {
             Value::Bytes(bytes) if column.form == Form::Plain => {
-                let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-                literal.extend(format!("x'{digits}'").as_bytes());
+                literal.extend(format!("x'{}'", hex::encode(bytes)).as_bytes());
             }
             _ => literal::write(config, zone, &column, value, &mut literal)?,
         }

@@ -2,8 +2,6 @@
 
 use super::parser::Parser;
 use super::tokens::Token;
-use crate::input::from_hex;
-use headwater_debezium::modes::hex;
 use headwater_mysql::quote_name;
 use std::fmt::{self, Display};
 
@@ -311,7 +309,7 @@ impl Parser<'_> {
 
 fn bytes(radix: &str, digits: &str) -> Option<Literal> {
     Some(Literal::Bytes(match radix {
-        "x" | "X" => from_hex(&format!("{}{digits}", "0".repeat(digits.len() % 2)))?,
+        "x" | "X" => hex::decode(format!("{}{digits}", "0".repeat(digits.len() % 2))).ok()?,
         _ => {
             let all = u64::from_str_radix(digits, 2).ok()?.to_be_bytes();
             all.into_iter().skip(8_usize.saturating_sub(digits.len().div_ceil(8))).collect()
@@ -342,7 +340,7 @@ impl Display for Declared {
         match &self.default {
             Some(Literal::Number(number)) => write!(f, " default {number}")?,
             Some(Literal::Text(text)) => write!(f, " default {}", quote_text(text))?,
-            Some(Literal::Bytes(bytes)) => write!(f, " default x'{}'", hex(bytes))?,
+            Some(Literal::Bytes(bytes)) => write!(f, " default x'{}'", hex::encode(bytes))?,
             Some(Literal::Now) => f.write_str(" default now()")?,
             None => {}
         }

@@ -252,5 +252,5 @@ fn split(path: &str) -> (&str, &str) {
 }
 
 fn hex(text: &str) -> String {
-    text.bytes().fold("0x".to_owned(), |all, byte| format!("{all}{byte:02x}"))
+    format!("0x{}", hex::encode(text))
 }

@@ -4,7 +4,7 @@ use crate::{Registry, derive, kafka, scalar};
 use bytes::Bytes;
 use headwater_formats::framing::{self, BodyForm};
 use headwater_formats::json::compact;
-use headwater_formats::show::{readable, to_hex};
+use headwater_formats::show::readable;
 use headwater_schemas::SchemaType;
 use headwater_sql_syntax::SqlType;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl Guesser {
         }
         self.formats = readings.iter().map(|(name, _)| *name).collect();
         let first = readings.into_iter().next();
-        first.map_or_else(|| format!("0x{}", to_hex(bytes).to_ascii_uppercase()), |(_, text)| text)
+        first.map_or_else(|| format!("0x{}", hex::encode_upper(bytes)), |(_, text)| text)
     }
 
     /// Each format that fits, with its text.

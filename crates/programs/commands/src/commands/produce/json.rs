@@ -6,7 +6,6 @@
 use super::parsed::{Headers, Parsed};
 use super::schemas::Writers;
 use crate::time::{parse_datetime_ms, parse_moment_ms};
-use headwater_registry_client::formats::show::from_hex;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;
@@ -99,7 +98,7 @@ fn bytes_of(json: &str) -> Result<Option<Vec<u8>>, String> {
         }
         Some(b'{') => match hex_of(json) {
             Some(digits) => {
-                let bytes = from_hex(digits.chars()).ok_or("\"hex\" takes pairs of digits")?;
+                let bytes = hex::decode(digits).map_err(|_| "\"hex\" takes pairs of digits")?;
                 Ok(Some(bytes))
             }
             None => Ok(Some(json.into())),

@@ -59,10 +59,6 @@ pub(super) struct RecordFormats {
     key: RecordFormat,
     value: RecordFormat,
     headers: RecordFormat,
-    /// Whether `Detect` also decodes Connect's envelope and the brokers' topics. The pages ask for it. Programs written
-    /// for 0.1.1 do not, and expect those records unchanged.
-    #[ts(optional)]
-    detects_all: Option<bool>,
 }
 
 /// A key, a value, or the value of a header.
@@ -78,18 +74,15 @@ pub(super) struct Piece<'a> {
     part: Part,
     /// In the brokers' topics the record's key tells the type of its value.
     key: &'a [u8],
+    /// It is false for a header.
     detects_envelope: bool,
 }
 
 impl RecordFormats {
-    fn detects_all(self) -> bool {
-        self.detects_all == Some(true)
-    }
-
     /// The format that `Detect` stands for in one of the brokers' topics.
-    fn in_topic(self, format: RecordFormat, topic: &str) -> RecordFormat {
+    fn in_topic(format: RecordFormat, topic: &str) -> RecordFormat {
         match topic {
-            _ if format != RecordFormat::Detect || !self.detects_all() => format,
+            _ if format != RecordFormat::Detect => format,
             "__consumer_offsets" => RecordFormat::ConsumerOffsets,
             "__transaction_state" => RecordFormat::TransactionState,
             "__share_group_state" => RecordFormat::ShareGroupState,
@@ -101,13 +94,13 @@ impl RecordFormats {
         let (schema_header, topic, part) = (record.header(KEY_HEADER), record.topic(), Part::Key);
         Some(Piece {
             bytes: record.key()?,
-            format: self.in_topic(self.key, topic),
+            format: Self::in_topic(self.key, topic),
             schema_header,
             is_value: false,
             topic,
             part,
             key: record.key().unwrap_or_default(),
-            detects_envelope: self.detects_all(),
+            detects_envelope: true,
         })
     }
 
@@ -116,13 +109,13 @@ impl RecordFormats {
             (record.header(VALUE_HEADER), record.topic(), Part::Value);
         Some(Piece {
             bytes: record.value()?,
-            format: self.in_topic(self.value, topic),
+            format: Self::in_topic(self.value, topic),
             schema_header,
             is_value: true,
             topic,
             part,
             key: record.key().unwrap_or_default(),
-            detects_envelope: self.detects_all(),
+            detects_envelope: true,
         })
     }
 
@@ -435,5 +428,5 @@ pub(super) fn allows_control(control: char) -> bool {
 
 /// Reads pairs of hex digits. White space does not count.
 pub(super) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    show::from_hex(text.chars().filter(|it| !it.is_whitespace()))
+    hex::decode(text.replace(char::is_whitespace, "")).ok()
 }

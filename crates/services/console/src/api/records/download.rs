@@ -18,7 +18,6 @@ use axum::extract::Query;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
-use headwater_formats::show::to_hex;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -178,7 +177,7 @@ impl<'a> Line<'a> {
                         .map_err(Failure::unavailable)?,
                 ),
                 Content::Text(text) => Cell::Text(text),
-                Content::Bytes(bytes) => Cell::Bytes { hex: to_hex(bytes) },
+                Content::Bytes(bytes) => Cell::Bytes { hex: hex::encode(bytes) },
             }))
         };
         let (key, value) = (cell(formats.key(record)).await?, cell(formats.value(record)).await?);

@@ -7,7 +7,6 @@ use super::resend::ERROR_TOPIC;
 use crate::calls::Long;
 use headwater_formats::framing::SchemaId;
 use headwater_formats::json::scan::Scanner;
-use headwater_formats::show::to_hex;
 use serde::Serialize;
 use ts_rs::TS;
 
@@ -145,7 +144,7 @@ impl RecordText {
             }
             Content::Bytes(bytes) => {
                 let shown = bytes.get(..bytes_max / 2).unwrap_or(bytes);
-                (RecordFormat::Hex, to_hex(shown), shown.len() < bytes.len())
+                (RecordFormat::Hex, hex::encode(shown), shown.len() < bytes.len())
             }
         };
         let schema = decoded.framed.map(|framed| RecordSchema {

@@ -116,13 +116,12 @@ impl Encoding {
 
     fn write(self, bytes: &[u8]) -> Result<String> {
         check_bytes(bytes.len())?;
-        let digit = |it: u8| char::from_digit(it.into(), 16);
         let ascii =
             |it: &u8| if it.is_ascii() { (*it).into() } else { char::REPLACEMENT_CHARACTER };
         let text: String = match self {
             Self::Utf8 => String::from_utf8_lossy(bytes).into(),
             Self::Ascii => bytes.iter().map(ascii).collect(),
-            Self::Hex => bytes.iter().flat_map(|it| [it >> 4, it & 15]).filter_map(digit).collect(),
+            Self::Hex => hex::encode(bytes),
             Self::Base64 => BASE64.encode(bytes),
         };
         check_bytes(text.len())?;
@@ -133,14 +132,9 @@ impl Encoding {
 /// Reads `0a1b`, `X'0a1b'` and `0x0a1b`. Only the last form may leave out a leading zero.
 fn read_hex(text: &str) -> Option<Vec<u8>> {
     let quoted = || text.strip_prefix(['x', 'X'])?.strip_prefix('\'')?.strip_suffix('\'');
-    let (zeros, digits) = match text.strip_prefix("0x") {
-        Some(digits) => (digits.len() % 2, digits),
-        None => (0, quoted().unwrap_or(text)),
-    };
-    let mut digits = std::iter::repeat_n('0', zeros).chain(digits.chars());
-    let mut bytes = Vec::new();
-    while let Some(high) = digits.next() {
-        bytes.push((high.to_digit(16)? << 4 | digits.next()?.to_digit(16)?) as u8);
+    match text.strip_prefix("0x") {
+        Some(digits) if digits.len() % 2 == 1 => hex::decode(format!("0{digits}")).ok(),
+        Some(digits) => hex::decode(digits).ok(),
+        None => hex::decode(quoted().unwrap_or(text)).ok(),
     }
-    Some(bytes)
 }

@@ -10,7 +10,6 @@ use super::filter::Verdict;
 use super::record::Record;
 use crate::failure::Outcome;
 use headwater_formats::Value;
-use headwater_formats::show::to_hex;
 use headwater_sql_syntax::{SqlError, SqlType};
 use plan::{Plan, Root, Shape, Slot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -169,7 +168,7 @@ fn find<'a>(
             return Err(format!("The record has no JSON in which to find {}", slot.name));
         }
         Content::Text(text) => ((*text).into(), SqlType::String),
-        Content::Bytes(bytes) => (to_hex(bytes).into(), SqlType::Bytes),
+        Content::Bytes(bytes) => (hex::encode(bytes).into(), SqlType::Bytes),
     };
     Ok((Found::Text(text), Some(ty)))
 }
@@ -187,7 +186,7 @@ async fn open_headers(record: &Record, decoder: &mut Decoder) -> Outcome<Part<'s
                 Content::Text(text) => text.into(),
                 Content::Bytes(bytes) => binary
                     .entry(name.clone())
-                    .or_insert(serde_json::Value::from(to_hex(bytes)))
+                    .or_insert(serde_json::Value::from(hex::encode(bytes)))
                     .clone(),
             },
         };

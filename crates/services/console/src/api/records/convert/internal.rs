@@ -1,7 +1,6 @@
 //! The records of `__consumer_offsets`, `__transaction_state` and `__share_group_state` as JSON. The key tells the type of the value.
 
 use bytes::Bytes;
-use headwater_formats::show::to_hex;
 use headwater_protocol::Message;
 use headwater_protocol::messages::{
     classic_group_records as classic, consumer_group_records as consumer,
@@ -158,7 +157,7 @@ scalars! {
     i8, i16, u16, i32, i64 => |number, out| out.push_str(&number.to_string());
     &str, Str => |text, out| write_string(text, out);
     TopicId => |id, out| write_string(&id.to_string(), out);
-    Bytes => |bytes, out| write_string(&to_hex(bytes), out);
+    Bytes => |bytes, out| write_string(&hex::encode(bytes), out);
 }
 
 macro_rules! objects {

@@ -150,10 +150,9 @@ fn timestamp(data: &[u8]) -> Option<jiff::Timestamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_formats::show::from_hex;
 
     fn decode(hex: &str) -> Result<String, String> {
-        to_json(&from_hex(hex.chars()).unwrap())
+        to_json(&hex::decode(hex).unwrap())
     }
 
     /// Python's `msgpack` has written these bytes.

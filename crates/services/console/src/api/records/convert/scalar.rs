@@ -1,7 +1,6 @@
 //! Numbers as Kafka's serializers write them (big-endian), and UUIDs.
 
 use headwater_formats::java::write_float;
-use headwater_formats::show::to_hex;
 use std::fmt::{Debug, UpperExp};
 
 /// The bytes of a type with a fixed size. `name` has its article.
@@ -27,7 +26,7 @@ pub fn uuid(bytes: &[u8]) -> Result<String, String> {
     if bytes.len() == 36 && bytes.iter().enumerate().all(fits) {
         return Ok(format!("\"{}\"", String::from_utf8_lossy(bytes)));
     }
-    let mut text = to_hex(&sized::<16>(bytes, "A binary UUID")?);
+    let mut text = hex::encode(sized::<16>(bytes, "A binary UUID")?);
     DASHES.into_iter().for_each(|at| text.insert(at, '-'));
     Ok(format!("\"{text}\""))
 }
