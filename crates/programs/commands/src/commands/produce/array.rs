@@ -2,8 +2,9 @@
 //!
 //! An element loses only the spaces between its tokens. Numbers keep their digits, and fields their order.
 
-use super::input::{Cut, Entry, Fault, UTF8_MARK};
+use super::input::Cut;
 use super::parsed::Parsed;
+use crate::input_file::{Entry, Fault, UTF8_MARK};
 use crate::json_file;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;

@@ -1,26 +1,13 @@
-//! `produce --csv`: splits CSV into a header and rows, with one row in memory at a time.
-//!
-//! The parser takes any text, so this file rejects what it would misread: stray quotes, and rows that do not match the
-//! header.
+//! `produce --csv`: splits CSV into a header and rows, and rejects rows that do not match the header.
 
-use super::input::{Entry, Fault, UTF8_MARK};
-use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
+use crate::csv::Reader;
+use crate::input_file::{Entry, Fault};
 use std::collections::BTreeSet;
-use std::io::{BufRead, Chain, Cursor, Read};
-
-/// The delimiters that a header may show. Spreadsheets choose one by the user's language.
-const DELIMITERS: [u8; 4] = *b",;\t|";
-
-const PIECE_BYTES: usize = 512;
+use std::io::BufRead;
 
 /// The rows of one file.
 pub struct Rows<R> {
-    input: Chain<Cursor<Vec<u8>>, R>,
-    parser: Reader,
-    bytes_max: usize,
-    /// The line of the next byte, and the byte before it.
-    line: u64,
-    previous: u8,
+    reader: Reader<R>,
     /// A column without a name may only have empty cells.
     pub header: Vec<String>,
     pub header_line: u64,
@@ -30,59 +17,22 @@ pub struct Rows<R> {
 
 impl<R: BufRead> Rows<R> {
     /// Reads the header. Without a `delimiter`, the header shows it.
-    pub fn new(mut input: R, delimiter: Option<u8>, bytes_max: usize) -> Result<Self, Fault> {
-        let mut start = Vec::new();
-        // A header ends at a line break outside quotes. Empty lines may stand before it.
-        let (mut quotes, mut has_text) = (0, false);
-        while !has_text || quotes % 2 == 1 {
-            let (known, room) = (start.len(), bytes_max.saturating_sub(start.len()) as u64);
-            if input.by_ref().take(room).read_until(b'\n', &mut start)? == 0 {
-                break;
-            }
-            if known == 0 && start.starts_with(UTF8_MARK) {
-                start.drain(..UTF8_MARK.len());
-            }
-            let line = start.get(known..).unwrap_or_default();
-            quotes += line.iter().filter(|byte| **byte == b'"').count();
-            has_text |= !line.trim_ascii().is_empty();
-        }
-        // Excel names the delimiter in a line of its own.
-        let named = match start[..] {
-            [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => Some(delimiter),
-            _ => None,
-        };
-        start.drain(..named.map_or(0, |_| "sep=;".len()));
-        let delimiter = delimiter.or(named).map_or_else(|| delimiter_of(&start), Ok)?;
-        let mut rows = Self {
-            input: Cursor::new(start).chain(input),
-            parser: ReaderBuilder::new().delimiter(delimiter).build(),
-            bytes_max,
-            line: 1,
-            previous: 0,
-            header: Vec::new(),
-            header_line: 1,
-            is_padded: false,
-        };
-        rows.read_header()?;
-        Ok(rows)
-    }
-
-    fn read_header(&mut self) -> Result<(), Fault> {
-        let header = self.filled_row()?.ok_or_else(|| Fault::at(1, "there is no header row"))?;
-        let names = header.content;
-        self.is_padded = names.len() > 1 && names.iter().skip(1).all(|it| it.starts_with(' '));
-        self.header = names.iter().map(|name| name.trim().to_owned()).collect();
-        self.header_line = header.line;
+    pub fn new(input: R, delimiter: Option<u8>, bytes_max: usize) -> Result<Self, Fault> {
+        let mut reader = Reader::new(input, delimiter, bytes_max)?;
+        let first = reader.next()?.ok_or_else(|| Fault::at(1, "there is no header row"))?;
+        let names = first.content;
+        let is_padded = names.len() > 1 && names.iter().skip(1).all(|it| it.starts_with(' '));
+        let header: Vec<_> = names.iter().map(|name| name.trim().to_owned()).collect();
         let mut seen = BTreeSet::new();
-        match self.header.iter().find(|name| !name.is_empty() && !seen.insert(name.as_str())) {
-            Some(name) => Err(Fault::at(header.line, format!("the header has {name:?} twice"))),
-            None => Ok(()),
+        if let Some(name) = header.iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
+            return Err(Fault::at(first.line, format!("the header has {name:?} twice")));
         }
+        Ok(Self { reader, header, header_line: first.line, is_padded })
     }
 
     /// The next row, with one cell for each column.
     pub fn next(&mut self) -> Result<Option<Entry<Vec<String>>>, Fault> {
-        let Some(mut row) = self.filled_row()? else { return Ok(None) };
+        let Some(mut row) = self.reader.next()? else { return Ok(None) };
         let (cells, header) = (&mut row.content, &self.header);
         if self.is_padded {
             cells.iter_mut().for_each(|cell| *cell = cell.trim_matches(' ').to_owned());
@@ -106,84 +56,5 @@ impl<R: BufRead> Rows<R> {
             "the file needs one header row and then only data, with quotes around a cell that has the delimiter; \
              --delimiter names another one",
         ))
-    }
-
-    /// Skips the empty rows that spreadsheets add.
-    fn filled_row(&mut self) -> Result<Option<Entry<Vec<String>>>, Fault> {
-        loop {
-            match self.row()? {
-                Some(row) if row.content.iter().all(|cell| cell.trim().is_empty()) => {}
-                row => return Ok(row),
-            }
-        }
-    }
-
-    fn row(&mut self) -> Result<Option<Entry<Vec<String>>>, Fault> {
-        let mut row = Entry { content: Vec::new(), line: self.line, read_bytes: 0 };
-        let (mut raw, mut cell, mut piece) = (Vec::new(), Vec::new(), [0; PIECE_BYTES]);
-        loop {
-            let input = self.input.fill_buf()?;
-            let (result, read, written) = self.parser.read_field(input, &mut piece);
-            let is_over = input.is_empty();
-            for &byte in input.iter().take(read) {
-                self.line += u64::from(byte == b'\r' || byte == b'\n' && self.previous != b'\r');
-                self.previous = byte;
-                if row.read_bytes == 0 && matches!(byte, b'\r' | b'\n') {
-                    row.line = self.line;
-                } else {
-                    raw.push(byte);
-                    row.read_bytes += 1;
-                }
-            }
-            self.input.consume(read);
-            cell.extend(piece.iter().take(written));
-            if row.read_bytes > self.bytes_max {
-                return Err(Fault::too_long(row.line, self.bytes_max));
-            }
-            match result {
-                ReadFieldResult::InputEmpty | ReadFieldResult::OutputFull => {}
-                ReadFieldResult::End => return Ok(None),
-                ReadFieldResult::Field { record_end } => {
-                    // Drop the delimiter or the line break.
-                    raw.truncate(raw.len().saturating_sub(usize::from(!is_over)));
-                    let text = checked(&raw, std::mem::take(&mut cell), row.line)?;
-                    row.content.push(text);
-                    raw.clear();
-                    if record_end {
-                        return Ok(Some(row));
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// The text of a cell that the file has as `raw`.
-fn checked(raw: &[u8], cell: Vec<u8>, line: u64) -> Result<String, Fault> {
-    let quotes = |bytes: &[u8]| bytes.iter().filter(|byte| **byte == b'"').count();
-    let is_closed =
-        || raw.trim_ascii_end().ends_with(b"\"") && quotes(raw) == 2 + 2 * quotes(&cell);
-    if raw.starts_with(b"\"") && !is_closed() {
-        return Err(Fault::at(line, "a cell begins with a quote, and does not end with its pair")
-            .with_remedy("close the quotes, and write a quote inside them as \"\""));
-    }
-    String::from_utf8(cell).map_err(|_| {
-        Fault::at(line, "the text is not UTF-8").with_remedy(
-            "save the file as UTF-8, or convert it with `iconv -f WINDOWS-1252 -t UTF-8`",
-        )
-    })
-}
-
-/// The most frequent delimiter outside quotes in the first line.
-fn delimiter_of(start: &[u8]) -> Result<u8, Fault> {
-    let unquoted = start.trim_ascii_start().split(|byte| *byte == b'"').step_by(2).flatten();
-    let header = unquoted.take_while(|byte| !matches!(byte, b'\r' | b'\n'));
-    let mut counts = DELIMITERS.map(|one| (header.clone().filter(|it| **it == one).count(), one));
-    counts.sort_unstable();
-    match counts {
-        [.., (0, _)] => Ok(b','),
-        [.., (fewer, _), (most, delimiter)] if fewer < most => Ok(delimiter),
-        _ => Err(Fault::at(1, "the header has two possible delimiters")
-            .with_remedy("name the right one with --delimiter")),
     }
 }

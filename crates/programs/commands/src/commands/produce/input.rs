@@ -4,13 +4,12 @@ use super::parsed::Parsed;
 use super::schemas::Writers;
 use super::{array, cells, csv, hints, json};
 use crate::exit::Failure;
+use crate::input_file::{Entry, Fault, UTF8_MARK};
 use crate::outages::tell;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Text that Windows writes may begin with this mark, which belongs to no record.
-pub const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 /// How UTF-16 begins, in either order of bytes.
 const UTF16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
@@ -50,52 +49,6 @@ pub enum Shape {
     Csv(Option<u8>),
     /// Each element is a value.
     JsonArray,
-}
-
-/// A CSV row or an array's element, and its place in the input.
-pub struct Entry<T> {
-    pub content: T,
-    pub line: u64,
-    pub read_bytes: usize,
-}
-
-/// A failure that still lacks the name of its file.
-pub enum Fault {
-    Unreadable(io::Error),
-    Content { line: u64, cause: String, remedy: Option<String> },
-}
-
-impl Fault {
-    pub fn at(line: u64, cause: impl Into<String>) -> Self {
-        Self::Content { line, cause: cause.into(), remedy: None }
-    }
-
-    pub fn too_long(line: u64, bytes_max: usize) -> Self {
-        Self::at(line, format!("the record is longer than {bytes_max} bytes"))
-            .with_remedy("look for a missing quote or bracket, or raise max.request.size with -X")
-    }
-
-    pub fn with_remedy(mut self, text: impl Into<String>) -> Self {
-        if let Self::Content { remedy, .. } = &mut self {
-            *remedy = Some(text.into());
-        }
-        self
-    }
-
-    fn in_file(self, name: &str) -> Failure {
-        match self {
-            Self::Unreadable(error) => Failure::failed(format!("cannot read {name}: {error}")),
-            Self::Content { line, cause, remedy } => {
-                Failure::failed(format!("{name}, line {line}: {cause}")).with_better_remedy(remedy)
-            }
-        }
-    }
-}
-
-impl From<io::Error> for Fault {
-    fn from(error: io::Error) -> Self {
-        Self::Unreadable(error)
-    }
 }
 
 /// Reads files one after another, or standard input where there is none, and hands the records to

@@ -1,18 +1,17 @@
 //! Plans in files: a line `TOPIC,PARTITION,OFFSET` a partition, as Apache Kafka's tool writes and
 //! reads them. For several groups that tool writes `GROUP,TOPIC,PARTITION,OFFSET`.
 
+use crate::csv::Reader;
 use crate::exit::Failure;
+use crate::input_file::{Entry, Fault};
 use crate::output::counted;
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
 /// The columns in Kafka's order. The first may be missing.
 const COLUMNS: [&str; 4] = ["group", "topic", "partition", "offset"];
-
-/// Spreadsheets choose one by the user's language.
-const SEPARATORS: [char; 3] = [',', ';', '\t'];
 
 /// Reads a group's plan.
 ///
@@ -21,11 +20,13 @@ const SEPARATORS: [char; 3] = [',', ';', '\t'];
 pub fn read(path: &Path, group: &str) -> Result<BTreeMap<PartitionKey, i64>, Failure> {
     let failed = |error| Failure::failed(format!("{}: {error}", path.display()));
     let text = crate::text_file::read(path).map_err(failed)?;
-    let plan = parse(&text, group).map_err(|(line, cause)| {
-        Failure::failed(format!("{} line {line}: {cause}", path.display()))
-            .with_remedy("write TOPIC,PARTITION,OFFSET, and numbers as digits only")
-    })?;
-    if plan.is_empty() && lines(&text).next().is_some() {
+    let wrong = |fault: Fault| {
+        let remedy = "write TOPIC,PARTITION,OFFSET, and numbers as digits only";
+        fault.with_remedy(remedy).in_file(&path.display().to_string())
+    };
+    let rows = rows(&text).map_err(wrong)?;
+    let plan = parse(&rows, group).map_err(wrong)?;
+    if plan.is_empty() && !rows.is_empty() {
         let text = format!("{} has no offsets of group {group}", path.display());
         return Err(Failure::failed(text)
             .with_remedy("of four columns the first is the group; write numbers without commas"));
@@ -47,55 +48,45 @@ pub fn write(path: &Path, plan: &BTreeMap<PartitionKey, i64>) -> Result<(), Fail
         .map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
 }
 
-/// The group's plan in a text, or the number of the first wrong line and the cause.
-fn parse(text: &str, group: &str) -> Result<BTreeMap<PartitionKey, i64>, (usize, String)> {
-    let (mut plan, mut lines) = (BTreeMap::new(), lines(text).peekable());
-    let Some(&(first_number, first)) = lines.peek() else { return Ok(plan) };
-    let separator = SEPARATORS.into_iter().find(|&one| cells(first, one).len() >= 3).unwrap_or(',');
+/// The group's plan in the rows of a file.
+fn parse(rows: &[Entry<Vec<String>>], group: &str) -> Result<BTreeMap<PartitionKey, i64>, Fault> {
+    let (mut plan, mut rows) = (BTreeMap::new(), rows.iter().peekable());
+    let Some(&first) = rows.peek() else { return Ok(plan) };
     // The first line fixes the columns. Otherwise `orders,0,1,200` would pass for a line of another group.
-    let mut columns = cells(&first.to_lowercase(), separator);
+    let mut columns: Vec<_> = first.content.iter().map(|cell| cell.to_lowercase()).collect();
     let usual = COLUMNS.into_iter().skip(usize::from(columns.len() != COLUMNS.len()));
     let usual: Vec<_> = usual.map(str::to_owned).collect();
     if columns.len() == usual.len() && usual.iter().all(|name| columns.contains(name)) {
-        lines.next();
+        rows.next();
     } else if ["partition", "offset"].iter().all(|name| columns.iter().any(|one| one == name)) {
-        return Err((first_number, format!("the header has the columns {columns:?}")));
+        return Err(Fault::at(first.line, format!("the header has the columns {columns:?}")));
     } else {
         columns = usual;
     }
-    for (number, line) in lines {
-        let cells = cells(line, separator);
-        let (of_group, key, offset) = entry(&columns, &cells).map_err(|cause| (number, cause))?;
+    for row in rows {
+        let (of_group, key, offset) =
+            entry(&columns, &row.content).map_err(|cause| Fault::at(row.line, cause))?;
         if of_group.is_none_or(|one| one == group)
             && plan.insert(key.clone(), offset).is_some_and(|earlier| earlier != offset)
         {
-            return Err((number, format!("an earlier line has another offset for {key}")));
+            return Err(Fault::at(
+                row.line,
+                format!("an earlier line has another offset for {key}"),
+            ));
         }
     }
     Ok(plan)
 }
 
-/// The lines with content, and their numbers. Spreadsheets add a byte-order mark, empty rows, and a line `sep=;`.
-fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let lines = text.trim_start_matches('\u{feff}').lines().flat_map(|line| line.split('\r'));
-    let is_filler = |one: char| one.is_whitespace() || one == '"' || SEPARATORS.contains(&one);
-    (1..).zip(lines).filter(move |(_, line)| !matches!(line.trim_matches(is_filler), "" | "sep="))
-}
-
-/// The cells of a line, without the empty ones at its end. A separator between quotes belongs to its cell.
-fn cells(line: &str, separator: char) -> Vec<String> {
-    let mut is_quoted = false;
-    let parts = line.split(|letter| {
-        is_quoted ^= letter == '"';
-        letter == separator && !is_quoted
-    });
-    let unquoted = |cell: &str| {
-        let inner = cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-        inner.unwrap_or(cell).replace("\"\"", "\"")
-    };
-    let mut cells: Vec<_> = parts.map(str::trim).map(unquoted).collect();
-    while cells.pop_if(|cell| cell.is_empty()).is_some() {}
-    cells
+/// The rows with content. Each has trimmed cells, without the empty ones at its end.
+fn rows(text: &str) -> Result<Vec<Entry<Vec<String>>>, Fault> {
+    let (mut reader, mut rows) = (Reader::new(text.as_bytes(), None, text.len())?, Vec::new());
+    while let Some(row) = reader.next()? {
+        let mut content: Vec<_> = row.content.iter().map(|cell| cell.trim().to_owned()).collect();
+        while content.pop_if(|cell| cell.is_empty()).is_some() {}
+        rows.push(Entry { content, ..row });
+    }
+    Ok(rows)
 }
 
 /// One line; the group where it names one.
@@ -130,6 +121,13 @@ fn number<T: TryFrom<u64>>(name: &str, cell: Option<&str>) -> Result<T, String> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(text: &str, group: &str) -> Result<BTreeMap<PartitionKey, i64>, (u64, String)> {
+        rows(text).and_then(|rows| super::parse(&rows, group)).map_err(|fault| match fault {
+            Fault::Content { line, cause, .. } => (line, cause),
+            Fault::Unreadable(error) => panic!("{error}"),
+        })
+    }
 
     #[test]
     fn a_plan_reads_back() {
@@ -171,6 +169,7 @@ mod tests {
             ("a,2,7\na,0,1,200", 2, "expected 3 columns"),
             ("a,0,1,200\na,2,7", 2, "expected 4 columns"),
             ("g,a,0,1\n,a,1,1", 2, "the group is empty"),
+            ("g,a,0,1\n\"g,a,1,1\ng,a,2,1", 2, "begins with a quote"),
             ("a,0,1\na,0,2", 2, "another offset for a-0"),
         ] {
             let told = parse(text, "g").unwrap_err();
