@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     fn delete(&mut self, name: &str) -> Outcome {
-        let topics = vec![TopicRef::Id(self.state.topic_id(name).unwrap())];
+        let topics = vec![TopicRef::Id(self.state.image.topic_id(name).unwrap())];
         self.run(Command::DeleteTopics(DeleteTopics { topics }))
     }
 
@@ -234,7 +234,7 @@ fn a_mirror_recovers_a_copy_that_is_older_than_a_rule() {
         .unwrap();
     assert_refused(cluster.mirror(copy(5)), "partitions=5");
     cluster.mirror(copy(4)).unwrap();
-    assert!(cluster.state.was_deleted(source_id));
+    assert!(cluster.state.image.was_deleted(source_id));
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn rules_are_validated_and_replaced_one_by_one() {
     let of_one = ConfigResource::broker(BrokerId(1));
     let outcome = cluster.change(of_one, "topic.rules", ConfigOp::Set, "a:replicas=1");
     assert_refused(outcome, "InvalidRequest");
-    let stored = cluster.state.configs(&ConfigResource::all_brokers()).unwrap();
+    let stored = cluster.state.image.configs(&ConfigResource::all_brokers()).unwrap();
     assert_eq!(&*stored["topic.rules"], "c:replicas=1,a:replicas=2,a:partitions=3");
     let error = ServerConfig::embedded().set("topic.rules", "a:b=1").build().unwrap_err();
     assert!(error.to_string().contains("'b' is not a topic config"), "{error}");
@@ -313,7 +313,7 @@ fn rules_and_protection_wait_until_all_nodes_enforce_them() {
                 version::RULES => (Ok(()), version::RULES),
                 _ => (Err("UnsupportedVersion".to_owned()), version::FIRST),
             };
-            assert_eq!((outcome, cluster.state.feature_level(version::FEATURE)), expected);
+            assert_eq!((outcome, cluster.state.image.feature_level(version::FEATURE)), expected);
         }
     }
 }

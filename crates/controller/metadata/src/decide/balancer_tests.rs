@@ -78,7 +78,7 @@ impl Cluster {
     }
 
     fn state(&self, index: i32) -> PartitionImage {
-        partitions::find(&self.0.image, self.id(index)).unwrap().image.clone()
+        partitions::find(&self.0.image, self.id(index)).unwrap().clone()
     }
 
     fn is_marked(&self, index: i32) -> bool {

@@ -43,7 +43,7 @@ impl Cluster {
     }
 
     fn state(&self) -> PartitionImage {
-        partitions::find(&self.0.image, self.topic_partition()).unwrap().image.clone()
+        partitions::find(&self.0.image, self.topic_partition()).unwrap().clone()
     }
 
     /// The last partition record that a decision has emitted.
@@ -193,7 +193,7 @@ fn a_partition_that_begins_below_the_minimum_outlives_its_first_leader() {
         validate_only: false,
     }));
     let second = TopicPartition { partition: PartitionIndex(1), ..cluster.topic_partition() };
-    assert_eq!(partitions::find(&cluster.0.image, second).unwrap().image.elr, ids(&[2, 3]));
+    assert_eq!(partitions::find(&cluster.0.image, second).unwrap().elr, ids(&[2, 3]));
     cluster.fence(&[1]).unfence(2).assert_state("1,3,2 leader 2 isr 2 elr 1,3");
 }
 

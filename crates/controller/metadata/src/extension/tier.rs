@@ -91,7 +91,7 @@ impl TierChange {
     pub const IDENTITY: &'static str = "headwater.restored.identity";
 
     /// The minimum `headwater.version` at which a controller can read this change.
-    pub(super) fn level(&self) -> i16 {
+    pub(crate) fn level(&self) -> i16 {
         match self {
             Self::Uploaded(_) | Self::Deleted(_) | Self::Restore { .. } => version::TIERS,
             Self::Renew { .. } | Self::Resume { .. } | Self::MoveStart { .. } => version::RECOVERY,

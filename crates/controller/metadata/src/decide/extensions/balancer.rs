@@ -17,7 +17,7 @@ use crate::record::Kind;
 use crate::version;
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition};
 
-pub(super) fn start_moves(
+pub(in crate::decide) fn start_moves(
     out: &mut Emitter,
     moves: &[AutomaticMove],
     moves_per_broker_max: usize,

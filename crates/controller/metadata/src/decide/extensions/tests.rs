@@ -2,8 +2,7 @@
 
 use super::*;
 use crate::command::{
-    Command, CommandOutcome, CommandReply, InitializeCluster, RegisterBroker, decode_outcome,
-    encode_outcome,
+    Command, CommandOutcome, InitializeCluster, RegisterBroker, decode_outcome, encode_outcome,
 };
 use crate::decide::tests::{TestCluster, broker};
 use crate::decide::{DecideContext, Policy, decide};
