@@ -89,7 +89,7 @@ mod tests {
     use super::*;
     use crate::dial::Target;
     use crate::testing::{TestCluster, TestSecurity};
-    use headwater_node::internal::PeerConnection;
+    use headwater_node::PeerConnection;
     use headwater_types::BrokerId;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

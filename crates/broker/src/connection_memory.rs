@@ -200,8 +200,7 @@ mod tests {
     use super::*;
     use crate::dial::{Target, call};
     use crate::testing::TestCluster;
-    use headwater_node::PeerIdentity;
-    use headwater_node::internal::PeerConnection;
+    use headwater_node::{PeerConnection, PeerIdentity};
     use headwater_types::BrokerId;
     use std::time::Duration;
     use tokio::io::AsyncReadExt;

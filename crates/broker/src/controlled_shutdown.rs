@@ -5,8 +5,7 @@ use crate::dial::{PeerError, Target, call};
 use crate::metadata::submit_with_retries;
 use crate::shared::Shared;
 use headwater_metadata::command::{BrokerStateChange, ChangeBrokerState, Command};
-use headwater_node::internal::PeerConnection;
-use headwater_node::{Node, Outbox};
+use headwater_node::{Node, Outbox, PeerConnection};
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
 use headwater_types::{BrokerId, EndOffset};
 use std::sync::Arc;
@@ -137,7 +136,7 @@ async fn until_applied(target: &Target, end: EndOffset, limit: Duration) -> Resu
 mod tests {
     use super::*;
     use crate::testing::{TestBroker, TestCluster};
-    use headwater_client::core::admin::{CreateTopics, NewTopic};
+    use headwater_client::admin::{CreateTopics, NewTopic};
     use headwater_client::{AdminClient, ClientConfig, parse_bootstrap};
     use std::sync::atomic::Ordering;
 

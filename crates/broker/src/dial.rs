@@ -5,12 +5,10 @@
 //! and tries all its addresses.
 
 use crate::shared::Shared;
-use headwater_client::core::{Address, CallError, ConnectionConfig};
-use headwater_client::names::{Fallback, look_up};
-use headwater_client::{Connection, Security, TcpTransport};
-use headwater_node::internal::PeerConnection;
+use headwater_client::internal::names::{Fallback, look_up};
+use headwater_client::{Address, CallError, Connection, ConnectionConfig, Security, TcpTransport};
 use headwater_node::replica_fetch::ReplicaIdentity;
-use headwater_node::{PeerIdentity, View};
+use headwater_node::{PeerConnection, PeerIdentity, View};
 use headwater_protocol::Request;
 use headwater_protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource,

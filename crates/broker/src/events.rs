@@ -14,39 +14,6 @@ fn is_small(recovered: Recovered) -> bool {
     recovered.cut_bytes == 0 && recovered.walked_bytes < LOGGED_RECOVERY_BYTES_MIN
 }
 
-fn log_cut_off(node: &Node) {
-    let partitions = node.take_cut_off_count();
-    if partitions > 0 {
-        tracing::warn!(
-            partitions,
-            "followers are running but do not fetch from this broker, so it hands over its leadership; check the \
-             network and the inter-broker listener"
-        );
-    }
-}
-
-/// The response has no field for a message.
-fn log_transaction_rejection(node: &Node) {
-    if node.take_first_transaction_rejection() {
-        tracing::warn!(
-            "the memory budget for transactional ids is full, so new ones get POLICY_VIOLATION; reuse ids, lower \
-             transactional.id.expiration.ms, or raise transaction.coordinator.memory.bytes"
-        );
-    }
-}
-
-fn log_producer_id_excess(node: &Node) {
-    if let Some(excess) = node.take_producer_id_excess() {
-        tracing::warn!(
-            count = excess.count,
-            evicted = excess.evicted,
-            topic = &*excess.topic,
-            "there are more producer ids than max.producer.ids, so idle ones expire early; look for a client of this \
-             topic that keeps creating producers"
-        );
-    }
-}
-
 fn log_omitted_producers(node: &Node) {
     let producers = node.take_omitted_producers();
     if producers > 0 {
@@ -98,35 +65,12 @@ struct RetentionTotals {
 
 /// Logs all events that the node has recorded since the last call.
 pub(crate) fn log_new_events(node: &Node) {
-    node.take_truncations().iter().for_each(log_truncation);
-    crate::balancer::log_new_events(node);
-    log_cut_off(node);
-    log_producer_id_excess(node);
     log_omitted_producers(node);
-    log_transaction_rejection(node);
-    for abort in node.take_mirror_aborts() {
-        tracing::warn!(
-            topic = &*abort.replica.topic,
-            partition = abort.replica.partition.0,
-            producer = abort.producer.0,
-            first = abort.first.0,
-            "a transaction of the source was aborted, because it was open when the mirror stopped"
-        );
-    }
-    if let Some(write) = node.take_oversized_write() {
-        tracing::warn!(
-            topic = &*write.replica.topic,
-            partition = write.replica.partition.0,
-            id = write.id,
-            bytes = write.bytes,
-            "the state of a group or transaction is too large to store: raise the topic's max.message.bytes"
-        );
-    }
     log_events(node.take_events());
 }
 
 fn log_truncation(
-    TruncatedRecords { replica, first, end, high_watermark, kept, .. }: &TruncatedRecords,
+    TruncatedRecords { replica, first, end, high_watermark, kept }: &TruncatedRecords,
 ) {
     let copy = match kept {
         Ok(kept) => {
@@ -314,6 +258,38 @@ fn log_events(events: Vec<NodeEvent>) {
                 problem,
                 "cannot remove an old copy of this partition; the next start tries again"
             ),
+            NodeEvent::RecordsTruncated(records) => log_truncation(&records),
+            NodeEvent::MirrorAborted(abort) => tracing::warn!(
+                topic = &*abort.replica.topic,
+                partition = abort.replica.partition.0,
+                producer = abort.producer.0,
+                first = abort.first.0,
+                "a transaction of the source was aborted, because it was open when the mirror stopped"
+            ),
+            NodeEvent::CutOff { partitions } => tracing::warn!(
+                partitions,
+                "followers are running but do not fetch from this broker, so it hands over its leadership; check the \
+                 network and the inter-broker listener"
+            ),
+            NodeEvent::ProducerIdExcess(excess) => tracing::warn!(
+                count = excess.count,
+                evicted = excess.evicted,
+                topic = &*excess.topic,
+                "there are more producer ids than max.producer.ids, so idle ones expire early; look for a client of this \
+                 topic that keeps creating producers"
+            ),
+            NodeEvent::TransactionBudgetFull => tracing::warn!(
+                "the memory budget for transactional ids is full, so new ones get POLICY_VIOLATION; reuse ids, lower \
+                 transactional.id.expiration.ms, or raise transaction.coordinator.memory.bytes"
+            ),
+            NodeEvent::OversizedWrite(write) => tracing::warn!(
+                topic = &*write.replica.topic,
+                partition = write.replica.partition.0,
+                id = write.id,
+                bytes = write.bytes,
+                "the state of a group or transaction is too large to store: raise the topic's max.message.bytes"
+            ),
+            NodeEvent::Balancer(event) => crate::balancer::log_event(event),
             NodeEvent::Lost { count } => {
                 tracing::warn!(count, "more happened than could be told one by one");
             }

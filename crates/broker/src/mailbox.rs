@@ -1,8 +1,7 @@
 //! Passes messages from other threads to a worker, with a queue and a wake-up.
 
 use crate::connection_quotas::ConnectionSlot;
-use headwater_node::Ticket;
-use headwater_node::internal::Wake;
+use headwater_node::{Ticket, Wake};
 use parking_lot::Mutex;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;

@@ -13,9 +13,8 @@ use crate::dial::{CurrentTarget, PeerError, Target, call};
 use crate::shared::Shared;
 use headwater_client::{Address, CallError, Connection};
 use headwater_log::Completion;
-use headwater_node::Outbox;
-use headwater_node::internal::{
-    ConnectionKey, OutboundRequest, PeerConnection, PeerRequest, PeerResponse, RequestId,
+use headwater_node::{
+    ConnectionKey, OutboundRequest, Outbox, PeerConnection, PeerRequest, PeerResponse, RequestId,
 };
 use headwater_types::BrokerId;
 use idle::{IdleConnection, PendingResponse};

@@ -24,8 +24,9 @@ use crate::warning_limiter::WarningLimiter;
 use crate::worker::{Wakes, WorkerState, resume_inline};
 use headwater_controller::ControllerHandle;
 use headwater_metadata::command::{Command, CommandOutcome, CommandReply};
-use headwater_node::internal::{OutboundRequest, Shell, Wake};
-use headwater_node::{Node, Outbox, Pool, Requester, Task, Ticket, Timer};
+use headwater_node::{
+    Node, OutboundRequest, Outbox, Pool, Requester, Shell, Task, Ticket, Timer, Wake,
+};
 use headwater_types::ErrorCode;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -137,7 +138,7 @@ impl Shared {
     /// Returns the timers that are due. They run after this pass, because each may make another one due.
     fn deliver_once(self: &Arc<Self>, out: &mut Outbox, wakes: &mut Wakes) -> Vec<Timer> {
         let mut pass = Delivery { shared: self, wakes, due: Vec::new() };
-        out.deliver_to(&mut pass);
+        out.deliver(&mut pass);
         pass.due
     }
 

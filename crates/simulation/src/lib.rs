@@ -2,17 +2,19 @@
 //!
 //! To test your own programs, turn on the feature `cluster` and start at `Cluster` or the module `guide`.
 //!
-//! A [`Plan`] is generated from a seed: machines and their brokers' settings, clients and their loads, a network, and a
-//! list of [faults](faults::Fault). A [`Simulation`] runs it. The node, the controller's driver, the log and the
+//! # Internals
+//!
+//! A `Plan` is generated from a seed: machines and their brokers' settings, clients and their loads, a network, and a
+//! list of [faults](faults::Fault). A `Simulation` runs it. The node, the controller's driver, the log and the
 //! client's core are the production code, called in the same order as by the shells. Disk, network, clocks and threads
-//! are adversarial models. `headwater-history` checks what the clients saw, and the [`invariants`] check the state that
+//! are adversarial models. `headwater-history` checks what the clients saw, and the `invariants` check the state that
 //! each step touched.
 //!
 //! The same seed gives the same run, byte for byte, which [`Outcome::hash`] confirms. `docs/contributing/simulation.md`
 //! describes the coverage and its limits, and how to debug a failing seed.
 //!
 //! ```
-//! use headwater_simulation::{Plan, Simulation, Trace};
+//! use headwater_simulation::internal::{Plan, Simulation, Trace};
 //!
 //! let plan = Plan::draw(7)?.shortened(20);
 //! let (outcome, _) = Simulation::new(plan, Trace::default()).run();
@@ -20,8 +22,6 @@
 //! assert!(outcome.tally.acknowledged > 0);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
-//!
-//! # Internals
 //!
 //! Start reading at `simulation.rs`. The crate does not know the broker's shell or real sockets, and no product
 //! crate depends on it.
@@ -32,30 +32,32 @@
 
 #![warn(missing_docs)]
 
-pub mod agenda;
-pub mod claims;
-pub mod client;
+mod agenda;
+mod claims;
+mod client;
 #[cfg(feature = "cluster")]
 mod cluster;
-mod compat;
 pub mod faults;
-pub mod invariants;
-pub mod machine;
-pub mod network;
-pub mod oracle;
+mod invariants;
+mod machine;
+mod network;
+mod oracle;
 mod plan;
 mod progress;
-pub mod random;
+mod random;
 mod shrink;
 mod simulation;
 mod trace;
 
+pub use agenda::Micros;
 #[cfg(feature = "cluster")]
 pub use cluster::{Cluster, Problem, ProgramResult, Report, Scenario};
-pub use plan::{ClusterPlan, MachinePlan, Plan};
-pub use shrink::{shrink, shrink_plan, shrink_plan_with};
-pub use simulation::{Outcome, Simulation};
-pub use trace::Trace;
+pub use oracle::{Tally, Violation};
+pub use simulation::Outcome;
+
+use plan::{ClusterPlan, MachinePlan, Plan};
+use simulation::Simulation;
+use trace::Trace;
 
 #[cfg(feature = "cluster")]
 #[doc = include_str!("../manual/simulating.md")]
@@ -63,8 +65,20 @@ pub mod guide {}
 
 /// Items for Headwater's own tests. Any release may change them.
 #[doc(hidden)]
-#[cfg(feature = "cluster")]
 pub mod internal {
-    pub use crate::cluster::process::{Exit, Process};
-    pub use crate::cluster::sockets::System;
+    pub use crate::agenda::{EventQueue, MS, SECOND};
+    pub use crate::client::NetworkAction;
+    #[cfg(feature = "cluster")]
+    pub use crate::cluster::{process::Process, sockets::System};
+    pub use crate::machine::{
+        Clock, End, Machine, MachineConfig, Observed, Output, StepEffects, Timer,
+    };
+    pub use crate::network::{
+        Arrival, ClientId, Ends, MachineId, Network, Party, Piece, PipeId, Port, Speed,
+    };
+    pub use crate::plan::Plan;
+    pub use crate::random::Random;
+    pub use crate::shrink::shrink_plan;
+    pub use crate::simulation::Simulation;
+    pub use crate::trace::Trace;
 }

@@ -3,8 +3,7 @@
 use crate::host::{Host, Status};
 use headwater_metadata::command::{Command, CommandError, CommandOutcome, CommandReply};
 use headwater_metadata::extension::MirrorChange;
-use headwater_node::Node;
-use headwater_node::internal::MirrorProgress;
+use headwater_node::{MirrorProgress, Node};
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,7 +4,6 @@ use crate::context::RequestContext;
 
 /// An operation on a resource, with Kafka's names (KIP-11 and successors).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "the names are Kafka's and say it all")]
 pub enum Operation {
     Read,
     Write,

@@ -101,20 +101,17 @@ impl Connection {
     }
 
     /// Makes the client log in before its first request.
-    #[doc(hidden)]
     pub fn require_login(&mut self, listener: Arc<SaslListener>, random: Random) {
         self.login = Some(Box::new(Login::new(listener, random)));
     }
 
     /// The largest frame that the client may send before it has logged in.
-    #[doc(hidden)]
     pub fn login_frame_bytes_max(&self) -> Option<usize> {
         let login = self.login.as_ref().filter(|login| login.session().is_none())?;
         Some(login.server().settings().frame_bytes_max())
     }
 
     /// Why the login has failed, if it has. The shell calls this when the connection ends.
-    #[doc(hidden)]
     pub fn login_failure(&mut self) -> Option<String> {
         self.login.as_mut()?.end()
     }
@@ -142,13 +139,11 @@ impl Connection {
     }
 
     /// The estimated memory of the parked requests.
-    #[doc(hidden)]
     pub fn waiting_bytes(&self) -> usize {
         self.slots.iter().map(Slot::waiting_bytes).sum()
     }
 
     /// Whether the peer has shown that it is a registered broker of this cluster.
-    #[doc(hidden)]
     #[inline]
     pub fn is_of_broker(&self) -> bool {
         self.is_of_broker

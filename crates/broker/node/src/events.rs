@@ -2,6 +2,9 @@
 //!
 //! The node does no logging. It queues events here, and the shell periodically drains them and logs one line for each.
 
+use crate::balancer::BalancerEvent;
+use crate::coordinators::OversizedWrite;
+use crate::storage::producer_limit::ProducerIdExcess;
 use headwater_group::Event;
 use headwater_log::{CleaningStats, Damage, DiskError, KeptRecords, Recovered};
 use headwater_protocol::wire::Str;
@@ -201,6 +204,23 @@ pub enum NodeEvent {
         /// The disk's error.
         problem: String,
     },
+    /// A replica truncates records that may have been acknowledged.
+    RecordsTruncated(TruncatedRecords),
+    /// The leader has aborted a transaction of a mirror's source.
+    MirrorAborted(MirrorAbort),
+    /// This broker has handed over partitions, because their followers did not reach it.
+    CutOff {
+        /// The number of partitions.
+        partitions: usize,
+    },
+    /// The broker had more producer ids than `max.producer.ids`.
+    ProducerIdExcess(ProducerIdExcess),
+    /// The memory budget for transactional ids has rejected its first request.
+    TransactionBudgetFull,
+    /// An internal topic has rejected a coordinator's write as too large.
+    OversizedWrite(OversizedWrite),
+    /// The balancer has requested a move or found an obstacle.
+    Balancer(BalancerEvent),
     /// Events were dropped, because the queue was full.
     Lost {
         /// The number of dropped events.
@@ -210,8 +230,6 @@ pub enum NodeEvent {
 
 /// Why a replica discards its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "each message says it")]
 pub enum DiscardReason {
     #[error("the replica was assigned to another broker")]
     Reassigned,
@@ -227,7 +245,6 @@ pub enum DiscardReason {
     CannotBeCut,
     #[error("the topic was deleted before this start")]
     TopicDeleted,
-    #[doc(hidden)]
     #[error(
         "the log has diverged from its mirror's source where it is compacted or deleted, so it is copied again"
     )]
@@ -237,7 +254,6 @@ pub enum DiscardReason {
 /// A range of records that a replica truncates because its leader lacks them, even though they were or may have been
 /// committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TruncatedRecords {
     /// The affected replica.
     pub replica: Replica,
@@ -277,10 +293,6 @@ pub struct Replica {
 #[derive(Debug, Default)]
 pub(crate) struct NodeEvents {
     queue: Mutex<EventQueue>,
-    truncations: Mutex<Vec<TruncatedRecords>>,
-    aborts: Mutex<Vec<MirrorAbort>>,
-    /// Only the latest is kept, because clients repeat such a write at once.
-    pub oversized_write: Mutex<Option<crate::coordinators::OversizedWrite>>,
     /// The full log directories, each with the time of its last rejected append.
     full: Mutex<BTreeMap<PathBuf, u64>>,
     /// Whether `full` has entries, so that each append can check that without taking the lock.
@@ -291,44 +303,34 @@ pub(crate) struct NodeEvents {
 
 #[derive(Debug, Default)]
 struct EventQueue {
-    events: Vec<NodeEvent>,
+    /// The rare warnings have their own limit, so that the events of a crash recovery cannot displace them.
+    rare: Vec<NodeEvent>,
+    /// Only the latest is kept, because clients repeat such a write at once.
+    oversized_write: Option<OversizedWrite>,
+    others: Vec<NodeEvent>,
     lost: usize,
 }
 
 impl NodeEvents {
     pub fn record(&self, event: NodeEvent) {
-        let mut waiting = self.queue.lock();
-        if waiting.events.len() < QUEUED_MAX {
-            waiting.events.push(event);
+        let queue = &mut *self.queue.lock();
+        let events = match event {
+            NodeEvent::OversizedWrite(write) => {
+                queue.oversized_write = Some(write);
+                return;
+            }
+            NodeEvent::RecordsTruncated(_)
+            | NodeEvent::MirrorAborted(_)
+            | NodeEvent::CutOff { .. }
+            | NodeEvent::ProducerIdExcess(_)
+            | NodeEvent::TransactionBudgetFull => &mut queue.rare,
+            _ => &mut queue.others,
+        };
+        if events.len() < QUEUED_MAX {
+            events.push(event);
         } else {
-            waiting.lost += 1;
+            queue.lost += 1;
         }
-    }
-
-    pub fn record_truncation(&self, cut: TruncatedRecords) {
-        let mut truncations = self.truncations.lock();
-        if truncations.len() < QUEUED_MAX {
-            truncations.push(cut);
-        } else {
-            self.queue.lock().lost += 1;
-        }
-    }
-
-    pub fn take_truncations(&self) -> Vec<TruncatedRecords> {
-        std::mem::take(&mut *self.truncations.lock())
-    }
-
-    pub fn record_abort(&self, abort: MirrorAbort) {
-        let mut aborts = self.aborts.lock();
-        if aborts.len() < QUEUED_MAX {
-            aborts.push(abort);
-        } else {
-            self.queue.lock().lost += 1;
-        }
-    }
-
-    pub fn take_aborts(&self) -> Vec<MirrorAbort> {
-        std::mem::take(&mut *self.aborts.lock())
     }
 
     /// Records that an append failed for lack of space.
@@ -367,9 +369,12 @@ impl NodeEvents {
         self.record(NodeEvent::FolderHasRoom { folder: log_dir.to_owned() });
     }
 
-    /// Drains the queued events, oldest first.
+    /// Drains the queued events: first the rare warnings, then the others, each oldest first.
     pub fn take(&self) -> Vec<NodeEvent> {
-        let EventQueue { mut events, lost } = std::mem::take(&mut *self.queue.lock());
+        let EventQueue { rare: mut events, oversized_write, others, lost } =
+            std::mem::take(&mut *self.queue.lock());
+        events.extend(oversized_write.map(NodeEvent::OversizedWrite));
+        events.extend(others);
         if lost > 0 {
             events.push(NodeEvent::Lost { count: lost });
         }
@@ -394,5 +399,28 @@ mod tests {
         assert_eq!(taken.len(), QUEUED_MAX + 1);
         assert_eq!(taken.last(), Some(&NodeEvent::Lost { count: 2 }));
         assert!(events.take().is_empty());
+    }
+
+    #[test]
+    fn a_full_queue_keeps_the_rare_warnings_and_the_latest_oversized_write() {
+        let events = NodeEvents::default();
+        let replica =
+            Replica { topic: Arc::from("t"), partition: PartitionIndex(0), folder: "/logs".into() };
+        let write = |bytes| {
+            NodeEvent::OversizedWrite(OversizedWrite {
+                replica: replica.clone(),
+                id: "g".into(),
+                bytes,
+            })
+        };
+        for _ in 0..QUEUED_MAX {
+            events.record(NodeEvent::LeaderReached { leader: BrokerId(2) });
+        }
+        for event in [write(1), NodeEvent::TransactionBudgetFull, write(2)] {
+            events.record(event);
+        }
+        let taken = events.take();
+        assert_eq!(taken[..2], [NodeEvent::TransactionBudgetFull, write(2)]);
+        assert_eq!(taken.len(), QUEUED_MAX + 2);
     }
 }

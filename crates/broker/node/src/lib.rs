@@ -18,9 +18,7 @@
 //! # Internals
 //!
 //! The crate has no async code. The outbox (`outbox.rs`) delivers each effect to a shell (`shell.rs`), and
-//! `peers/mod.rs` has all requests to other brokers. Our shells take these types from `internal`, where they may gain
-//! variants. The released types of the same names at the crate's root cannot, and `compat/mod.rs` converts between the
-//! two.
+//! `peers/mod.rs` has all requests to other brokers.
 //!
 //! ## Requests
 //!
@@ -130,7 +128,6 @@ mod auto_create;
 mod balancer;
 mod call;
 mod clients;
-mod compat;
 mod connection;
 mod context;
 mod coordinators;
@@ -162,67 +159,52 @@ mod update_queue;
 mod waiting;
 mod worker;
 
-#[doc(hidden)]
+pub use balancer::BalancerEvent;
 pub use clients::quotas::QuotaUsage;
-pub use compat::{Ask, Effect, PeerConnection, PeerRequest, PeerResponse, Shell, Wake};
+pub use clients::schemas::{
+    Lookup, Rejection, RejectionReason, Rejections, SchemaCache, SchemaId, SchemaQuery, Subjects,
+};
 pub use connection::{Connection, IN_FLIGHT_MAX, SlotNumber};
 pub use context::{ConnectionId, RequestContext};
 pub use coordinators::{
-    OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, transaction_partition_of,
+    BudgetUsage, OFFSETS_TOPIC, OversizedWrite, TRANSACTIONS_TOPIC, coordinator_of,
+    transaction_partition_of,
 };
-pub use events::{DiscardReason, NodeEvent, Replica, TruncatedRecords};
-pub use groups::{GroupStatus, GroupStatuses, OffsetStatus};
+pub use events::{DiscardReason, MirrorAbort, NodeEvent, Replica, TruncatedRecords};
+pub use groups::{
+    GroupStatus, GroupStatuses, GroupTotals, LagMeasurement, LagResponse, OffsetStatus,
+};
 pub use headwater_group::Event as GroupEvent;
 pub use headwater_types::{Now, Ticket, WorkerId};
 pub use node::{Node, NodeStart, View};
-pub use outbox::{Job, JobOutcome, Outbox, Pool, Task};
+pub use outbox::{Job, JobOutcome, Outbox, Pool, Task, Wake};
 pub use partition::{
-    FutureStatus, Isolation, LogOffsets, Partition, PartitionCounters, PartitionError,
-    PartitionRead, PartitionStatus, PendingAppend, ReadRequest, ReplicationCounters,
+    FutureStatus, Isolation, LastBatch, LogOffsets, MirrorError, MirrorFetchData, MirrorPosition,
+    Partition, PartitionCounters, PartitionError, PartitionRead, PartitionStatus, PendingAppend,
+    ReadRequest, ReplicationCounters, TierLeadership, TierStatus, parse_mirrored,
 };
 pub use peer_identity::PeerIdentity;
+pub use peers::{
+    ConnectionKey, OutboundRequest, PeerConnection, PeerRequest, PeerResponse, RequestId,
+};
+pub use replication::mirror_state::{
+    MirrorDiagnostic, MirrorProbe, MirrorProbeResult, MirrorProgress, SharedMirrorState,
+};
+pub use replication::mirror_verifications::{
+    MirrorVerification, MirrorVerifications, VerificationProgress,
+};
 pub use reply::{Reply, ReplyPart};
-#[doc(hidden)]
 pub use security::authorization::{Audit, AuditEntry};
-#[doc(hidden)]
 pub use security::login::SaslListener;
 pub use settings::NetworkSettings;
-pub use shell::{Requester, Timer};
+pub use share::{ShareMetrics, ShareNotice};
+pub use share_state::{ShareLag, ShareStateMetrics};
+pub use shell::{Requester, Shell, Timer};
 pub use storage::cleaning::{CLEANERS_MAX, CleanerMetrics, CompactError};
 pub use storage::housekeeping::{HousekeepingError, HousekeepingFailures};
 pub use storage::log_dir::BrokerLogDir;
+pub use storage::producer_limit::ProducerIdExcess;
+pub use storage::remote_tier::{Ownership, RemoteLookup, RemoteRead, RemoteTier};
+pub use throttle::Throttle;
 pub use transactions::{Timed, TransactionMetrics};
 pub use worker::{FrameError, Worker};
-
-/// Items for Headwater's own crates. Any release may change them.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::balancer::BalancerEvent;
-    pub use crate::clients::schemas::{
-        Lookup, Rejection, RejectionReason, Rejections, SchemaCache, SchemaId, SchemaQuery,
-        Subjects,
-    };
-    pub use crate::coordinators::{BudgetUsage, OversizedWrite};
-    pub use crate::events::MirrorAbort;
-    pub use crate::groups::{GroupTotals, LagMeasurement, LagResponse};
-    pub use crate::outbox::Wake;
-    pub use crate::partition::{
-        LastBatch, MirrorError, MirrorFetchData, MirrorPosition, TierLeadership, TierStatus,
-        parse_mirrored,
-    };
-    pub use crate::peers::{
-        ConnectionKey, OutboundRequest, PeerConnection, PeerRequest, PeerResponse, RequestId,
-    };
-    pub use crate::replication::mirror_state::{
-        MirrorDiagnostic, MirrorProbe, MirrorProbeResult, MirrorProgress, SharedMirrorState,
-    };
-    pub use crate::replication::mirror_verifications::{
-        MirrorVerification, MirrorVerifications, VerificationProgress,
-    };
-    pub use crate::share::{ShareMetrics, ShareNotice};
-    pub use crate::share_state::{ShareLag, ShareStateMetrics};
-    pub use crate::shell::Shell;
-    pub use crate::storage::producer_limit::ProducerIdExcess;
-    pub use crate::storage::remote_tier::{Ownership, RemoteLookup, RemoteRead, RemoteTier};
-    pub use crate::throttle::Throttle;
-}

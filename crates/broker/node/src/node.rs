@@ -217,14 +217,12 @@ impl Node {
     }
 
     /// The number of requests for a fetch session that found no room.
-    #[doc(hidden)]
     pub fn declined_fetch_sessions(&self) -> u64 {
         self.clients.fetch_sessions.declined()
     }
 
     /// Some of the producers that, in the last minute, spent most of their time waiting for disk syncs with one request
     /// in flight.
-    #[doc(hidden)]
     pub fn waiting_producers(&self, now: Now) -> Vec<WaitingProducer> {
         self.clients.waiting_producers.all(now)
     }
@@ -255,18 +253,12 @@ impl Node {
         self.events.take()
     }
 
-    /// The committed records that replicas have truncated since the last call. The operator should be warned of them.
-    pub fn take_truncations(&self) -> Vec<crate::TruncatedRecords> {
-        self.events.take_truncations()
-    }
-
     /// Bytes of closed segments that the scrubber has checked since the start.
     pub fn scrubbed_bytes(&self) -> u64 {
         self.storage.scrubber.scrubbed_bytes()
     }
 
     /// Bytes of unread replicas that were evicted from the page cache since the start.
-    #[doc(hidden)]
     pub fn evicted_bytes(&self) -> u64 {
         self.storage.unread_cache.evicted_bytes()
     }

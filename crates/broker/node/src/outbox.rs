@@ -72,8 +72,6 @@ pub(crate) enum Effect {
 #[derive(Default)]
 pub struct Outbox {
     effects: Vec<Effect>,
-    /// Backs the iterator that [`Outbox::drain`] returns, and is empty otherwise.
-    pub(crate) drain_buffer: Vec<crate::compat::Effect>,
 }
 
 impl Outbox {
@@ -93,7 +91,6 @@ impl Outbox {
     }
 
     /// Resumes a parked request, perhaps of another worker.
-    #[doc(hidden)]
     #[inline]
     pub fn resume(&mut self, ticket: Ticket, wake: Wake) {
         self.effects.push(Effect::Wake(ticket, wake));
@@ -130,7 +127,6 @@ impl Outbox {
     }
 
     /// Queues the effects of another outbox after this one's.
-    #[doc(hidden)]
     pub fn append(&mut self, mut other: Self) {
         self.effects.append(&mut other.effects);
     }

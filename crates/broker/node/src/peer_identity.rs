@@ -25,7 +25,6 @@ const SENDER_TAG: u32 = 10_001;
 
 /// The broker at the other end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PeerIdentity {
     /// The broker's node id.
     pub broker: BrokerId,
@@ -44,7 +43,6 @@ impl PeerIdentity {
 
     /// Like [`PeerIdentity::request`]. The response has the error STALE_BROKER_EPOCH unless `sender` is registered in the
     /// responding broker's cluster.
-    #[doc(hidden)]
     pub fn request_from(sender: &ReplicaIdentity) -> DescribeClusterRequest {
         let ReplicaIdentity { broker, epoch, incarnation } = sender;
         let field =

@@ -46,7 +46,6 @@ pub trait QuorumSource: Send + Sync {
     }
 
     /// An epoch in which a member has recently seen two leaders.
-    #[doc(hidden)]
     fn epoch_with_two_leaders(&self) -> Option<i32> {
         None
     }

@@ -5,7 +5,7 @@
 
 use crate::node::Node;
 use crate::outbox::{Effect, JobOutcome, Outbox, Pool, Task, Wake};
-use crate::peers::{OutboundRequest, PeerConnection, RequestId};
+use crate::peers::OutboundRequest;
 use headwater_metadata::command::{AlterPartition, Command, CommandOutcome};
 use headwater_types::{BrokerId, Now, Ticket};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -32,7 +32,6 @@ pub trait Shell {
 
 /// Identifies scheduled work that the node runs outside of any request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum Timer {
     /// Runs [`Node::poll_groups`] for the given partition of `__consumer_offsets`.
     Groups(i32),
@@ -43,28 +42,19 @@ pub enum Timer {
     /// Pending transaction markers can make progress.
     Markers,
     /// Schema registry lookups are waiting to run. Only the real broker has a registry client.
-    #[doc(hidden)]
     SchemaLookups,
     /// Work is due in the share partitions that this broker leads.
-    #[doc(hidden)]
     Shares,
     /// Work is due in the share coordinator for this partition of `__share_group_state`.
-    #[doc(hidden)]
     ShareStates(i32),
     /// Requests to share coordinators or other brokers can make progress.
-    #[doc(hidden)]
     SharePersister,
-    /// The shell cannot send this request to another broker, so the node fails it.
-    #[doc(hidden)]
-    FailRequest(RequestId),
     /// A planned change of leader can make progress.
-    #[doc(hidden)]
     LeaderTransfers,
 }
 
 /// The part of the node that waits for the controller's answer.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Requester {
     /// A parked request.
     Request(Ticket),
@@ -75,8 +65,7 @@ pub enum Requester {
 
 impl Outbox {
     /// Hands all effects to the shell, oldest first.
-    #[doc(hidden)]
-    pub fn deliver_to(&mut self, shell: &mut impl Shell) {
+    pub fn deliver(&mut self, shell: &mut impl Shell) {
         for effect in self.take_effects() {
             match effect {
                 Effect::Wake(ticket, wake) => shell.wake(ticket, wake),
@@ -131,14 +120,6 @@ impl Node {
                 self.transactions.markers.poll(self, now, out);
                 self.end_round(out);
             }
-            Timer::FailRequest(id) => {
-                let error = "the shell cannot send this kind of request".to_owned();
-                // This says nothing against the other broker, and no probe can clear it.
-                if id.connection == PeerConnection::Probes {
-                    self.replication.reachability.record(id, true, now);
-                }
-                self.route_peer_response(id, Err(error), now, out);
-            }
             Timer::LeaderTransfers => self.poll_transfers(now, out),
             Timer::SchemaLookups => {}
             Timer::Shares => {
@@ -157,7 +138,6 @@ impl Node {
     }
 
     /// Handles the controller's response to a command, or the loss of that response.
-    #[doc(hidden)]
     pub fn handle_command_reply(
         &self,
         requester: Requester,

@@ -3,22 +3,20 @@
 //! A worker belongs to one thread. Other threads wake its requests through the shell, which calls
 //! [`Worker::handle_wake`].
 
-use crate::api;
-use crate::call::{Call, Step};
-use crate::clients::quotas::Throttle;
+mod new_request;
+
+use crate::call::Call;
 use crate::connection::Connection;
-use crate::context::{ConnectionId, RequestContext, truncated_copy};
+use crate::context::{ConnectionId, RequestContext};
 use crate::node::Node;
 use crate::outbox::{Outbox, Wake};
 use crate::parked::{ParkedTable, ResumeOutcome};
 use crate::reply::Reply;
-use crate::security::login::Login;
 use crate::shell::Timer;
 use bytes::Bytes;
-use headwater_protocol::ApiKey;
-use headwater_protocol::header::RequestHeader;
 use headwater_protocol::wire::Reader;
 use headwater_types::{Now, Ticket, WorkerId};
+use new_request::NewRequest;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thiserror::Error;
@@ -29,7 +27,6 @@ pub const REQUEST_MEMORY_BYTES_MAX: usize = 64 << 20;
 
 /// The reason why a request frame cannot be answered. Its connection must then be closed.
 #[derive(Debug, Error)]
-#[expect(missing_docs, reason = "each message says it")]
 pub enum FrameError {
     #[error("the frame is no request: {0}")]
     Malformed(#[from] headwater_protocol::wire::DecodeError),
@@ -107,94 +104,13 @@ impl Worker {
         let connection = self.connections.get_mut(&id).ok_or(FrameError::UnknownConnection)?;
         let frame_bytes = frame.len();
         let mut reader = Reader::with_memory_limit(frame, node.clients.decoding_bytes_max);
-        let header = match connection.login.as_deref().is_some_and(Login::expects_bare_message) {
-            true => {
-                RequestHeader { api_key: ApiKey::SaslAuthenticate.code(), ..Default::default() }
-            }
-            false => RequestHeader::decode(&mut reader)?,
-        };
-        let RequestHeader { api_key, api_version, correlation_id, client_id, .. } = header;
-        let (row, api) = api::find(api_key, api_version)
-            .ok_or(FrameError::UnsupportedApi { api_key, api_version })?;
-        if connection.login.as_mut().is_some_and(|login| !login.admit(api.key, now)) {
-            connection.close_after_responses();
-            return Err(FrameError::Refused);
-        }
-        node.counts().count_request(row, api_version);
-        connection.context.set_client_id(client_id.as_deref());
-        let is_alone = connection.in_flight() == 0;
-        let mut call = Call::new(
-            node,
-            now,
-            &connection.context,
-            (api_version, correlation_id),
-            out,
-            &mut self.parked,
-            None,
-        );
-        call.login = connection.login.as_deref_mut();
-        call.implicit_session = Some(&mut connection.implicit_session);
-        self.has_quotas = !call.view.image.quotas().is_empty();
-        if self.has_quotas {
-            call.throttle =
-                Some(Throttle::begin(&mut connection.throttle, &call, api.key, frame_bytes));
-        } else {
-            connection.throttle = None;
-        }
-        let step = (api.handler)(&mut call, &mut reader);
-        let (ticket, software, pipelined_api) =
-            (call.ticket, call.software.take(), call.pipelined_api);
-        let waits_alone = is_alone && call.waits_for_sync;
-        connection.is_of_broker |= call.is_of_broker;
-        connection.sync_waits.begin(waits_alone.then_some(frame_bytes), now);
-        if let Some((name, version)) = software {
-            connection.context.software = Some((truncated_copy(&name), truncated_copy(&version)));
-        }
-        if api.key == ApiKey::SaslAuthenticate
-            && let Some(session) = connection.login.as_deref().and_then(Login::session)
-        {
-            connection.context.principal = session.principal.as_str().into();
-        }
-        if let Some(throttle) = connection.throttle.as_ref().filter(|_| connection.muted.is_none())
-        {
-            match throttle.mute(id, &mut self.parked, now) {
-                Ok(muted) => connection.muted = muted,
-                Err(_) => connection.close_after_responses(),
-            }
-        }
-        match step {
-            Ok(Step::Park { request, deadline_ms }) => {
-                let slot = connection.next_slot();
-                let ticket = match ticket {
-                    Some(ticket) => ticket,
-                    None => self.parked.reserve().ok_or(FrameError::TooManyWaiting)?,
-                };
-                self.parked.park(
-                    ticket,
-                    id,
-                    slot,
-                    (api_version, correlation_id),
-                    request,
-                    deadline_ms,
-                );
-                connection.push_waiting(ticket, pipelined_api, (frame_bytes, reader.memory_used()));
-                return Ok(());
-            }
-            Ok(Step::Ready(reply)) => connection.push_ready(reply),
-            Ok(Step::Silent) => connection.push_silent(),
-            Ok(Step::Close) => {
-                connection.close_after_responses();
-                self.release(ticket);
-                return Err(FrameError::Refused);
-            }
-            Err(error) => {
-                connection.close_after_responses();
-                self.release(ticket);
-                return Err(error.into());
-            }
-        }
-        self.release(ticket);
-        Ok(())
+        let mut request = NewRequest { id, connection, parked: &mut self.parked, frame_bytes, now };
+        let header = request.read_header(&mut reader)?;
+        let admitted = request.admit(node, header)?;
+        let handled = request.run_handler(node, admitted, &mut reader, &mut self.has_quotas, out);
+        request.update_principal(admitted.api);
+        request.mute_if_throttled();
+        request.queue(admitted, handled, &reader)
     }
 
     /// Queues a response that was built outside of the node. It is sent in request order.
@@ -209,7 +125,6 @@ impl Worker {
 
     /// Resumes a parked request. Returns its connection if the connection may now be ready to send a response or accept
     /// another request.
-    #[doc(hidden)]
     pub fn handle_wake(
         &mut self,
         node: &Node,
@@ -274,13 +189,11 @@ impl Worker {
 
     /// Whether any quotas are set. If so, the caller should time its request handling and report it with
     /// [`Worker::charge_time`].
-    #[doc(hidden)]
     pub fn has_quotas(&self) -> bool {
         self.has_quotas
     }
 
     /// Charges the time spent on a request to this connection's `request_percentage` quota.
-    #[doc(hidden)]
     pub fn charge_time(&self, id: ConnectionId, spent: Duration, now: Now) {
         if let Some(throttle) = self.connections.get(&id).and_then(|one| one.throttle.as_ref()) {
             throttle.charge_time(spent, now);
@@ -323,12 +236,6 @@ impl Worker {
         }
         if node.shares.partitions.handle_disconnect((self.id.0, id.0)) {
             out.schedule(Timer::Shares, None);
-        }
-    }
-
-    fn release(&mut self, ticket: Option<Ticket>) {
-        if let Some(ticket) = ticket {
-            self.parked.release(ticket);
         }
     }
 }

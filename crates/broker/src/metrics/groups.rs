@@ -2,8 +2,7 @@
 
 use super::Page;
 use crate::shared::Shared;
-use headwater_node::internal::GroupTotals;
-use headwater_node::{GroupStatuses, OffsetStatus, Outbox};
+use headwater_node::{GroupStatuses, GroupTotals, OffsetStatus, Outbox};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 

@@ -2,7 +2,7 @@
 
 use super::Page;
 use crate::shared::Shared;
-use headwater_node::internal::RejectionReason;
+use headwater_node::RejectionReason;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) fn render(page: &mut Page, shared: &Shared) {

@@ -2,8 +2,7 @@
 
 use super::{LISTED_PARTITIONS_MAX, Page};
 use crate::shared::Shared;
-use headwater_node::Node;
-use headwater_node::internal::{ShareMetrics, ShareNotice};
+use headwater_node::{Node, ShareMetrics, ShareNotice};
 
 pub(super) fn render(page: &mut Page, shared: &Shared) {
     let stats = shared.node.share_metrics(shared.clock.now());

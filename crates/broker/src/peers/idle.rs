@@ -5,7 +5,7 @@
 
 use crate::dial::call;
 use headwater_client::{CallError, Connection};
-use headwater_node::internal::{OutboundRequest, PeerRequest, PeerResponse};
+use headwater_node::{OutboundRequest, PeerRequest, PeerResponse};
 use headwater_protocol::messages::fetch::FetchRequest;
 use parking_lot::{Mutex, MutexGuard};
 use std::future::{poll_fn, ready};

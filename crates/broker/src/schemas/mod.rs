@@ -4,13 +4,13 @@ mod registry;
 
 use crate::shared::Shared;
 use headwater_metadata::config::ServerConfig;
-use headwater_node::internal::{Lookup, Rejection};
-use headwater_node::{Node, Outbox};
+use headwater_node::{Lookup, Node, Outbox, Rejection};
 use registry::Registry;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 

@@ -1,9 +1,9 @@
 //! Asks a schema registry, by Confluent's API, whether a schema is registered for a topic.
 
 use super::Settings;
-use headwater_client::http::{Authorization, Call, ServiceClient};
+use headwater_client::internal::http::{Authorization, Call, ServiceClient};
 use headwater_metadata::config::SubjectNameStrategy;
-use headwater_node::internal::{SchemaId, SchemaQuery, Subjects};
+use headwater_node::{SchemaId, SchemaQuery, Subjects};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::time::Duration;

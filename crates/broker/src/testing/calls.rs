@@ -2,7 +2,7 @@
 
 use super::{TestBroker, TestResult};
 use crate::dial::{self, Target};
-use headwater_node::internal::PeerConnection;
+use headwater_node::PeerConnection;
 use headwater_protocol::Request;
 use headwater_types::BrokerId;
 

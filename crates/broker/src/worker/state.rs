@@ -7,8 +7,7 @@
 use crate::connection::Output;
 use crate::shared::Shared;
 use bytes::{Bytes, BytesMut};
-use headwater_node::internal::Wake;
-use headwater_node::{ConnectionId, FrameError, Outbox, Reply, Ticket, Worker, WorkerId};
+use headwater_node::{ConnectionId, FrameError, Outbox, Reply, Ticket, Wake, Worker, WorkerId};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -167,7 +166,7 @@ impl WorkerState {
 
     /// Removes a connection with its parked requests.
     pub fn disconnect(&mut self, shared: &Arc<Shared>, id: ConnectionId) {
-        self.requests.disconnect_into(&shared.node, id, &mut self.out);
+        self.requests.disconnect(&shared.node, id, &mut self.out);
         if let Some(output) = self.outputs.remove(&id) {
             output.abandon(shared);
         }

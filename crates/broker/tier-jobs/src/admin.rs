@@ -9,7 +9,7 @@ use headwater_metadata::decide::{ConfigRules, check_nodes_support, check_topic_n
 use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::{ConfigResource, Configs, Image, TopicImage};
 use headwater_metadata::version;
-use headwater_node::internal::TierStatus;
+use headwater_node::TierStatus;
 use headwater_protocol::extension::set_aside::TIER_READ_ACTION;
 use headwater_protocol::extension::tier::{action, backup_tag, resume_fields, store_tag};
 use headwater_protocol::messages::tier::{

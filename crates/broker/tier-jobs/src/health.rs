@@ -7,7 +7,7 @@
 
 use super::backoff_ms;
 use headwater_metadata::config::BrokerConfig;
-use headwater_node::internal::Ownership;
+use headwater_node::Ownership;
 use headwater_tier::{Access, Error, ErrorKind};
 
 /// The interval between checks of a working store, and also a check's timeout.

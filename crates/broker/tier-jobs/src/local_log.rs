@@ -3,8 +3,7 @@
 use super::{Tier, stopping};
 use bytes::Bytes;
 use headwater_metadata::image::Image;
-use headwater_node::Partition;
-use headwater_node::internal::TierLeadership;
+use headwater_node::{Partition, TierLeadership};
 use headwater_protocol::extension::tier::RESTORE_ORIGIN;
 use headwater_tier::{
     Error, ErrorKind, LocalLog, LocalState, Manifest, ORIGIN_CONFIG, TOPIC_ID_CONFIG, UploadSource,

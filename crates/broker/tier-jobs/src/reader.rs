@@ -6,7 +6,7 @@ use super::cache::{Cache, Download, Limits, Use};
 use super::pool::Pool;
 use bytes::Bytes;
 use headwater_metadata::config::BrokerConfig;
-use headwater_node::internal::{RemoteLookup, RemoteRead, Throttle};
+use headwater_node::{RemoteLookup, RemoteRead, Throttle};
 use headwater_tier::{
     CHUNKS_PER_REQUEST, Chunk, Error, ErrorKind, Index, Manifest, RemoteLocation, Segment,
 };

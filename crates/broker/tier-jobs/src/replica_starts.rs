@@ -4,7 +4,7 @@
 use super::Tier;
 use super::pool::Pool;
 use bytes::Bytes;
-use headwater_node::internal::RemoteLookup;
+use headwater_node::RemoteLookup;
 use headwater_tier::{Error, RemoteLocation, replica_start};
 use headwater_types::Offset;
 use parking_lot::Mutex;

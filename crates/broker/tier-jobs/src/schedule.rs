@@ -9,7 +9,7 @@ use super::backoff_ms;
 use super::health::Comparison;
 use super::reader::Key;
 use headwater_metadata::config::BrokerConfig;
-use headwater_node::internal::TierLeadership;
+use headwater_node::TierLeadership;
 use headwater_tier::{Error, ErrorKind, Manifest, Uploader};
 use headwater_types::TopicPartition;
 use std::collections::BTreeMap;

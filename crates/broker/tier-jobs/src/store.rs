@@ -8,7 +8,7 @@ use crate::host::Shared;
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, Value};
 use headwater_metadata::decide::check_nodes_support;
 use headwater_metadata::version;
-use headwater_node::internal::Ownership;
+use headwater_node::Ownership;
 use headwater_tier::{
     Access, Error, ErrorKind, Guard, OpenStore, Store, StoreSettings, check_current, check_store,
     open_file_store, renew,

@@ -11,8 +11,9 @@ use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::decide::check_nodes_support;
 use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::{Image, Position};
-use headwater_node::internal::{Ownership, RemoteLookup, RemoteRead, RemoteTier, Throttle, Wake};
-use headwater_node::{Node, Outbox, Ticket};
+use headwater_node::{
+    Node, Outbox, Ownership, RemoteLookup, RemoteRead, RemoteTier, Throttle, Ticket, Wake,
+};
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::{TierRequest, TierResponse};
 use headwater_tier::{Error, ErrorKind, Manifest, RemoteLocation, Signs};

@@ -8,8 +8,7 @@ use super::{Tier, stopping};
 use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::Image;
 use headwater_metadata::limits::ITEMS_PER_COMMAND_MAX;
-use headwater_node::Outbox;
-use headwater_node::internal::{Throttle, TierLeadership};
+use headwater_node::{Outbox, Throttle, TierLeadership};
 use headwater_tier::{
     Access, Error, ErrorKind, LocalLog, LogMessage, Manifest, Metadata, RemoteLocation, Standing,
     Step, Uploader,

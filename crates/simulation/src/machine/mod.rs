@@ -30,7 +30,6 @@ pub(crate) use {
 };
 
 use crate::agenda::{MS, Micros, SECOND};
-use crate::compat::Lane;
 use crate::faults::Damage;
 use crate::network::{MachineId, PipeId, Port};
 use crate::random::Random;
@@ -41,7 +40,7 @@ use headwater_controller::storage::SnapshotJob;
 use headwater_log::{Completion, DiskTask, MemoryDisk};
 use headwater_metadata::command::CommandOutcome;
 use headwater_metadata::config::ServerConfig;
-use headwater_node::{ConnectionId, Node, NodeEvent, Outbox, Ticket, Wake};
+use headwater_node::{ConnectionId, ConnectionKey, Node, NodeEvent, Outbox, Ticket, Wake};
 use headwater_types::BrokerId;
 use metadata_dir::MetadataDamage;
 pub(crate) use process::Step;
@@ -75,7 +74,7 @@ pub struct MachineConfig {
 }
 
 /// A task for one of the broker's threads. It may wake a parked request with its outcome.
-pub type BackgroundTask = Box<dyn FnOnce(&mut Outbox) -> Option<(Ticket, Wake)>>;
+pub type BackgroundTask = Box<dyn FnOnce(&mut Outbox)>;
 
 /// Scheduled work of a broker.
 pub enum ScheduledTask {
@@ -110,7 +109,7 @@ pub enum ScheduledTask {
     /// The replica fetcher checks whether it has anything to fetch from this leader.
     Replicate(BrokerId),
     /// A timer fires for a connection to another broker.
-    Lane(Lane),
+    Peer(ConnectionKey),
 }
 
 impl ScheduledTask {
@@ -145,7 +144,7 @@ impl std::fmt::Debug for ScheduledTask {
             Self::ControllerJob(_) => "metadata write",
             Self::Snapshot(_) => "metadata snapshot",
             Self::Replicate(_) => "replicate",
-            Self::Lane(_) => "connection to a broker",
+            Self::Peer(_) => "connection to a broker",
         })
     }
 }

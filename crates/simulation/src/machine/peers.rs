@@ -2,10 +2,10 @@
 //! request at a time. A newer request replaces one that has no response yet.
 
 use super::process::{Line, Output, Step};
-use crate::compat::{Lane, lane_of};
 use crate::network::{MachineId, PipeId, Port};
-use headwater_client::core::{Connection, ConnectionConfig, Event, RawResponse, SendOptions};
-use headwater_node::internal::{ConnectionKey, OutboundRequest, PeerRequest, PeerResponse};
+use headwater_client::ConnectionConfig;
+use headwater_client::internal::core::{Connection, Event, RawResponse, SendOptions};
+use headwater_node::{ConnectionKey, OutboundRequest, PeerRequest, PeerResponse};
 use headwater_protocol::Request;
 use headwater_protocol::wire::Reader;
 use std::collections::BTreeMap;
@@ -96,21 +96,13 @@ impl Peers {
         }
     }
 
-    /// Records that the connection attempt requested for `lane` has started on the simulated connection `pipe`.
-    pub fn connecting(&mut self, lane: Lane, pipe: PipeId) {
-        for (key, slot) in &mut self.connections {
-            if lane_of(*key) == lane
-                && let State::Requested { until_ms } = slot.state
-            {
-                slot.state = State::Opening { pipe, until_ms };
-                return;
-            }
+    /// Records that a requested connection attempt has started on the simulated connection `pipe`.
+    pub fn connecting(&mut self, key: ConnectionKey, pipe: PipeId) {
+        if let Some(slot) = self.connections.get_mut(&key)
+            && let State::Requested { until_ms } = slot.state
+        {
+            slot.state = State::Opening { pipe, until_ms };
         }
-    }
-
-    /// The keys of all connections that `lane_of` maps to `lane`.
-    pub fn keys_in(&self, lane: Lane) -> Vec<ConnectionKey> {
-        self.connections.keys().copied().filter(|key| lane_of(*key) == lane).collect()
     }
 
     /// The connection that uses this pipe.
@@ -213,11 +205,7 @@ impl PeerSlot {
                 None => return Some(Err("the metadata names no address of it".to_owned())),
                 Some(to) => {
                     self.state = State::Requested { until_ms: now_ms + CONNECT_TIMEOUT_MS };
-                    step.outputs.push(Output::Connect(
-                        Line::Broker(lane_of(key)),
-                        to,
-                        Port::Broker,
-                    ));
+                    step.outputs.push(Output::Connect(Line::Broker(key), to, Port::Broker));
                 }
             },
             State::Opening { pipe, until_ms } if *until_ms <= now_ms => {

@@ -15,7 +15,6 @@ use super::observed::Observed;
 use super::peers::Peers;
 use super::{BackgroundTask, MachineConfig, ScheduledTask};
 use crate::agenda::{MS, Micros, SECOND};
-use crate::compat::Lane;
 use crate::network::{MachineId, PipeId, Port};
 use crate::random::Random;
 use crate::simulation::PEER_OF_MACHINES;
@@ -23,14 +22,12 @@ use bytes::Bytes;
 use headwater_controller::messages::RaftMessage;
 use headwater_controller::{ControllerOptions, Driver, SnapshotEvery};
 use headwater_log::{Completion, Disk, LogDirOptions, MemoryDisk, NO_TOKEN};
-use headwater_metadata::command::Command;
+use headwater_metadata::command::{Command, CommandOutcome};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_node::authorizer::AllowAll;
-use headwater_node::internal::{ConnectionKey, Wake};
 use headwater_node::{
-    BrokerLogDir, ConnectionId, Node, NodeEvent, NodeStart, Outbox, RequestContext, Ticket, Worker,
-    WorkerId, start,
+    BrokerLogDir, ConnectionId, ConnectionKey, Node, NodeEvent, NodeStart, Outbox, RequestContext,
+    Ticket, Wake, Worker, WorkerId, start,
 };
 use headwater_types::Uuid;
 use parking_lot::Mutex;
@@ -70,7 +67,7 @@ pub struct Process {
     requested_at: BTreeMap<ConnectionKey, Micros>,
     /// The workers are stalled until this time.
     stalled_until: Micros,
-    commands: VecDeque<(Waiter, OpenCommand)>,
+    commands: VecDeque<(Waiter, Command)>,
     commands_due: bool,
     /// The flag that shows the node whether it has fallen behind the metadata log.
     metadata_lag: Arc<MetadataLag>,
@@ -98,7 +95,7 @@ pub enum Line {
     /// The connection to the controller with this Raft id.
     Controller(u64),
     /// A connection to another broker.
-    Broker(Lane),
+    Broker(ConnectionKey),
 }
 
 struct WorkerState {
@@ -145,7 +142,7 @@ pub struct Step {
     /// ISR change requests and successful follower fetches, for the invariants.
     pub observed: Vec<Observed>,
     /// The outcomes of the commands of tasks outside the machine.
-    pub replies: Vec<(u64, OpenOutcome)>,
+    pub replies: Vec<(u64, CommandOutcome)>,
 }
 
 impl Process {
@@ -223,11 +220,7 @@ impl Process {
             Driver::open(options, seed, &mut environment).map_err(|error| error.to_string())?;
         let incarnation = Uuid::from_random(environment.random().bytes());
         let registration = start::registration(&node, endpoints, incarnation);
-        controller.submit_open(
-            Waiter::Start,
-            Command::RegisterBroker(registration).into(),
-            &mut environment,
-        );
+        controller.submit(Waiter::Start, Command::RegisterBroker(registration), &mut environment);
         controller.work(&mut environment).map_err(|error| error.to_string())?;
         let answers = std::mem::take(&mut environment.effects.results);
         match answers.into_iter().find(|(waiter, _)| *waiter == Waiter::Start) {
@@ -383,7 +376,7 @@ impl Process {
         let Some((index, id)) = self.accepted.remove(&pipe) else { return };
         if let Some(side) = self.workers.get_mut(index) {
             side.connections.remove(&id);
-            side.worker.disconnect_into(&self.node, id, &mut self.out);
+            side.worker.disconnect(&self.node, id, &mut self.out);
         }
     }
 
@@ -482,7 +475,6 @@ impl Process {
                     let mut failures = failures.lock();
                     failures.extend(failed.retention.iter().map(ToString::to_string));
                     failures.extend(failed.folders.iter().map(ToString::to_string));
-                    None
                 });
                 let delay = self.jobs_delay(now);
                 step.tasks.push((delay, ScheduledTask::Errand(errand)));
@@ -527,18 +519,12 @@ impl Process {
             ScheduledTask::Replicate(leader) => {
                 self.node.replicate(leader, clock.now(now), &mut self.out);
             }
-            ScheduledTask::Lane(lane) => {
+            ScheduledTask::Peer(key) => {
                 self.peer_timers.retain(|_, at| *at > now);
-                for key in self.peers.keys_in(lane) {
-                    self.poll_peer(key, clock, now, step);
-                }
+                self.poll_peer(key, clock, now, step);
             }
             ScheduledTask::DiskDone(completion) => self.node.complete(completion, &mut self.out),
-            ScheduledTask::Errand(errand) => {
-                if let Some((ticket, wake)) = errand(&mut self.out) {
-                    self.post_wake(ticket, wake.into_internal(), step);
-                }
-            }
+            ScheduledTask::Errand(errand) => errand(&mut self.out),
         }
         self.end_step(clock, now, step);
     }
@@ -603,7 +589,7 @@ impl Process {
             Some(_) => controller.retry(&mut environment),
             None => {
                 for (waiter, command) in commands.drain(..commands.len().min(COMMANDS_AT_ONCE)) {
-                    controller.submit_open(waiter, command, &mut environment);
+                    controller.submit(waiter, command, &mut environment);
                 }
                 controller.work(&mut environment)
             }
@@ -663,7 +649,7 @@ impl Process {
 
     fn deliver(&mut self, clock: &Clock, now: Micros, step: &mut Step) {
         let mut out = std::mem::take(&mut self.out);
-        out.deliver_to(&mut shell::Delivery { process: self, clock, now, step });
+        out.deliver(&mut shell::Delivery { process: self, clock, now, step });
         self.out = out;
     }
 
@@ -698,7 +684,7 @@ impl Process {
         for (pipe, (index, id)) in std::mem::take(&mut self.accepted) {
             step.outputs.push(Output::Close(pipe));
             if let Some(side) = self.workers.get_mut(index) {
-                side.worker.disconnect_into(&self.node, id, &mut self.out);
+                side.worker.disconnect(&self.node, id, &mut self.out);
             }
         }
         let has_joined = self.serves();

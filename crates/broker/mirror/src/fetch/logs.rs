@@ -1,13 +1,11 @@
 //! Gives the mirror fetcher access to the node's partitions, and publishes their progress in the node's mirror state.
 
 use super::fetcher::{AssignedTopic, Logs};
-use crate::shared::Shared;
-use crate::shared::lag;
+use crate::shared::{Shared, lag};
 use bytes::Bytes;
-use headwater_node::internal::{
-    LastBatch, MirrorError, MirrorFetchData, MirrorPosition, MirrorProgress,
+use headwater_node::{
+    LastBatch, MirrorError, MirrorFetchData, MirrorPosition, MirrorProgress, Outbox, View,
 };
-use headwater_node::{Outbox, View};
 use headwater_types::{EndOffset, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;

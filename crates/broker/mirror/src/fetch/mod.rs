@@ -16,7 +16,7 @@ use headwater_client::internal::ExponentialBackoff;
 use headwater_client::{CallError, Client, Connection, MetadataRequestFor};
 use headwater_metadata::command::CommandError;
 use headwater_metadata::extension::{Mirror, MirrorChange};
-use headwater_node::internal::Throttle;
+use headwater_node::Throttle;
 use headwater_protocol::Request;
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_types::{BrokerId, TopicId, TopicPartition};

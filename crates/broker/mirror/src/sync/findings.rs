@@ -3,7 +3,7 @@
 use headwater_client::AdminError;
 use headwater_metadata::extension::Mirror;
 use headwater_metadata::image::Image;
-use headwater_node::internal::MirrorDiagnostic;
+use headwater_node::MirrorDiagnostic;
 use headwater_protocol::ApiKey;
 use headwater_protocol::extension::mirror::{difference_id, finding};
 use headwater_protocol::records::crc32c;

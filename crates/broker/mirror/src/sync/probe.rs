@@ -1,20 +1,21 @@
 //! Runs read-only checks of the source cluster before a mirror is created or altered.
 
 use super::findings::{Findings, Side};
-use super::recovery;
 use super::takeover::{self, Verdict};
 use super::topics::{self, TopicAction};
-use super::{Pass, cluster_id, configs, fence, offsets, security, split_outcomes, unused};
+use super::{
+    Pass, cluster_id, configs, fence, offsets, recovery, security, split_outcomes, unused,
+};
 use crate::addresses::KnownBrokers;
 use crate::config::{Config, connect, connect_locally};
 use crate::shared::Shared;
 use headwater_client::admin::{DescribeCluster, DescribeLogDirs, PartitionKey, TopicListing};
-use headwater_client::core::metadata_request;
+use headwater_client::internal::core::metadata_request;
 use headwater_client::{Destination, MetadataRequestFor};
 use headwater_metadata::command::CommandError;
 use headwater_metadata::config::SecurityProtocol;
 use headwater_metadata::extension::{Mirror, MirrorState};
-use headwater_node::internal::{MirrorProbe, MirrorProbeResult};
+use headwater_node::{MirrorProbe, MirrorProbeResult};
 use headwater_protocol::extension::mirror::finding;
 use headwater_security::acl::Operation;
 use headwater_types::{BrokerId, ErrorCode};

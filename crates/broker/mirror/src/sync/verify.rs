@@ -5,7 +5,7 @@ use super::findings::Findings;
 use super::{Pass, cluster_id};
 use crate::config::{Config, connect, connect_locally};
 use crate::shared::Shared;
-use headwater_node::internal::{MirrorVerification, VerificationProgress};
+use headwater_node::{MirrorVerification, VerificationProgress};
 use headwater_protocol::extension::mirror::finding;
 use std::rc::Rc;
 use std::sync::Arc;

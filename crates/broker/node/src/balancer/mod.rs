@@ -10,6 +10,7 @@ mod rates;
 mod schedule;
 
 use crate::api::describe_log_dirs::measure_log_dirs;
+use crate::events::NodeEvent;
 use crate::node::{Node, View};
 use crate::outbox::{Outbox, Pool};
 use crate::peers::{OutboundRequest, PeerConnection, PeerRequest, RequestId};
@@ -38,11 +39,8 @@ const LOADS_BYTES_MAX: usize = 300 << 20;
 /// Older counts of downtime are not continued, because the balancer was off meanwhile. In ms.
 const DOWNTIMES_AGE_MAX_MS: u64 = 600_000;
 
-/// The most events that wait for the shell.
-const EVENTS_MAX: usize = 10_000;
-
 /// Something that the balancer has done or found, for the broker's log.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BalancerEvent {
     /// It has sent a move to the controller.
     Move(Move),
@@ -66,7 +64,6 @@ struct State {
     runner: Option<Runner>,
     /// Numbers the requests for loads. It outlives the runner, because the numbers of a connection must rise.
     round: u64,
-    events: Vec<BalancerEvent>,
     /// The last counts of the broker that runs the balancer, and when they came.
     downtimes: Option<(Vec<Downtime>, u64)>,
 }
@@ -92,7 +89,7 @@ struct Collection {
 impl BalancerSubsystem {
     /// Publishes the outcome of the last round, and starts the next one if it is due.
     pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
-        let State { runner, round, events, downtimes } = &mut *self.0.lock();
+        let State { runner, round, downtimes } = &mut *self.0.lock();
         if !runs_here(node, view) {
             *runner = None;
             return;
@@ -101,13 +98,13 @@ impl BalancerSubsystem {
         if Arc::strong_count(&runner.planner) > 1 {
             return;
         }
-        if let Some(Outcome { status, events: new, activity, downtimes: counted }) =
+        if let Some(Outcome { status, events, activity, downtimes: counted }) =
             runner.planner.lock().outcome.take()
         {
             runner.schedule.activity = activity;
             runner.status = Some(Arc::new(status));
             *downtimes = Some((counted, now.monotonic_ms));
-            events.extend(new.into_iter().take(EVENTS_MAX.saturating_sub(events.len())));
+            events.into_iter().for_each(|event| node.events().record(NodeEvent::Balancer(event)));
         }
         if runner.collection.is_none() && runner.schedule.is_due(view, now.monotonic_ms) {
             *round += 1;
@@ -245,7 +242,6 @@ fn runs_here(node: &Node, view: &View) -> bool {
         && node.is_registered(&view.image)
 }
 
-#[doc(hidden)]
 impl Node {
     /// The status after the balancer's last round, if this broker runs it.
     pub fn balancer_status(&self) -> Option<Arc<Status>> {
@@ -255,11 +251,6 @@ impl Node {
     /// The bytes that this broker has sent for the balancer's moves since it started.
     pub fn balancer_copied_bytes(&self) -> u64 {
         self.replication.move_throttle.copied_bytes()
-    }
-
-    /// The balancer's events since the last call.
-    pub fn take_balancer_events(&self) -> Vec<BalancerEvent> {
-        std::mem::take(&mut self.balancer.0.lock().events)
     }
 
     /// The balancer's state, for a client.

@@ -24,13 +24,11 @@ impl OmittedProducers {
 
 impl Node {
     /// The number of producers that DescribeProducers has left out since the broker started.
-    #[doc(hidden)]
     pub fn omitted_producers(&self) -> u64 {
         self.clients.omitted_producers.total.load(Relaxed)
     }
 
     /// Takes the number of producers that were left out since the last call, for the broker's log.
-    #[doc(hidden)]
     pub fn take_omitted_producers(&self) -> u64 {
         self.clients.omitted_producers.unlogged.swap(0, Relaxed)
     }

@@ -10,6 +10,7 @@
 //! get a larger part of the reserve, and an overdraft beyond the budget.
 
 use super::{Coordinator, CoordinatorKind, HostedMachine};
+use crate::events::NodeEvent;
 use crate::node::Node;
 use headwater_coordinator::Shard;
 use headwater_group::{Api, Groups, Response};
@@ -21,7 +22,7 @@ use headwater_types::Now;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 const RESERVE_DIVISOR: usize = 4;
 /// One principal may take this fraction of the budget from the reserve.
@@ -48,6 +49,9 @@ type Growth<'r> = Option<(&'r str, usize)>;
 
 /// A state machine that can estimate its memory.
 pub(crate) trait Measured: headwater_coordinator::Machine {
+    /// The event for the budget's first rejection, if the response has no field for a message.
+    const FIRST_REJECTION: Option<NodeEvent> = None;
+
     fn coordinator(node: &Node) -> &Coordinator<Self>
     where
         Self: CoordinatorKind;
@@ -88,7 +92,6 @@ pub(super) struct MemoryBudget {
     /// The lowest measurement since the last loading. If it exceeds the budget, the overdraft begins there.
     loaded: AtomicUsize,
     rejections: AtomicU64,
-    is_logged: AtomicBool,
     /// This lock is taken before those of the state machines.
     reserve: Mutex<Reserve>,
 }
@@ -136,13 +139,6 @@ pub struct BudgetUsage {
 }
 
 impl Node {
-    /// Returns true once, after the budget for transactional ids has rejected its first request.
-    #[doc(hidden)]
-    pub fn take_first_transaction_rejection(&self) -> bool {
-        let budget = &self.transactions.coordinator.budget;
-        budget.rejections.load(Relaxed) > 0 && !budget.is_logged.swap(true, Relaxed)
-    }
-
     /// Measures the coordinators that have a memory budget.
     #[doc(hidden)]
     pub fn coordinator_memory(&self, now: Now) -> Vec<BudgetUsage> {
@@ -210,7 +206,11 @@ impl<K: CoordinatorKind> Coordinator<K> {
                             .retain(|_, at_ms| age_ms(*at_ms) < MEASUREMENT_PAUSE_MS);
                         reserve.rejected_ms.insert(sender, now.monotonic_ms);
                     }
-                    budget.rejections.fetch_add(1, Relaxed);
+                    if budget.rejections.fetch_add(1, Relaxed) == 0
+                        && let Some(event) = K::FIRST_REJECTION
+                    {
+                        hosted.events.record(event);
+                    }
                     return false;
                 }
                 let taken = reserve.by_principal.entry(principal.into()).or_default();
@@ -337,6 +337,8 @@ impl Measured for Groups {
 }
 
 impl Measured for Transactions {
+    const FIRST_REJECTION: Option<NodeEvent> = Some(NodeEvent::TransactionBudgetFull);
+
     fn coordinator(node: &Node) -> &Coordinator<Self> {
         &node.transactions.coordinator
     }

@@ -38,7 +38,7 @@ pub(crate) struct HostedMachine<K: CoordinatorKind> {
     partition: Arc<Partition>,
     /// The leader epoch in which this broker leads the partition.
     epoch: LeaderEpoch,
-    events: Arc<NodeEvents>,
+    pub(super) events: Arc<NodeEvents>,
     mailbox: Mailbox<K>,
     inner: Mutex<Inner<K>>,
 }
@@ -426,7 +426,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
                     let code = error.code();
                     if matches!(code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) {
                         let write = OversizedWrite::new(self.partition.replica(), &records);
-                        *self.events.oversized_write.lock() = Some(write);
+                        self.events.record(NodeEvent::OversizedWrite(write));
                     }
                     shard.append_failed(step.now, &step.cluster, code)
                 }
@@ -493,7 +493,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
                 partition.append_in_epoch(self.epoch, vec![batch], min_in_sync, step.now, step.out)
             }
         };
-        appended.map(|(appended, _)| EndOffset::after(appended.last)).map_err(WriteError::Partition)
+        appended.map(|done| EndOffset::after(done.appended.last)).map_err(WriteError::Partition)
     }
 
     fn send(&self, replies: Replies<K::Response>, out: &mut Outbox) {

@@ -3,11 +3,10 @@
 //! As in Kafka, the client only gets `UNKNOWN_SERVER_ERROR`, so the broker's log must name the cause.
 
 use crate::events::Replica;
-use crate::node::Node;
 use headwater_coordinator::LogRecord;
 
 /// A batch that was too large for an internal topic.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OversizedWrite {
     /// The partition of the internal topic.
     pub replica: Replica,
@@ -29,12 +28,4 @@ impl OversizedWrite {
 fn id_of(key: &[u8]) -> Option<&str> {
     let (length, rest) = key.get(2..)?.split_first_chunk()?;
     std::str::from_utf8(rest.get(..usize::from(u16::from_be_bytes(*length)))?).ok()
-}
-
-impl Node {
-    /// Takes the latest oversized write. The caller should warn the operator.
-    #[doc(hidden)]
-    pub fn take_oversized_write(&self) -> Option<OversizedWrite> {
-        self.events().oversized_write.lock().take()
-    }
 }

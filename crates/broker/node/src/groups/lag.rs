@@ -57,7 +57,6 @@ enum Response {
 
 /// One group's sums over all its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GroupTotals {
     /// The lag. `None` if it is unknown in any partition.
     pub lag: Option<i64>,
@@ -82,7 +81,6 @@ impl GroupTotals {
 impl Node {
     /// Begins to measure the lag of this broker's groups. `take` gets each response, and its last clone is dropped when
     /// no more will come. May read from disk.
-    #[doc(hidden)]
     pub fn measure_lag(
         &self,
         now: Now,

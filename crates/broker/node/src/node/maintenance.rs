@@ -24,7 +24,7 @@ impl Node {
         self.transactions.tick(self, &view, now, out);
         self.shares.tick(self, &view, now, out);
         self.security.tick(self, &view, now, out);
-        self.storage.start_background_tasks(&view, now, out);
+        self.storage.start_background_tasks(self.events(), &view, now, out);
         self.replication.tick(self, &view, now, out);
         self.balancer.tick(self, &view, now, out);
         self.end_round(out);

@@ -31,6 +31,14 @@ pub(super) enum Source {
     Mirror,
 }
 
+/// The outcome of an append for a client or a coordinator.
+#[derive(Debug)]
+pub(crate) struct LeaderAppended {
+    pub appended: Appended,
+    /// Whether the records may be acknowledged before their commit.
+    pub acknowledges_early: bool,
+}
+
 impl Append {
     pub fn of_mirror(epoch: LeaderEpoch, bytes: Option<usize>) -> Self {
         Self { epoch, min_in_sync: None, bytes, source: Source::Mirror }
@@ -50,11 +58,10 @@ impl Partition {
         out: &mut Outbox,
     ) -> Result<Appended, PartitionError> {
         let appended = self.append_in_epoch(LeaderEpoch::NONE, batches, min_in_sync, now, out);
-        appended.map(|(appended, _)| appended)
+        appended.map(|done| done.appended)
     }
 
-    /// Appends batches if this broker leads the partition in `epoch`. [`LeaderEpoch::NONE`] matches any epoch. Also
-    /// returns whether they may be acknowledged before their commit.
+    /// Appends batches if this broker leads the partition in `epoch`. [`LeaderEpoch::NONE`] matches any epoch.
     ///
     /// # Errors
     /// Nothing was appended.
@@ -65,7 +72,7 @@ impl Partition {
         min_in_sync: Option<usize>,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<(Appended, bool), PartitionError> {
+    ) -> Result<LeaderAppended, PartitionError> {
         let state = &mut *self.state.lock();
         let bytes = batches.iter().map(ValidBatch::size_bytes).sum();
         let has_sequences = batches.iter().any(|batch| batch.header().producer_id.0 >= 0);
@@ -76,7 +83,12 @@ impl Partition {
         let append = Append { epoch, min_in_sync, bytes: Some(bytes), source };
         let appended = self.append_locked(state, append, write, now, out);
         state.counters.count_produce(bytes, &appended);
-        Ok((appended?, state.leader().is_some_and(|leader| self.acknowledges_early(leader))))
+        Ok(LeaderAppended {
+            appended: appended?,
+            acknowledges_early: state
+                .leader()
+                .is_some_and(|leader| self.acknowledges_early(leader)),
+        })
     }
 
     /// Runs `write` on the log, if this broker may append to it.

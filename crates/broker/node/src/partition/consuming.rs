@@ -109,7 +109,6 @@ impl Partition {
     }
 
     /// The number of consumers' fetches and fetch sessions that are registered with this partition.
-    #[doc(hidden)]
     pub fn consumer_registrations(&self) -> usize {
         self.state.lock().waiters.readers_count()
     }

@@ -72,7 +72,6 @@ pub struct PartitionStatus {
 
 /// This replica's replication traffic since the broker started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReplicationCounters {
     /// The bytes that were replicated from leaders.
     pub bytes_in: u64,

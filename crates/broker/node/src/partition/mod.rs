@@ -38,6 +38,7 @@ use crate::replication::transfers::Transfers;
 use crate::shell::Timer;
 use crate::storage::log_dir::BrokerLogDir;
 use crate::storage::remote_tier::TierSlot;
+pub(crate) use appending::LeaderAppended;
 use arc_swap::ArcSwap;
 pub(crate) use cache::page_cache::UnreadCache;
 use cache::warming::CacheState;

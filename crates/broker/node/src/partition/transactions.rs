@@ -1,6 +1,6 @@
 //! A partition leader's transaction logic: appends verified batches and transaction markers.
 
-use super::appending::{Append, Source};
+use super::appending::{Append, LeaderAppended, Source};
 use super::{Partition, PartitionError, PendingAppend, Phase, check_epoch};
 use crate::outbox::Outbox;
 use headwater_log::{
@@ -90,7 +90,7 @@ impl Partition {
         })
     }
 
-    /// Appends a transactional batch. `epoch` and the result are as in [`Partition::append_in_epoch`].
+    /// Appends a transactional batch. `epoch` is as in [`Partition::append_in_epoch`].
     ///
     /// # Errors
     /// On any error, the batch was not appended.
@@ -101,7 +101,7 @@ impl Partition {
         min_in_sync: Option<usize>,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<(Appended, bool), PartitionError> {
+    ) -> Result<LeaderAppended, PartitionError> {
         let state = &mut *self.state.lock();
         let leader = state.phase.serving().ok().and_then(|serving| serving.role.leader());
         if leader.zip(batch.guard).is_some_and(|(leader, guard)| leader.epoch() != guard.epoch) {
@@ -109,12 +109,16 @@ impl Partition {
         }
         let bytes = batch.batch.size_bytes();
         let source = Source::Client { has_sequences: batch.origin == Origin::Client };
-        let write =
-            |log: &mut Log, epoch| batch.append_to(log, epoch, now);
+        let write = |log: &mut Log, epoch| batch.append_to(log, epoch, now);
         let append = Append { epoch, min_in_sync, bytes: Some(bytes), source };
         let appended = self.append_locked(state, append, write, now, out);
         state.counters.count_produce(bytes, &appended);
-        Ok((appended?, state.leader().is_some_and(|leader| self.acknowledges_early(leader))))
+        Ok(LeaderAppended {
+            appended: appended?,
+            acknowledges_early: state
+                .leader()
+                .is_some_and(|leader| self.acknowledges_early(leader)),
+        })
     }
 
     /// Appends a commit or abort marker with `acks=all` semantics. `epoch` is the expected leader epoch, as in

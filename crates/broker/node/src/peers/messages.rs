@@ -7,14 +7,12 @@ macro_rules! peer_apis {
     ($($api:ident: $module:ident::{$request:ident, $response:ident},)*) => {
         /// A request of one broker to another.
         #[derive(Debug)]
-        #[allow(missing_docs, reason = "each variant is the API of its name")]
         pub enum PeerRequest {
             $($api(messages::$module::$request),)*
         }
 
         /// The response to the [`PeerRequest`] of the same name.
         #[derive(Debug)]
-        #[allow(missing_docs, reason = "each variant is the API of its name")]
         pub enum PeerResponse {
             $($api(messages::$module::$response),)*
         }
@@ -35,8 +33,7 @@ macro_rules! peer_apis {
             }
         }
 
-        $(#[doc(hidden)]
-        impl TryFrom<PeerResponse> for messages::$module::$response {
+        $(impl TryFrom<PeerResponse> for messages::$module::$response {
             type Error = ();
 
             fn try_from(response: PeerResponse) -> Result<Self, ()> {

@@ -90,7 +90,6 @@ pub struct OutboundRequest {
 
 impl Node {
     /// Handles another broker's response, or the reason why there is none. May write to disk, and so block for a while.
-    #[doc(hidden)]
     pub fn handle_peer_response(
         &self,
         id: RequestId,
@@ -106,7 +105,6 @@ impl Node {
 
     /// Like `handle_peer_response`. If the next fetch waits for a commit that has not begun, this returns the token of
     /// its log directory. The caller must then run [`Node::next_commit`], which saves waking a disk thread.
-    #[doc(hidden)]
     #[must_use]
     pub fn handle_response_and_claim_commit(
         &self,
@@ -116,17 +114,6 @@ impl Node {
         out: &mut Outbox,
     ) -> Option<u64> {
         self.replication.reachability.record(id, response.is_ok(), now);
-        self.route_peer_response(id, response, now, out)
-    }
-
-    /// Returns the token of a claimed commit. A failed request claims none.
-    pub(crate) fn route_peer_response(
-        &self,
-        id: RequestId,
-        response: Result<PeerResponse, String>,
-        now: Now,
-        out: &mut Outbox,
-    ) -> Option<u64> {
         match id.connection {
             PeerConnection::Probes => {}
             PeerConnection::Comparisons => {

@@ -4,6 +4,7 @@
 //! are batched, with one command in flight to the controller at a time. A lost response is safe: the leader retries,
 //! and its high watermark waits for both the old and the new ISR until the outcome is known.
 
+use crate::events::NodeEvent;
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use crate::partition::Partition;
@@ -42,8 +43,6 @@ struct Times {
     sent_ms: Option<u64>,
     /// When this broker last handed a partition over, because its followers did not reach it.
     cut_off_ms: Option<u64>,
-    /// The number of such hand-overs that the shell has not logged yet.
-    cut_off_count: usize,
     /// The partitions with such a hand-over in the in-flight command.
     cut_off_in_flight: BTreeSet<TopicPartition>,
 }
@@ -71,8 +70,9 @@ impl IsrCheckSchedule {
         self.0.lock().sent_ms = None;
     }
 
-    /// Records the controller's response. `results` is empty if it was lost.
-    fn end(&self, results: &[(TopicPartition, ItemResult<AlteredPartition>)]) {
+    /// Records the controller's response. `results` is empty if it was lost. Returns the number of partitions that this
+    /// broker has handed over, because their followers did not reach it.
+    fn end(&self, results: &[(TopicPartition, ItemResult<AlteredPartition>)]) -> usize {
         let times = &mut *self.0.lock();
         times.sent_ms = None;
         let cut_off = std::mem::take(&mut times.cut_off_in_flight);
@@ -81,10 +81,10 @@ impl IsrCheckSchedule {
                 && result.as_ref().is_err_and(|error| error.code == ErrorCode::NewLeaderElected)
         });
         let count = moved.count();
-        times.cut_off_count += count;
         if count > 0 || (results.is_empty() && !cut_off.is_empty()) {
             times.cut_off_ms = times.checked_ms;
         }
+        count
     }
 }
 
@@ -143,12 +143,6 @@ impl Node {
         cut_off_ms.is_some_and(|at_ms| now.monotonic_ms.saturating_sub(at_ms) < CUT_OFF_BACKOFF_MS)
     }
 
-    /// Takes the number of partitions that it has handed over so, for the broker's log.
-    #[doc(hidden)]
-    pub fn take_cut_off_count(&self) -> usize {
-        std::mem::take(&mut self.replication.isr_checks.0.lock().cut_off_count)
-    }
-
     /// Handles the outcome of an AlterPartition request, including a lost response. This broker's metadata normally
     /// includes the controller's decision by now, but may lag.
     pub(crate) fn handle_alter_partition_reply(
@@ -161,7 +155,10 @@ impl Node {
             Ok(CommandReply::PartitionsAltered(results)) => results,
             Ok(_) | Err(_) => Vec::new(),
         };
-        self.replication.isr_checks.end(&results);
+        let partitions = self.replication.isr_checks.end(&results);
+        if partitions > 0 {
+            self.events().record(NodeEvent::CutOff { partitions });
+        }
         self.replication.transfers.poll_soon(out);
         let view = self.view();
         let mut results = results.into_iter().map(|(_, result)| result);

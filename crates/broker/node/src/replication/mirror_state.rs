@@ -4,7 +4,7 @@
 //! The node reads no other cluster itself. Nothing here is stored, because the tasks report it again after a restart.
 
 use super::mirror_verifications::MirrorVerifications;
-use crate::internal::MirrorPosition;
+use crate::MirrorPosition;
 use crate::outbox::{Outbox, Wake};
 use headwater_metadata::command::CommandError;
 use headwater_metadata::extension::MirrorSettings;

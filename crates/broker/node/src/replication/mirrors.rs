@@ -1,7 +1,6 @@
 //! The node's support for mirroring topics from other clusters. The shell fetches from the source clusters, and
 //! `partition/mirror/mirroring.rs` appends the fetched batches.
 
-use crate::events::MirrorAbort;
 use crate::node::Node;
 use crate::replication::mirror_state::SharedMirrorState;
 use headwater_metadata::config::Mirroring;
@@ -10,16 +9,8 @@ use headwater_metadata::image::Image;
 
 impl Node {
     /// The state that the shell's mirror tasks share with requests.
-    #[doc(hidden)]
     pub fn mirror_state(&self) -> &SharedMirrorState {
         &self.replication.mirrors
-    }
-
-    /// Takes the source cluster's transactions that this broker aborted because they were still open when mirroring
-    /// stopped. The caller should warn the operator about them.
-    #[doc(hidden)]
-    pub fn take_mirror_aborts(&self) -> Vec<MirrorAbort> {
-        self.events().take_aborts()
     }
 
     /// Applies a new metadata image.

@@ -89,18 +89,15 @@ impl Node {
     }
 
     /// The longest that a stopping broker waits for its followers, in ms.
-    #[doc(hidden)]
     pub const DRAIN_MAX_MS: u64 = 5_000;
 
     /// Stops acknowledging records before their commit, because the broker is about to stop.
-    #[doc(hidden)]
     pub fn begin_drain(&self, now: Now, out: &mut Outbox) {
         self.replication.transfers.is_stopping.store(true, Ordering::Relaxed);
         self.view().partitions.values().for_each(|one| one.pause_for_shutdown(now, out));
     }
 
     /// Whether a change of leader could still lose an acknowledged record.
-    #[doc(hidden)]
     pub fn has_unreplicated_records(&self) -> bool {
         let view = self.view();
         view.partitions.values().any(|one| one.has_unreplicated_records(&view.image))

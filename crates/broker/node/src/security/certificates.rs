@@ -5,7 +5,6 @@ use headwater_protocol::extension::monitoring::{ListenerCertificate, NodeHealth}
 
 impl Node {
     /// Replaces the state of the listeners' certificates.
-    #[doc(hidden)]
     pub fn set_certificates(&self, certificates: Vec<ListenerCertificate>) {
         *self.security.certificates.lock() = certificates;
     }

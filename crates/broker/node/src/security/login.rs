@@ -16,9 +16,7 @@ const VERSION_REQUESTS_MAX: u8 = 4;
 const REAUTHENTICATION_GAP_MIN_MS: u64 = 1_000;
 
 /// The SASL state that all connections of a listener share.
-#[doc(hidden)]
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct SaslListener {
     pub server: Arc<Server>,
     pub logins: AtomicU64,

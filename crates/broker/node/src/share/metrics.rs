@@ -14,7 +14,6 @@ const LIMIT_NOTICE_EVERY_MS: u64 = 60_000;
 
 /// A warning about a share partition, which the broker logs for operators.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ShareNotice {
     /// The group.
     pub group: Arc<str>,
@@ -42,7 +41,6 @@ impl ShareNotice {
 
 /// The metrics of share groups on the partitions that this broker leads.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct ShareMetrics {
     /// The open sessions.
     pub sessions: usize,
@@ -118,7 +116,6 @@ pub(super) fn add(sum: &mut Counts, more: &Counts) {
     }
 }
 
-#[doc(hidden)]
 impl Node {
     /// Queues a log line about a share partition's problem, unless its topic is gone.
     pub(crate) fn record_share_problem(

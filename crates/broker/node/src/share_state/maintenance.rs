@@ -18,7 +18,6 @@ const MEASURED_MAX: usize = 20_000;
 
 /// One broker's metrics for the state of share groups.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ShareStateMetrics {
     /// The last measured lag of each share partition whose state this broker coordinates.
     pub lags: Vec<ShareLag>,
@@ -30,7 +29,6 @@ pub struct ShareStateMetrics {
 
 /// The progress of a share group in one partition.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ShareLag {
     /// The group's id.
     pub group: Arc<str>,
@@ -129,7 +127,6 @@ impl StateMaintenance {
 
 impl Node {
     /// This broker's metrics for the state of share groups.
-    #[doc(hidden)]
     pub fn share_state_metrics(&self) -> ShareStateMetrics {
         let (writes, failed_writes) = self.shares.persister.writes();
         let view = self.view();

@@ -14,9 +14,9 @@ use crate::partition::Partition;
 use crate::shell::Timer;
 use crate::storage::commit_delay::CommitDelay;
 use crate::storage::sync_timers::{Added, SyncTimers};
-use headwater_log::SpaceUse;
 use headwater_log::{
-    Completion, Disk, DiskError, DiskTask, LogDir, LogDirError, LogIdentity, QueueFull, SyncPlan,
+    Completion, Disk, DiskError, DiskTask, LogDir, LogDirError, LogIdentity, QueueFull, SpaceUse,
+    SyncPlan,
 };
 use headwater_types::{DirectoryId, Uuid, buggify};
 use parking_lot::Mutex;
@@ -100,13 +100,11 @@ impl BrokerLogDir {
     }
 
     /// The free space that producers cannot use (`log.dir.reserved.bytes`).
-    #[doc(hidden)]
     pub fn reserved_bytes(&self) -> u64 {
         self.storage.reserve().bytes()
     }
 
     /// Whether producers are rejected, because only the reserve is left.
-    #[doc(hidden)]
     pub fn is_full(&self) -> bool {
         !self.storage.reserve().has_room(SpaceUse::Records)
     }
@@ -297,7 +295,6 @@ impl BrokerLogDir {
 impl Node {
     /// Handles a completed group commit. `took` is its duration, if the caller measured it. The caller must call
     /// [`Node::next_commit`] after the returned delay, or when `waker` is woken.
-    #[doc(hidden)]
     pub fn end_commit(
         &self,
         completion: Completion,
@@ -312,7 +309,6 @@ impl Node {
     }
 
     /// Whether the log directory has work for another group commit.
-    #[doc(hidden)]
     pub fn is_commit_due(&self, token: u64) -> bool {
         self.log_dir_with_token(token).is_some_and(|log_dir| {
             let state = log_dir.sync.lock();
@@ -322,7 +318,6 @@ impl Node {
 
     /// Returns the disk task for the log directory's next group commit, if one is needed. Pass the task's result to
     /// [`Node::end_commit`], or to [`Node::complete`] to leave further commits to the disk's threads.
-    #[doc(hidden)]
     pub fn next_commit(&self, token: u64, out: &mut Outbox) -> Option<(Arc<dyn Disk>, DiskTask)> {
         let log_dir = self.log_dir_with_token(token)?;
         let task = log_dir.next_task(out);

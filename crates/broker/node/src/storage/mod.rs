@@ -91,9 +91,15 @@ impl StorageSubsystem {
     }
 
     /// Starts the scrubbing, the compaction and the eviction of producer ids that are due.
-    pub fn start_background_tasks(&self, view: &Arc<View>, now: Now, out: &mut Outbox) {
+    pub fn start_background_tasks(
+        &self,
+        events: &Arc<NodeEvents>,
+        view: &Arc<View>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         self.scrubber.tick(view, now, out);
         self.cleaners.tick(view, now, out);
-        producer_limit::tick(&self.producer_limit, &self.producer_ceiling, view, now, out);
+        producer_limit::tick(&self.producer_limit, &self.producer_ceiling, events, view, now, out);
     }
 }

@@ -6,6 +6,7 @@
 //! A producer that may still retry is never evicted. So under a memory limit there is also a ceiling, above which the
 //! replicas with many ids reject new producers.
 
+use crate::events::{NodeEvent, NodeEvents};
 use crate::node::{Node, View};
 use crate::outbox::{Outbox, Pool};
 use crate::partition::Partition;
@@ -40,8 +41,6 @@ pub struct ProducerIdExcess {
 pub(crate) struct ProducerLimit {
     checked_ms: u64,
     evicted_total: u64,
-    /// The last excess, until the shell has logged it.
-    excess: Option<ProducerIdExcess>,
 }
 
 /// The counters for the ceiling.
@@ -81,27 +80,18 @@ impl ProducerCeiling {
 
 impl Node {
     /// The number of batches of new producers that were rejected since the broker started.
-    #[doc(hidden)]
     pub fn rejected_producer_ids(&self) -> u64 {
         self.storage.producer_ceiling.rejections.load(Relaxed)
     }
 
     /// The number of producer ids at the last tick, summed over this broker's replicas.
-    #[doc(hidden)]
     pub fn producer_id_count(&self) -> u64 {
         count_up_to(&self.view(), usize::MAX)
     }
 
     /// The number of producer ids that have expired early since the broker started.
-    #[doc(hidden)]
     pub fn evicted_producer_ids(&self) -> u64 {
         self.storage.producer_limit.lock().evicted_total
-    }
-
-    /// Takes the last excess of producer ids, for the broker's log.
-    #[doc(hidden)]
-    pub fn take_producer_id_excess(&self) -> Option<ProducerIdExcess> {
-        self.storage.producer_limit.lock().excess.take()
     }
 }
 
@@ -109,6 +99,7 @@ impl Node {
 pub(super) fn tick(
     limit: &Arc<Mutex<ProducerLimit>>,
     ceiling: &ProducerCeiling,
+    events: &Arc<NodeEvents>,
     view: &Arc<View>,
     now: Now,
     out: &mut Outbox,
@@ -124,12 +115,11 @@ pub(super) fn tick(
     if count <= view.settings.max_producer_ids {
         return;
     }
-    let (limit, view) = (Arc::clone(limit), Arc::clone(view));
+    let (limit, events, view) = (Arc::clone(limit), Arc::clone(events), Arc::clone(view));
     let task = Box::new(move |_: &mut Outbox| {
         if let Some(excess) = evict(&view, now) {
-            let mut limit = limit.lock();
-            limit.evicted_total += excess.evicted;
-            limit.excess = Some(excess);
+            limit.lock().evicted_total += excess.evicted;
+            events.record(NodeEvent::ProducerIdExcess(excess));
         }
     });
     out.run_task(Pool::Background, task);

@@ -160,13 +160,11 @@ impl TierSlot {
 
 impl Node {
     /// Sets the tiered storage implementation. Call it before the listeners open. Later calls are ignored.
-    #[doc(hidden)]
     pub fn set_remote_tier(&self, tier: Arc<dyn RemoteTier>) {
         self.storage.tier.remote.get_or_init(|| tier);
     }
 
     /// Returns the tiered storage implementation, if one was set.
-    #[doc(hidden)]
     pub fn remote_tier(&self) -> Option<&Arc<dyn RemoteTier>> {
         self.storage.tier.remote()
     }

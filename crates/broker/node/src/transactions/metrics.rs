@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// One broker's transaction metrics. Counts begin at its startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TransactionMetrics {
     /// The number of transactional ids that this broker coordinates.
     pub ids: usize,

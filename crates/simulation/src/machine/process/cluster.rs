@@ -2,7 +2,6 @@
 
 use super::{Controller, Line, Process, Step};
 use crate::agenda::{MS, Micros};
-use crate::compat::lane_of;
 use crate::machine::ScheduledTask;
 use crate::machine::clock::Clock;
 use crate::machine::member::{Member, MemberContext, MemberStart};
@@ -15,8 +14,7 @@ use headwater_controller::first_start::{FirstVoters, Profile};
 use headwater_metadata::config::{BrokerConfig, Layers, VoterAddress};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_metadata::version;
-use headwater_node::internal::{ConnectionKey, PeerConnection, PeerRequest, PeerResponse, Wake};
-use headwater_node::start;
+use headwater_node::{ConnectionKey, PeerConnection, PeerRequest, PeerResponse, Wake, start};
 use headwater_types::Uuid;
 
 impl Process {
@@ -139,7 +137,7 @@ impl Process {
     /// Records the pipe of a connection attempt that has started.
     pub fn connecting(&mut self, line: Line, pipe: PipeId, now: Micros) {
         match (line, &mut self.controller) {
-            (Line::Broker(lane), _) => self.peers.connecting(lane, pipe),
+            (Line::Broker(key), _) => self.peers.connecting(key, pipe),
             (Line::Controller(peer), Controller::Member(member)) => {
                 member.links().connecting(peer, pipe, now);
             }
@@ -206,7 +204,7 @@ impl Process {
             && self.peer_timers.get(&key).is_none_or(|asked| *asked > at)
         {
             self.peer_timers.insert(key, at);
-            step.tasks.push((at - now, ScheduledTask::Lane(lane_of(key))));
+            step.tasks.push((at - now, ScheduledTask::Peer(key)));
         }
     }
 

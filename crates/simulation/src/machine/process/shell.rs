@@ -2,12 +2,10 @@
 
 use super::{Process, Step};
 use crate::agenda::{MS, Micros};
-use crate::compat::lane_of;
 use crate::machine::controller::Waiter;
-use crate::machine::{BackgroundTask, Clock, Observed, ScheduledTask};
+use crate::machine::{Clock, Observed, ScheduledTask};
 use headwater_metadata::command::Command;
-use headwater_node::internal::{OutboundRequest, Shell, Wake};
-use headwater_node::{Outbox, Pool, Requester, Task, Ticket, Timer};
+use headwater_node::{OutboundRequest, Outbox, Pool, Requester, Shell, Task, Ticket, Timer, Wake};
 
 /// Implements the node's `Shell` for one pass over the effects in its outbox.
 pub(super) struct Delivery<'a> {
@@ -39,7 +37,7 @@ impl Process {
         now: Micros,
         step: &mut Step,
     ) {
-        out.deliver_to(&mut Delivery { process: self, clock, now, step });
+        out.deliver(&mut Delivery { process: self, clock, now, step });
         self.end_step(clock, now, step);
     }
 }
@@ -69,11 +67,7 @@ impl Shell for Delivery<'_> {
             Some(Pool::Background) => self.process.background_delay(self.now),
             Some(Pool::Clean) => self.process.random.around(5 * MS),
         };
-        let errand: BackgroundTask = Box::new(move |out| {
-            task(out);
-            None
-        });
-        self.step.tasks.push((delay, ScheduledTask::Errand(errand)));
+        self.step.tasks.push((delay, ScheduledTask::Errand(task)));
     }
 
     fn schedule(&mut self, due: Timer, at_ms: Option<u64>) {
@@ -90,6 +84,6 @@ impl Shell for Delivery<'_> {
     fn send_to_peer(&mut self, request: Box<OutboundRequest>) {
         let key = self.process.peers.enqueue(request, self.step);
         self.process.requested_at.insert(key, self.now);
-        self.step.tasks.push((self.process.random.around(30), ScheduledTask::Lane(lane_of(key))));
+        self.step.tasks.push((self.process.random.around(30), ScheduledTask::Peer(key)));
     }
 }

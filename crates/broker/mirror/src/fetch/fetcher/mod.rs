@@ -16,7 +16,7 @@ use bytes::Bytes;
 use headwater_client::Cluster;
 use headwater_consumer::internal::Session;
 use headwater_metadata::extension::{MirrorChange, MirrorTopic};
-use headwater_node::internal::{LastBatch, MirrorError, MirrorFetchData, MirrorPosition};
+use headwater_node::{LastBatch, MirrorError, MirrorFetchData, MirrorPosition};
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::messages::list_offsets::{ListOffsetsRequest, ListOffsetsResponse};
 use headwater_protocol::messages::offset_for_leader_epoch::{

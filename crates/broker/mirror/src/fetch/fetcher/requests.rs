@@ -5,7 +5,7 @@ use super::{
     Partition, Topic, Validation, WAIT_MS_MAX, WAIT_MS_MIN,
 };
 use headwater_consumer::internal::{FetchParams, Session};
-use headwater_node::internal::MirrorPosition;
+use headwater_node::MirrorPosition;
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,

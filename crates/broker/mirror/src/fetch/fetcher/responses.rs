@@ -6,7 +6,7 @@ use super::{
 };
 use crate::sync::Depth;
 use bytes::Bytes;
-use headwater_node::internal::{LastBatch, MirrorFetchData, MirrorPosition};
+use headwater_node::{LastBatch, MirrorFetchData, MirrorPosition};
 use headwater_protocol::messages::fetch::{FetchResponse, PartitionData};
 use headwater_protocol::messages::list_offsets::ListOffsetsResponse;
 use headwater_protocol::messages::offset_for_leader_epoch::{

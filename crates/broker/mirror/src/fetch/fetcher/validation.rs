@@ -5,7 +5,7 @@
 
 use super::{Fetcher, Logs};
 use crate::sync::{CopyOutcomes, Depth};
-use headwater_node::internal::MirrorPosition;
+use headwater_node::MirrorPosition;
 use headwater_types::TopicPartition;
 
 /// The next step of a partition's check.

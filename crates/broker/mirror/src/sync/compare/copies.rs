@@ -9,7 +9,7 @@ use crate::sync::findings::Findings;
 use headwater_client::MetadataRequestFor;
 use headwater_client::admin::PartitionKey;
 use headwater_metadata::extension::{Mirror, MirrorTopic};
-use headwater_node::internal::MirrorPosition;
+use headwater_node::MirrorPosition;
 use headwater_types::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -5,9 +5,9 @@ use super::records::{Differences, Fetched, RecordComparison};
 use crate::sync::Pass;
 use crate::sync::findings::{Findings, Side};
 use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
-use headwater_client::calls::InFlightCalls;
+use headwater_client::internal::calls::InFlightCalls;
 use headwater_client::{AdminClient, CallError, Client, MetadataRequestFor, Route};
-use headwater_node::internal::parse_mirrored;
+use headwater_node::parse_mirrored;
 use headwater_protocol::extension::mirror::finding;
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,

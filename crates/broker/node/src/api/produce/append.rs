@@ -8,7 +8,7 @@ use super::response::{ProduceRefusal, appended_response, refused_response};
 use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
 use crate::error::code_of;
-use crate::partition::{Partition, PartitionError, PendingAppend};
+use crate::partition::{LeaderAppended, Partition, PartitionError, PendingAppend};
 use crate::replication::mirrors::read_only;
 use crate::topic_name::is_internal;
 use headwater_log::Appended;
@@ -209,7 +209,7 @@ fn append_batch(
         partition.append_in_epoch(LeaderEpoch::NONE, vec![batch], min_in_sync, call.now, call.out)
     };
     match appended {
-        Ok((appended, acknowledges_early)) => Ok(Written {
+        Ok(LeaderAppended { appended, acknowledges_early }) => Ok(Written {
             partition,
             appended,
             awaits_commit: min_in_sync.is_some() || !acknowledges_early,

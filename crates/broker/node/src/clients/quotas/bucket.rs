@@ -51,9 +51,7 @@ impl Limit {
 }
 
 /// The recent use of a quota.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct QuotaUsage {
     /// The recent usage rate, in the quota's unit.
     pub rate: f64,

@@ -34,13 +34,11 @@ impl SchemaValidation {
 
 impl Node {
     /// The cached and pending schema registry lookups.
-    #[doc(hidden)]
     pub fn schema_cache(&self) -> &SchemaCache {
         &self.clients.schemas.cache
     }
 
     /// The records that schema validation has rejected.
-    #[doc(hidden)]
     pub fn schema_rejections(&self) -> &Rejections {
         &self.clients.schemas.rejections
     }

@@ -5,7 +5,7 @@
 
 use super::cutting::resembles_tail;
 use super::mirrored_batches::{ContiguousBatches, LastBatch, compare_last, parse};
-use crate::events::MirrorAbort;
+use crate::events::{MirrorAbort, NodeEvent};
 use crate::outbox::Outbox;
 use crate::partition::appending::Append;
 use crate::partition::phase::{OpenLog, Phase};
@@ -117,7 +117,6 @@ impl MirrorLeaderState {
     }
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Returns how far this partition has been mirrored. Returns `None` unless this broker leads a read-only mirrored
     /// partition and its log is open. Starts opening the log if needed.
@@ -340,11 +339,11 @@ impl Partition {
             let write = |log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms);
             self.append_locked(state, Append::of_mirror(leader_epoch, None), write, now, out)?;
             if let Some(first) = open.transaction_start {
-                self.broker.events.record_abort(MirrorAbort {
+                self.broker.events.record(NodeEvent::MirrorAborted(MirrorAbort {
                     replica: self.replica(),
                     producer,
                     first,
-                });
+                }));
             }
         }
         let serving = state.phase.serving()?;

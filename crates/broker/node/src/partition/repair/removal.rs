@@ -3,7 +3,7 @@
 //! The metadata proves it if this replica took part up to the change. Otherwise there may have been an unclean election
 //! meanwhile, and the leader is asked where its log differs, as a follower would ask (KIP-101).
 
-use crate::events::{DiscardReason, TruncatedRecords};
+use crate::events::{DiscardReason, NodeEvent, TruncatedRecords};
 use crate::outbox::Outbox;
 use crate::partition::phase::Phase;
 use crate::partition::{Partition, State, epoch_end};
@@ -121,7 +121,7 @@ impl Partition {
         let is_whole = kept.end >= end;
         let (replica, high_watermark) = (self.replica(), serving.high_watermark());
         let records = TruncatedRecords { replica, first, end, high_watermark, kept: Ok(kept) };
-        self.broker.events.record_truncation(records);
+        self.broker.events.record(NodeEvent::RecordsTruncated(records));
         is_whole
     }
 }

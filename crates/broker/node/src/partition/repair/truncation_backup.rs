@@ -1,7 +1,7 @@
 //! Saves a copy of committed records before a follower truncates them. A leader lacks such records only after an
 //! unclean election or the recovery of a quorum, and this replica may have the last copy.
 
-use crate::events::TruncatedRecords;
+use crate::events::{NodeEvent, TruncatedRecords};
 use crate::partition::Partition;
 use headwater_log::Log;
 use headwater_metadata::config::TopicConfig;
@@ -33,13 +33,13 @@ impl Partition {
         if may_be_committed && log.log_end().covers(first) {
             let kept = log.keep_aside(first, now.wall_ms).map_err(|error| error.to_string());
             let (replica, end) = (self.replica(), log.log_end());
-            self.broker.events.record_truncation(TruncatedRecords {
+            self.broker.events.record(NodeEvent::RecordsTruncated(TruncatedRecords {
                 replica,
                 first,
                 end,
                 high_watermark,
                 kept,
-            });
+            }));
         }
     }
 }

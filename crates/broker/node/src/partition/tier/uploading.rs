@@ -48,7 +48,6 @@ pub struct TierStatus {
     pub unsaved_since_ms: Option<i64>,
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Returns the store location and leader epoch for the uploader. Returns `None` unless this broker leads a tiered
     /// partition and its log is open. Starts opening the log if needed, and rolls the segment if that is due.
@@ -310,13 +309,13 @@ impl Partition {
                 Error::new(ErrorKind::Local, text)
             })?;
             let (replica, end, kept) = (self.replica(), kept.end, Ok(kept));
-            self.broker.events.record_truncation(TruncatedRecords {
+            self.broker.events.record(NodeEvent::RecordsTruncated(TruncatedRecords {
                 replica,
                 first,
                 end,
                 high_watermark,
                 kept,
-            });
+            }));
             first = end.next();
         }
         Ok(())

@@ -158,7 +158,6 @@ impl Node {
     }
 
     /// How many fetches followed the sync of the previous one's records, and how many did not wait for it.
-    #[doc(hidden)]
     pub fn replica_fetch_counts(&self) -> [u64; 2] {
         let Fetchers { after_sync, at_once, .. } = &*self.replication.fetchers;
         [after_sync, at_once].map(|count| count.load(Ordering::Relaxed))

@@ -21,7 +21,6 @@ const TEXT_CHARS_MAX: usize = 512;
 
 /// Identical authorization decisions, merged into one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AuditEntry {
     /// The client's principal as `TYPE:NAME`, such as `User:alice`.
     pub principal: String,

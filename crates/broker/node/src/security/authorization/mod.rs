@@ -76,7 +76,6 @@ impl Authorizer for WithDeadLetters {
 impl Node {
     /// Whether the ACLs let a caller use the controller listener. `image` is the controller's metadata, not the
     /// broker's, because brokers need that listener to catch up. With an empty image only super users pass.
-    #[doc(hidden)]
     pub fn allows_member(&self, principal: &str, peer: IpAddr, image: &Image) -> bool {
         let Some(policy) = &self.security.authorization.policy else { return true };
         let access = Access::new(
@@ -94,13 +93,11 @@ impl Node {
     }
 
     /// The accesses that the ACLs have denied.
-    #[doc(hidden)]
     pub fn denied_accesses(&self) -> &Audit {
         &self.security.authorization.denied
     }
 
     /// The accesses that the ACLs have allowed. The node records them only once the shell enables this audit.
-    #[doc(hidden)]
     pub fn allowed_accesses(&self) -> &Audit {
         &self.security.authorization.allowed
     }

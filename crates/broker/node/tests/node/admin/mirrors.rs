@@ -6,10 +6,10 @@ use crate::support::{Broker, Options};
 use headwater_metadata::command::{Command, CommandError, NewTopic};
 use headwater_metadata::extension::{MirrorChange, MirrorState, SourceTopic};
 use headwater_node::authorizer::{Authorizer, Operation, Resource, Verdict};
-use headwater_node::internal::{
-    MirrorDiagnostic, MirrorPosition, MirrorProbe, MirrorProbeResult, MirrorProgress,
+use headwater_node::{
+    MirrorDiagnostic, MirrorPosition, MirrorProbe, MirrorProbeResult, MirrorProgress, Outbox,
+    RequestContext,
 };
-use headwater_node::{Outbox, RequestContext};
 use headwater_protocol::extension::mirror::{action, finding, state};
 use headwater_protocol::messages::mirror::{MirrorRequest, MirrorResponse, MirrorSetting};
 use headwater_types::{
@@ -54,7 +54,7 @@ fn probed(
     let (node, mut out) = (Arc::clone(&broker.node), Outbox::new());
     let probe = node.mirror_state().take_probes().pop().expect("a probe");
     node.mirror_state().complete_probe(probe.ticket, outcome, &mut out);
-    out.deliver_to(broker);
+    out.deliver(broker);
     broker.advance_time(0);
     (probe, broker.response::<MirrorRequest>(0).expect("an answer"))
 }

@@ -13,7 +13,7 @@ use headwater_metadata::command::{
 use headwater_metadata::config::{ServerConfig, TableRules};
 use headwater_metadata::extension::AutomaticMove;
 use headwater_metadata::image::{ConfigResource, PartitionImage};
-use headwater_node::internal::{BalancerEvent, PeerConnection, PeerResponse};
+use headwater_node::{BalancerEvent, NodeEvent, PeerConnection, PeerResponse};
 use headwater_protocol::extension::balancer::{BalancerState, Traffic};
 use headwater_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
@@ -162,10 +162,10 @@ impl Cluster {
 
     /// How often this problem was logged since the last call.
     fn logged(&self, kind: ProblemKind) -> usize {
-        let events = self.broker.node.take_balancer_events();
+        let events = self.broker.node.take_events();
         events
             .iter()
-            .filter(|event| matches!(event, BalancerEvent::Problem(one) if one.kind == kind))
+            .filter(|event| matches!(event, NodeEvent::Balancer(BalancerEvent::Problem(one)) if one.kind == kind))
             .count()
     }
 

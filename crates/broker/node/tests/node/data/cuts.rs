@@ -7,8 +7,7 @@ use super::mirroring::{
 use crate::support::Broker;
 use headwater_log::Fate;
 use headwater_metadata::extension::{Cut, MirrorChange, MirrorState};
-use headwater_node::Outbox;
-use headwater_node::internal::MirrorError;
+use headwater_node::{MirrorError, Outbox};
 use headwater_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -50,7 +49,7 @@ fn cut_epochs(broker: &mut Broker, epochs: &[(i32, i64)]) {
 fn settle(broker: &mut Broker) {
     let mut out = Outbox::new();
     partition(broker).mirror_position(broker.now, &mut out);
-    out.deliver_to(broker);
+    out.deliver(broker);
     broker.tick();
 }
 

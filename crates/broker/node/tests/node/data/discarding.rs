@@ -17,11 +17,12 @@ use headwater_metadata::command::{
 use headwater_metadata::image::{Image, ImageBuilder, PartitionImage, delta};
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use headwater_metadata::record::{Kind, MetadataRecord};
-use headwater_node::internal::{PeerConnection, PeerResponse};
 use headwater_node::replica_fetch::{
     removed_markers, set_damaged, set_refuses_truncation, set_removed_markers,
 };
-use headwater_node::{DiscardReason, NodeEvent, Outbox};
+use headwater_node::{
+    DiscardReason, NodeEvent, Outbox, PeerConnection, PeerResponse, TruncatedRecords,
+};
 use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
 use headwater_protocol::messages::offset_for_leader_epoch::{
     EpochEndOffset as LeaderEpochEnd, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
@@ -50,12 +51,24 @@ fn dir_suffixes(broker: &Broker) -> Vec<String> {
     names.map(|entry| entry.name.rsplit('-').next().expect("a part").to_owned()).collect()
 }
 
+fn truncations(events: &[NodeEvent]) -> Vec<TruncatedRecords> {
+    let truncation = |event: &NodeEvent| match event {
+        NodeEvent::RecordsTruncated(records) => Some(records.clone()),
+        _ => None,
+    };
+    events.iter().filter_map(truncation).collect()
+}
+
 fn discards(broker: &Broker) -> Vec<DiscardReason> {
+    discards_in(broker.node.take_events())
+}
+
+fn discards_in(events: Vec<NodeEvent>) -> Vec<DiscardReason> {
     let reason = |event| match event {
         NodeEvent::LogDiscarded { reason, .. } => Some(reason),
         _ => None,
     };
-    broker.node.take_events().into_iter().filter_map(reason).collect()
+    events.into_iter().filter_map(reason).collect()
 }
 
 pub(super) fn image(broker: &Broker) -> PartitionImage {
@@ -171,7 +184,7 @@ fn a_replica_that_was_assigned_away_while_its_broker_was_down_is_removed() {
 fn a_removed_replica_keeps_the_records_that_the_leader_lacks() {
     let mut broker = returned();
     compare(&mut broker, 1);
-    let saved = broker.node.take_truncations().remove(0);
+    let saved = truncations(&broker.node.take_events()).remove(0);
     assert_eq!((saved.first, saved.kept.map(|kept| kept.end)), (Offset(1), Ok(EndOffset(3))));
     assert_eq!(broker.node.view().partitions.size(), 0);
 }
@@ -231,7 +244,7 @@ fn run_housekeeping_past_delay(broker: &mut Broker) {
         ticks(broker);
         let mut out = Outbox::new();
         broker.node.run_housekeeping(broker.now, &mut out);
-        out.deliver_to(broker);
+        out.deliver(broker);
         broker.advance_time(60_000);
     }
 }
@@ -287,7 +300,7 @@ fn a_topic_that_was_deleted_while_its_broker_was_down_is_removed() {
     assert_eq!(dir_suffixes(&broker), ["0"]);
     let mut out = Outbox::new();
     broker.node.apply_image(Arc::new(broker.image.clone()), &delta(&own, &broker.image), &mut out);
-    out.deliver_to(&mut broker);
+    out.deliver(&mut broker);
     run_housekeeping_past_delay(&mut broker);
     assert_eq!(dir_suffixes(&broker), [""; 0]);
 }
@@ -570,17 +583,22 @@ fn truncating_committed_records_of_a_compacted_log_discards_it() {
     send(&mut broker, PartitionData { diverging_epoch, ..empty_response() });
     assert_eq!(ends(&broker), (3, 3), "the next leader must not find the cut harmless");
     ticks(&mut broker);
-    assert_eq!(discards(&broker), [DiscardReason::CannotBeCut]);
-    assert_eq!(truncation_backups(&broker), [(2, 1)]);
+    let events = broker.node.take_events();
+    assert_eq!(backups_in(&broker, &events), [(2, 1)]);
+    assert_eq!(discards_in(events), [DiscardReason::CannotBeCut]);
     assert_eq!(requested_partition(&take(&mut broker, PeerConnection::Records)).fetch_offset, 0);
+}
+
+fn truncation_backups(broker: &Broker) -> Vec<(i64, usize)> {
+    backups_in(broker, &broker.node.take_events())
 }
 
 /// For each reported truncation, returns the first removed offset, and how many batches its backup file would still
 /// hold after a power cut.
-fn truncation_backups(broker: &Broker) -> Vec<(i64, usize)> {
+fn backups_in(broker: &Broker, events: &[NodeEvent]) -> Vec<(i64, usize)> {
     let disk = broker.disk.crash(|_| Fate::Lost);
     let count = |file: &Path| LogDump::open(&disk, file).expect("a segment").flatten().count();
-    let truncations = broker.node.take_truncations().into_iter();
+    let truncations = truncations(events).into_iter();
     truncations.map(|cut| (cut.first.0, cut.kept.map_or(0, |kept| count(&kept.file)))).collect()
 }
 

@@ -11,8 +11,7 @@ use headwater_metadata::command::{
     Command, ConfigChange, ConfigOp, IncrementalAlterConfigs, ResourceChanges,
 };
 use headwater_metadata::image::ConfigResource;
-use headwater_node::internal::PeerConnection;
-use headwater_node::{replica_fetch, start};
+use headwater_node::{PeerConnection, replica_fetch, start};
 use headwater_types::EndOffset;
 
 const REPLICATED: &[(&str, &str)] = &[("durability", "replicated")];

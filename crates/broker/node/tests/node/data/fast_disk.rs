@@ -6,8 +6,7 @@ use super::follower::{
     LEADER, empty_response, leader_batch, records, requested_partition, respond, take,
 };
 use crate::support::{Broker, ME, Options};
-use headwater_node::internal::PeerConnection;
-use headwater_node::{Outbox, replica_fetch};
+use headwater_node::{Outbox, PeerConnection, replica_fetch};
 use headwater_types::Uuid;
 
 /// The longest wait of a fetch for a sync.

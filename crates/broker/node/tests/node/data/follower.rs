@@ -3,8 +3,7 @@
 use super::{batch, create_on};
 use crate::support::{Broker, ME, Options};
 use headwater_metadata::command::Command;
-use headwater_node::internal::{OutboundRequest, PeerConnection};
-use headwater_node::{NodeEvent, Partition};
+use headwater_node::{NodeEvent, OutboundRequest, Partition, PeerConnection};
 use headwater_protocol::messages::fetch::{
     EpochEndOffset, FetchPartition, FetchResponse, FetchableTopicResponse, PartitionData,
 };
@@ -48,7 +47,7 @@ pub(super) fn take(broker: &mut Broker, connection: PeerConnection) -> OutboundR
 
 fn fetch_of(ask: &OutboundRequest) -> &headwater_protocol::messages::fetch::FetchRequest {
     let request = match &ask.body {
-        headwater_node::internal::PeerRequest::Fetch(request) => Some(request),
+        headwater_node::PeerRequest::Fetch(request) => Some(request),
         _ => None,
     };
     request.expect("a fetch")

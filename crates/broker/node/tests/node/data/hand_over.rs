@@ -9,6 +9,7 @@ use super::{
 use crate::support::{Broker, ME, Options};
 use headwater_metadata::command::Command;
 use headwater_metadata::image::PartitionImage;
+use headwater_node::NodeEvent;
 use headwater_node::quorum::{QuorumSource, QuorumStatus};
 use headwater_node::replica_fetch::set_full;
 use headwater_protocol::messages::fetch::FetchRequest;
@@ -137,7 +138,9 @@ fn a_leader_that_is_cut_off_hands_over_to_the_follower_with_all_committed_record
     let state = state(&broker, "t", 0);
     assert_eq!((state.leader, state.elr), (Some(BrokerId(3)), vec![ME]));
     assert_eq!(write(&mut broker, None), ErrorCode::NotLeaderOrFollower);
-    assert_eq!(broker.node.take_cut_off_count(), 1);
+    let mut events = broker.node.take_events();
+    events.retain(|event| matches!(event, NodeEvent::CutOff { .. }));
+    assert_eq!(events, [NodeEvent::CutOff { partitions: 1 }]);
 }
 
 #[test]

@@ -9,8 +9,9 @@ use bytes::{BufMut, Bytes};
 use headwater_log::{Disk, Fate};
 use headwater_metadata::command::{Command, NewTopic};
 use headwater_metadata::extension::{MirrorChange, MirrorSettings, MirrorState, SourceTopic};
-use headwater_node::internal::{LastBatch, MirrorError, MirrorFetchData, MirrorPosition};
-use headwater_node::{Outbox, Partition};
+use headwater_node::{
+    LastBatch, MirrorError, MirrorFetchData, MirrorPosition, NodeEvent, Outbox, Partition,
+};
 use headwater_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
@@ -100,7 +101,7 @@ pub(super) fn position(broker: &mut Broker) -> MirrorPosition {
     let mut out = Outbox::new();
     // Call twice, because the first call returns no position if it has to open the log first.
     partition(broker).mirror_position(broker.now, &mut out);
-    out.deliver_to(broker);
+    out.deliver(broker);
     partition(broker).mirror_position(broker.now, &mut Outbox::new()).expect("it leads a copy")
 }
 
@@ -140,7 +141,7 @@ pub(super) fn answer(batches: &[Bytes]) -> MirrorFetchData {
 pub(super) fn copy(broker: &mut Broker, fetched: MirrorFetchData) -> Result<i64, MirrorError> {
     let (at, mut out) = (position(broker), Outbox::new());
     let outcome = partition(broker).append_mirrored(&at, fetched, broker.now, &mut out);
-    out.deliver_to(broker);
+    out.deliver(broker);
     broker.advance_time(0);
     outcome.map(|next| next.log_end.0)
 }
@@ -309,7 +310,7 @@ pub(super) fn skip(
     let (at, mut out) = (position(broker), Outbox::new());
     let kept =
         partition(broker).skip_mirrored(&at, Offset(start), saves_tail, broker.now, &mut out);
-    out.deliver_to(broker);
+    out.deliver(broker);
     kept.map(|kept| kept.map(|kept| kept.end.0))
 }
 
@@ -435,7 +436,11 @@ fn open_transaction() -> MirrorFetchData {
 }
 
 fn aborts(broker: &Broker) -> Vec<(i64, i64)> {
-    broker.node.take_mirror_aborts().iter().map(|one| (one.producer.0, one.first.0)).collect()
+    let abort = |event| match event {
+        NodeEvent::MirrorAborted(one) => Some((one.producer.0, one.first.0)),
+        _ => None,
+    };
+    broker.node.take_events().into_iter().filter_map(abort).collect()
 }
 
 #[test]

@@ -6,7 +6,6 @@ mod cleaning;
 mod closing;
 mod cold;
 mod commit_delay;
-mod compat;
 mod cuts;
 mod damage;
 mod discarding;

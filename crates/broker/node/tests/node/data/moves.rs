@@ -627,7 +627,7 @@ fn beside(broker: &Broker) -> i32 {
 fn a_followers_future_replica_is_truncated_with_it() {
     use super::follower::{LEADER, empty_response, leader_batch, records, respond, take};
     use headwater_metadata::command::Command;
-    use headwater_node::internal::PeerConnection::Records;
+    use headwater_node::PeerConnection::Records;
     let mut broker = Broker::start_with(Options { folders: 2, ..Options::default() });
     for id in [2, 3] {
         broker.register(BrokerId(id.into()), vec![headwater_types::Uuid([200 + id; 16])]);

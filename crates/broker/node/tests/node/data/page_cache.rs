@@ -3,7 +3,7 @@
 use super::follower::{follower_with, leader_batch, records, respond, take};
 use super::{batch, create, fetch_request, outcomes, partitions, produce_request};
 use crate::support::{Broker, Options};
-use headwater_node::internal::PeerConnection;
+use headwater_node::PeerConnection;
 use headwater_types::ErrorCode;
 
 const MIB: u64 = 1 << 20;

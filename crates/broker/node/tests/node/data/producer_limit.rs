@@ -3,6 +3,7 @@
 use super::transactions::{OK, end, stable, write};
 use super::{batch, create, outcomes, produce_request};
 use crate::support::{Broker, Options, produce_as};
+use headwater_node::{NodeEvent, ProducerIdExcess};
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_types::{ErrorCode, ProducerId};
@@ -12,6 +13,13 @@ fn after(broker: &mut Broker, ms: u64) -> (u64, u64) {
     broker.advance_time(ms);
     broker.tick();
     (broker.node.producer_id_count(), broker.node.evicted_producer_ids())
+}
+
+fn last_excess(broker: &Broker) -> Option<ProducerIdExcess> {
+    broker.node.take_events().into_iter().rev().find_map(|event| match event {
+        NodeEvent::ProducerIdExcess(excess) => Some(excess),
+        _ => None,
+    })
 }
 
 #[test]
@@ -35,14 +43,14 @@ fn the_oldest_idle_producers_of_the_largest_replica_are_evicted() {
         produce_as(&mut broker, "t", 0, 1, ProducerId(id));
     }
     assert_eq!(after(&mut broker, 10_000), (20, 0));
-    assert_eq!(broker.node.take_producer_id_excess(), None);
+    assert_eq!(last_excess(&broker), None);
     // The newest producer has old timestamps.
     broker.now.wall_ms -= 3_600_000;
     produce_as(&mut broker, "t", 0, 1, ProducerId(50));
     broker.now.wall_ms += 3_600_000;
     assert_eq!(after(&mut broker, 10_000), (21, 0), "they may still retry");
     assert_eq!(after(&mut broker, 300_000), (18, 3));
-    let excess = broker.node.take_producer_id_excess().expect("it is logged");
+    let excess = last_excess(&broker).expect("it is logged");
     assert_eq!((excess.count, excess.evicted, &*excess.topic), (21, 3, "t"));
     // Only an evicted producer's retry is stored again.
     for (partition, id, offset) in [(1, 99, 0), (0, 50, 19), (0, 103, 4), (0, 102, 20)] {

@@ -6,8 +6,7 @@ use super::transactions::{OK, end, init, stable, started, write};
 use super::{batch, broker_with_topic, create, outcomes, produce_request};
 use crate::support::{Broker, Options, produce};
 use headwater_log::{Disk, OpenMode};
-use headwater_node::internal::PeerConnection;
-use headwater_node::{NodeEvent, replica_fetch};
+use headwater_node::{NodeEvent, PeerConnection, replica_fetch};
 use headwater_types::ErrorCode;
 use std::path::Path;
 

@@ -6,7 +6,7 @@ use headwater_metadata::command::{
     Command, ConfigChange, ConfigOp, IncrementalAlterConfigs, ResourceChanges,
 };
 use headwater_metadata::image::ConfigResource;
-use headwater_node::internal::{Lookup, RejectionReason, SchemaId};
+use headwater_node::{Lookup, RejectionReason, SchemaId};
 use headwater_protocol::messages::produce::{ProduceRequest, ProduceResponse};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
 use headwater_protocol::wire::Records;

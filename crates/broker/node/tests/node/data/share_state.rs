@@ -2,13 +2,11 @@
 //! coordinator.
 
 use super::busy::small;
-use super::compat::RELEASED_WAYS;
 use super::transactions::code;
 use super::{create, create_on};
 use crate::support::{Broker, ME};
 use headwater_metadata::command::Command;
-use headwater_node::internal::{OutboundRequest, PeerRequest, PeerResponse};
-use headwater_node::{NodeEvent, Outbox, Timer};
+use headwater_node::{NodeEvent, OutboundRequest, PeerRequest, PeerResponse};
 use headwater_protocol::extension::share::find_fence;
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
@@ -290,30 +288,6 @@ fn the_persister_batches_operations_and_retries_only_the_failed_ones() {
     assert_eq!(reset_outcome(&mut broker), None);
     broker.peer_responds(&ask, Ok(initialized(id, &[(0, OK)])));
     assert_eq!(reset_outcome(&mut broker), Some(OK));
-}
-
-#[test]
-fn a_request_that_a_released_shell_cannot_send_fails_and_frees_its_connection() {
-    for take_effects in RELEASED_WAYS {
-        let (mut broker, _) = with_remote_coordinator();
-        send_reset(&mut broker);
-        let first = sent(&mut broker, &[0, 1]);
-        broker.peer_responds(&first, Err("unreachable".to_owned()));
-
-        // Route the first retry through the older public `Outbox` API, whose types cannot represent this request. That
-        // retry is never sent, but the next one must be.
-        let mut out = Outbox::new();
-        broker.now.monotonic_ms += 20;
-        broker.node.run_timer(Timer::SharePersister, broker.now, &mut out);
-        let effects = take_effects(&mut out);
-        assert!(out.is_empty());
-        effects.into_iter().for_each(|effect| out.push(effect));
-        out.deliver_to(&mut broker);
-        assert!(broker.asks.is_empty());
-
-        broker.advance_time(40);
-        assert_eq!(sent(&mut broker, &[0, 1]).id.number, first.id.number + 2);
-    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use super::follower::{LEADER, ends, follower_with, leader_batch, records};
 use super::leader::{all, fetch, fetched, leader_with, send_record};
 use super::{partitions, values};
 use headwater_metadata::command::Command;
-use headwater_node::internal::PeerConnection;
+use headwater_node::PeerConnection;
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_types::BrokerId;
 

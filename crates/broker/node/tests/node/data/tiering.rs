@@ -14,7 +14,7 @@ use fake::{Fake, Mode, TIERED, lead, partition, record, start, upload};
 use headwater_metadata::command::{AlterConfigs, Command, ConfigChange, ConfigOp, ResourceChanges};
 use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::ConfigResource;
-use headwater_node::internal::{MirrorError, MirrorFetchData};
+use headwater_node::{MirrorError, MirrorFetchData};
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::list_offsets::ListOffsetsRequest;
 use headwater_protocol::messages::offset_for_leader_epoch::{
@@ -338,7 +338,7 @@ fn a_search_waits_until_the_log_has_dropped_deleted_records() {
         let (lead, mut out) = (lead(broker), headwater_node::Outbox::new());
         let manifest = Arc::clone(&manifest);
         partition(broker).apply_tier_step(&lead, manifest, Offset(start), broker.now, &mut out);
-        out.deliver_to(broker);
+        out.deliver(broker);
         broker.advance_time(0);
     };
     step(&mut broker, 2);

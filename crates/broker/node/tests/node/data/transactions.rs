@@ -2,8 +2,10 @@
 
 use super::{create, create_on, fetch_request, outcomes, partitions, produce_request};
 use crate::support::{Broker, ME, Options};
-use headwater_node::internal::{OutboundRequest, PeerConnection, PeerRequest, PeerResponse};
-use headwater_node::{NodeEvent, Outbox, TRANSACTIONS_TOPIC};
+use headwater_node::{
+    NodeEvent, OutboundRequest, Outbox, PeerConnection, PeerRequest, PeerResponse,
+    TRANSACTIONS_TOPIC,
+};
 use headwater_protocol::messages::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use headwater_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
@@ -449,7 +451,7 @@ fn with_second_broker(coordinates: bool) -> Broker {
 fn reply(broker: &mut Broker, ask: &OutboundRequest, response: Result<PeerResponse, String>) {
     let mut out = Outbox::new();
     broker.node.handle_peer_response(ask.id, response, broker.now, &mut out);
-    out.deliver_to(broker);
+    out.deliver(broker);
     broker.advance_time(0);
 }
 

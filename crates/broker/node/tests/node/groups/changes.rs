@@ -135,7 +135,7 @@ fn a_coordinator_of_an_earlier_epoch_appends_nothing() {
     };
     broker.send(1, &joining);
     let thread = applying.try_recv().expect("the group has resolved the pattern");
-    thread.join().expect("no bug").deliver_to(&mut broker);
+    thread.join().expect("no bug").deliver(&mut broker);
     broker.advance_time(0);
 
     assert_eq!(records_held(&broker), held);

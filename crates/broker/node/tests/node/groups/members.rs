@@ -2,6 +2,7 @@
 
 use super::{JoinGroupRequest, code, coordinator, coordinator_with, joining, member_of, syncing};
 use crate::support::{Broker, Options};
+use headwater_node::NodeEvent;
 use headwater_protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use headwater_protocol::messages::describe_groups::DescribeGroupsRequest;
@@ -172,10 +173,16 @@ fn a_group_that_is_too_large_to_store_is_reported() {
     let mut join = joining("wide", &given.member_id);
     join.protocols[0].metadata = vec![0; 1_400_000].into();
     let joined = broker.request(5, &join);
-    assert!(broker.node.take_oversized_write().is_none());
+    let oversized = |broker: &Broker| {
+        broker.node.take_events().into_iter().find_map(|event| match event {
+            NodeEvent::OversizedWrite(write) => Some(write),
+            _ => None,
+        })
+    };
+    assert_eq!(oversized(&broker), None);
     let synced = broker.request(3, &syncing("wide", &joined, Vec::new()));
     assert_eq!(code(synced.error_code), ErrorCode::UnknownServerError, "as in Kafka");
-    let write = broker.node.take_oversized_write().unwrap();
+    let write = oversized(&broker).unwrap();
     assert_eq!((&*write.replica.topic, &*write.id), ("__consumer_offsets", "wide"));
     assert!(write.bytes > 1_400_000);
 }

@@ -1,6 +1,7 @@
 //! Tests the memory budgets of the coordinators, and of automatic topic creation.
 
 use super::*;
+use headwater_node::NodeEvent;
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
@@ -178,7 +179,8 @@ fn transactional_ids_count_by_their_length() {
     assert_eq!(codes[8..], [ErrorCode::None, ErrorCode::PolicyViolation]);
     assert_eq!(init(0), ErrorCode::None, "a known producer restarts");
     assert_eq!(usage(&broker, "transactions").1, 1);
-    assert_eq!([(); 2].map(|()| broker.node.take_first_transaction_rejection()), [true, false]);
+    let is_reported = |()| broker.node.take_events().contains(&NodeEvent::TransactionBudgetFull);
+    assert_eq!([(); 2].map(is_reported), [true, false]);
 }
 
 #[test]

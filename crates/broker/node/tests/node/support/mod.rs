@@ -14,12 +14,11 @@ use headwater_metadata::decide::{DecideContext, Policy, decide};
 use headwater_metadata::image::{Delta, Endpoint, Image, Position, SecurityProtocol, delta};
 use headwater_metadata::version::{SHARE_FEATURE, SHARE_LEVELS};
 use headwater_node::authorizer::{AllowAll, Authorizer};
-use headwater_node::internal::{Lookup, OutboundRequest, PeerResponse, Shell, Wake};
 use headwater_node::quorum::{NoQuorum, QuorumSource};
 use headwater_node::{
-    BrokerLogDir, CompactError, ConnectionId, FrameError, GroupStatuses, Node, NodeStart, Now,
-    Outbox, PartitionError, Pool, Reply, ReplyPart, RequestContext, Requester, Task, Ticket, Timer,
-    Worker, WorkerId, start,
+    BrokerLogDir, CompactError, ConnectionId, FrameError, GroupStatuses, Lookup, Node, NodeStart,
+    Now, OutboundRequest, Outbox, PartitionError, PeerResponse, Pool, Reply, ReplyPart,
+    RequestContext, Requester, Shell, Task, Ticket, Timer, Wake, Worker, WorkerId, start,
 };
 use headwater_protocol::Request;
 use headwater_protocol::header::{decode_response, encode_request};
@@ -648,7 +647,7 @@ impl Broker {
                     None => return,
                 }
             }
-            effects.deliver_to(self);
+            effects.deliver(self);
         }
     }
 }

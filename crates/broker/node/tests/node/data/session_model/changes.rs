@@ -9,8 +9,7 @@ use crate::support::{Broker, ME, Options};
 use headwater_metadata::command::Command;
 use headwater_metadata::image::PartitionImage;
 use headwater_node::authorizer::{self, Authorizer, Verdict};
-use headwater_node::internal::{PeerConnection, PeerRequest};
-use headwater_node::{Outbox, Partition, RequestContext};
+use headwater_node::{Outbox, Partition, PeerConnection, PeerRequest, RequestContext};
 use headwater_protocol::Request;
 use headwater_protocol::messages::create_acls::{AclCreation, CreateAclsRequest};
 use headwater_protocol::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
@@ -202,7 +201,7 @@ impl Cluster {
         let appended =
             partition.append(vec![batch.finish().expect("a batch")], None, now, &mut out);
         self.transactions.extend((transactional && appended.is_ok()).then_some((key, id.0)));
-        out.deliver_to(&mut self.broker);
+        out.deliver(&mut self.broker);
         self.broker.advance_time(0);
     }
 

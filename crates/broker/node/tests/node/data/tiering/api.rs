@@ -3,7 +3,7 @@
 
 use super::fake::start;
 use crate::support::Options;
-use headwater_node::internal::{Shell, Wake};
+use headwater_node::{Shell, Wake};
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::{TierRequest, TierResponse, TierTopicStatus};
 use headwater_security::acl::{Operation, Resource, ResourceType};

@@ -5,8 +5,9 @@ use bytes::Bytes;
 use headwater_metadata::command::Command;
 use headwater_metadata::config::{ServerConfig, TableRules};
 use headwater_metadata::extension::TierChange;
-use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier, Shell, TierLeadership, Wake};
-use headwater_node::{Outbox, Partition, Ticket};
+use headwater_node::{
+    Outbox, Partition, RemoteLookup, RemoteRead, RemoteTier, Shell, Ticket, TierLeadership, Wake,
+};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::records::{BatchLimits, ReceivedBatches, ValidBatch};
 use headwater_tier::{AbortedTxn, BlobDigest, Error, ErrorKind, Manifest, RemoteLocation, Segment};
@@ -154,7 +155,7 @@ pub fn record(broker: &mut Broker, manifest: &Manifest, local_start: i64) {
     let (lead, mut out) = (lead(broker), Outbox::new());
     let manifest = Arc::new(manifest.clone());
     partition(broker).apply_tier_step(&lead, manifest, Offset(local_start), broker.now, &mut out);
-    out.deliver_to(broker);
+    out.deliver(broker);
     broker.advance_time(0);
 }
 
