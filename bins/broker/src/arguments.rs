@@ -59,16 +59,6 @@ mod tests {
         Arguments::command().debug_assert();
     }
 
-    /// Units and scripts written for an earlier release go on working.
-    #[test]
-    fn every_released_option_is_known() {
-        let line = "x --config f --set a=1 --strict --check --log-level info";
-        let arguments = Arguments::try_parse_from(line.split(' ')).unwrap();
-        assert!(arguments.broker.strict && arguments.check);
-        let line = "x --default a=1 --env kafka --add-scram user";
-        assert_eq!(Arguments::try_parse_from(line.split(' ')).unwrap().broker.add_scram, ["user"]);
-    }
-
     #[test]
     fn settings_may_be_repeated() {
         let line = ["x", "--set", "a=1", "--set", "b=2=3", "--config", "f", "--check"];

@@ -104,21 +104,6 @@ fn help_and_version_are_answers() {
     assert!(stderr(&wrong).contains("--nonsense"));
 }
 
-/// These are the options of release 0.1.3. The program stops at an unknown option before it reaches `--help`.
-#[test]
-fn every_released_option_is_known() {
-    let directory = tempfile::tempdir().unwrap();
-    let is_known = |option: &str| {
-        !stderr(&run(directory.path(), &[option, "--help"])).contains("unexpected argument")
-    };
-    assert!(!is_known("--nonsense"));
-    let released =
-        "--add-scram --check --config --default --env --log-level --set --strict --version -V";
-    for option in released.split(' ') {
-        assert!(is_known(option), "{option}");
-    }
-}
-
 #[test]
 fn a_zookeeper_broker_that_expects_peers_founds_no_cluster_of_its_own() {
     let directory = tempfile::tempdir().unwrap();

@@ -45,6 +45,11 @@ def run_python(code):
     subprocess.run([sys.executable, "-c", prelude + code], check=True, timeout=PATIENCE_S, start_new_session=True)
 
 
+def test_a_cluster_has_one_broker_and_no_registry_or_faults_by_default() -> None:
+    with Cluster() as cluster:
+        assert (cluster.brokers, cluster.registry_url, cluster.seed) == ({1: cluster.bootstrap_servers}, None, None)
+
+
 def test_closing_removes_the_data_at_once(tmp_path):
     with Cluster() as cluster:
         assert len(processes_in(tmp_path)) == 2, "the probe sees the cluster and its cleanup process"

@@ -85,7 +85,7 @@ def test_our_options_do_not_hide_a_given_paths_conftest(run: Run, pytester: pyte
     run(1, *ours.split(), "tests/integration", "--own=1")
 
 
-def test_a_project_reads_and_sets_the_released_destinations(run: Run, pytester: pytest.Pytester) -> None:
+def test_a_project_reads_and_sets_the_destinations(run: Run, pytester: pytest.Pytester) -> None:
     pytester.makeconftest("def pytest_configure(config): config.option.kafka_brokers += 1")
     pytester.makepyfile("""
         def test_options(pytestconfig, kafka):

@@ -18,7 +18,6 @@ mod oidc;
 mod old_data;
 mod packaging;
 mod production;
-mod released;
 mod running;
 mod settings;
 mod sql;

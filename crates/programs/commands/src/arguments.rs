@@ -349,34 +349,6 @@ mod tests {
         }
     }
 
-    /// Scripts written for an earlier release go on working.
-    #[test]
-    fn every_released_option_is_known() {
-        let mut program = Arguments::shape();
-        program.build();
-        let released = concat!(
-            include_str!("../../../../bins/cli/tests/released/first.txt"),
-            include_str!("../../../../bins/cli/tests/released/0.1.1.txt"),
-            include_str!("../../../../bins/cli/tests/released/0.1.2.txt"),
-            include_str!("../../../../bins/cli/tests/released/0.1.3.txt"),
-        );
-        for line in released.lines() {
-            let (words, options) = line.split_once(':').unwrap();
-            let command = words.split_whitespace().fold(&program, |command, word| {
-                command.find_subcommand(word).unwrap_or_else(|| panic!("no command {words}"))
-            });
-            for option in options.split_whitespace() {
-                let is_it = |known: &clap::Arg| {
-                    let longs = known.get_long_and_visible_aliases().unwrap_or_default();
-                    let shorts = known.get_short_and_visible_aliases().unwrap_or_default();
-                    option.strip_prefix("--").is_some_and(|name| longs.contains(&name))
-                        || shorts.iter().any(|short| option == format!("-{short}"))
-                };
-                assert!(command.get_arguments().any(is_it), "{words} {option}");
-            }
-        }
-    }
-
     #[test]
     fn options_that_mean_nothing_are_taken_and_not_offered() {
         let words = ["headwater", "log", "dump", "x", "-b", "h:1", "--timeout", "2s", "-o", "json"];

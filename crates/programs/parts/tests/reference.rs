@@ -80,8 +80,7 @@ fn shared_rows<'a>(plugins: &[&'a str]) -> BTreeMap<Vec<usize>, Vec<&'a str>> {
     tables
 }
 
-/// Moves shared rows to sections at the page's end. The test of the released settings reads the plugins' names from
-/// the headings of those sections.
+/// Moves shared rows to sections at the page's end.
 fn with_shared_rows_once(page: &str) -> String {
     let mut sections = page.split("\n### ");
     let mut text = sections.next().unwrap_or_default().to_owned();

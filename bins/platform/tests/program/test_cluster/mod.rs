@@ -2,14 +2,14 @@
 
 mod command;
 mod control;
+mod fields;
 mod options;
-mod released;
 mod seeded;
 
 use crate::child::{Process, RUN_TIME_MAX, TimeLimited};
 use crate::support::{PATIENCE, ask, finish, program};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{ConfigResource, ConfigResourceKind, DescribeConfigs};
+use headwater_client::admin::{ConfigResource, ConfigResourceKind, DescribeConfigs};
 use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset, StartAt};
 use headwater_producer::{Producer, ProducerConfig, Record};
 use serde_json::{Value, json};

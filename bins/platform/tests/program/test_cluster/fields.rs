@@ -1,4 +1,4 @@
-//! The commands of release 0.1.3 keep their fields, and so do their responses and the greeting.
+//! The fields of the commands, of their responses and of the greeting.
 
 use super::Cluster;
 use crate::support::PATIENCE;
@@ -8,10 +8,10 @@ use serde_json::json;
 use tempfile::TempDir;
 
 /// A line has a command, its fields, and the fields of its response. The lines run in order on one cluster.
-const COMMANDS: &str = include_str!("released-0.1.3.txt");
+const COMMANDS: &str = include_str!("fields.txt");
 
 #[test]
-fn every_released_command_and_field_is_there() {
+fn each_command_takes_and_returns_its_fields() {
     let temporary = TempDir::new().unwrap();
     let mut cluster = Cluster::start(&temporary, "--brokers 3 --registry --faults 1");
     let brokers = cluster.ready["brokers"].as_array().unwrap();
@@ -31,7 +31,7 @@ fn every_released_command_and_field_is_there() {
 
 /// These fields need a client.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fault_and_an_expelled_member_keep_their_fields() {
+async fn a_fault_and_an_expelled_member_have_their_fields() {
     let temporary = TempDir::new().unwrap();
     let mut cluster = Cluster::start(&temporary, "--faults 1");
     assert_eq!(cluster.ready.get("registry_url"), Some(&json!(null)));
