@@ -29,7 +29,7 @@ fn log_omitted_producers(node: &Node) {
 fn state_kind(topic: &str) -> &'static str {
     match topic {
         headwater_node::TRANSACTIONS_TOPIC => "transactions",
-        headwater_metadata::decide::SHARE_STATE_TOPIC => "share partitions",
+        headwater_types::topics::SHARE_STATE_TOPIC => "share partitions",
         _ => "groups",
     }
 }

@@ -2,9 +2,9 @@
 
 use crate::shared::Shared;
 use headwater_client::{AdminClient, ClientConfig, ConfigError, Security, parse_bootstrap};
-use headwater_metadata::decide::INTERNAL_TOPICS;
 use headwater_metadata::extension::MirrorSettings;
 use headwater_protocol::extension::mirror::SAVED_PREFIX;
+use headwater_types::topics::INTERNAL_TOPICS;
 use regex::Regex;
 use std::collections::BTreeMap;
 use std::time::Duration;

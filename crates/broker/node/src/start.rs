@@ -10,10 +10,11 @@ use headwater_log::{
 };
 use headwater_metadata::command::{Command, InitializeCluster, LoseDirectories, RegisterBroker};
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, TableRules};
-use headwater_metadata::decide::{DEFAULT_REPLICATION_FACTOR_MAX, Policy, capacity_features};
+use headwater_metadata::decide::{Policy, capacity_features};
 use headwater_metadata::image::{Endpoint, FeatureRange};
 use headwater_metadata::version;
 use headwater_metadata::version::LEADER_TRANSFER;
+use headwater_types::topics::DEFAULT_REPLICATION_FACTOR_MAX;
 use headwater_types::{DirectoryId, TopicId, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -265,7 +266,7 @@ pub fn adopt_cluster(node: &Node, new: String) -> Result<String, LogDirError> {
 /// The command with which the first active controller initializes a new cluster.
 pub fn initialize(cluster_id: String) -> InitializeCluster {
     let levels = [
-        (version::FEATURE, version::FIRST),
+        (version::FEATURE, version::SUPPORTED.max_level),
         // Start at level 1, because brokers of earlier releases could not register in a cluster with a higher level.
         (version::SHARE_FEATURE, 1),
         (features::TRANSACTION_VERSION, features::TRANSACTION_LEVELS.max_level),
@@ -294,6 +295,7 @@ pub fn policy(server: &ServerConfig) -> Policy {
             (Arc::from(version::SHARE_FEATURE), version::SHARE_LEVELS),
             (Arc::from(features::TRANSACTION_VERSION), features::TRANSACTION_LEVELS),
         ],
+        raises_version: true,
     }
 }
 

@@ -1,7 +1,6 @@
 //! The rules for topic names, and which topics are internal.
 
-use headwater_metadata::decide::INTERNAL_TOPICS;
-use headwater_metadata::limits::TOPIC_NAME_CHARS_MAX;
+use headwater_types::topics::{INTERNAL_TOPICS, NAME_CHARS_MAX};
 
 /// The metadata log's name; no topic may take it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -9,15 +8,10 @@ pub const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Whether a topic name is legal in Kafka: 1 to 249 characters, each an ASCII letter, a digit, `.`, `_` or `-`. The
 /// names `.` and `..` are not allowed.
 pub fn is_valid_topic_name(name: &str) -> bool {
-    (1..=TOPIC_NAME_CHARS_MAX).contains(&name.len())
+    (1..=NAME_CHARS_MAX).contains(&name.len())
         && name != "."
         && name != ".."
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-}
-
-/// Whether a topic belongs to a coordinator that this broker lacks. Always false, because it has all coordinators.
-pub fn awaits_coordinator(_name: &str) -> bool {
-    false
 }
 
 /// Whether a topic is internal: clients may read it but not write to it.

@@ -6,6 +6,7 @@
 
 use super::mirror::MirrorOrigin;
 use headwater_types::SplitMix64;
+use headwater_types::mirrors::STOP_EPOCH_JUMP;
 use std::time::Duration;
 
 /// A lost cluster may have assigned so many ids that its copy lacks.
@@ -16,9 +17,6 @@ pub const RESERVATION_KEY: &str = r#"{"keytype":"NOOP","context":".__GLOBAL","ma
 
 /// The key of the [`History`]. Older registries and those of other vendors skip it.
 pub const HISTORY_KEY: &str = r#"{"keytype":"NOOP","subject":"headwater.reservations","magic":0}"#;
-
-/// Each stop of a mirror raises the topic's leader epoch by this.
-pub const STOP_EPOCH_JUMP: i32 = 1_000;
 
 const HISTORY_FORMAT: i64 = 1;
 

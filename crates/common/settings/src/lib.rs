@@ -11,9 +11,10 @@
 //!
 //! # Internals
 //!
-//! Only the config providers and the memory limit read files. The broker has its own table, and uses only those two and
-//! the syntax of partition specs.
+//! Only the config providers and the memory limit read files. The broker's configs follow Kafka's types and messages,
+//! so they have their own definitions in [`config`]. The controller and the tools share those and [`topic_rules`].
 
+pub mod config;
 mod memory;
 mod node_file;
 mod partition_spec;
@@ -24,6 +25,7 @@ mod secrets;
 mod setting;
 mod settings;
 mod table;
+pub mod topic_rules;
 
 pub use memory::{Budget, Memory, Servers};
 pub use node_file::{full_name, use_node_file, uses_node_file};

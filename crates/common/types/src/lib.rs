@@ -22,6 +22,7 @@ pub mod duration;
 mod error_code;
 mod ids;
 pub mod java;
+pub mod mirrors;
 mod nearest;
 mod offset;
 pub mod properties;
@@ -29,6 +30,7 @@ mod split_mix;
 pub mod text;
 mod ticket;
 mod time;
+pub mod topics;
 mod uuid;
 
 pub use error_code::{ErrorCode, Retry};

@@ -23,10 +23,6 @@ pub const PARTITIONS_PER_CLUSTER_MAX: usize = 1_000_000;
 /// The maximum number of replicas of one partition. It bounds the partition record, which has several replica lists.
 pub const REPLICAS_PER_PARTITION_MAX: usize = 1_000;
 
-/// The maximum size of a config value. It is the string limit of Kafka's older request versions, so that any value can
-/// be described to any client.
-pub const CONFIG_VALUE_BYTES_MAX: usize = 32_767;
-
 /// The maximum length of a config name, in bytes.
 pub const CONFIG_NAME_BYTES_MAX: usize = 255;
 
@@ -35,9 +31,6 @@ pub const RESOURCE_NAME_BYTES_MAX: usize = 32_767;
 
 /// The maximum number of configs on one resource. Kafka defines about 300 config names in total.
 pub const CONFIGS_PER_RESOURCE_MAX: usize = 1_000;
-
-/// The maximum length of a topic name (Kafka's limit: the directory name `name-partition` must fit in 255 bytes).
-pub const TOPIC_NAME_CHARS_MAX: usize = 249;
 
 /// The number of deleted topic ids that the metadata remembers. If more topics were deleted while a broker was down,
 /// that broker keeps the files of the forgotten ones and reports them.
@@ -72,10 +65,6 @@ pub const MIRROR_REASON_CHARS_MAX: usize = 300;
 /// The number of cuts that the metadata keeps for a partition. A replica that has missed an older one finds its
 /// divergence as any follower does.
 pub const CUTS_PER_PARTITION_MAX: usize = 16;
-
-/// The amount added to a topic's leader epochs when its mirroring stops. A source that keeps running must not reach the
-/// same epochs, or a reverse mirror would not see where the logs diverge.
-pub const MIRROR_STOP_EPOCH_JUMP: i32 = 1_000;
 
 /// When the first mirror is created, the next producer id jumps to a random multiple of this, away from the ids that
 /// the source cluster uses.

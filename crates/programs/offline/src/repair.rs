@@ -11,7 +11,7 @@ use headwater_log::check::{
 };
 use headwater_log::internal::without_alias;
 use headwater_metadata::config::is_tiered;
-use headwater_metadata::decide::INTERNAL_TOPICS;
+use headwater_types::topics::INTERNAL_TOPICS;
 use headwater_types::{Offset, PartitionIndex};
 use serde::Serialize;
 use std::cell::LazyCell;

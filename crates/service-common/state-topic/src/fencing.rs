@@ -7,10 +7,8 @@ use crate::limits::{
 };
 use headwater_client::{AdminError, CallError, ConfigError, ErrorCode, SendError};
 use headwater_producer::{Producer, ProducerConfig, TransactionalConfig, TransactionalProducer};
+use headwater_types::topics::TRANSACTIONS_TOPIC;
 use std::time::Duration;
-
-/// The topic of the transaction coordinators.
-const TRANSACTION_TOPIC: &str = "__transaction_state";
 
 /// How a writer keeps older writers out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +77,7 @@ impl Sender {
             Err(error) => error,
         };
         // Brokers only say that no coordinator is available, as they do in an outage.
-        let look = tokio::time::timeout(patience, admin.look_up(TRANSACTION_TOPIC));
+        let look = tokio::time::timeout(patience, admin.look_up(TRANSACTIONS_TOPIC));
         if error.is_timeout() && matches!(look.await, Ok(Ok(None))) {
             return Err(Error::NoTransactionTopic);
         }

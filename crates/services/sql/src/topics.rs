@@ -9,10 +9,9 @@ use headwater_client::admin::{
 };
 use headwater_client::{AdminClient, ErrorCode, TopicId};
 use headwater_sql_plan::TopicInfo;
+use headwater_types::topics::DELETION_PROTECTION;
 use std::collections::BTreeMap;
 use tokio::time::{sleep, timeout};
-
-const DELETION_PROTECTION: &str = "deletion.protection";
 
 /// The topics of Kafka and of the services around it.
 const INTERNAL: [&str; 9] = [

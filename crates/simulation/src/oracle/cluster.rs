@@ -9,9 +9,9 @@ use crate::invariants::{Observation, PartitionView};
 use crate::machine::AnsweredFetch;
 use crate::network::MachineId;
 use crate::plan::Plan;
-use headwater_metadata::decide::SHARE_STATE_TOPIC;
 use headwater_metadata::image::{ConfigResource, Image, Vote};
 use headwater_node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, transaction_partition_of};
+use headwater_types::topics::SHARE_STATE_TOPIC;
 use headwater_types::{EndOffset, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::sync::Arc;
 

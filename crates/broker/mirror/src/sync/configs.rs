@@ -11,8 +11,8 @@ use headwater_metadata::config::{ConfigTable, Layers, TableRules, describe_topic
 use headwater_metadata::decide::ConfigRules;
 use headwater_metadata::extension::MirrorTopic;
 use headwater_metadata::image::{ConfigResource, Configs};
-use headwater_metadata::internal::DELETION_PROTECTION;
 use headwater_protocol::extension::mirror::finding;
+use headwater_types::topics::DELETION_PROTECTION;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

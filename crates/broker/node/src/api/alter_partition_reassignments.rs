@@ -8,7 +8,7 @@ use headwater_metadata::command::{
     Command, CommandReply, ItemResult, ReassignPartitions, Reassignment,
 };
 use headwater_metadata::decide::check_nodes_support;
-use headwater_metadata::limits::{REPLICAS_PER_PARTITION_MAX, TOPIC_NAME_CHARS_MAX};
+use headwater_metadata::limits::REPLICAS_PER_PARTITION_MAX;
 use headwater_metadata::version;
 use headwater_protocol::Refuse;
 use headwater_protocol::extension::balancer::Pinning;
@@ -16,6 +16,7 @@ use headwater_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse,
 };
+use headwater_types::topics::NAME_CHARS_MAX;
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex};
 
 pub(super) fn handle(
@@ -65,7 +66,7 @@ fn reassignments_of(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignm
         ids.iter().copied().map(BrokerId).take(REPLICAS_PER_PARTITION_MAX + 1).collect()
     };
     topic.partitions.iter().map(move |requested| Reassignment {
-        topic: topic.name.chars().take(TOPIC_NAME_CHARS_MAX + 1).collect(),
+        topic: topic.name.chars().take(NAME_CHARS_MAX + 1).collect(),
         partition: PartitionIndex(requested.partition_index),
         replicas: requested.replicas.as_deref().map(brokers),
     })

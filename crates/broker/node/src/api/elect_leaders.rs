@@ -11,12 +11,12 @@ use crate::waiting::poll_until;
 use headwater_metadata::command::{
     Command, CommandError, CommandReply, ElectLeaders, ElectionType, ItemResult,
 };
-use headwater_metadata::limits::TOPIC_NAME_CHARS_MAX;
 use headwater_protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
     TopicPartitions,
 };
 use headwater_protocol::wire::Str;
+use headwater_types::topics::NAME_CHARS_MAX;
 use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -149,7 +149,7 @@ fn error_response(
 fn initial_results(call: &Call<'_>, requested: &TopicPartitions) -> ReplicaElectionResult {
     let topic = call.view.image.topic_named(&requested.topic);
     // Each partition's message quotes the name, so an overlong one is cut.
-    let name: String = requested.topic.chars().take(TOPIC_NAME_CHARS_MAX).collect();
+    let name: String = requested.topic.chars().take(NAME_CHARS_MAX).collect();
     let partitions = requested.partitions.iter().map(|&index| {
         let text = match topic.map(|topic| topic.partition(PartitionIndex(index)).is_some()) {
             None => format!("No such topic as {name}"),

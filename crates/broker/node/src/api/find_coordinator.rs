@@ -7,11 +7,11 @@ use crate::authorizer::{Operation, Resource};
 use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, internal_topic, leader_of};
 use headwater_metadata::command::{Command, CommandReply, CreateTopics};
-use headwater_metadata::decide::SHARE_STATE_TOPIC;
 use headwater_protocol::messages::find_coordinator::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse,
 };
 use headwater_protocol::wire::Str;
+use headwater_types::topics::SHARE_STATE_TOPIC;
 use headwater_types::{ErrorCode, TopicId};
 
 /// First version with several keys in one request (KIP-699).

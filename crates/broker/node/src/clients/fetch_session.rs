@@ -9,7 +9,7 @@
 
 use super::consumer_session::SessionPartitions;
 use bytestring::ByteString;
-use headwater_metadata::limits::TOPIC_NAME_CHARS_MAX;
+use headwater_types::topics::NAME_CHARS_MAX;
 use headwater_types::{ErrorCode, LeaderEpoch, Offset, SplitMix64, Ticket, TopicId};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub const SESSION_PARTITIONS_MAX: usize = 50_000;
 pub const CACHED_PARTITIONS_MAX: usize = 200_000;
 
 /// The most memory that a partition takes in a session, which may hold two copies of its topic's name.
-pub const PARTITION_BYTES_MAX: usize = 350 + 2 * TOPIC_NAME_CHARS_MAX;
+pub const PARTITION_BYTES_MAX: usize = 350 + 2 * NAME_CHARS_MAX;
 
 const _: () = assert!(SESSION_PARTITIONS_MAX <= CACHED_PARTITIONS_MAX);
 
@@ -67,7 +67,7 @@ pub struct PartitionFetch {
 impl PartitionFetch {
     /// Whether the name is too long for a topic. No session keeps such a name, because it may have 32 KiB.
     pub fn has_long_name(&self) -> bool {
-        self.key.topic_name.len() > TOPIC_NAME_CHARS_MAX
+        self.key.topic_name.len() > NAME_CHARS_MAX
     }
 }
 
@@ -494,9 +494,9 @@ mod tests {
             let key = FetchKey { topic_name: "n".repeat(length).into(), ..key(0) };
             vec![PartitionFetch { key, ..partition_fetch(0, 0) }]
         };
-        let full = sessions.begin(request(0, 0), named(TOPIC_NAME_CHARS_MAX + 1), &[], 0);
-        assert_eq!(serve_first(full), (NO_SESSION, named(TOPIC_NAME_CHARS_MAX + 1)));
-        let id = created(&sessions, named(TOPIC_NAME_CHARS_MAX), 0);
+        let full = sessions.begin(request(0, 0), named(NAME_CHARS_MAX + 1), &[], 0);
+        assert_eq!(serve_first(full), (NO_SESSION, named(NAME_CHARS_MAX + 1)));
+        let id = created(&sessions, named(NAME_CHARS_MAX), 0);
         let added = sessions.begin(request(id, 1), named(32_000), &[], 0);
         assert_eq!(added.err(), Some(ErrorCode::FetchSessionIdNotFound));
         assert_eq!(sessions.counts(), (0, 0));

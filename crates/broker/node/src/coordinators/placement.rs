@@ -2,11 +2,11 @@
 
 use headwater_metadata::command::NewTopic;
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
-use headwater_metadata::decide::SHARE_STATE_TOPIC;
 use headwater_metadata::image::Image;
+use headwater_types::topics::SHARE_STATE_TOPIC;
 use headwater_types::{BrokerId, PartitionIndex, java};
 
-pub use headwater_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use headwater_types::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 /// A group's coordinator according to this metadata, if it has one.
 pub fn coordinator_of(image: &Image, group: &str) -> Option<BrokerId> {

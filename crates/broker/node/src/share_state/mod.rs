@@ -29,9 +29,9 @@ use crate::node::{Node, View};
 use crate::outbox::{Outbox, Wake};
 use crate::peers::PeerResponse;
 use crate::shell::Timer;
-use headwater_metadata::decide::SHARE_STATE_TOPIC;
 use headwater_protocol::records::Codec;
 use headwater_share::{ShareStates, StateClusterView, StateEvent, StateResult};
+use headwater_types::topics::SHARE_STATE_TOPIC;
 use headwater_types::{ErrorCode, Now, TopicId, TopicPartition};
 use std::sync::Arc;
 

@@ -4,9 +4,9 @@
 //! [`ServerConfig`](super::ServerConfig).
 
 use super::layers::Layers;
-use super::spec::split_list;
-use super::topic_rules::TopicRules;
 use super::typed::{Source, Typed, typed_config};
+use headwater_settings::config::split_list;
+use headwater_settings::topic_rules::TopicRules;
 use headwater_settings::{Budget, Memory};
 use std::collections::BTreeMap;
 

@@ -8,8 +8,8 @@ use super::merged::MergedSettings;
 use super::rules::CLEANER_BYTES_MIN;
 use super::server::ServerConfigError;
 use super::sources::SourceLocation;
-use super::spec::{Status, split_list};
 use super::table::ConfigTable;
+use headwater_settings::config::{Status, split_list};
 
 /// The highest compression codec id (zstd).
 const CODEC_MAX: i64 = 4;

@@ -9,9 +9,9 @@ use super::listener_settings::{CLIENT_AUTH, ListenerSettings, find_spec};
 use super::listeners::SecurityProtocol;
 use super::server::ServerConfig;
 use super::sources::{BITNAMI_PREFIX, Setting, SourceLocation};
-use super::spec::split_list;
 use headwater_security::jaas::quote;
 use headwater_security::sasl::ScramHash;
+use headwater_settings::config::split_list;
 use std::collections::BTreeMap;
 
 const SECRETS_DIR: &str = "/etc/kafka/secrets";

@@ -5,9 +5,9 @@
 
 use super::layers::{Layers, Overrides};
 use super::rules::listener_config;
-use super::spec::{ConfigSpec, ConfigType, Value};
 use super::table::ConfigTable;
 use super::topic::{broker_names, inherited};
+use headwater_settings::config::{ConfigSpec, ConfigType, Value};
 use std::collections::BTreeMap;
 
 /// Which layer a value comes from.
@@ -195,7 +195,7 @@ const PER_MECHANISM: &[&str] = &[
 ];
 
 fn is_dynamic(name: &str) -> bool {
-    use super::spec::UpdateMode::ReadOnly;
+    use headwater_settings::config::UpdateMode::ReadOnly;
     ConfigTable::get().broker(name).is_some_and(|spec| spec.update != ReadOnly)
 }
 

@@ -1,10 +1,9 @@
 //! Validates group configs against the minimum and maximum values set in the broker configs.
 
 use super::layers::{Layers, Overrides, as_int, default_value};
-use super::problem::ConfigProblem;
-use super::spec::Value;
 use super::table::ConfigTable;
 use crate::decide::check_topic_name;
+use headwater_settings::config::{ConfigProblem, Value};
 
 /// Checks all overrides of a group.
 pub(super) fn check_group(layers: Layers<'_>, overrides: &Overrides) -> Result<(), ConfigProblem> {

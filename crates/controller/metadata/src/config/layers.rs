@@ -6,8 +6,8 @@
 
 use super::secrets::Redacted;
 use super::server::ServerConfig;
-use super::spec::{ConfigSpec, Value};
 use super::table::ConfigTable;
+use headwater_settings::config::{ConfigSpec, Value};
 use std::fmt;
 
 /// The overrides of one resource (a topic, a broker, the cluster's default, a group): name to text.

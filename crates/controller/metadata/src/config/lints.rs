@@ -5,8 +5,8 @@ use super::merged::MergedSettings;
 use super::quorum::{BOOTSTRAP, VOTERS};
 use super::server::Role;
 use super::sources::{KAFKA_PREFIX, Setting, SourceLocation};
-use super::spec::split_list;
 use super::table::ConfigTable;
+use headwater_settings::config::split_list;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 

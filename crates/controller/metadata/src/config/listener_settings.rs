@@ -5,8 +5,8 @@ use super::listeners::{SecurityProtocol, parse_protocol_map};
 use super::rules::PER_LISTENER_ONLY;
 use super::secrets::Redacted;
 use super::server::ServerConfig;
-use super::spec::{ConfigSpec, split_list};
 use super::table::ConfigTable;
+use headwater_settings::config::{ConfigSpec, split_list};
 
 /// The prefixes of the settings that a listener inherits from its node.
 const INHERITED: [&str; 4] = ["ssl.", "sasl.", "connection", "max.connection"];

@@ -2,13 +2,9 @@
 //!
 //! Start reading at [`MergedSettings::resolve`]. It continues after an error, so that the user sees all errors at once.
 
-use super::constraints;
-use super::lints;
 use super::listeners::{
     Listener, ListenerError, Ports, SecurityProtocol, parse_listeners, parse_protocol_map,
 };
-use super::problem::ConfigProblem;
-use super::protections;
 use super::quorum::{
     BOOTSTRAP, QuorumSettings, VOTERS, VoterAddress, Voters, advertised_controller,
     check_controller_listener, check_ports, check_roles, parse_bootstrap, parse_voters,
@@ -19,10 +15,11 @@ use super::server::{
     DEFAULT_LOG_DIR, MetricsListener, Role, ServerConfig, ServerConfigError, ServerConfigErrors,
 };
 use super::sources::{Setting, SourceLocation};
-use super::spec::{ConfigSpec, Value, split_list};
 use super::table::ConfigTable;
-use super::topic_rules::{TOPIC_RULES, first_invalid};
 use super::warnings::{Warning, warning_for};
+use super::{constraints, lints, protections};
+use headwater_settings::config::{ConfigProblem, ConfigSpec, Value, split_list};
+use headwater_settings::topic_rules::{TOPIC_RULES, first_invalid};
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -22,7 +22,6 @@ mod lints;
 mod listener_settings;
 mod listeners;
 mod merged;
-mod problem;
 mod protections;
 mod providers;
 mod quorum;
@@ -32,13 +31,11 @@ mod secrets;
 mod server;
 mod share;
 mod sources;
-mod spec;
 mod table;
 #[cfg(test)]
 mod tests;
 mod tiering;
 mod topic;
-pub(crate) mod topic_rules;
 mod typed;
 mod warnings;
 
@@ -48,11 +45,14 @@ pub use describe::{
     describe_cluster_default, describe_group, describe_topic,
 };
 pub use first_users::FirstUser;
+pub use headwater_settings::config::{
+    Check, ConfigProblem, ConfigSpec, ConfigType, DefaultValue, Importance, ShareStart, Status,
+    UpdateMode, Value,
+};
 pub use layers::{Layers, Overrides};
 pub use lints::LintWarning;
 pub use listener_settings::ListenerSettings;
 pub use listeners::{Listener, ListenerError, SecurityProtocol};
-pub use problem::ConfigProblem;
 pub use quorum::{QuorumSettings, VoterAddress};
 pub use reference::reference_markdown;
 pub use rules::{BrokerScope, TableRules, validate_broker_configs};
@@ -61,11 +61,8 @@ pub use secrets::printable;
 pub use server::{
     MetricsListener, Role, ServerConfig, ServerConfigBuilder, ServerConfigError, ServerConfigErrors,
 };
-pub use share::{ShareGroupConfig, ShareStart};
+pub use share::ShareGroupConfig;
 pub use sources::{SourceError, SourceLocation};
-pub use spec::{
-    Check, ConfigSpec, ConfigType, DefaultValue, Importance, Status, UpdateMode, Value,
-};
 pub use table::ConfigTable;
 pub(crate) use tiering::REMOTE_STORAGE_ENABLE;
 pub use tiering::is_tiered;

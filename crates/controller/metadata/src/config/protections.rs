@@ -10,9 +10,9 @@ use super::providers::has_reference;
 use super::rules::PER_LISTENER_ONLY;
 use super::server::{ServerConfig, ServerConfigError};
 use super::sources::{Setting, SourceLocation};
-use super::spec::ConfigType;
 use headwater_security::acl::Policy;
 use headwater_settings::PROVIDERS;
+use headwater_settings::config::ConfigType;
 use std::collections::BTreeMap;
 
 const AUTHORIZER: &str = "authorizer.class.name";

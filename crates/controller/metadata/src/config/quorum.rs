@@ -4,7 +4,7 @@ use super::lints::LintWarning;
 use super::listeners::Listener;
 use super::merged::MergedSettings;
 use super::server::{Role, ServerConfig, ServerConfigError};
-use super::spec::split_list;
+use headwater_settings::config::split_list;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,8 +1,8 @@
 //! Generates the configuration reference page from the config table.
 
-use super::spec::{Check, ConfigSpec, DefaultValue, Status, UpdateMode};
 use super::table::{BROKER_AREAS, ConfigTable};
 use super::topic::broker_names;
+use headwater_settings::config::{Check, ConfigSpec, DefaultValue, Status, UpdateMode};
 use std::fmt::Write;
 
 const INTRODUCTION: &str = "\

@@ -5,12 +5,9 @@
 
 use super::groups::check_group;
 use super::layers::{Layers, Overrides};
-use super::problem::ConfigProblem;
 use super::server::ServerConfig;
-use super::spec::{ConfigSpec, ConfigType, UpdateMode, Value};
 use super::table::ConfigTable;
 use super::topic::inherited;
-use super::topic_rules::{TOPIC_RULES, first_invalid};
 use super::{protections, tiering};
 use crate::command::CommandError;
 use crate::decide::ConfigRules;
@@ -19,7 +16,9 @@ use crate::image::{
     BALANCER_ENABLE, ConfigResource, ConfigResourceKind, Configs, EMPTIED_BROKERS,
     MAINTENANCE_BROKERS,
 };
+use headwater_settings::config::{ConfigProblem, ConfigSpec, ConfigType, UpdateMode, Value};
 use headwater_settings::parse_terms;
+use headwater_settings::topic_rules::{TOPIC_RULES, first_invalid};
 use std::collections::BTreeMap;
 
 /// Each cleaner thread's dedupe buffer must be larger than this.

@@ -2,7 +2,7 @@
 
 use super::layers::Overrides;
 use super::listener_settings::find_spec;
-use super::spec::ConfigSpec;
+use headwater_settings::config::ConfigSpec;
 use std::fmt;
 
 /// Returns a broker setting's value for logs and dumps, or a placeholder if it is sensitive. The value of an unknown

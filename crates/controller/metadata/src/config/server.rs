@@ -10,7 +10,6 @@ use super::layers::Overrides;
 use super::lints::{self, LintWarning};
 use super::listeners::{Listener, ListenerError, SecurityProtocol};
 use super::merged::MergedSettings;
-use super::problem::ConfigProblem;
 use super::quorum::{QuorumSettings, VoterAddress};
 use super::secrets::Redacted;
 use super::sources::{
@@ -22,6 +21,7 @@ use super::{protections, providers};
 use headwater_security::sasl::ScramHash;
 use headwater_security::{Secret, jaas};
 use headwater_settings::PROVIDERS;
+use headwater_settings::config::ConfigProblem;
 use headwater_types::{BrokerId, text};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

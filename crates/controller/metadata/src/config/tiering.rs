@@ -1,10 +1,9 @@
 //! The rules for the configs of a topic with tiered storage.
 
 use super::layers::{Layers, Overrides};
-use super::problem::ConfigProblem;
-use super::spec::Value;
 use super::topic::TopicConfig;
-use crate::decide::INTERNAL_TOPICS;
+use headwater_settings::config::{ConfigProblem, Value};
+use headwater_types::topics::INTERNAL_TOPICS;
 
 /// The value of a local retention limit that means "the same as the topic's total retention limit".
 const SAME_AS_TOTAL: i64 = -2;

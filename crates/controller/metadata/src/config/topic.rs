@@ -4,10 +4,10 @@
 //! (for `retention.ms`: `log.retention.ms`, `log.retention.minutes` or `log.retention.hours`), else the default.
 
 use super::layers::{Layers, Overrides, default_value};
-use super::spec::Value;
 use super::table::ConfigTable;
 use super::typed::{Source, Typed, typed_config};
 use crate::extension::{TierTopic, TopicCuts};
+use headwater_settings::config::Value;
 use headwater_types::LeaderEpoch;
 use std::sync::Arc;
 

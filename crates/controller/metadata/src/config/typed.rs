@@ -3,7 +3,7 @@
 //! A value is converted according to its field's type, unless the row names a reader function.
 
 use super::layers::Layers;
-use super::spec::Value;
+use headwater_settings::config::Value;
 
 /// Declares a struct and its private function `read`. A row is `field: Type = "config.name";`, or
 /// `field: Type = "config.name", reader;` where the reader takes the source and the name.

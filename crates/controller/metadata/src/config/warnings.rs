@@ -2,9 +2,9 @@
 
 use super::listener_settings::find_spec;
 use super::sources::SourceLocation;
-use super::spec::Status;
 use super::table::ConfigTable;
 use super::topic::broker_names;
+use headwater_settings::config::Status;
 use headwater_types::nearest;
 use std::fmt;
 

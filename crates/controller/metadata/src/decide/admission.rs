@@ -7,14 +7,13 @@ use super::configs::ElectionRules;
 use super::{DecideContext, Emitter, check_nodes_support, features};
 use crate::command::{CommandError, ItemResult};
 use crate::config::ConfigTable;
-use crate::config::topic_rules::{
-    DELETION_PROTECTION, TOPIC_RULES, TopicFacts, TopicRule, TopicRules, Violation,
-};
 use crate::image::{
     ConfigResource, Configs, Image, MIN_IN_SYNC_UNSET, TopicImage, default_min_in_sync,
 };
 use crate::version;
+use headwater_settings::topic_rules::{TOPIC_RULES, TopicFacts, TopicRule, TopicRules, Violation};
 use headwater_types::ErrorCode;
+use headwater_types::topics::DELETION_PROTECTION;
 use std::collections::BTreeMap;
 
 /// The configs that a release below [`version::RULES`] would store and ignore.

@@ -6,6 +6,7 @@ use crate::command::{Command, CommandReply, *};
 use crate::config::{ServerConfig, TableRules};
 use crate::extension::{MirrorChange, MirrorSettings, SourceTopic};
 use crate::version;
+use headwater_types::topics::INTERNAL_TOPICS;
 use headwater_types::{LeaderEpoch, PartitionIndex};
 
 /// The message of a POLICY_VIOLATION, or the name of another error.

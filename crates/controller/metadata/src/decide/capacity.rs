@@ -4,13 +4,14 @@
 //! unknown features and ignores them, so this needs no new record. Only growth is rejected, so a broker that is over
 //! its limit keeps working, and topics can be deleted.
 
-use super::{Emitter, INTERNAL_TOPICS};
+use super::Emitter;
 use crate::command::{Command, CommandError};
 use crate::config::BrokerConfig;
 use crate::image::{BrokerImage, ConfigResourceKind, FeatureRange, Image, PartitionImage};
 use crate::limits::PARTITIONS_PER_TOPIC_MAX;
 use crate::record::Kind;
 use headwater_settings::Budget;
+use headwater_types::topics::INTERNAL_TOPICS;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeMap;
 
@@ -207,8 +208,8 @@ mod tests {
         CommandReply, CreatePartitions, CreateTopics, DeleteTopics, MorePartitions, NewTopic,
         ReassignPartitions, Reassignment, RegisterBroker, TopicRef,
     };
-    use crate::decide::OFFSETS_TOPIC;
     use crate::decide::tests::{TestCluster, broker, create};
+    use headwater_types::topics::OFFSETS_TOPIC;
 
     fn register(cluster: &mut TestCluster, incarnation: u8, limit: &str) {
         let features = vec![(limit.to_owned(), FeatureRange { min_level: 0, max_level: 1 })];

@@ -14,13 +14,14 @@ use crate::command::{
     ItemResult, ResourceChanges,
 };
 use crate::config::is_tiered;
-use crate::config::topic_rules::{TOPIC_RULES, rules_without};
 use crate::image::{
     ConfigResource, ConfigResourceKind, Configs, Image, MIN_IN_SYNC_UNSET, PartitionImage,
     TopicImage,
 };
 use crate::limits;
 use crate::record::{ConfigRecord, Kind};
+use headwater_settings::topic_rules::{TOPIC_RULES, rules_without};
+use headwater_types::topics::CONFIG_VALUE_BYTES_MAX;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -269,10 +270,10 @@ pub(super) fn check_sizes(configs: &Configs) -> Result<(), CommandError> {
                 limits::CONFIG_NAME_BYTES_MAX
             ));
         }
-        if value.len() > limits::CONFIG_VALUE_BYTES_MAX {
+        if value.len() > CONFIG_VALUE_BYTES_MAX {
             return refuse(format!(
                 "The value of config {name} is longer than {} bytes.",
-                limits::CONFIG_VALUE_BYTES_MAX
+                CONFIG_VALUE_BYTES_MAX
             ));
         }
     }

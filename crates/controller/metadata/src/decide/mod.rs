@@ -25,6 +25,9 @@ mod placement;
 mod producer_ids;
 #[cfg(test)]
 mod properties;
+mod raise;
+#[cfg(test)]
+mod raise_tests;
 mod reassignments;
 #[cfg(test)]
 mod replica_tests;
@@ -38,15 +41,15 @@ pub use capacity::{capacity_features, replica_limit};
 pub use dispatch::{Decision, decide};
 pub use features::check_nodes_support;
 pub use placement::{Placer, is_cordoned};
-pub use topic_changes::{INTERNAL_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-pub use topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment, check_topic_name};
+pub use raise::{RaiseStatus, RaiseWait};
+pub use topics::{check_assignment, check_topic_name};
 
 use crate::command::{CommandError, CommandReply, InitializeCluster};
 use crate::config::Value;
 use crate::extension::{Record, ScramChange};
 use crate::image::{ConfigResource, Configs, FeatureRange, Image, ImageBuilder};
-use crate::limits;
 use crate::record::{ClusterRecord, FeatureLevelRecord, Kind, MetadataRecord};
+use crate::{limits, version};
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 use std::sync::Arc;
 
@@ -94,6 +97,9 @@ pub struct Policy {
     pub configs: Arc<dyn ConfigRules>,
     /// The feature levels that this version supports. A feature whose range starts at 0 can be disabled.
     pub features: Vec<(Arc<str>, FeatureRange)>,
+    /// Whether the controller raises `headwater.version` by itself. An offline tool does not, because it lacks the
+    /// node's settings.
+    pub raises_version: bool,
 }
 
 impl Policy {
@@ -105,6 +111,7 @@ impl Policy {
             delete_topic_enable: true,
             configs: Arc::new(AnythingGoes),
             features: Vec::new(),
+            raises_version: false,
         }
     }
 }
@@ -300,7 +307,9 @@ fn initialize_cluster(
     let cluster_id = command.cluster_id.clone();
     out.emit(Kind::Cluster(ClusterRecord { cluster_id: cluster_id.clone() }))?;
     for (name, level) in &command.features {
-        let record = FeatureLevelRecord { name: name.clone(), level: (*level).into() };
+        let is_held = name == version::FEATURE && raise::is_held(out.image(), policy);
+        let level = if is_held { version::FIRST } else { *level };
+        let record = FeatureLevelRecord { name: name.clone(), level: level.into() };
         out.emit(Kind::FeatureLevel(record))?;
     }
     if policy.configs.balances_by_default() {

@@ -7,13 +7,13 @@ use super::admission::{Admission, TopicState};
 use super::configs::ElectionRules;
 use super::extensions::balancer;
 use super::placement::Placer;
-use super::topic_changes::INTERNAL_TOPICS;
-use super::topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment};
+use super::topics::check_assignment;
 use super::transition::{Transition, change_topic};
 use super::{DecideContext, Emitter, check_item_count, emptied};
 use crate::command::{CommandError, CommandReply, ItemResult, ReassignPartitions, Reassignment};
 use crate::image::{Image, PartitionImage};
 use crate::record::Kind;
+use headwater_types::topics::{DEFAULT_REPLICATION_FACTOR_MAX, INTERNAL_TOPICS};
 use headwater_types::{BrokerId, ErrorCode, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -6,6 +6,7 @@ use crate::command::*;
 use crate::config::{ServerConfig, TableRules};
 use crate::image::{PartitionImage, apply};
 use crate::record::PartitionRecord;
+use headwater_types::topics::INTERNAL_TOPICS;
 use headwater_types::{PartitionIndex, TopicPartition};
 
 const FIRST: PartitionIndex = PartitionIndex(0);

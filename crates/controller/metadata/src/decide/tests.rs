@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::command::*;
+use headwater_types::topics::CONFIG_VALUE_BYTES_MAX;
 use headwater_types::{BrokerId, DirectoryId, PartitionIndex};
 
 /// A broker's registration command.
@@ -383,7 +384,7 @@ fn configs_can_be_altered_incrementally() {
         alter(topic(), vec![change("bad", Set, Some("5")), change("retention.ms", Delete, None)]),
         refused(ErrorCode::InvalidConfig, "Unknown topic config name: bad")
     );
-    let long = "x".repeat(limits::CONFIG_VALUE_BYTES_MAX + 1);
+    let long = "x".repeat(CONFIG_VALUE_BYTES_MAX + 1);
     let error = alter(topic(), vec![change("k", Set, Some(&long))]).unwrap_err();
     assert_eq!(error.0, ErrorCode::InvalidConfig);
     assert!(alter(topic(), vec![change("k", Set, Some(&long[1..]))]).is_ok());

@@ -16,20 +16,9 @@ use crate::command::{
 use crate::image::{Image, PartitionImage, TopicImage};
 use crate::limits;
 use crate::record::{Kind, RemoveTopicRecord};
+use headwater_types::topics::INTERNAL_TOPICS;
 use headwater_types::{ErrorCode, PartitionIndex, TopicId};
 use std::sync::Arc;
-
-/// The internal topics. Changing their partition counts would map existing keys to different partitions.
-pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
-
-/// The topic that keeps the delivery state of share groups.
-pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
-
-/// The topic in which groups keep their members and committed offsets.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-
-/// The topic in which coordinators keep their transactions.
-pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 pub(super) fn create_partitions(
     out: &mut Emitter,

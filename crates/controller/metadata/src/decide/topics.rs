@@ -12,17 +12,12 @@ use crate::command::{
 use crate::image::{ConfigResource, ConfigResourceKind, Configs, Image, PartitionImage};
 use crate::limits;
 use crate::record::{ConfigRecord, Kind, TopicRecord};
+use headwater_types::topics::{self, DEFAULT_REPLICATION_FACTOR_MAX};
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An error quotes at most this much of a name.
-const QUOTED_CHARS_MAX: usize = 300;
-
 /// The topic in which Kafka keeps its own metadata; no client may create it.
 const METADATA_TOPIC: &str = "__cluster_metadata";
-
-/// The upper limit on the replication factor used when `default.replication.factor` is not set.
-pub const DEFAULT_REPLICATION_FACTOR_MAX: usize = 3;
 
 pub(super) fn create(
     out: &mut Emitter,
@@ -180,31 +175,12 @@ pub(super) fn check_new_name(before: &Image, name: &str) -> Result<(), CommandEr
 ///
 /// [`ErrorCode::InvalidTopicException`] with Kafka's message.
 pub fn check_topic_name(name: &str) -> Result<(), CommandError> {
-    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    let reason = if name.is_empty() {
-        "the empty string is not allowed".to_owned()
-    } else if matches!(name, "." | "..") {
-        format!("'{name}' is not allowed")
-    } else if name.chars().count() > limits::TOPIC_NAME_CHARS_MAX {
-        // Responses repeat this message for each partition.
-        let start: String = name.chars().take(QUOTED_CHARS_MAX).collect();
-        let more = if start.len() < name.len() { "..." } else { "" };
-        format!(
-            "the length of '{start}{more}' is longer than the max allowed length {}",
-            limits::TOPIC_NAME_CHARS_MAX
+    topics::check_name(name).map_err(|reason| {
+        CommandError::new(
+            ErrorCode::InvalidTopicException,
+            format!("Topic name is invalid: {reason}"),
         )
-    } else if !name.chars().all(fits) {
-        format!(
-            "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' \
-             and '-'"
-        )
-    } else {
-        return Ok(());
-    };
-    Err(CommandError::new(
-        ErrorCode::InvalidTopicException,
-        format!("Topic name is invalid: {reason}"),
-    ))
+    })
 }
 
 pub(super) fn topic_configs(

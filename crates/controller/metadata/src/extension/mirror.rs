@@ -3,6 +3,7 @@
 use super::Cut;
 use crate::command::NewTopic;
 use crate::image::TopicImage;
+use headwater_types::mirrors::{DELETED_AT_SOURCE, FROZEN};
 use headwater_types::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -163,16 +164,10 @@ pub struct MirrorTopic {
 impl MirrorTopic {
     /// A failure recorded under this index applies to the whole topic.
     pub const ALL_PARTITIONS: PartitionIndex = PartitionIndex(-1);
-    /// The failure reason of a topic that the source has deleted. It is stored, so it must not change.
-    pub const DELETED_AT_SOURCE: &'static str = "the topic was deleted at the source";
-    /// The start of the failure reason of a compacted partition that fell too far behind. It is stored too.
-    pub const MISSED_TOMBSTONES: &'static str = "The copy was behind for longer than delete.retention.ms, so it may have missed tombstones.";
-    /// The failure reason of a frozen topic. It is stored too, and keeps older brokers from fetching into the topic.
-    pub const FROZEN: &'static str = "the unused local topic is being replaced by a copy";
 
     /// Whether this is no copy yet, but a local topic that rejects writes while the mirror checks that it is unused.
     pub fn is_frozen(&self) -> bool {
-        self.is_read_only() && self.failure(Self::ALL_PARTITIONS) == Some(Self::FROZEN)
+        self.is_read_only() && self.failure(Self::ALL_PARTITIONS) == Some(FROZEN)
     }
 
     pub fn is_read_only(&self) -> bool {
@@ -187,9 +182,7 @@ impl MirrorTopic {
     /// Whether copying has ended because the source has deleted the topic. That is a normal event, so it blocks no
     /// cut-over.
     pub fn is_deleted_at_source(&self) -> bool {
-        self.failures
-            .get(&Self::ALL_PARTITIONS)
-            .is_some_and(|reason| reason == Self::DELETED_AT_SOURCE)
+        self.failures.get(&Self::ALL_PARTITIONS).is_some_and(|reason| reason == DELETED_AT_SOURCE)
     }
 
     /// Whether a source topic of the same name with this id is another topic than the one that was copied. Without

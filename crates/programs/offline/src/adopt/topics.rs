@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-pub use headwater_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use headwater_types::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 /// How far producer ids jump ahead for that topic. It names producers that have written to no log.
 const PRODUCER_ID_JUMP: i64 = 1 << 32;

@@ -4,7 +4,7 @@ use super::checks;
 use super::findings::Finding;
 use super::survey::Survey;
 use crate::report::commands;
-use headwater_metadata::decide::{INTERNAL_TOPICS, TRANSACTIONS_TOPIC};
+use headwater_types::topics::{INTERNAL_TOPICS, TRANSACTIONS_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Two replicas at each site.

@@ -23,6 +23,7 @@ use headwater_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
 use headwater_security::acl::derived::{deleted_rows_of, topic_of_dead_letters};
+use headwater_types::mirrors::DELETED_AT_SOURCE;
 use headwater_types::{
     BrokerId, EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
 };
@@ -405,7 +406,7 @@ impl Fetcher {
                     Some("the topic has fewer partitions at the source, so it was recreated")
                 }
                 None if error == Some(ErrorCode::UnknownTopicOrPartition.code()) => {
-                    Some(MirrorTopic::DELETED_AT_SOURCE)
+                    Some(DELETED_AT_SOURCE)
                 }
                 _ => None,
             };

@@ -14,6 +14,7 @@ use headwater_metadata::image::TopicImage;
 use headwater_metadata::version;
 use headwater_protocol::extension::mirror::SAVED_PREFIX;
 use headwater_protocol::records::crc32c;
+use headwater_types::mirrors::MISSED_TOMBSTONES;
 use headwater_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -120,7 +121,7 @@ pub(super) async fn plan(pass: &Pass<'_>, entry: &MirrorTopic) -> Result<Plan, S
         return copy("its leader epochs do not show where it has diverged");
     };
 
-    let missed_tombstones = |reason: &String| reason.starts_with(MirrorTopic::MISSED_TOMBSTONES);
+    let missed_tombstones = |reason: &String| reason.starts_with(MISSED_TOMBSTONES);
     if tails.is_empty() && entry.failures.values().all(missed_tombstones) {
         return Ok(Plan::Copy(replacement("it may have missed tombstones", false)));
     }

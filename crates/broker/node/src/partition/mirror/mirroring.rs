@@ -14,8 +14,8 @@ use crate::replication::replica_session::Urgency;
 use bytes::Bytes;
 use headwater_log::{AppendError, KeptRecords, Log, ReadLimit, ReadSlice, TransactionEnd};
 use headwater_metadata::config::Mirroring;
-use headwater_metadata::extension::MirrorTopic;
 use headwater_protocol::records::{BatchError, EndTransactionMarker, ValidBatch};
+use headwater_types::mirrors::MISSED_TOMBSTONES;
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 
@@ -112,7 +112,7 @@ impl MirrorLeaderState {
         }
         Err(MirrorError::Failed(format!(
             "{} Raise that config at the source, and run `headwater mirror recover`.",
-            MirrorTopic::MISSED_TOMBSTONES
+            MISSED_TOMBSTONES
         )))
     }
 }

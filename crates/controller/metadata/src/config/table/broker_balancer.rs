@@ -1,6 +1,7 @@
 //! The balancer. The names that begin with `confluent.` are those of Confluent Server.
 
-use crate::config::spec::Check::*;
+use headwater_settings::config::Check::*;
+use headwater_settings::configs;
 
 configs! {
     ROWS =

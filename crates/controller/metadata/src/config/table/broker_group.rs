@@ -1,6 +1,7 @@
 //! Broker configs: all group types and their internal topics.
 
-use crate::config::spec::Check::*;
+use headwater_settings::config::Check::*;
+use headwater_settings::configs;
 
 configs! {
     ROWS =

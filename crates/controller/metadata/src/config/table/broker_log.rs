@@ -1,6 +1,7 @@
 //! Broker configs: log directories, segments, retention, cleaning, and topic defaults.
 
-use crate::config::spec::Check::*;
+use headwater_settings::config::Check::*;
+use headwater_settings::configs;
 
 configs! {
     ROWS =

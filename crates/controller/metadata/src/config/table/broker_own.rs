@@ -1,6 +1,7 @@
 //! Headwater's own broker configs.
 
-use crate::config::spec::Check::*;
+use headwater_settings::config::Check::*;
+use headwater_settings::configs;
 
 configs! {
     ROWS =
@@ -8,6 +9,9 @@ configs! {
         "The id that a new cluster gets. If it is not set, the cluster picks a random one. \
          A node with empty directories joins no cluster with another id. A cluster that exists \
          keeps its own.";
+    Long "version.raise.delay.ms" = "86400000", AtLeast(-1), Medium, ClusterWide, Works, own:
+        "How long all nodes must run a new release before the cluster raises `headwater.version` to \
+         that release's level, which rules out a downgrade. -1 holds the level back.";
     Int "disk.hang.timeout.ms" = "5000", Between(3000, 3600000), Low, ReadOnly, Works, own:
         "A disk hangs if a small test write takes this long, or another sync twice as long. Its node \
          then fails `/readyz`, and hands its roles to nodes with working disks.";

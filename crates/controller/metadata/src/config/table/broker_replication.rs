@@ -1,6 +1,7 @@
 //! Broker configs: replicas, their fetchers and leaders.
 
-use crate::config::spec::Check::*;
+use headwater_settings::config::Check::*;
+use headwater_settings::configs;
 
 configs! {
     ROWS =

@@ -1,6 +1,7 @@
 //! The schema registry that validated topics use. The names are those of Confluent Server.
 
-use crate::config::spec::Check::*;
+use headwater_settings::config::Check::*;
+use headwater_settings::configs;
 
 configs! {
     ROWS =

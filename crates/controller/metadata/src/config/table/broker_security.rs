@@ -1,6 +1,7 @@
 //! Broker configs: TLS, SASL, authorisation, policies.
 
-use crate::config::spec::Check::*;
+use headwater_settings::config::Check::*;
+use headwater_settings::configs;
 
 configs! {
     ROWS =

@@ -1,6 +1,7 @@
 //! Configs of one client-metrics subscription.
 
-use crate::config::spec::Check::*;
+use headwater_settings::config::Check::*;
+use headwater_settings::configs;
 
 configs! {
     ROWS =

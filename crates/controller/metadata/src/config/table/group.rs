@@ -1,6 +1,7 @@
 //! Configs of one consumer, share or streams group.
 
-use crate::config::spec::Check::*;
+use headwater_settings::config::Check::*;
+use headwater_settings::configs;
 
 configs! {
     ROWS =

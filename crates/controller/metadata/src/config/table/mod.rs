@@ -1,59 +1,9 @@
-//! The table of all configs, with one file per area.
+//! The table of all configs, with one file per area. The topic configs come from `headwater-settings`, because the
+//! tools need them too.
 //!
 //! Each row lists a config's type, name, default, validator, importance, dynamic update mode, level of support in
 //! Headwater, and a one-line description. Everything else about configs is derived from this table: validation,
 //! DescribeConfigs, warnings about a server properties file, and `docs/reference/configuration.md`.
-
-/// Declares one source file's part of the config table, with one row per config.
-macro_rules! configs {
-    ($table:ident = $(
-        $kind:ident $name:literal = $default:tt, $check:expr, $importance:ident, $update:ident,
-        $status:ident $(, $flag:ident)?: $doc:literal;
-    )*) => {
-        pub(in crate::config) const $table: &[$crate::config::spec::ConfigSpec] = &[$(
-            $crate::config::spec::ConfigSpec {
-                name: $name,
-                kind: $crate::config::spec::ConfigType::$kind,
-                default: $crate::config::table::default_value!($default),
-                check: $check,
-                importance: $crate::config::spec::Importance::$importance,
-                update: $crate::config::spec::UpdateMode::$update,
-                status: $crate::config::spec::Status::$status,
-                internal: $crate::config::table::flag!(internal $(, $flag)?),
-                own: $crate::config::table::flag!(own $(, $flag)?),
-                doc: $doc,
-            },
-        )*];
-    };
-}
-
-/// Converts a row's default (`null`, `required` or a string) to a `DefaultValue`.
-macro_rules! default_value {
-    (null) => {
-        $crate::config::spec::DefaultValue::Null
-    };
-    (required) => {
-        $crate::config::spec::DefaultValue::Required
-    };
-    ($text:literal) => {
-        $crate::config::spec::DefaultValue::Text($text)
-    };
-}
-
-/// Expands to `true` if a config table row's optional flag (second argument) is the wanted flag (first argument).
-macro_rules! flag {
-    (internal, internal) => {
-        true
-    };
-    (own, own) => {
-        true
-    };
-    ($wanted:ident $(, $flag:ident)?) => {
-        false
-    };
-}
-
-pub(in crate::config) use {default_value, flag};
 
 mod broker_balancer;
 mod broker_cluster;
@@ -69,9 +19,8 @@ mod broker_security;
 mod broker_transaction;
 mod client_metrics;
 mod group;
-mod topic;
 
-use super::spec::ConfigSpec;
+use headwater_settings::config::{ConfigSpec, TOPIC_CONFIGS};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -85,7 +34,7 @@ pub struct ConfigTable {
 }
 
 static TABLE: LazyLock<ConfigTable> = LazyLock::new(|| ConfigTable {
-    topic: by_name(&[topic::ROWS]),
+    topic: by_name(&[TOPIC_CONFIGS]),
     broker: by_name(BROKER),
     group: by_name(&[group::ROWS]),
     client_metrics: by_name(&[client_metrics::ROWS]),

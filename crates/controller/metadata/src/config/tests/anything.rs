@@ -1,10 +1,10 @@
 //! Property tests: any input is either rejected or takes effect as written.
 
 use super::{Broker, overrides};
-use crate::config::topic_rules::DELETION_PROTECTION;
 use crate::config::{
     BrokerConfig, ConfigTable, Overrides, ServerConfig, TableRules, TopicConfig, describe_topic,
 };
+use headwater_types::topics::DELETION_PROTECTION;
 use proptest::prelude::*;
 
 /// Generates random text that is rich in config syntax, such as escapes, separators and setting names.

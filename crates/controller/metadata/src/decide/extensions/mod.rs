@@ -17,10 +17,11 @@ use super::{Emitter, check_item_count, features};
 use crate::command::{CommandError, CommandReply, ItemResult};
 use crate::extension::{Record, ScramChange};
 use crate::image::Image;
-use crate::limits::{CONFIG_VALUE_BYTES_MAX, RECORDS_PER_COMMAND_MAX, SECURITY_ENTRIES_MAX};
+use crate::limits::{RECORDS_PER_COMMAND_MAX, SECURITY_ENTRIES_MAX};
 use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::SCRAM_ITERATIONS;
 use headwater_types::ErrorCode;
+use headwater_types::topics::CONFIG_VALUE_BYTES_MAX;
 
 /// The maximum number of filter-to-ACL comparisons in one command. The limit is needed because the controller sends no
 /// heartbeats while it compares.

@@ -7,11 +7,12 @@ use crate::decide::configs::ElectionRules;
 use crate::decide::extensions::{dead_letters, tiers};
 use crate::decide::topic_changes::plan_new_partitions;
 use crate::decide::topics::{check_cluster_size, emit_records, make_absent_eligible, plan};
-use crate::decide::{DecideContext, Emitter, INTERNAL_TOPICS, Placer, check_item_count};
+use crate::decide::{DecideContext, Emitter, Placer, check_item_count};
 use crate::extension::{Mirror, MirrorState, MirrorTopic, Record, SourceTopic};
 use crate::image::TopicImage;
 use crate::limits::PARTITIONS_PER_TOPIC_MAX;
 use crate::record::{Kind, RemoveTopicRecord};
+use headwater_types::topics::INTERNAL_TOPICS;
 use headwater_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use std::collections::BTreeMap;
 

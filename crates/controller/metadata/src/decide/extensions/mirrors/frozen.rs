@@ -5,6 +5,7 @@ use crate::command::CommandError;
 use crate::decide::Emitter;
 use crate::extension::{Mirror, MirrorTopic, Record};
 use headwater_types::TopicId;
+use headwater_types::mirrors::FROZEN;
 
 pub(super) fn freeze(
     out: &mut Emitter,
@@ -12,7 +13,7 @@ pub(super) fn freeze(
     mut entry: MirrorTopic,
 ) -> Result<(), CommandError> {
     begin_epoch(out, mirror, entry.id)?;
-    entry.failures.insert(MirrorTopic::ALL_PARTITIONS, MirrorTopic::FROZEN.to_owned());
+    entry.failures.insert(MirrorTopic::ALL_PARTITIONS, FROZEN.to_owned());
     put_topic(out, entry)
 }
 

@@ -14,10 +14,9 @@ use crate::command::{CommandError, CommandReply, ItemResult};
 use crate::decide::{DecideContext, Emitter, check_item_count, check_topic_name, producer_ids};
 use crate::extension::{Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, Record};
 use crate::image::Image;
-use crate::limits::{
-    MIRROR_FAILURES_MAX, MIRROR_REASON_CHARS_MAX, MIRROR_STOP_EPOCH_JUMP, MIRRORS_MAX,
-};
+use crate::limits::{MIRROR_FAILURES_MAX, MIRROR_REASON_CHARS_MAX, MIRRORS_MAX};
 use crate::record::Kind;
+use headwater_types::mirrors::STOP_EPOCH_JUMP;
 use headwater_types::{ErrorCode, LeaderEpoch, TopicId, TopicPartition};
 
 pub(in crate::decide) fn decide(
@@ -257,7 +256,7 @@ fn stop(
             frozen::release(out, &mirror, topic)?;
             continue;
         }
-        let stop_epoch = epoch_above(out.image(), id, MIRROR_STOP_EPOCH_JUMP)?;
+        let stop_epoch = epoch_above(out.image(), id, STOP_EPOCH_JUMP)?;
         raise_epochs(out, id, stop_epoch)?;
         put_topic(out, MirrorTopic { state: MirrorState::Stopped, stop_epoch, end_sum, ..topic })?;
     }

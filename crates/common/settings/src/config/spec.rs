@@ -3,8 +3,7 @@
 //! The messages of [`ConfigProblem`] match those of Apache Kafka 4.3.1, because scripts and client test suites compare
 //! them. Start reading at [`ConfigSpec::parse`].
 
-use super::ConfigProblem;
-use super::share::ShareStart;
+use super::{ConfigProblem, ShareStart};
 use headwater_types::java::double_text;
 use std::collections::BTreeSet;
 
@@ -362,7 +361,7 @@ impl Value {
 }
 
 /// Splits a comma-separated list and trims each item, as Kafka does. A blank text gives an empty list.
-pub(super) fn split_list(text: &str) -> Vec<String> {
+pub fn split_list(text: &str) -> Vec<String> {
     let trimmed = text.trim();
     if trimmed.is_empty() {
         return Vec::new();

@@ -1,20 +1,17 @@
 //! The operator's rules for topics, from the setting `topic.rules`, and deletion protection.
 //!
 //! A rule is `TOPICS:NAME=ALLOWED`, such as `team.*:partitions=..50`. This module parses rules and compares values with
-//! them. The controller enforces them in `decide/admission.rs`, and the tools report on existing topics with the same
+//! them. The controller enforces them, and the tools report on existing topics with the same
 //! [`TopicRules::violations`].
 
-use super::spec::{ConfigType, Value};
-use super::table::ConfigTable;
-use crate::decide::{INTERNAL_TOPICS, check_topic_name};
-use crate::image::Configs;
+use crate::config::{ConfigType, TOPIC_CONFIGS, Value};
+use headwater_types::topics::{DELETION_PROTECTION, INTERNAL_TOPICS, check_name};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 /// The broker setting with the rules.
 pub const TOPIC_RULES: &str = "topic.rules";
-/// The topic config that protects a topic from DeleteTopics and DeleteRecords.
-pub const DELETION_PROTECTION: &str = "deletion.protection";
 
 const PARTITIONS: &str = "partitions";
 const REPLICAS: &str = "replicas";
@@ -119,7 +116,7 @@ impl TopicRules {
     }
 
     /// Whether a rule or its own config protects a topic from deletion.
-    pub fn is_protected(&self, topic: &str, configs: &Configs) -> bool {
+    pub fn is_protected(&self, topic: &str, configs: &BTreeMap<Arc<str>, Arc<str>>) -> bool {
         let own = configs.get(DELETION_PROTECTION);
         own.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
             || self.protecting(topic).is_some()
@@ -166,7 +163,7 @@ impl TopicRule {
         let (topics, name) = (topics.trim(), name.trim());
         // A letter in place of the star makes a valid prefix a valid name.
         let example = topics.strip_suffix('*').map(|prefix| format!("{prefix}a"));
-        check_topic_name(example.as_deref().unwrap_or(topics))
+        check_name(example.as_deref().unwrap_or(topics))
             .map_err(|_| format!("'{topics}' is neither a topic's name nor a prefix with a *"))?;
         let choices = allowed.split('|').map(|choice| Choice::parse(name, choice.trim()));
         let rule = Self {
@@ -235,7 +232,7 @@ impl fmt::Display for TopicRule {
 
 impl Choice {
     fn parse(name: &str, text: &str) -> Result<Self, String> {
-        let spec = ConfigTable::get().topic(name);
+        let spec = TOPIC_CONFIGS.iter().find(|spec| spec.name == name);
         let kind = match name {
             PARTITIONS | TOTAL_PARTITIONS | REPLICAS => ConfigType::Int,
             AUTO_CREATE => ConfigType::Boolean,
@@ -286,12 +283,12 @@ fn entries(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the first invalid rule of a list, and the reason.
-pub(super) fn first_invalid(list: &str) -> Option<(&str, String)> {
+pub fn first_invalid(list: &str) -> Option<(&str, String)> {
     entries(list).find_map(|entry| Some((entry, TopicRule::parse(entry).err()?)))
 }
 
 /// The rules of `list` whose topics and name differ from those of all `others`.
-pub(crate) fn rules_without<'a>(list: &'a str, others: &str) -> Vec<&'a str> {
+pub fn rules_without<'a>(list: &'a str, others: &str) -> Vec<&'a str> {
     let key = |entry: &str| entry.split('=').next().unwrap_or_default().replace(' ', "");
     let others: Vec<_> = entries(others).map(key).collect();
     entries(list).filter(|entry| !others.contains(&key(entry))).collect()

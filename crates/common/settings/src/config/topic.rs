@@ -1,6 +1,7 @@
 //! The definitions of all topic-level configs.
 
-use crate::config::spec::Check::*;
+use super::Check::*;
+use crate::configs;
 
 const STRATEGIES: &[&str] = &[
     "io.confluent.kafka.serializers.subject.TopicNameStrategy",
@@ -9,7 +10,7 @@ const STRATEGIES: &[&str] = &[
 ];
 
 configs! {
-    ROWS =
+    TOPIC_CONFIGS =
     List "cleanup.policy" = "delete", SomeOf(&["compact", "delete"]), Medium, ClusterWide, Works:
         "The policy for old data: `delete` drops old segments, `compact` keeps the newest record \
          of each key; both may be combined, and an empty list keeps everything.";
