@@ -404,7 +404,7 @@ fn is_retriable(code: ErrorCode) -> bool {
 pub(crate) async fn submit(controller: &ControllerHandle, command: Command) -> CommandOutcome {
     let (sender, receiver) = oneshot::channel();
     controller.submit_to_leader(
-        command.into(),
+        command,
         Box::new(move |outcome| {
             let _ = sender.send(outcome);
         }),

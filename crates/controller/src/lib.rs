@@ -17,7 +17,7 @@
 //! Start reading at [`driver::Driver`]. A quorum of one runs the same code as a larger one, but elects itself at
 //! once. `sessions.rs` tracks the brokers' heartbeats.
 //!
-//! The crate does not know partitions' data or clients' requests. One Raft entry is one batch of one record.
+//! One Raft entry is one batch of one record.
 //! `docs/contributing/metadata-log.md` describes the files and their rules.
 //!
 //! - Only `grpc/dial.rs` connects to a controller. Only `Introduce` calls may reach another cluster's controller, so

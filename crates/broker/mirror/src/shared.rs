@@ -1,7 +1,7 @@
 //! The state that all mirror tasks of a broker share, and their way to the controller.
 
 use crate::host::{Host, Status};
-use headwater_metadata::command::{Command, CommandError, CommandOutcome, CommandReply};
+use headwater_metadata::command::{Command, CommandError, CommandOutcome};
 use headwater_metadata::extension::MirrorChange;
 use headwater_node::{MirrorProgress, Node};
 use headwater_types::ErrorCode;

@@ -74,7 +74,7 @@ impl Outbox {
                 }
                 Effect::AlterPartition(proposal) => {
                     let command = Command::AlterPartition(proposal.clone());
-                    shell.submit(command.into(), Some(Requester::InSync(proposal)));
+                    shell.submit(command, Some(Requester::InSync(proposal)));
                 }
                 Effect::Job { job, reply_to } => {
                     shell.run(None, Box::new(move |out| run_job(job, reply_to, out)));

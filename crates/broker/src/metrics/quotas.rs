@@ -5,8 +5,8 @@ use crate::shared::Shared;
 use headwater_metadata::extension::{QuotaEntity, QuotaKey};
 
 /// The names of a quota's two metrics: its rate and its throttle time.
-fn names(key: QuotaKey) -> Option<[&'static str; 2]> {
-    Some(match key {
+fn names(key: QuotaKey) -> [&'static str; 2] {
+    match key {
         QuotaKey::Produce => {
             ["kafka_server_produce_byte_rate", "kafka_server_produce_throttle_time"]
         }
@@ -22,8 +22,7 @@ fn names(key: QuotaKey) -> Option<[&'static str; 2]> {
             "kafka_server_socketservermetrics_connection_accept_rate",
             "kafka_server_socketservermetrics_ip_connection_accept_throttle_time",
         ],
-        _ => return None,
-    })
+    }
 }
 
 pub(super) fn render(page: &mut Page, shared: &Shared) {
@@ -32,7 +31,7 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
         if usages.is_empty() {
             continue;
         }
-        let Some([rate, delay]) = names(key) else { continue };
+        let [rate, delay] = names(key);
         let family = page.family(rate);
         for (entity, usage) in &usages {
             family.add(&labels(entity), usage.rate);
@@ -50,14 +49,4 @@ fn labels(QuotaEntity { user, client_id, ip }: &QuotaEntity) -> Vec<(&str, &str)
     let parts = [("user", user), ("client_id", client_id), ("ip", ip)].into_iter();
     let named = parts.filter_map(|(label, name)| Some((label, name.as_deref()?)));
     named.map(|(label, name)| (label, if name.is_empty() { "<default>" } else { name })).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_quota_has_metrics() {
-        assert!(QuotaKey::ALL.into_iter().all(|key| names(key).is_some()));
-    }
 }

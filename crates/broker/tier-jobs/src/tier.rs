@@ -6,7 +6,7 @@ use crate::store::Bucket;
 use crate::watch::Watch;
 use crate::{admin, deletions, growth, heartbeats, metrics, reader, replica_starts, uploads};
 use bytes::Bytes;
-use headwater_metadata::command::{Command, CommandError, CommandOutcome, CommandReply};
+use headwater_metadata::command::{Command, CommandError, CommandOutcome};
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::decide::check_nodes_support;
 use headwater_metadata::extension::TierChange;
@@ -152,7 +152,7 @@ impl Tier {
     pub(crate) fn image_after(&self, command: Command) -> Option<Arc<Image>> {
         let (sender, receiver) = channel();
         let reply = Box::new(move |outcome| drop(sender.send(outcome)));
-        self.with_node(|shared| Arc::clone(&shared.host).submit(command.into(), reply))?;
+        self.with_node(|shared| Arc::clone(&shared.host).submit(command, reply))?;
         wait_for_reply(&*self.runtime, &receiver).ok()?;
         self.with_node(|shared| Arc::clone(&shared.node.view().image))
     }
@@ -376,12 +376,14 @@ pub(crate) fn backoff_ms(settings: &BrokerConfig, failures: u32) -> u64 {
 /// Submits a change to the controller. The outcome arrives once this node's metadata reflects the change.
 fn submit(shared: &Arc<Shared>, change: TierChange) -> Receiver<CommandOutcome> {
     let (sender, receiver) = channel();
-    let extension = Command::Tier(change);
-    if let Err(error) = check_nodes_support(&shared.node.view().image, extension.level()) {
+    let command = Command::Tier(change);
+    if let Some(level) = command.level()
+        && let Err(error) = check_nodes_support(&shared.node.view().image, level)
+    {
         drop(sender.send(Err(error)));
     } else {
         let reply = Box::new(move |outcome| drop(sender.send(outcome)));
-        Arc::clone(&shared.host).submit(extension.into(), reply);
+        Arc::clone(&shared.host).submit(command, reply);
     }
     receiver
 }

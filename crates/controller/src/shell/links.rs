@@ -13,7 +13,7 @@ use crate::grpc::{
     HeartbeatResponse, RaftMessage, STREAM_QUEUE_MAX, SnapshotRequest,
 };
 use crate::sessions::{Heartbeat, SessionState};
-use headwater_metadata::command::{CommandError, CommandOutcome, CommandReply, decode_outcome};
+use headwater_metadata::command::{CommandError, CommandOutcome, decode_outcome};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -520,8 +520,7 @@ mod tests {
         let mut forward = async |command: &Command| {
             let (answer, answered) = oneshot::channel();
             let caller = Caller::new(Box::new(move |outcome| drop(answer.send(outcome))));
-            let request =
-                PendingCommand { command: command.clone().into(), caller, target: Target::Here };
+            let request = PendingCommand { command: command.clone(), caller, target: Target::Here };
             links.forward(raft_id_of(node), request, watch::Sender::default().subscribe());
             tokio::select! {
                 outcome = answered => outcome.unwrap(),
@@ -531,7 +530,7 @@ mod tests {
         let (lost, next) =
             (Command::CreateTopics(CreateTopics::default()), Command::DescribeQuorum);
         assert_eq!(forward(&lost).await, Err(unknown_outcome()));
-        assert_eq!(forward(&next).await, Ok(CommandReply::Done.into()), "the link connects again");
+        assert_eq!(forward(&next).await, Ok(CommandReply::Done), "the link connects again");
         assert_eq!(*leader.commands.lock().unwrap(), [lost.encode(), next.encode()]);
     }
 
@@ -554,8 +553,7 @@ mod tests {
                 sender.send(outcome.unwrap_err().code).unwrap();
             };
             let caller = Caller::new(Box::new(answer));
-            let request =
-                PendingCommand { command: command.clone().into(), caller, target: Target::Here };
+            let request = PendingCommand { command: command.clone(), caller, target: Target::Here };
             links.forward(raft_id_of(node), request, watch::Sender::default().subscribe());
         };
         (0..FORWARDS_MAX).for_each(|_| forward());

@@ -5,7 +5,7 @@ use crate::random::Random;
 use headwater_controller::messages::{RaftMessage, SnapshotRequest};
 use headwater_controller::storage::SnapshotJob;
 use headwater_controller::{Committed, DiskJob, DriverEnvironment, EndedJob};
-use headwater_metadata::command::{CommandError, CommandOutcome, CommandReply};
+use headwater_metadata::command::CommandOutcome;
 use headwater_node::{Node, Now, Outbox, Ticket};
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ use headwater_controller::first_start::Report;
 use headwater_controller::messages::{RaftMessage, SnapshotChunk, SnapshotRequest};
 use headwater_controller::{Heartbeat, SessionState};
 use headwater_metadata::command::{
-    Command, CommandError, CommandOutcome, CommandReply, decode_outcome, encode_outcome,
+    Command, CommandError, CommandOutcome, decode_outcome, encode_outcome,
 };
 use headwater_types::{BrokerId, EndOffset, ErrorCode};
 use prost::Message as _;

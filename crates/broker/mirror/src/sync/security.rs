@@ -8,7 +8,7 @@ use super::findings::{Findings, Side};
 use super::{Pass, fence};
 use crate::shared::submit;
 use headwater_client::{AdminError, CallError, SendError, admin};
-use headwater_metadata::command::{Command, CommandError, CommandReply};
+use headwater_metadata::command::{Command, CommandError};
 use headwater_metadata::extension::{MirrorChange, QuotaChange, QuotaEntity, QuotaKey};
 use headwater_metadata::image::Image;
 use headwater_protocol::extension::mirror::finding;
@@ -375,7 +375,7 @@ async fn apply<T: Clone + PartialEq>(
 }
 
 async fn execute(pass: &Pass<'_>, command: Command) -> Result<(), CommandError> {
-    let reply = submit(pass.shared, command.into()).await?;
+    let reply = submit(pass.shared, command).await?;
     reply.into_items().unwrap_or_default().into_iter().collect()
 }
 

@@ -316,7 +316,7 @@ mod tests {
             ReassignPartitions { partitions, allow_replication_factor_change: true }
         };
         let planned = Command::ReassignPlanned { command: moving(), unpins: false };
-        assert!(matches!(Check::of(&planned.into()), Check::Moves));
+        assert!(matches!(Check::of(&planned), Check::Moves));
         assert_eq!(run(cluster, Command::ReassignPartitions(moving())), FULL);
         cluster.run(Command::FenceBroker(BrokerId(2))).unwrap();
         assert_eq!(run(cluster, Command::ReassignPartitions(moving())), Ok(()));

@@ -104,7 +104,7 @@ impl fmt::Display for Subjects {
         match strategy {
             SubjectNameStrategy::RecordName => f.write_str("the name of its record"),
             SubjectNameStrategy::TopicRecordName => write!(f, "the subject {topic}-RECORD_NAME"),
-            _ => write!(f, "the subject {topic}-{part}"),
+            SubjectNameStrategy::TopicName => write!(f, "the subject {topic}-{part}"),
         }
     }
 }
