@@ -248,7 +248,7 @@ fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
         settings.connections_max = usize::MAX;
         settings.connection_creation_rate = usize::MAX;
     }
-    let own_max = shared.node.view().settings.max_connections_by_listener.get(listener).copied();
+    let own_max = settings.connections_max_by_listener.get(listener).copied();
     if let Some(max) =
         own_max.filter(|max| shared.connection_quotas.listener_count(listener) >= *max)
     {

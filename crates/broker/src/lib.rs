@@ -124,21 +124,21 @@ pub use dry_run::{StartCheck, check_log_dirs, check_start};
 pub use headwater_metadata::config::{ServerConfig, ServerConfigError};
 pub use headwater_node::{RequestContext, authorizer};
 pub use options::{BrokerOptions, GetLogLevel, SetLogLevel};
-#[doc(hidden)]
-pub use security::check_certificates;
 pub use start::StartError;
-#[doc(hidden)]
-pub use trust::check_security;
 pub use volumes::use_kafka_volume;
 
 /// Internal API for other Headwater crates. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::options::{set_cloud_store, set_embedded_registry};
     pub use crate::schemas::EmbeddedRegistry;
+    pub use crate::security::check_certificates;
     pub use crate::tier::check_store_settings;
+    pub use crate::trust::check_security;
 
-    /// The test broker's operations with errors instead of panics.
+    /// Further operations of the test broker.
     pub mod testing {
         pub use crate::testing::fallible::*;
+        pub use crate::testing::storage::{open_stores_with, set_disk_size};
     }
 }

@@ -32,11 +32,9 @@ pub struct BrokerOptions {
     /// The callback for `GET /log-level`. Without it the level cannot be read.
     pub get_log_level: Option<GetLogLevel>,
     /// The built-in schema registry, which schema validation uses unless the settings specify another one.
-    #[doc(hidden)]
-    pub embedded_registry: Option<EmbeddedRegistry>,
+    pub(crate) embedded_registry: Option<EmbeddedRegistry>,
     /// Opens a store for tiered storage whose URL does not begin with `file:`.
-    #[doc(hidden)]
-    pub open_cloud_store: Option<OpenStore>,
+    pub(crate) open_cloud_store: Option<OpenStore>,
     /// The faults that a test injects.
     pub(crate) faults: Arc<InjectedFaults>,
     /// A test's wrapper around the disk.
@@ -68,4 +66,14 @@ impl From<ServerConfig> for BrokerOptions {
             wrap_disk: None,
         }
     }
+}
+
+/// Gives the broker the built-in schema registry.
+pub fn set_embedded_registry(options: &mut BrokerOptions, registry: EmbeddedRegistry) {
+    options.embedded_registry = Some(registry);
+}
+
+/// Sets the function that opens a store for tiered storage whose URL does not begin with `file:`.
+pub fn set_cloud_store(options: &mut BrokerOptions, open: OpenStore) {
+    options.open_cloud_store = Some(open);
 }

@@ -68,7 +68,6 @@ pub trait Authorizer: Send + Sync {
     ) -> Verdict;
 
     /// Whether every verdict is `Allowed`. Otherwise each fetch asks about the idle topics of its session too.
-    #[doc(hidden)]
     fn allows_all(&self) -> bool {
         false
     }

@@ -1,7 +1,7 @@
 //! The sender of a request, and the listener that received it.
 
 use headwater_protocol::wire::Str;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Identifies a connection within its worker.
@@ -56,9 +56,9 @@ impl RequestContext {
     }
 
     /// A context for tests: loopback, listener `PLAINTEXT`.
-    #[doc(hidden)]
-    pub fn for_tests() -> Self {
-        Self::anonymous(ConnectionId(0), Arc::from("PLAINTEXT"), IpAddr::V4(Ipv4Addr::LOCALHOST))
+    #[cfg(test)]
+    pub(crate) fn for_tests() -> Self {
+        Self::anonymous(ConnectionId(0), Arc::from("PLAINTEXT"), [127, 0, 0, 1].into())
     }
 }
 

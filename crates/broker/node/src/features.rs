@@ -9,7 +9,7 @@ use headwater_metadata::version::{self, SHARE_FEATURE, SHARE_LEVELS};
 
 /// One feature and the levels that this broker supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Feature {
+pub(crate) struct Feature {
     /// The feature's name in Kafka.
     pub name: &'static str,
     /// The lowest supported level.
@@ -32,7 +32,7 @@ const KRAFT_VERSION: &str = "kraft.version";
 
 /// At level 2, the producer epoch is bumped after every transaction (KIP-890). A new cluster starts at level 2. An
 /// older cluster stays at 0 until an operator upgrades it.
-pub const TRANSACTION_VERSION: &str = "transaction.version";
+pub(crate) const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// The levels of [`TRANSACTION_VERSION`].
 pub(crate) const TRANSACTION_LEVELS: FeatureRange = FeatureRange { min_level: 0, max_level: 2 };
@@ -50,7 +50,7 @@ pub(crate) fn has_share_groups(image: &Image) -> bool {
 }
 
 /// The features that ApiVersions lists, sorted by name.
-pub static SUPPORTED: &[Feature] = &[
+pub(crate) static SUPPORTED: &[Feature] = &[
     feature("eligible.leader.replicas.version", (0, 1), 1),
     feature("group.version", (0, 1), 1),
     feature(version::FEATURE, (version::SUPPORTED.min_level, version::SUPPORTED.max_level), 0),
@@ -62,7 +62,7 @@ pub static SUPPORTED: &[Feature] = &[
 ];
 
 /// The finalised features with their levels; those at level 0 are left out.
-pub fn finalized(image: &Image) -> impl Iterator<Item = (&'static str, i16)> {
+pub(crate) fn finalized(image: &Image) -> impl Iterator<Item = (&'static str, i16)> {
     let own = image.feature_level(version::FEATURE);
     let levels = SUPPORTED.iter().map(move |feature| match feature.name {
         name if is_in_metadata(name) => (name, image.feature_level(name)),

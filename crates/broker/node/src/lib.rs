@@ -133,7 +133,7 @@ mod context;
 mod coordinators;
 mod error;
 mod events;
-pub mod features;
+mod features;
 mod groups;
 mod node;
 mod outbox;
@@ -164,7 +164,7 @@ pub use clients::quotas::QuotaUsage;
 pub use clients::schemas::{
     Lookup, Rejection, RejectionReason, Rejections, SchemaCache, SchemaId, SchemaQuery, Subjects,
 };
-pub use connection::{Connection, IN_FLIGHT_MAX, SlotNumber};
+pub use connection::{Connection, IN_FLIGHT_MAX};
 pub use context::{ConnectionId, RequestContext};
 pub use coordinators::{
     BudgetUsage, OFFSETS_TOPIC, OversizedWrite, TRANSACTIONS_TOPIC, coordinator_of,

@@ -227,11 +227,6 @@ impl Node {
         self.clients.waiting_producers.all(now)
     }
 
-    /// The number of requests since startup, by API name.
-    pub fn request_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.clients.request_counts.by_api()
-    }
-
     /// The number of requests by API name and version. Zero counts are omitted.
     pub fn request_counts_by_version(&self) -> impl Iterator<Item = (&'static str, usize, u64)> {
         self.clients.request_counts.by_version()

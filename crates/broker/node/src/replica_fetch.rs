@@ -24,7 +24,7 @@ use headwater_replication::RemovedMarkers;
 use headwater_types::{BrokerId, EndOffset, Uuid};
 
 /// The first Fetch version that has all the fields that a follower sends.
-pub const REPLICA_FETCH_FROM: i16 = 18;
+pub(crate) const REPLICA_FETCH_FROM: i16 = 18;
 
 /// Tag of the incarnation id in a request: 16 bytes.
 const INCARNATION_TAG: u32 = 10_000;
@@ -88,7 +88,7 @@ impl ReplicaIdentity {
 }
 
 /// Sets a fetch's sequence number within this incarnation of the broker.
-pub fn set_number(request: &mut FetchRequest, number: u64) {
+pub(crate) fn set_number(request: &mut FetchRequest, number: u64) {
     let number = Bytes::copy_from_slice(&number.to_be_bytes());
     request.unknown_tagged_fields.insert(NUMBER_TAG, number);
 }

@@ -12,10 +12,11 @@ use headwater_metadata::config::{
 use headwater_metadata::image::{
     ConfigResource, Configs, Image, MIN_IN_SYNC_UNSET, TopicImage, default_min_in_sync,
 };
-use headwater_metadata::internal::{DELETION_PROTECTION, TopicRules};
 use headwater_replication::Durability;
+use headwater_settings::topic_rules::TopicRules;
 use headwater_tier::Retention;
 use headwater_types::BrokerId;
+use headwater_types::topics::DELETION_PROTECTION;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -92,6 +93,8 @@ pub struct NetworkSettings {
     pub idle_max_ms: u64,
     /// `max.connections`.
     pub connections_max: usize,
+    /// `listener.name.NAME.max.connections`, by listener name.
+    pub connections_max_by_listener: BTreeMap<String, usize>,
     /// `max.connections.per.ip`.
     pub connections_per_ip_max: usize,
     /// `max.connections.per.ip.overrides`: the connection limit per IP address. Overrides that use a host name are not
@@ -111,6 +114,7 @@ impl NetworkSettings {
             request_bytes_max: settings.socket_request_max_bytes,
             idle_max_ms: settings.connections_max_idle_ms.unwrap_or(u64::MAX),
             connections_max: settings.max_connections,
+            connections_max_by_listener: settings.max_connections_by_listener.clone(),
             connections_per_ip_max: settings.max_connections_per_ip,
             // Keep only the overrides for IP addresses, because only the shell can resolve host names.
             connections_per_ip_overrides: settings
@@ -148,7 +152,11 @@ pub(crate) fn retentions(config: &TopicConfig) -> (Retention, Retention) {
 
 /// The settings of a topic's logs. Retention is off for a tiered log, because its log start may advance only when the
 /// tiered storage manifest allows it.
-pub(crate) fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64, decompressed_bytes_max: usize) -> LogConfig {
+pub(crate) fn log_config(
+    config: &TopicConfig,
+    producer_id_expiration_ms: i64,
+    decompressed_bytes_max: usize,
+) -> LogConfig {
     LogConfig {
         segment_bytes: unsigned(config.segment_bytes),
         segment_ms: segment_ms(config),

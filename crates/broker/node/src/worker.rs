@@ -78,11 +78,6 @@ impl Worker {
         self.connections.get_mut(&id)
     }
 
-    /// How many connections there are.
-    pub fn connections_count(&self) -> usize {
-        self.connections.len()
-    }
-
     /// The number of parked requests.
     pub fn parked_count(&self) -> usize {
         self.parked.in_use()

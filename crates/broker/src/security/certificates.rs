@@ -49,7 +49,6 @@ struct LoadAttempt {
 ///
 /// # Errors
 /// If the stores would prevent the node from starting. The error gives the reason.
-#[doc(hidden)]
 pub fn check_certificates(server: &ServerConfig) -> Result<Vec<String>, String> {
     Ok(Certificates::load(server)?.warnings(server))
 }

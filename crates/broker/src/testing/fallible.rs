@@ -30,7 +30,7 @@ pub type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 /// Checks that the broker could start with these settings on top of its own. An unknown name is an error.
 pub fn check_settings(broker: &TestBroker, settings: &[(String, String)]) -> TestResult<()> {
     let config = settings.iter().fold(broker.config(), |all, (name, value)| all.set(name, value));
-    crate::check_security(&config.strict(true).build()?)?;
+    crate::trust::check_security(&config.strict(true).build()?)?;
     Ok(())
 }
 

@@ -41,6 +41,7 @@ pub(crate) mod port;
 mod refusal;
 mod security;
 mod setup;
+pub(crate) mod storage;
 mod wait;
 
 pub use cluster::TestCluster;
@@ -60,12 +61,11 @@ use disk::{DiskFaults, FaultyDisk};
 use fallible::TestResult;
 use headwater_metadata::config::ServerConfigBuilder;
 use headwater_metadata::image::Image;
-use headwater_tier::OpenStore;
 use port::Port;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fmt::Display;
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use wait::wait_for;
 
@@ -76,15 +76,6 @@ const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// `OPEN_MAX` of macOS, which rejects a higher soft limit.
 const OPEN_FILES: u64 = 10_240;
-
-static OPEN_STORE: OnceLock<OpenStore> = OnceLock::new();
-
-/// Sets the function with which this process's test brokers open tiered storage, except for `file:` URLs. Only the
-/// first call has an effect.
-#[doc(hidden)]
-pub fn open_stores_with(open: OpenStore) {
-    OPEN_STORE.get_or_init(|| open);
-}
 
 /// A broker that a test controls. Dropping it stops the broker and deletes its data.
 #[derive(Debug)]
@@ -203,18 +194,6 @@ impl TestBroker {
         self.disk.set(state);
     }
 
-    /// Makes each log directory report a disk of this size. Writes beyond it still succeed.
-    ///
-    /// # Panics
-    /// As for [`advance`](Self::advance).
-    #[doc(hidden)]
-    #[track_caller]
-    pub fn set_disk_size(&self, bytes: u64) {
-        self.disk.set_size(bytes);
-        // Measure at once. Until its next tick, the broker would rely on the free space of the real disk.
-        self.advance(Duration::ZERO);
-    }
-
     /// Makes every fsync hang until the next [`TestBroker::set_disk`]. In a cluster the other brokers take over after a
     /// few seconds. A clean shutdown hangs too.
     pub fn hang_disk(&self) {
@@ -327,7 +306,7 @@ impl TestBroker {
         let wrap = move |inner| Arc::new(FaultyDisk { inner, faults: Arc::clone(&faults) }) as _;
         Ok(BrokerOptions {
             faults: Arc::clone(&self.faults),
-            open_cloud_store: OPEN_STORE.get().copied(),
+            open_cloud_store: storage::OPEN_STORE.get().copied(),
             wrap_disk: Some(Arc::new(wrap)),
             ..BrokerOptions::from(server)
         })

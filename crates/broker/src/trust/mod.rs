@@ -77,7 +77,6 @@ impl PeerSecurity {
 ///
 /// # Errors
 /// If the security settings would prevent the node from starting. The error gives the reason.
-#[doc(hidden)]
 pub fn check_security(server: &ServerConfig) -> Result<Vec<String>, String> {
     let certificates = Certificates::load(server)?;
     let mut warnings = certificates.warnings(server);

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::print_stdout, reason = "tests")]
 
 use crate::mirror::support::{COMMITTED, Pair, Side, broker, poll, same, three_brokers};
+use headwater_broker::internal::testing::set_disk_size;
 use headwater_broker::testing::{ErrorCode, TestCluster};
 use headwater_client::admin::{
     CommittedOffset, ConfigOperation, DeleteRecords, DeleteTopics, PartitionKey, TopicKey,
@@ -43,7 +44,7 @@ impl World {
         let mut random = SplitMix64::new(seed);
         // Disks fill at the same time, or one after the other.
         let sizes = [(); 3].map(|()| DISK_BYTES + random.draw() % 2 * (seed % 3) * 300_000);
-        (1..).zip(sizes).for_each(|(node, size)| cluster.broker(node).set_disk_size(size));
+        (1..).zip(sizes).for_each(|(node, size)| set_disk_size(cluster.broker(node), size));
         let side = Side::new(&cluster.bootstrap(), Vec::new());
         for topic in [RUNAWAY, ORDERS] {
             side.create_topic(topic, 1, &[]).await;
@@ -175,7 +176,7 @@ async fn a_new_disk_size_applies_to_the_next_write() {
     let producer = side.producer(&[("enable.idempotence", "false"), ("retries", "0")]);
     let write = async || producer.send(Record::to(ORDERS).value("x")).await.unwrap().await;
     write().await.unwrap();
-    broker.set_disk_size(DISK_BYTES);
+    set_disk_size(&broker, DISK_BYTES);
     assert_eq!(write().await.unwrap_err().error_code(), Some(ErrorCode::KafkaStorageError));
 }
 
@@ -185,7 +186,7 @@ async fn a_new_replica_goes_to_the_log_directory_with_the_most_room() {
     let [first, second] = dirs.each_ref().map(tempfile::TempDir::path);
     let broker =
         broker("one", &[("log.dirs", &format!("{},{}", first.display(), second.display()))]);
-    broker.set_disk_size(DISK_BYTES);
+    set_disk_size(&broker, DISK_BYTES);
     std::fs::File::create(first.join("filler")).unwrap().set_len(DISK_BYTES * 2 / 3).unwrap();
     broker.advance(Duration::ZERO);
     let side = Side::new(broker.bootstrap(), Vec::new());
@@ -202,13 +203,13 @@ async fn a_mirror_waits_for_room() {
     let target = broker("target", &[("log.dir.reserved.bytes", "10000000")]);
     let pair = Pair::new(source.bootstrap(), target.bootstrap());
     pair.mirror_topic(ORDERS, 1).await;
-    target.set_disk_size(DISK_BYTES);
+    set_disk_size(&target, DISK_BYTES);
     pair.source.write(ORDERS, 1..2).await;
     pair.until("the error", async || {
         same(format!("{:?}", pair.describe().await?).contains("disk is full"), true)
     })
     .await;
     assert_eq!(pair.target.ends(ORDERS).await.unwrap(), [1]);
-    target.set_disk_size(10 * DISK_BYTES);
+    set_disk_size(&target, 10 * DISK_BYTES);
     pair.until_copied(ORDERS).await;
 }

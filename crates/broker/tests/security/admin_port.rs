@@ -1,10 +1,11 @@
 //! Tests HTTPS on the admin port, and the credentials required for requests that change the broker's state.
 
 use crate::security::tls::{METRICS, PATIENCE};
+use headwater_broker::ServerConfig;
+use headwater_broker::internal::check_certificates;
 use headwater_broker::testing::{TestBroker, TestSecurity};
-use headwater_broker::{ServerConfig, check_certificates};
 use headwater_client::Security;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 
 #[tokio::test]
 async fn a_change_needs_the_token_or_a_listed_certificate() {

@@ -2,7 +2,8 @@
 
 use crate::mirror::support;
 use bytes::Bytes;
-use headwater_broker::testing::{TestBroker, TestCluster, open_stores_with};
+use headwater_broker::internal::testing::open_stores_with;
+use headwater_broker::testing::{TestBroker, TestCluster};
 use headwater_tier::{Error, ErrorKind, Parts, Store, StoreSettings, Version, open_file_store};
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;

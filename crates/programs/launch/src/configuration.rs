@@ -53,7 +53,7 @@ pub fn load(arguments: &BrokerArguments, reader: Reader) -> Result<Loaded, Strin
         tracing::warn!("{doubt}");
     }
     // A bad store or login module is a fault of the configuration.
-    let security_warnings = headwater_broker::check_security(&server)?;
+    let security_warnings = headwater_broker::internal::check_security(&server)?;
     if reader == Reader::Broker && !services.is_empty() {
         let names: Vec<String> = std::mem::take(&mut services).into_keys().collect();
         tracing::warn!("without effect, because no service runs here: {}", names.join(", "));

@@ -27,8 +27,6 @@ pub fn broker_options(mut server: ServerConfig) -> BrokerOptions {
     #[cfg_attr(not(feature = "cloud-storage"), allow(unused_mut))]
     let mut options = BrokerOptions::from(server);
     #[cfg(feature = "cloud-storage")]
-    {
-        options.open_cloud_store = Some(headwater_tier_cloud::open);
-    }
+    headwater_broker::internal::set_cloud_store(&mut options, headwater_tier_cloud::open);
     options
 }

@@ -8,7 +8,8 @@ use crate::{demo, describe, serving};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_launch::{
-    BrokerArguments, Loaded, Servers, check_folders, check_new_folders, limit_memory, with_remedy,
+    BrokerArguments, Loaded, Reader, Servers, check_folders, check_new_folders, limit_memory,
+    with_remedy,
 };
 use headwater_service::logging;
 use std::net::SocketAddr;
@@ -57,8 +58,8 @@ pub(crate) fn describe_remote(matches: &ArgMatches, context: &mut Context) -> Re
     let Some(hosts) = matches.get_many::<String>(HOSTS) else { return Ok(()) };
     let arguments =
         BrokerArguments::from_arg_matches(matches).map_err(|error| error.to_string())?;
-    let (Loaded { server, .. }, for_services) = headwater_launch::load_with_services(&arguments)?;
-    let node = Node { id: None, ..describe::node(&server, for_services, arguments.strict) };
+    let Loaded { server, services, .. } = headwater_launch::load(&arguments, Reader::Platform)?;
+    let node = Node { id: None, ..describe::node(&server, services, arguments.strict) };
     check_shared(&node)?;
     for own in &node.listeners {
         let mut all = server.advertised_listeners.iter().chain(&server.listeners);
@@ -96,10 +97,12 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
     if let Some(temporary) = &context.demo {
         arguments.default.splice(..0, demo::broker_defaults(temporary));
     }
-    let (loaded, for_services) = match context.mode {
-        Mode::Alone => (headwater_launch::load(&arguments)?, Settings::new()),
-        Mode::Together => headwater_launch::load_with_services(&arguments)?,
+    let reader = match context.mode {
+        Mode::Alone => Reader::Broker,
+        Mode::Together => Reader::Platform,
     };
+    let mut loaded = headwater_launch::load(&arguments, reader)?;
+    let for_services = std::mem::take(&mut loaded.services);
     let has_services = context.is_shared || context.demo.is_some();
     limit_memory(&loaded.server, if has_services { Servers::Both } else { Servers::Broker });
     let node = Arc::new(describe::node(&loaded.server, for_services, arguments.strict));
@@ -136,10 +139,13 @@ impl BrokerPart {
         options.get_log_level = Some(Arc::new(move || read.text()));
         if let Some(registry) = self.registry.get() {
             let link = Arc::new((registry.clone(), Arc::clone(&self.node)));
-            options.embedded_registry = Some(Arc::new(move || {
-                let link = Arc::clone(&link);
-                Box::pin(async move { link.0.settings_for(&link.1).await })
-            }));
+            headwater_broker::internal::set_embedded_registry(
+                &mut options,
+                Arc::new(move || {
+                    let link = Arc::clone(&link);
+                    Box::pin(async move { link.0.settings_for(&link.1).await })
+                }),
+            );
         }
         options
     }

@@ -69,14 +69,6 @@ impl RequestCounts {
             nonzero.map(move |(code, count)| (api.key.name(), code.name(), count))
         })
     }
-
-    /// The name and the request count of each API.
-    pub fn by_api(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        api::TABLE.iter().zip(&self.0).map(|(api, counts)| {
-            let all = counts.versions.iter().map(|count| count.load(Ordering::Relaxed)).sum();
-            (api.key.name(), all)
-        })
-    }
 }
 
 #[cfg(test)]
@@ -96,6 +88,5 @@ mod tests {
         let errors: Vec<_> = counts.by_error().collect();
         let unsupported = ("ApiVersions", "UNSUPPORTED_VERSION", 1);
         assert_eq!(errors, [("ApiVersions", "NONE", 2), unsupported]);
-        assert_eq!(counts.by_api().map(|(_, count)| count).sum::<u64>(), 2);
     }
 }

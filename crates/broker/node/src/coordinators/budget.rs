@@ -140,7 +140,6 @@ pub struct BudgetUsage {
 
 impl Node {
     /// Measures the coordinators that have a memory budget.
-    #[doc(hidden)]
     pub fn coordinator_memory(&self, now: Now) -> Vec<BudgetUsage> {
         let settings = &self.view().settings;
         let all = [

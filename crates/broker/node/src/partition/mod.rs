@@ -362,7 +362,7 @@ impl Partition {
 
     /// Registers a producer to be woken when `end` is committed. Does nothing if `end` is already committed, so the
     /// caller must check [`Partition::is_committed`] afterwards.
-    pub fn wait_for_commit(&self, end: EndOffset, ticket: Ticket) {
+    pub(crate) fn wait_for_commit(&self, end: EndOffset, ticket: Ticket) {
         let mut state = self.state.lock();
         if state.is_commit_pending(end) {
             state.waiters.add_producer(end, ticket);
@@ -380,7 +380,7 @@ impl Partition {
 
     /// The range that will be committed as soon as this broker has synced it. `None` if it is empty, or if the commit
     /// also depends on other replicas.
-    pub fn own_lag(&self) -> Option<OwnLag> {
+    pub(crate) fn own_lag(&self) -> Option<OwnLag> {
         let state = self.state.lock();
         let Phase::Serving(serving) = &state.phase else { return None };
         let leader = serving.role.leader().filter(|leader| leader.is_alone())?;
@@ -426,7 +426,7 @@ impl Partition {
     }
 
     /// Whether an in-sync follower has not yet reported that its log reaches `end`.
-    pub fn waits_for_others(&self, end: EndOffset) -> bool {
+    pub(crate) fn waits_for_others(&self, end: EndOffset) -> bool {
         let Phase::Serving(serving) = &self.state.lock().phase else { return false };
         serving.role.leader().is_some_and(|leader| leader.waits_for_others(end))
     }
@@ -467,7 +467,7 @@ impl Partition {
 
     /// Wakes `ticket` once, when the high watermark next advances. Call this again for another wake-up, and call
     /// [`Partition::stop_waiting`] to remove the registration.
-    pub fn wait_for_high_watermark(&self, ticket: Ticket) {
+    pub(crate) fn wait_for_high_watermark(&self, ticket: Ticket) {
         self.register_reader(ticket);
     }
 
@@ -482,7 +482,7 @@ impl Partition {
     }
 
     /// Removes a request from all wait lists.
-    pub fn stop_waiting(&self, ticket: Ticket) {
+    pub(crate) fn stop_waiting(&self, ticket: Ticket) {
         self.state.lock().waiters.remove(ticket);
     }
 }

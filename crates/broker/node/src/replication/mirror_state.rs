@@ -171,7 +171,7 @@ impl SharedMirrorState {
     }
 
     /// Why the fetcher cannot read the source.
-    pub fn source_problem(&self, mirror: &str) -> Option<String> {
+    pub(crate) fn source_problem(&self, mirror: &str) -> Option<String> {
         self.source_problems.lock().get(mirror).cloned()
     }
 

@@ -165,7 +165,7 @@ impl Node {
     }
 
     /// Returns the tiered storage implementation, if one was set.
-    pub fn remote_tier(&self) -> Option<&Arc<dyn RemoteTier>> {
+    pub(crate) fn remote_tier(&self) -> Option<&Arc<dyn RemoteTier>> {
         self.storage.tier.remote()
     }
 

@@ -54,7 +54,6 @@ impl Shell for Delivery<'_> {
                 self.step.observed.extend(proposal.partitions.into_iter().map(Observed::Wish));
                 Waiter::AlterPartition
             }
-            Some(other) => unreachable!("the simulation has no waiter for {other:?}"),
             None => Waiter::Nobody,
         };
         self.process.queue_command(waiter, command, self.step);

@@ -2,7 +2,7 @@
 
 use crate::admin::{code, text};
 use crate::support::Broker;
-use headwater_node::{Connection, ConnectionId, RequestContext, SaslListener};
+use headwater_node::{Connection, ConnectionId, SaslListener};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -40,7 +40,7 @@ pub fn reconnect(broker: &mut Broker, session_max_ms: u64) -> Arc<SaslListener> 
     let listener = Arc::new(SaslListener::new(Server::new(
         ServerSettings::parse(&lookup, &users).expect("settings"),
     )));
-    *connection(broker) = Connection::new(RequestContext::for_tests());
+    *connection(broker) = Connection::new(crate::support::anonymous(ConnectionId(0)));
     connection(broker).require_login(Arc::clone(&listener), [7; 32]);
     listener
 }

@@ -323,10 +323,9 @@ impl Model {
 
     fn send(&mut self, request: &FetchRequest) -> ConnectionId {
         let connection = self.cluster.broker.worker.connect(|connection| RequestContext {
-            connection,
             principal: ALICE.into(),
             peer: [127, 0, 0, self.host].into(),
-            ..RequestContext::for_tests()
+            ..crate::support::anonymous(connection)
         });
         self.cluster.broker.send_on(connection, self.version, request);
         connection

@@ -48,11 +48,8 @@ pub fn naming(principal: &str) -> DeleteAclsFilter {
 impl Broker {
     pub fn connect_as(&mut self, principal: &str) -> ConnectionId {
         let principal = principal.into();
-        self.worker.connect(|connection| RequestContext {
-            connection,
-            principal,
-            ..RequestContext::for_tests()
-        })
+        self.worker
+            .connect(|connection| RequestContext { principal, ..super::anonymous(connection) })
     }
 
     pub fn grant(&mut self, principal: &str, operation: Operation, resource: Resource<'_>) {

@@ -41,6 +41,11 @@ pub const ME: BrokerId = BrokerId(1);
 /// A new metadata image, and its difference from the previous one.
 pub type Change = (Arc<Image>, Delta);
 
+/// The context of a local connection without a login.
+pub fn anonymous(id: ConnectionId) -> RequestContext {
+    RequestContext::anonymous(id, Arc::from("PLAINTEXT"), [127, 0, 0, 1].into())
+}
+
 /// The options of a test broker.
 pub struct Options {
     /// The broker's static settings, as in `server.properties`.
@@ -136,6 +141,7 @@ impl Broker {
             delete_topic_enable: settings.delete_topic_enable,
             configs: Arc::new(options.rules),
             features: vec![(SHARE_FEATURE.into(), SHARE_LEVELS)],
+            raises_version: false,
         };
         let node = Arc::new(Node::new(NodeStart {
             me: ME,
@@ -146,8 +152,7 @@ impl Broker {
             seed: 7,
         }));
         let mut worker = Worker::new(WorkerId(0));
-        let connection =
-            worker.connect(|id| RequestContext { connection: id, ..RequestContext::for_tests() });
+        let connection = worker.connect(anonymous);
         let mut broker = Self {
             has_racks: node.server().rack.is_some(),
             transfers_leaders: options.transfers_leaders,
@@ -234,7 +239,7 @@ impl Broker {
 
     /// Runs a command on the controller.
     pub fn command(&mut self, command: Command) -> CommandReply {
-        let outcome = self.decide(command.into());
+        let outcome = self.decide(command);
         self.settle();
         outcome.expect("the command is fine").into()
     }
@@ -243,7 +248,7 @@ impl Broker {
     /// parked request.
     pub fn commands_at_once(&mut self, commands: &[Command]) {
         for command in commands {
-            self.decide(command.clone().into()).expect("the command is fine");
+            self.decide(command.clone()).expect("the command is fine");
         }
         self.settle();
     }
@@ -345,7 +350,7 @@ impl Broker {
 
     /// Opens another client connection to the broker.
     pub fn connect(&mut self) -> ConnectionId {
-        self.worker.connect(|id| RequestContext { connection: id, ..RequestContext::for_tests() })
+        self.worker.connect(anonymous)
     }
 
     /// The number of requests that have arrived but wait for earlier ones on their connection.
