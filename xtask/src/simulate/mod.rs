@@ -1,8 +1,8 @@
 //! `cargo xtask simulate`: a whole broker and its clients on virtual time, seed by seed; `--mutants`:
 //! whether that would notice if the broker were wrong.
 //!
-//! The work is done by `crates/simulation`, whose example runs a range of seeds in one thread; here
-//! it is built, and run in as many processes as there are cores.
+//! A program of `crates/simulation` or `crates/tests/mirror-simulation` runs a range of seeds in one thread. This module
+//! builds it, and runs it in as many processes as there are cores.
 
 mod builds;
 mod jobs;

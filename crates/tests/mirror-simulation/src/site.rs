@@ -1,8 +1,7 @@
 //! A client's view of one cluster. It reads the cluster with plain requests, and uses no code of mirrors.
 
-use crate::addresses;
 use crate::context::{self, Checked, pause, violation};
-use crate::topics;
+use crate::{addresses, topics};
 use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, CreateTopics, DeleteTopics,
     ListGroupOffsets, ListOffsets, NewTopic, OffsetSpec, PartitionKey, TopicKey,
@@ -13,7 +12,8 @@ use headwater_client::{
 use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use headwater_protocol::records::ReceivedBatches;
 use headwater_protocol::wire::Records;
-use headwater_simulation::agenda::{MS, Micros, SECOND};
+use headwater_simulation::Micros;
+use headwater_simulation::internal::{MS, SECOND};
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -8,7 +8,8 @@ use crate::topics::TIERED;
 use crate::world;
 use bytes::Bytes;
 use headwater_client::admin::PartitionKey;
-use headwater_simulation::agenda::{MS, Micros, SECOND};
+use headwater_simulation::Micros;
+use headwater_simulation::internal::{MS, SECOND};
 use headwater_tier::{
     Error, ErrorKind, Manifest, Parts, RemoteLocation, Store, StoreSettings, Version, load,
 };

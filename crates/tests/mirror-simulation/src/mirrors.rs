@@ -13,7 +13,7 @@ use headwater_operations::mirror::{
     self, Finding, MirrorReport, State, StopOptions, StopReport, VerifyOptions, VerifyReport,
 };
 use headwater_protocol::extension::mirror::finding;
-use headwater_simulation::agenda::{MS, SECOND};
+use headwater_simulation::internal::{MS, SECOND};
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -12,7 +12,8 @@ use crate::ownership::{resume, wait_for};
 use crate::site::Site;
 use crate::store::with_bucket;
 use crate::topics::CONSUMED;
-use headwater_simulation::agenda::{MS, Micros, SECOND};
+use headwater_simulation::Micros;
+use headwater_simulation::internal::{MS, SECOND};
 use std::time::Duration;
 use tokio::time::timeout;
 

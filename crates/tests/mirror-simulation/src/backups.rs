@@ -10,7 +10,7 @@ use crate::topics::{PASSING, PLAIN, TIERED};
 use headwater_client::admin::DeleteRecords;
 use headwater_operations::cluster::health;
 use headwater_operations::{Error, tier};
-use headwater_simulation::agenda::SECOND;
+use headwater_simulation::internal::SECOND;
 
 pub const HEALTH_IS_TRUE: &str = "a healthy cluster has the records of its bucket";
 const RESTORES_ALL: &str = "a restore brings back the records of the bucket";

@@ -16,8 +16,7 @@ use headwater_client::admin::{
 use headwater_operations::Error;
 use headwater_operations::mirror::Finding;
 use headwater_protocol::extension::mirror::finding;
-use headwater_simulation::agenda::{MS, SECOND};
-use headwater_simulation::random::Random;
+use headwater_simulation::internal::{MS, Random, SECOND};
 use headwater_types::{EndOffset, ErrorCode};
 use std::collections::BTreeSet;
 use tokio::task::spawn_local;

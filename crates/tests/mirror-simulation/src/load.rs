@@ -9,7 +9,8 @@ use headwater_client::admin::{AlterGroupOffsets, CommittedOffset, PartitionKey};
 use headwater_producer::{
     Delivery, Producer, ProducerConfig, Record, TransactionalConfig, TransactionalProducer,
 };
-use headwater_simulation::agenda::{MS, Micros, SECOND};
+use headwater_simulation::Micros;
+use headwater_simulation::internal::{MS, SECOND};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

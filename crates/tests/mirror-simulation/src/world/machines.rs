@@ -10,8 +10,7 @@ use crate::plan::{LOG_DIR, SitePlan};
 use crate::store::{Bucket, SCRATCH_URL, with_bucket};
 use headwater_log::MemoryDisk;
 use headwater_offline::drill::{self, Directory};
-use headwater_simulation::machine::{Clock, End, MachineConfig};
-use headwater_simulation::network::MachineId;
+use headwater_simulation::internal::{Clock, End, MachineConfig, MachineId};
 use headwater_types::drill::cluster_id;
 use std::sync::Arc;
 

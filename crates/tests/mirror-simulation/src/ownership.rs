@@ -7,7 +7,8 @@ use crate::store::with_bucket;
 use crate::topics::{LASTING, PARTITIONS, PASSING, may_be_tiered};
 use headwater_client::admin::PartitionKey;
 use headwater_operations::tier::{self, ResumeOptions};
-use headwater_simulation::agenda::{MS, Micros, SECOND};
+use headwater_simulation::Micros;
+use headwater_simulation::internal::{MS, SECOND};
 
 const ONLY_OWNER: &str = "a copy changes the bucket only by force, or while its owner is down";
 

@@ -7,17 +7,15 @@ use crate::hosts::{Life, TierHost, micros};
 use crate::plan::SitePlan;
 use crate::store;
 use headwater_client::{Address, AdminClient, ClientConfig};
-use headwater_metadata::internal::OpenCommand;
+use headwater_metadata::command::Command;
 use headwater_mirror::{Status, supervise};
 use headwater_node::Outbox;
-use headwater_simulation::agenda::Micros;
-use headwater_simulation::machine::{
-    Clock, End, Machine, MachineConfig, Output, StepEffects, Timer,
+use headwater_simulation::Micros;
+use headwater_simulation::faults::Side;
+use headwater_simulation::internal::{
+    Arrival, ClientId, Clock, End, Ends, Machine, MachineConfig, MachineId, Output, Party, Piece,
+    PipeId, Random, StepEffects, Timer,
 };
-use headwater_simulation::network::{
-    Arrival, ClientId, Ends, MachineId, Party, Piece, PipeId, Side,
-};
-use headwater_simulation::random::Random;
 use headwater_tiering::{Bucket, Tier};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -198,7 +196,7 @@ impl World {
         }
     }
 
-    pub(super) fn submit(&mut self, life: &Life, command: OpenCommand, reply: Reply) {
+    pub(super) fn submit(&mut self, life: &Life, command: Command, reply: Reply) {
         let number = self.next_serial();
         let Some(shell) = self.shell_of(life) else { return };
         shell.replies.insert(number, reply);

@@ -3,10 +3,8 @@
 use crate::addresses::index_of;
 use crate::context::SITES;
 use headwater_metadata::config::{ServerConfig, ServerConfigError};
-use headwater_simulation::agenda::{MS, Micros, SECOND};
-use headwater_simulation::machine::MachineConfig;
-use headwater_simulation::network::{MachineId, Speed};
-use headwater_simulation::random::Random;
+use headwater_simulation::Micros;
+use headwater_simulation::internal::{MS, MachineConfig, MachineId, Random, SECOND, Speed};
 
 /// The maximum number of machines in a site.
 const MACHINES_MAX: usize = 3;

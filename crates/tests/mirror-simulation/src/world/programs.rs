@@ -6,11 +6,12 @@ use crate::context::{self, Checked};
 use crate::empty_fetches::Proxy;
 use crate::hosts::Life;
 use crate::operator;
-use headwater_simulation::agenda::{MS, Micros};
-use headwater_simulation::client::NetworkAction;
-use headwater_simulation::internal::{Process, System};
-use headwater_simulation::network::{ClientId, Ends, MachineId, Party, Piece, PipeId, Port, Side};
-use headwater_simulation::random::Random;
+use headwater_simulation::Micros;
+use headwater_simulation::faults::Side;
+use headwater_simulation::internal::{
+    ClientId, Ends, MS, MachineId, NetworkAction, Party, Piece, PipeId, Port, Process, Random,
+    System,
+};
 
 /// The longest time between two turns of a program. A request that a timer triggers is sent up to this much later.
 const TURN_INTERVAL: Micros = 20 * MS;

@@ -3,13 +3,11 @@
 use crate::context::{self, Call, Reply};
 use crate::world;
 use headwater_client::{AdminClient, Security};
-use headwater_metadata::internal::OpenCommand;
+use headwater_metadata::command::Command;
 use headwater_mirror as mirror;
 use headwater_node::{Node, Now, Outbox};
-use headwater_simulation::agenda::{MS, Micros, SECOND};
-use headwater_simulation::machine::Clock;
-use headwater_simulation::network::MachineId;
-use headwater_simulation::random::Random;
+use headwater_simulation::Micros;
+use headwater_simulation::internal::{Clock, MS, MachineId, Random, SECOND};
 use headwater_tiering as tiering;
 use std::collections::BTreeMap;
 use std::io;
@@ -48,7 +46,7 @@ impl Life {
         }
     }
 
-    fn submit(&self, command: OpenCommand, reply: Reply) {
+    fn submit(&self, command: Command, reply: Reply) {
         context::call(Call::Submit(self.clone(), Box::new(command), reply));
     }
 }
@@ -66,7 +64,7 @@ impl mirror::Host for Life {
         Life::deliver(self, out);
     }
 
-    fn submit(&self, command: OpenCommand, reply: Reply) {
+    fn submit(&self, command: Command, reply: Reply) {
         Life::submit(self, command, reply);
     }
 
@@ -134,7 +132,7 @@ impl tiering::Host for TierHost {
         self.life.deliver(out);
     }
 
-    fn submit(self: Arc<Self>, command: OpenCommand, reply: Reply) {
+    fn submit(self: Arc<Self>, command: Command, reply: Reply) {
         self.life.submit(command, reply);
     }
 

@@ -8,12 +8,10 @@ use crate::hosts::Life;
 use crate::load::Ledger;
 use crate::store::Bucket;
 use headwater_client::admin::PartitionKey;
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_metadata::command::{Command, CommandOutcome};
 use headwater_node::Outbox;
-use headwater_simulation::agenda::{MS, Micros};
-use headwater_simulation::network::MachineId;
-use headwater_simulation::oracle::Violation;
-use headwater_simulation::random::Random;
+use headwater_simulation::internal::{MS, MachineId, Random};
+use headwater_simulation::{Micros, Violation};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -22,13 +20,13 @@ use std::time::Duration;
 pub const SITES: usize = 2;
 
 pub type Job = Box<dyn FnOnce()>;
-pub type Reply = Box<dyn FnOnce(OpenOutcome) + Send>;
+pub type Reply = Box<dyn FnOnce(CommandOutcome) + Send>;
 pub type Checked<T = ()> = Result<T, Violation>;
 
 /// A request to the world.
 pub enum Call {
     Deliver(Life, Outbox),
-    Submit(Life, Box<OpenCommand>, Reply),
+    Submit(Life, Box<Command>, Reply),
     /// A broker's mirror tasks have new work.
     WakeMirrors(Life),
     /// Runs a job after a delay.

@@ -14,14 +14,12 @@ use crate::context::{self, Call, Job, SITES};
 use crate::empty_fetches::Proxy;
 use crate::plan::Plan;
 use brokers::Server;
-use headwater_simulation::Trace;
-use headwater_simulation::agenda::{EventQueue, MS, Micros, SECOND};
-use headwater_simulation::machine::Timer;
-use headwater_simulation::network::{
-    Arrival, ClientId, MachineId, Network, Party, Piece, PipeId, Side,
+use headwater_simulation::faults::Side;
+use headwater_simulation::internal::{
+    Arrival, ClientId, EventQueue, MS, MachineId, Network, Party, Piece, PipeId, Random, SECOND,
+    Timer, Trace,
 };
-use headwater_simulation::oracle::Violation;
-use headwater_simulation::random::Random;
+use headwater_simulation::{Micros, Violation};
 use isolation::Isolation;
 use programs::Program;
 use std::cell::{Cell, RefCell};

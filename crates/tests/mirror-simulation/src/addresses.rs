@@ -4,7 +4,7 @@
 //! names below `machine-100`, which always lead to a cluster's current machines, as a Kubernetes Service does.
 
 use crate::context::SITES;
-use headwater_simulation::network::MachineId;
+use headwater_simulation::internal::MachineId;
 
 /// The index of the cluster that runs beside its original, after those of the sites.
 pub const COPY: usize = SITES;

@@ -17,7 +17,8 @@ use headwater_client::admin::{
 };
 use headwater_operations::mirror::{self, StopOptions};
 use headwater_operations::{drill, tier};
-use headwater_simulation::agenda::{Micros, SECOND};
+use headwater_simulation::Micros;
+use headwater_simulation::internal::SECOND;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -23,8 +23,7 @@ mod store;
 mod topics;
 mod world;
 
-use headwater_simulation::Trace;
-use headwater_simulation::network::MachineId;
+use headwater_simulation::internal::{MachineId, Trace};
 use plan::Plan;
 use std::collections::BTreeMap;
 use std::error::Error;

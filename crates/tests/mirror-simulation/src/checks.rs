@@ -5,7 +5,8 @@ use crate::load::{FIRST_DELETED_KEY, GROUPS, Ledger, SharedHistory, copy_of};
 use crate::site::{Entry, Log, Logs, Site};
 use crate::topics::{AGING, CONSUMED, LOSSY, TABLE, may_be_tiered};
 use headwater_client::admin::PartitionKey;
-use headwater_simulation::agenda::{Micros, SECOND};
+use headwater_simulation::Micros;
+use headwater_simulation::internal::SECOND;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const KEEPS_RECORDS: &str = "each acknowledged record within retention is readable";

@@ -4,10 +4,8 @@ use super::{Event, World};
 use crate::addresses::is_copy;
 use crate::context;
 use crate::store::{StoreFault, with_bucket};
-use headwater_simulation::agenda::{MS, Micros, SECOND};
-use headwater_simulation::machine::End;
-use headwater_simulation::network::Party;
-use headwater_simulation::random::Random;
+use headwater_simulation::Micros;
+use headwater_simulation::internal::{End, MS, Party, Random, SECOND};
 
 /// The longest duration of a fault.
 const FAULT_TIME_MAX: Micros = 6 * SECOND;
