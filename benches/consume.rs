@@ -11,9 +11,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout)]
 
-use headwater_client::core::Destination;
-use headwater_client::core::admin::{CreateTopics, NewTopic};
-use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
+use headwater_client::admin::{CreateTopics, NewTopic};
+use headwater_client::{AdminClient, Client, ClientConfig, Destination, parse_bootstrap};
 use headwater_consumer::{Consumer, Settings, StartAt};
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,

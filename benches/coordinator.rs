@@ -21,9 +21,8 @@
 mod remote;
 
 use bytes::Bytes;
-use headwater_client::core::Address;
-use headwater_client::core::admin::{CreateTopics, NewTopic};
-use headwater_client::{AdminClient, Client, ClientConfig, Connection};
+use headwater_client::admin::{CreateTopics, NewTopic};
+use headwater_client::{Address, AdminClient, Client, ClientConfig, Connection};
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use headwater_protocol::messages::consumer_protocol::{
     AssignedTopicPartition, ConsumerProtocolAssignment, ConsumerProtocolSubscription,

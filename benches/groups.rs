@@ -4,8 +4,9 @@
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use headwater_group::coordinator::{Loader, Shard};
-use headwater_group::internal::{Api, GroupCoordinator, Record, Request, Response};
-use headwater_group::{Caller, ClusterView, GroupSettings, Settings, Topic};
+use headwater_group::{
+    Api, Caller, ClusterView, GroupSettings, Groups, Record, Request, Response, Settings, Topic,
+};
 use headwater_protocol::messages::classic_group_records::OffsetCommitValue;
 use headwater_protocol::messages::group_record_keys::OffsetCommitKey;
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
@@ -67,8 +68,8 @@ fn log() -> Vec<ValidBatch> {
     (0..GROUPS).map(batch).collect()
 }
 
-fn load(log: &[ValidBatch], world: &NoTopics) -> Shard<GroupCoordinator> {
-    let mut loader = Loader::new(GroupCoordinator::new());
+fn load(log: &[ValidBatch], world: &NoTopics) -> Shard<Groups> {
+    let mut loader = Loader::new(Groups::new());
     log.iter().for_each(|batch| loader.apply(batch));
     loader.finish(Now::default(), world, EndOffset(i64::MAX))
 }

@@ -1,7 +1,6 @@
 //! A broker that runs in another process of this machine.
 
-use headwater_client::core::{Address, ConnectionConfig};
-use headwater_client::{Connection, TcpTransport, parse_bootstrap};
+use headwater_client::{Address, Connection, ConnectionConfig, TcpTransport, parse_bootstrap};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 

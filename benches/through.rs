@@ -11,7 +11,7 @@
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a program that measures and prints")]
 
 use headwater_broker::{Broker, ServerConfig};
-use headwater_client::core::admin::{CreateTopics, DeleteTopics, NewTopic, TopicKey};
+use headwater_client::admin::{CreateTopics, DeleteTopics, NewTopic, TopicKey};
 use headwater_client::{AdminClient, ClientConfig, parse_bootstrap};
 use headwater_consumer::{Consumer, ConsumerConfig, StartAt};
 use headwater_producer::{Producer, ProducerConfig, Record};

@@ -10,11 +10,12 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
-use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_consumer::{AdminClient, Consumer, ConsumerConfig, OffsetReset};
 use headwater_producer::{Producer, ProducerConfig, Record};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 

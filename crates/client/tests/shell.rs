@@ -10,15 +10,13 @@ mod sessions;
 mod sweeps;
 
 use fake::{Handler, MemoryTransport, ReceivedRequest, Reply, api_versions, handler, metadata};
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     CreateTopics, DescribeCluster, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
 };
-use headwater_client::core::{
-    AdminError, CallError, ConnectionConfig, ConnectionError, Destination, Disposition, FrameError,
-    LeaderHint, MetadataRequestFor, Route,
-};
 use headwater_client::{
-    Address, AdminClient, Client, ClientConfig, ConnectFuture, Connection, Streams, Transport,
+    Address, AdminClient, AdminError, CallError, Client, ClientConfig, ConnectFuture, Connection,
+    ConnectionConfig, ConnectionError, Destination, Disposition, FrameError, LeaderHint,
+    MetadataRequestFor, Route, Streams, Transport,
 };
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::create_topics::{
@@ -299,7 +297,7 @@ async fn list_offsets_goes_to_each_partition_leader() {
         ..Default::default()
     };
     let offsets = |outcomes: headwater_client::Outcomes<PartitionKey, _>| {
-        let listed = |outcome: Result<headwater_client::core::admin::ListedOffset, AdminError>| {
+        let listed = |outcome: Result<headwater_client::admin::ListedOffset, AdminError>| {
             outcome.unwrap().offset.unwrap()
         };
         outcomes.into_values().map(listed).collect::<Vec<_>>()

@@ -6,7 +6,7 @@
 mod fake;
 
 use fake::{api_versions, handler, serve};
-use headwater_client::core::admin::DescribeCluster;
+use headwater_client::admin::DescribeCluster;
 use headwater_client::{Address, AdminClient, BlockingAdminClient, ClientConfig};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::describe_cluster::DescribeClusterResponse;

@@ -8,7 +8,7 @@
 #![allow(clippy::print_stdout, reason = "an example talks to its reader")]
 
 use headwater_broker::{Broker, BrokerOptions};
-use headwater_consumer::client::core::admin::{
+use headwater_consumer::client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, ConfigResourceKind,
 };
 use headwater_consumer::{AdminClient, JobError, ShareConfig, ShareConsumer, ShareRecord, Text};

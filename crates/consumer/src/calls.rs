@@ -4,8 +4,8 @@
 use crate::core::{Call, Farewell, GroupCall, GroupResponse, Outcome, SIDE_HEARTBEAT};
 use crate::membership::calls::{self as classic, forget_if_moved};
 use crate::membership::core::Call as ClassicCall;
-use headwater_client::calls::{Brokers, Link, connection, connection_to, refresh, run};
-use headwater_client::core::{CallError, Destination, Route, SendError, Unsupported, VersionRange};
+use headwater_client::internal::calls::{Brokers, Link, connection, connection_to, refresh, run};
+use headwater_client::{CallError, Destination, Route, SendError, Unsupported, VersionRange};
 use headwater_protocol::extension::group::{
     ask_for_session_timeout, session_timeout_ms, set_session_timeout,
 };
@@ -50,13 +50,8 @@ pub struct Connections<B> {
     pub group_id: Option<Arc<str>>,
 }
 
-/// Sends a call and waits for its outcome.
-pub async fn execute<B: Brokers>(connections: Connections<B>, call: Call) -> Outcome {
-    execute_within(connections, call, None).await
-}
-
-/// Like [`execute`], with a time limit for a heartbeat.
-pub(crate) async fn execute_within<B: Brokers>(
+/// Sends a call and waits for its outcome. A heartbeat may have a time limit.
+pub async fn execute<B: Brokers>(
     connections: Connections<B>,
     call: Call,
     heartbeat_timeout_ms: Option<u64>,
@@ -119,7 +114,7 @@ pub async fn streams_heartbeat<B: Brokers>(
     request: &StreamsGroupHeartbeatRequest,
 ) -> Result<StreamsGroupHeartbeatResponse, CallError> {
     let coordinator = Destination::Coordinator { group: request.group_id.to_string() };
-    let response = headwater_client::calls::call(brokers, &coordinator, request).await;
+    let response = headwater_client::internal::calls::call(brokers, &coordinator, request).await;
     if !response.as_ref().is_ok_and(|response| response.error_code == 0) {
         brokers.update_cluster(|cluster| cluster.without_coordinator(&request.group_id));
     }

@@ -4,7 +4,7 @@
 //!
 //! # Internals
 //!
-//! [`core`] does no I/O: it takes responses and the time, and returns requests and records. [`calls`] sends the
+//! `core` does no I/O: it takes responses and the time, and returns requests and records. `calls` sends the
 //! requests. The feature `net` runs both in a tokio task.
 //!
 //! Start reading at `core/mod.rs`. This crate depends on neither the producer nor any broker crate.
@@ -18,8 +18,8 @@
 
 #![warn(missing_docs)]
 
-pub mod calls;
-pub mod core;
+mod calls;
+mod core;
 mod membership;
 #[cfg(feature = "net")]
 mod net;
@@ -29,6 +29,16 @@ mod share_calls;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::core::session::{FetchParams, Session, SessionRequest};
+
+    /// Sends the core's requests, on any runtime.
+    pub mod calls {
+        pub use crate::calls::*;
+    }
+
+    /// The consumer without I/O.
+    pub mod core {
+        pub use crate::core::*;
+    }
 
     /// Membership in a group of any protocol type, for Streams, the registry and Connect.
     pub mod membership {
@@ -51,10 +61,6 @@ pub use core::{
 };
 /// The client crate, which provides admin calls, connections, and the types used in this crate's errors and settings.
 pub use headwater_client as client;
-pub use headwater_client::core::{
-    AdminError, BackoffPolicy, CallError, ConfigError, Disposition, GroupMember, Refusal, Subject,
-    TraceContext,
-};
 pub use headwater_client::metrics::{Metric, Metrics};
 #[cfg(feature = "json")]
 pub use headwater_client::typed::Json;
@@ -62,6 +68,10 @@ pub use headwater_client::typed::{Deserialize, FormatError, Part, Text};
 #[cfg(feature = "net")]
 pub use headwater_client::{
     AdminClient, Client, ClientConfig, OAuthToken, Security, read_properties,
+};
+pub use headwater_client::{
+    AdminError, BackoffPolicy, CallError, ConfigError, Disposition, GroupMember, Refusal, Subject,
+    TraceContext,
 };
 pub use headwater_protocol::ApiKey;
 pub use headwater_protocol::records::BatchError;

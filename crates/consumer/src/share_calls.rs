@@ -3,8 +3,8 @@
 use crate::calls::Connections;
 use crate::core::share::{Call, Outcome};
 use crate::membership::calls::forget_if_moved;
-use headwater_client::calls::{self, Brokers, Link, connection, refresh};
-use headwater_client::core::{CallError, Destination, Route};
+use headwater_client::internal::calls::{self, Brokers, Link, connection, refresh};
+use headwater_client::{CallError, Destination, Route};
 use headwater_protocol::messages::share_acknowledge::{
     ShareAcknowledgeRequest, ShareAcknowledgeResponse,
 };

@@ -6,7 +6,7 @@ use crate::copy::copy_str;
 use crate::groups::{Group, GroupRef, Members};
 use crate::offsets::PendingOffsets;
 use crate::record::Record;
-use crate::{GroupCoordinator, Turn};
+use crate::{Groups, Turn};
 use headwater_protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 /// The first version of DescribeGroups in which a group that does not exist is an error.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
 
-impl GroupCoordinator {
+impl Groups {
     /// Handles ListGroups, applying the request's state and type filters.
     pub(crate) fn list_groups(
         &self,
@@ -152,9 +152,7 @@ impl Group {
     fn tombstones(&self, group_id: &Str) -> Vec<Record> {
         let offsets = self.offsets.iter();
         let mut all: Vec<Record> = offsets
-            .map(|(topic, partition, _)| {
-                GroupCoordinator::offset_tombstone(group_id, topic, partition)
-            })
+            .map(|(topic, partition, _)| Groups::offset_tombstone(group_id, topic, partition))
             .collect();
         all.extend(self.members.tombstones(group_id));
         all

@@ -11,17 +11,6 @@ pub trait ClusterView {
     /// The overrides for one group (config resources of type GROUP).
     fn group_settings(&self, group: &str) -> GroupSettings;
 
-    /// The settings of one streams group.
-    fn streams_settings(&self, _group: &str) -> StreamsSettings {
-        StreamsSettings::default()
-    }
-
-    /// The settings of one share group.
-    #[doc(hidden)]
-    fn share_settings(&self, _group: &str) -> ShareSettings {
-        ShareSettings::default()
-    }
-
     /// Looks up a topic by name.
     fn topic(&self, name: &str) -> Option<Topic>;
 
@@ -33,6 +22,42 @@ pub trait ClusterView {
 
     /// Visits the name of every topic that is visible to the caller, in name order.
     fn each_topic(&self, visit: &mut dyn FnMut(&Str));
+}
+
+impl dyn ClusterView + '_ {
+    /// The broker's settings for streams groups, with the overrides of `group`.
+    pub(crate) fn streams_settings(&self, group: &str) -> StreamsSettings {
+        let (broker, own) = (self.settings().streams, self.group_settings(group));
+        StreamsSettings {
+            session_timeout_ms: own.streams_session_timeout_ms.unwrap_or(broker.session_timeout_ms),
+            heartbeat_interval_ms: own
+                .streams_heartbeat_interval_ms
+                .unwrap_or(broker.heartbeat_interval_ms),
+            assignment_interval_ms: own
+                .streams_assignment_interval_ms
+                .unwrap_or(broker.assignment_interval_ms),
+            initial_rebalance_delay_ms: own
+                .streams_initial_rebalance_delay_ms
+                .unwrap_or(broker.initial_rebalance_delay_ms),
+            standby_replicas: own.streams_num_standby_replicas.unwrap_or(broker.standby_replicas),
+            ..broker
+        }
+    }
+
+    /// The broker's settings for share groups, with the overrides of `group`.
+    pub(crate) fn share_settings(&self, group: &str) -> ShareSettings {
+        let (broker, own) = (self.settings().share, self.group_settings(group));
+        ShareSettings {
+            session_timeout_ms: own.share_session_timeout_ms.unwrap_or(broker.session_timeout_ms),
+            heartbeat_interval_ms: own
+                .share_heartbeat_interval_ms
+                .unwrap_or(broker.heartbeat_interval_ms),
+            assignment_interval_ms: own
+                .share_assignment_interval_ms
+                .unwrap_or(broker.assignment_interval_ms),
+            ..broker
+        }
+    }
 }
 
 /// The topic metadata that the group coordinator needs.
@@ -53,12 +78,26 @@ pub struct GroupSettings {
     pub consumer_heartbeat_interval_ms: Option<i32>,
     /// The group's `consumer.assignment.interval.ms`: the minimum time between two target assignments.
     pub consumer_assignment_interval_ms: Option<i32>,
+    /// `streams.session.timeout.ms`.
+    pub streams_session_timeout_ms: Option<i32>,
+    /// `streams.heartbeat.interval.ms`.
+    pub streams_heartbeat_interval_ms: Option<i32>,
+    /// `streams.assignment.interval.ms`.
+    pub streams_assignment_interval_ms: Option<i32>,
+    /// `streams.initial.rebalance.delay.ms`.
+    pub streams_initial_rebalance_delay_ms: Option<i32>,
+    /// `streams.num.standby.replicas`.
+    pub streams_num_standby_replicas: Option<i32>,
+    /// `share.session.timeout.ms`.
+    pub share_session_timeout_ms: Option<i32>,
+    /// `share.heartbeat.interval.ms`.
+    pub share_heartbeat_interval_ms: Option<i32>,
+    /// `share.assignment.interval.ms`.
+    pub share_assignment_interval_ms: Option<i32>,
 }
 
-/// The effective settings of one streams group. Each comes from the group's `streams.*` config if set, and otherwise
-/// from the broker's `group.streams.*`. Times are in ms.
+/// The settings of streams groups: the broker's `group.streams.*`. Times are in ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StreamsSettings {
     /// Whether `group.coordinator.rebalance.protocols` includes `streams`.
     pub is_enabled: bool,
@@ -90,7 +129,7 @@ impl Default for StreamsSettings {
     }
 }
 
-/// The settings of one share group: its own `share.*`, or the broker's `group.share.*`.
+/// The settings of share groups: the broker's `group.share.*`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareSettings {
     /// How long a member may go without a heartbeat.
@@ -164,6 +203,10 @@ pub struct Settings {
     pub group_consumer_migration_policy: MigrationPolicy,
     /// How often regex subscriptions are matched against the topics again.
     pub group_consumer_regex_refresh_interval_ms: i32,
+    /// The settings of streams groups.
+    pub streams: StreamsSettings,
+    /// The settings of share groups.
+    pub share: ShareSettings,
 }
 
 impl Default for Settings {
@@ -184,6 +227,8 @@ impl Default for Settings {
             group_consumer_assignors: vec!["uniform".to_owned(), "range".to_owned()],
             group_consumer_migration_policy: MigrationPolicy::default(),
             group_consumer_regex_refresh_interval_ms: 600_000,
+            streams: StreamsSettings::default(),
+            share: ShareSettings::default(),
         }
     }
 }

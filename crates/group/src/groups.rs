@@ -28,7 +28,7 @@ const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 
 /// The groups of all kinds in one partition of `__consumer_offsets`.
 #[derive(Debug, Default)]
-pub struct GroupCoordinator {
+pub struct Groups {
     /// The groups that commit offsets: classic, consumer and streams groups.
     pub(crate) groups: BTreeMap<Str, Group>,
     /// The share groups. They are separate from `groups`, because the log may hold a share group and a group of another
@@ -106,7 +106,7 @@ impl Members {
     /// The records that remove the group from the log.
     pub fn tombstones(&self, group_id: &Str) -> Vec<Record> {
         match self {
-            Self::Classic(_) => vec![GroupCoordinator::classic_tombstone(group_id)],
+            Self::Classic(_) => vec![Groups::classic_tombstone(group_id)],
             Self::Consumer(group) => group.tombstones(group_id),
             Self::Streams(group) => group.tombstones(group_id),
         }
@@ -123,7 +123,7 @@ impl Group {
     }
 }
 
-impl GroupCoordinator {
+impl Groups {
     /// Creates an empty set of groups.
     pub fn new() -> Self {
         Self::default()
@@ -271,7 +271,7 @@ impl GroupCoordinator {
     }
 }
 
-impl Machine for GroupCoordinator {
+impl Machine for Groups {
     type Record = Record;
     type Request = Request;
     type Response = Response;

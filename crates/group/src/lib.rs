@@ -12,13 +12,10 @@
 //!
 //! # Internals
 //!
-//! Start reading at `GroupCoordinator` in `groups.rs`, the machine that a broker hosts. Classic groups are in `classic`,
+//! Start reading at `groups.rs`, the machine that a broker hosts. Classic groups are in `classic`,
 //! those of KIP-848 in `consumer`, and those of KIP-1071 in `streams`. `offsets` has the committed offsets of all three.
 //! Share groups (KIP-932) are in `share`.
 //!
-//! - The machine's `Api`, `Response`, `Record` and `Notification` are exported from `internal`, and may gain variants. The
-//!   public enums of the same names cannot. They are in `compat` with [`Groups`], which adapts the machine to them and
-//!   ignores the records of share groups.
 //! - A streams group only reports which of its internal topics are missing. The broker creates them.
 //! - If a member sends a second JoinGroup, the group responds to the first at once. Otherwise the first would block the
 //!   second, because a connection's responses are sent in order.
@@ -36,7 +33,6 @@
 mod admin;
 mod api;
 mod classic;
-mod compat;
 mod consumer;
 mod copy;
 mod deadlines;
@@ -53,33 +49,28 @@ mod streams;
 mod timer;
 mod tombstones;
 
-pub use api::Caller;
-pub use compat::{Api, Groups, Loader, News, Record, Request, Response, Shard};
+pub use api::{Api, Caller, Request, Response};
 pub use environment::{
-    ClusterView, GroupSettings, MigrationPolicy, Settings, StreamsSettings, Topic,
+    ClusterView, GroupSettings, MigrationPolicy, Settings, ShareSettings, StreamsSettings, Topic,
 };
-pub use event::{Cause, Event, Removal};
+pub use event::{Cause, CoordinatorEvent, Event, Notification, Removal};
+pub use groups::Groups;
 /// The types that a [`Shard`] and a [`Loader`] return.
 pub use headwater_coordinator as coordinator;
 /// Kafka's requests, responses and record batches.
 pub use headwater_protocol as protocol;
 /// Offsets, epochs, ids and Kafka's error codes.
 pub use headwater_types as types;
+pub use record::Record;
+pub use share::{Failures, StateChange, Step};
 pub use stats::GroupStats;
 pub use streams::StreamsHeartbeatAnswer;
 
-use groups::GroupCoordinator;
+/// Serves the groups of one partition of `__consumer_offsets`.
+pub type Shard = headwater_coordinator::Shard<Groups>;
 
-/// Internal API for Headwater's own crates. It may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::api::{Api, Request, Response};
-    pub use crate::environment::ShareSettings;
-    pub use crate::event::{CoordinatorEvent, Notification};
-    pub use crate::groups::GroupCoordinator;
-    pub use crate::record::Record;
-    pub use crate::share::{Failures, StateChange, Step};
-}
+/// Loads a [`Shard`].
+pub type Loader = headwater_coordinator::Loader<Groups>;
 
 /// The context in which the group coordinator handles one request, notification or tick.
-pub(crate) type Turn<'a> = headwater_coordinator::Turn<'a, GroupCoordinator>;
+pub(crate) type Turn<'a> = headwater_coordinator::Turn<'a, Groups>;

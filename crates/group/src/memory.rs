@@ -3,7 +3,7 @@
 //! The sizes include the unused room in B-tree nodes. A request that only replaces state adds nothing.
 
 use crate::api::{Api, Request};
-use crate::groups::{Group, GroupCoordinator, GroupRef, Members};
+use crate::groups::{Group, GroupRef, Groups, Members};
 use crate::record::Record;
 use headwater_protocol::Message;
 use headwater_protocol::messages::join_group::JoinGroupRequest;
@@ -74,7 +74,7 @@ impl Record {
     }
 }
 
-impl GroupCoordinator {
+impl Groups {
     /// The estimated memory of all groups.
     pub fn memory_bytes(&self) -> usize {
         let groups = self.groups.iter().map(|(id, group)| group.memory_bytes(id));

@@ -1,6 +1,6 @@
 //! Read access to groups for metrics, without a request.
 
-use crate::GroupCoordinator;
+use crate::Groups;
 use crate::groups::{Group, Members};
 use headwater_protocol::wire::Str;
 
@@ -12,7 +12,7 @@ pub struct GroupStats<'a> {
     group_state: &'a Group,
 }
 
-impl GroupCoordinator {
+impl Groups {
     /// Every group except share groups, by id.
     pub fn stats(&self) -> impl Iterator<Item = GroupStats<'_>> {
         self.groups.iter().map(|(group, group_state)| GroupStats { group, group_state })

@@ -1,5 +1,7 @@
 //! The topic settings that a log needs, as plain values.
 
+use crate::batch::DECOMPRESSED_BYTES_MAX;
+
 /// Which timestamp the records of a topic carry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampType {
@@ -61,6 +63,8 @@ pub struct LogConfig {
     pub flush_ms: u64,
     /// `max.message.bytes`: the maximum size of a record batch.
     pub max_message_bytes: u32,
+    /// The maximum decompressed size of a batch that the leader appends. A value above the default of 256 MiB has no effect.
+    pub decompressed_bytes_max: usize,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
     /// `message.timestamp.before.max.ms`.
@@ -119,6 +123,7 @@ impl Default for LogConfig {
             flush_messages: u64::MAX,
             flush_ms: u64::MAX,
             max_message_bytes: 1_048_588,
+            decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
             timestamp_type: TimestampType::CreateTime,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: 3_600_000,

@@ -115,22 +115,21 @@ pub use headwater_types as types;
 pub use journal::{Commit, Reclaim, ReplaySummary};
 pub use log::{
     AbortedTransaction, ActiveProducer, AppendOptions, Appended, Checkpointed, CleanError,
-    Cleanable, Cleaning, CleaningStats, CleaningStep, ColdChunk, Damage, KeptRecords, KeyMap, Log,
-    LogIdentity, OpenKind, Origin, Read, ReadLimit, ReadSlice, Recovered, Removal,
-    RetentionOutcome, ScrubCursor, ScrubStep, SyncPlan, Taken, TimestampedOffset, TransactionEnd,
-    TruncationWatch, Verification,
+    Cleanable, Cleaning, CleaningStats, CleaningStep, ClosedSegment, ColdChunk, Damage,
+    KeptRecords, KeyMap, Log, LogIdentity, OpenKind, Origin, Read, ReadLimit, ReadSlice, Recovered,
+    Removal, RetentionOutcome, ScrubCursor, ScrubStep, SegmentReader, SyncPlan, Taken,
+    TimestampedOffset, TransactionEnd, TruncationWatch, Verification,
 };
 pub use log_dir::{
     CheckpointGuard, CleanShutdown, FoundPartition, FutureLog, LogDir, LogDirError, LogDirOptions,
     LogDirSummary, MetadataLog, PartitionCheckpoint, inspect_log_dir,
 };
+pub use reserve::{Reserve, SpaceUse};
 
 /// Items for Headwater's own crates. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::disk::names::without_alias;
     pub use crate::log::set_aside::{Candidate, candidates};
-    pub use crate::log::{ClosedSegment, SegmentReader};
     pub use crate::log_dir::properties::with_cluster_id;
-    pub use crate::reserve::{Reserve, SpaceUse};
 }

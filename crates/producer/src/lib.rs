@@ -22,7 +22,7 @@
 //!
 //! # Internals
 //!
-//! [`core`] makes the decisions and does no I/O, and [`calls`] sends its requests. The feature `net` adds tokio's
+//! `core` makes the decisions and does no I/O, and `calls` sends its requests. The feature `net` adds tokio's
 //! sockets and timers. `send` borrows a record, and copies it straight into its partition's batch.
 //!
 //! Start reading at `core/mod.rs`. Batch ordering is in `core/partition.rs`, and transactions are in
@@ -39,18 +39,17 @@
 
 #![warn(missing_docs)]
 
-pub mod calls;
-pub mod core;
+mod calls;
+mod core;
 #[cfg(feature = "net")]
 mod net;
 
 pub use crate::core::{
-    Acks, CustomPartitioner, Draft, LibrdkafkaPartitioner, ProduceError, ProducerConfig,
-    ProducerInterceptor, Record, RecordMetadata, TraceHeader, TransactionalConfig, Written,
-    murmur2,
+    Acks, CustomPartitioner, Draft, DraftHeader, LibrdkafkaPartitioner, ProduceError,
+    ProducerConfig, ProducerInterceptor, Record, RecordMetadata, TraceHeader, TransactionalConfig,
+    Written, murmur2,
 };
-pub use headwater_client::core::admin::PartitionKey;
-pub use headwater_client::core::{GroupMember, TraceContext};
+pub use headwater_client::admin::PartitionKey;
 pub use headwater_client::metrics::{Metric, Metrics};
 #[cfg(feature = "json")]
 pub use headwater_client::typed::Json;
@@ -58,7 +57,8 @@ pub use headwater_client::typed::{Encoded, FormatError, Part, Serialize, Text};
 pub use headwater_client::{
     Address, AddressError, AdminError, ApiKey, BackoffPolicy, BadEscape, Broker, BrokerId,
     CallError, CompressionError, ConfigError, ConnectionError, Disposition, ErrorCode, FrameError,
-    Offset, Refusal, SendError, Str, Subject, TopicId, Unroutable, Unsupported, VersionRange,
+    GroupMember, Offset, Refusal, SendError, Str, Subject, TopicId, TraceContext, Unroutable,
+    Unsupported, VersionRange,
 };
 #[cfg(feature = "net")]
 pub use headwater_client::{
@@ -68,3 +68,17 @@ pub use headwater_protocol::records::{BatchError, Codec, Compression, RecordHead
 pub use headwater_protocol::wire::DecodeError;
 #[cfg(feature = "net")]
 pub use net::*;
+
+/// Internal API for the other crates of Headwater. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    /// Sends the core's requests, on any runtime.
+    pub mod calls {
+        pub use crate::calls::*;
+    }
+
+    /// The producer without I/O.
+    pub mod core {
+        pub use crate::core::*;
+    }
+}

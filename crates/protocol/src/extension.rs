@@ -3,21 +3,13 @@
 //! A reader skips fields with unknown tags (KIP-482), so other clients are unaffected. The tags are far above those
 //! that Kafka assigns, and only flexible versions carry them.
 
-#[doc(hidden)]
 pub mod balancer;
-#[doc(hidden)]
 pub mod group;
-#[doc(hidden)]
 pub mod mirror;
-#[doc(hidden)]
 pub mod monitoring;
-#[doc(hidden)]
 pub mod recovery;
-#[doc(hidden)]
 pub mod set_aside;
-#[doc(hidden)]
 pub mod share;
-#[doc(hidden)]
 pub mod tier;
 
 use crate::wire::{Reader, TaggedFields, Writer};

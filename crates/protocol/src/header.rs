@@ -138,7 +138,6 @@ pub fn encode_response<R: Request>(
 
 /// Like [`encode_response`] for DescribeConfigs, but holds only one result at a time. `describe` also gets the number of
 /// bytes written so far.
-#[doc(hidden)]
 pub fn encode_described_configs(
     w: &mut Writer,
     (version, correlation_id): (i16, i32),

@@ -10,8 +10,8 @@ use crate::resolve::Resolved;
 use crate::rule_check::Writers;
 use crate::settings::{self, Settings};
 use headwater_client::ConfigError;
-use headwater_client::http::{Call, Response, ServiceClient};
 use headwater_client::internal::ExponentialBackoff;
+use headwater_client::internal::http::{Call, Response, ServiceClient};
 use headwater_formats::framing::SchemaId;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -72,7 +72,6 @@ impl RegistryClient {
     }
 
     /// A client with the default settings that shares the connections of `service`. Only the console uses it.
-    #[doc(hidden)]
     pub fn over(service: ServiceClient) -> Result<Self, ConfigError> {
         Settings::over(service).map(Self::of)
     }

@@ -11,7 +11,7 @@ use crate::model::{Definition, Deleted, Version, context_of, name_of};
 use crate::rules::check_readable;
 use crate::settings::SubjectStrategy;
 use bytes::Bytes;
-use headwater_client::internal::SyncBoxFuture;
+use headwater_client::internal::BoxFuture;
 use headwater_client::typed::Part;
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::{Import, ParsedSchema};
@@ -76,14 +76,12 @@ impl RegistryClient {
     ///
     /// A caller can register the subject in another context, until it has the id there. The registry then answers
     /// about her schema, while the cache still has the first one.
-    #[doc(hidden)]
     pub fn origin_of(&self, subject: &str, id: i32) -> String {
         let cached = self.0.schemas.get(subject, &SchemaId::Id(id));
         cached.map_or_else(|| subject.to_owned(), |it| it.origin.clone())
     }
 
     /// The subject for an id in `topic`, by the client's strategy. `rest` has the bytes after the id, or none.
-    #[doc(hidden)]
     pub async fn subject_for(
         &self,
         topic: &str,
@@ -137,7 +135,7 @@ impl RegistryClient {
         &'a self,
         subject: &'a str,
         id: SchemaId,
-    ) -> SyncBoxFuture<'a, Result<Arc<Resolved>, RegistryError>> {
+    ) -> BoxFuture<'a, Result<Arc<Resolved>, RegistryError>> {
         Box::pin(async move {
             let (holder, definition) = match id {
                 SchemaId::Id(number) => self.fetch_id(subject, number).await?,
@@ -230,13 +228,12 @@ impl RegistryClient {
     }
 
     /// Each import comes after its own imports. Each name is fetched once, so a cycle ends.
-    #[doc(hidden)]
     #[inline(never)]
     pub fn imports<'a>(
         &'a self,
         subject: &'a str,
         schema: &'a Definition,
-    ) -> SyncBoxFuture<'a, Result<Vec<Import>, RegistryError>> {
+    ) -> BoxFuture<'a, Result<Vec<Import>, RegistryError>> {
         Box::pin(async move {
             let (mut imports, mut seen, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
             let mut path = vec![(None, subject.to_owned(), schema.references.clone().into_iter())];

@@ -8,7 +8,7 @@ use crate::calls::{encoded, scoped};
 use crate::client::RegistryClient;
 use crate::error::{RegistryError, offered};
 use crate::model::{Definition, Deleted, Registered, Version, name_of};
-use headwater_client::internal::SyncBoxFuture;
+use headwater_client::internal::BoxFuture;
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::ParsedSchema;
 use serde::Deserialize;
@@ -25,7 +25,6 @@ const ENCODING: &str = "encodingRules";
 
 impl RegistryClient {
     /// The schema with this id, for a writer of `subject`.
-    #[doc(hidden)]
     pub async fn writable_id(&self, subject: &str, id: i32) -> Outcome<ParsedSchema> {
         let resolved = self.resolve(subject, SchemaId::Id(id)).await?;
         self.check_writable(&resolved.subject, &resolved.definition).await?;
@@ -33,7 +32,6 @@ impl RegistryClient {
     }
 
     /// The id and the schema of the subject's latest version, for a writer.
-    #[doc(hidden)]
     pub async fn writable_latest(&self, subject: &str) -> Outcome<(i32, ParsedSchema)> {
         let latest = self.version(subject, Version::Latest, Deleted::Hidden).await?;
         Ok((latest.id, self.writable_version(&latest).await?))
@@ -45,7 +43,6 @@ impl RegistryClient {
     }
 
     /// As [`register`](Self::register), for a writer.
-    #[doc(hidden)]
     pub async fn register_writable(&self, subject: &str, schema: &Definition) -> Outcome<i32> {
         /// The registry adds the rules of the config and of the latest version, and then answers with them.
         #[derive(Deserialize)]
@@ -64,21 +61,18 @@ impl RegistryClient {
     }
 
     /// The id that [`lookup`](Self::lookup) finds, for a writer.
-    #[doc(hidden)]
     pub async fn lookup_writable(&self, subject: &str, schema: &Definition) -> Outcome<i32> {
         let found = self.lookup(subject, schema).await?;
         self.check_writable(&found.subject, &found.definition).await.map(|()| found.id)
     }
 
     /// Fails if a rule of the schema, of the subject's latest version or of its config requires encryption.
-    #[doc(hidden)]
     pub async fn check_writable(&self, subject: &str, schema: &Definition) -> Outcome<()> {
         let (config, _) = self.checked_subject(subject).await?;
         self.check_rules(subject, schema, &config).await
     }
 
     /// As [`check_writable`](Self::check_writable), for a schema that a writer is about to register.
-    #[doc(hidden)]
     pub async fn check_registrable(&self, subject: &str, schema: &Definition) -> Outcome<()> {
         let (config, latest) = self.checked_subject(subject).await?;
         let mut next = schema.clone();
@@ -90,7 +84,6 @@ impl RegistryClient {
     }
 
     /// Fails if the subject's latest version requires encryption. A subject without versions passes.
-    #[doc(hidden)]
     pub async fn check_latest(&self, subject: &str) -> Outcome<()> {
         self.checked_subject(subject).await.map(drop)
     }
@@ -100,7 +93,7 @@ impl RegistryClient {
     fn checked_subject<'a>(
         &'a self,
         subject: &'a str,
-    ) -> SyncBoxFuture<'a, Outcome<(Arc<Value>, Option<Definition>)>> {
+    ) -> BoxFuture<'a, Outcome<(Arc<Value>, Option<Definition>)>> {
         Box::pin(async move {
             // A registry that is down then delays the writer only once.
             let (config, latest) =
@@ -119,7 +112,7 @@ impl RegistryClient {
         subject: &'a str,
         schema: &'a Definition,
         config: &'a Value,
-    ) -> SyncBoxFuture<'a, Outcome<()>> {
+    ) -> BoxFuture<'a, Outcome<()>> {
         Box::pin(async move {
             let sets = [
                 config.get("defaultRuleSet"),

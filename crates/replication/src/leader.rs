@@ -220,7 +220,7 @@ impl Leader {
     }
 
     /// Like `new`, with the ISR's metadata.
-    pub fn with_isr_metadata(start: LeaderStart, isr_metadata: IsrMetadata) -> Self {
+    pub(crate) fn with_isr_metadata(start: LeaderStart, isr_metadata: IsrMetadata) -> Self {
         let mut leader = Self {
             broker_id: start.me,
             epoch: start.epoch,
@@ -407,12 +407,6 @@ impl Leader {
         let has_news = by.fetch_number >= follower.fetch_number;
         follower.fetch_number = follower.fetch_number.max(by.fetch_number);
         Ok(has_news)
-    }
-
-    /// Applies an ISR that the controller has committed. Returns the new high watermark if it moved.
-    pub fn in_sync_changed(&mut self, in_sync: &[BrokerId]) -> Option<EndOffset> {
-        self.isr.commit(in_sync);
-        self.advance_high_watermark()
     }
 
     /// Applies a change of the partition's metadata or configuration. Returns the new high watermark if it moved.

@@ -2,9 +2,9 @@
 
 #![allow(clippy::print_stderr, reason = "it talks to a person")]
 
+use headwater_simulation::Outcome;
 use headwater_simulation::faults::Fault;
-use headwater_simulation::network::MachineId;
-use headwater_simulation::{Outcome, Plan, Simulation, Trace, shrink_plan_with};
+use headwater_simulation::internal::{MachineId, Plan, Simulation, Trace, shrink_plan};
 use std::collections::BTreeMap;
 use std::io::{self, Write, stdout};
 use std::process::ExitCode;
@@ -242,7 +242,7 @@ fn print_shrunk(plan: &Plan, outcome: &Outcome, options: &Options) -> io::Result
     let Some(first) = outcome.violations.first() else { return Ok(()) };
     let rule = first.rule;
     let redraw = |machines| plan_of(plan.seed, machines, options).ok();
-    let small = shrink_plan_with(plan, SHRINK_TRIES, redraw, |plan| {
+    let small = shrink_plan(plan, SHRINK_TRIES, redraw, |plan| {
         let (outcome, _) = simulation(plan, Trace::default(), options).run();
         outcome.violations.iter().any(|violation| violation.rule == rule)
     });

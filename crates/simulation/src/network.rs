@@ -72,10 +72,6 @@ pub enum Side {
 }
 
 impl Side {
-    /// The former name of [`Side::Server`], kept for compatibility.
-    #[expect(non_upper_case_globals, reason = "it stands for a variant")]
-    pub const Machine: Self = Self::Server;
-
     /// The opposite side.
     pub fn other(self) -> Self {
         match self {
@@ -294,12 +290,6 @@ impl Network {
     /// A machine has power again.
     pub fn power_on(&mut self, machine: MachineId) {
         self.powered_off.remove(&machine);
-    }
-
-    /// Drops the server side of a connection without closing it, as in a power cut. The client notices only when it
-    /// next sends.
-    pub fn vanish(&mut self, id: PipeId) {
-        self.lose_side(id, Side::Server);
     }
 
     fn lose_side(&mut self, id: PipeId, gone: Side) {

@@ -4,18 +4,9 @@ use crate::faults::Fault;
 use crate::plan::Plan;
 
 /// Shrinks a failing plan by removing machines, faults and clients while `fails` still returns true. Shrinking each
-/// list in the plan takes at most `tries` runs.
-pub fn shrink_plan(plan: &Plan, tries: usize, fails: impl Fn(&Plan) -> bool) -> Plan {
-    let redraw = |machines| {
-        let drawn = Plan::draw_with_machines(plan.seed, machines).ok()?;
-        Some(if plan.slowdown > 1 { drawn.long() } else { drawn })
-    };
-    shrink_plan_with(plan, tries, redraw, fails)
-}
-
-/// Like `shrink_plan`, for a plan that was modified after it was generated. `redraw` generates a plan with the same
-/// modifications for a given, smaller machine count.
-pub fn shrink_plan_with(
+/// list in the plan takes at most `tries` runs. `redraw` generates the same kind of plan for a given, smaller machine
+/// count.
+pub fn shrink_plan(
     plan: &Plan,
     tries: usize,
     redraw: impl Fn(usize) -> Option<Plan>,
@@ -121,7 +112,7 @@ mod tests {
     #[test]
     fn a_calm_plan_gets_no_faults_with_fewer_machines() {
         let calm = |machines| Some(Plan::draw_with_machines(1, machines).ok()?.calm());
-        let small = shrink_plan_with(&calm(5).expect("a plan"), 0, calm, |_| true);
+        let small = shrink_plan(&calm(5).expect("a plan"), 0, calm, |_| true);
         assert_eq!((small.machines.len(), small.faults.len()), (1, 0));
     }
 }

@@ -5,13 +5,14 @@
 
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions};
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AlterPartitionReassignments, AlterReplicaLogDirs, ConfigResource, ConfigResourceKind,
     CreateTopics, DeleteRecords, DeleteTopics, DescribeLogDirs, ListOffsets, NewTopic, OffsetSpec,
     PartitionKey, TopicKey,
 };
-use headwater_client::core::{AdminError, Destination, Disposition};
-use headwater_client::{AdminClient, ClientConfig, parse_bootstrap};
+use headwater_client::{
+    AdminClient, AdminError, ClientConfig, Destination, Disposition, parse_bootstrap,
+};
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
@@ -155,7 +156,7 @@ async fn a_client_outlives_its_broker() {
     };
     let fresh = AdminClient::new(config);
     assert!(fresh.list_topics().await.unwrap_err().is_unreachable());
-    let connected = admin.client().connection(headwater_client::core::Route::AnyBroker).await;
+    let connected = admin.client().connection(headwater_client::Route::AnyBroker).await;
     assert!(connected.unwrap_err().is_unreachable());
 }
 

@@ -5,7 +5,7 @@
 
 use crate::child::{RUN_TIME_MAX, TimeLimited, pause_between_polls, raise_open_files_limit};
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
-use headwater_client::core::Destination;
+use headwater_client::Destination;
 use headwater_producer::{Record, TransactionalProducer};
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,

@@ -4,7 +4,7 @@
 
 use crate::process::run_with_input;
 use headwater_broker::testing::TestBroker;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_connect::{RunningWorker, Worker, WorkerConfig};
 use headwater_iceberg_sink::IcebergSink;
 use headwater_producer::{Producer, ProducerConfig, Record};

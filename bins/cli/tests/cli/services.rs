@@ -7,7 +7,7 @@ use crate::generated::{is_of_services, metrics, served_names};
 use crate::process::run_with_input;
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::Security;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_connect::{Worker, WorkerConfig};
 use headwater_registry::{Registry, RegistryConfig};
 use headwater_sql::{SqlConfig, SqlServer};

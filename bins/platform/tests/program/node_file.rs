@@ -3,7 +3,7 @@
 use crate::oidc;
 use crate::support::*;
 use headwater_client::acl::{Acl, Operation, Resource, ResourceType};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_client::{AdminClient, Security};
 use headwater_security::issue::Authority;
 use std::os::unix::net::UnixDatagram;

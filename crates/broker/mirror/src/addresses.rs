@@ -10,11 +10,12 @@
 //! A copy that advertises its original's addresses agrees with it. Only Headwater's brokers reveal that, because they
 //! identify their process.
 
-use headwater_client::calls::InFlightCalls;
-use headwater_client::core::{
-    Advice, Answers, Destination, Operation, Refusal, Subject, metadata_request,
+use headwater_client::internal::calls::InFlightCalls;
+use headwater_client::internal::core::metadata_request;
+use headwater_client::{
+    Advice, Answers, CallError, Client, Connection, Destination, MetadataRequestFor, Operation,
+    Refusal, Route, Subject,
 };
-use headwater_client::{CallError, Client, Connection, MetadataRequestFor, Route};
 use headwater_protocol::Request;
 use headwater_protocol::extension::mirror::{PROCESS_TAG, action};
 use headwater_protocol::messages::metadata::MetadataRequest;

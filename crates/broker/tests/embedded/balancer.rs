@@ -4,9 +4,8 @@
 
 use crate::embedded::cluster::{WAIT_MAX, wait_until};
 use headwater_broker::testing::{TestCluster, TestSecurity};
-use headwater_client::AdminClient;
-use headwater_client::core::Destination;
-use headwater_client::core::admin::PartitionDescription;
+use headwater_client::admin::PartitionDescription;
+use headwater_client::{AdminClient, Destination};
 use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset};
 use headwater_producer::{Producer, Record};
 use headwater_protocol::extension::balancer::BalancerState;

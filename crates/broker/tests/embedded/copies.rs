@@ -5,7 +5,7 @@
 use super::cluster::{Ports, wait_until};
 use headwater_broker::testing::TestCluster;
 use headwater_broker::{Broker, ServerConfig};
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     ConfigResource, DeleteTopics, DescribeCluster, DescribeConfigs, TopicKey,
 };
 use headwater_client::{AdminClient, ClientConfig, parse_bootstrap};

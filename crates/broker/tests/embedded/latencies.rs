@@ -3,10 +3,9 @@
 #![allow(clippy::expect_used, reason = "helpers of tests")]
 
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
-use headwater_client::core::ConnectionConfig;
-use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_client::{
-    AdminClient, Client, ClientConfig, Connection, TcpTransport, parse_bootstrap,
+    AdminClient, Client, ClientConfig, Connection, ConnectionConfig, TcpTransport, parse_bootstrap,
 };
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
 use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};

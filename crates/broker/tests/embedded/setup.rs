@@ -4,7 +4,7 @@
 
 use headwater_broker::testing::{TestBroker, TestCluster, TestSecurity};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{ConfigResource, ConfigResourceKind, DescribeConfigs};
+use headwater_client::admin::{ConfigResource, ConfigResourceKind, DescribeConfigs};
 use headwater_consumer::{Consumer, ConsumerConfig, OffsetReset};
 use headwater_producer::{Producer, ProducerConfig, Record};
 

@@ -3,9 +3,10 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
 
 use headwater_broker::testing::{Api, DiskState, ErrorCode, TestBroker, TestCluster};
-use headwater_client::core::admin::{GroupState, ListOffsets, OffsetSpec, PartitionKey};
-use headwater_client::core::{Destination, MetadataRequestFor};
-use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
+use headwater_client::admin::{GroupState, ListOffsets, OffsetSpec, PartitionKey};
+use headwater_client::{
+    AdminClient, Client, ClientConfig, Destination, MetadataRequestFor, parse_bootstrap,
+};
 use headwater_producer::{Delivery, Producer, ProducerConfig, Record};
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use std::time::Duration;

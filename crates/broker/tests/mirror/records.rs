@@ -8,7 +8,7 @@ use headwater_client::ErrorCode;
 use headwater_client::admin::{
     CreatePartitions, DeleteRecords, DeleteTopics, MorePartitions, PartitionKey, TopicKey,
 };
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_operations::mirror::{self, State};
 use headwater_producer::Record;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

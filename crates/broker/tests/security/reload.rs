@@ -2,11 +2,12 @@
 
 use crate::security::tls::{METRICS, PATIENCE, Stream, connect, metric, round_trip};
 use headwater_broker::testing::TestBroker;
-use headwater_client::core::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
+use headwater_client::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
 use headwater_client::{AdminClient, BrokerId};
 use headwater_operations::cluster::health;
 use headwater_security::issue::Authority;
-use rustls::pki_types::{CertificateDer, pem::PemObject};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use std::time::{Duration, SystemTime};
 
 struct Fixture {

@@ -1,7 +1,7 @@
 //! Tests producing, consuming and malformed input on TLS listeners.
 
 use headwater_broker::testing::{TestBroker, TestSecurity};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_consumer::{Consumer, StartAt};
 use headwater_producer::{Producer, Record};
 use headwater_security::tls::{Sources, client_config};

@@ -2,7 +2,7 @@
 
 use crate::share::member::{ACCEPT, REJECT, RELEASE, RENEW, VERSION};
 use crate::share::support::{Fixture, TIMEOUT_MS, TOPIC, WAIT_MAX, metric, until};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_producer::{Record, TransactionalProducer};
 use headwater_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,

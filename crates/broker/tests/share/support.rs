@@ -3,7 +3,7 @@
 use crate::share::member::Member;
 use bytes::Bytes;
 use headwater_broker::testing::TestCluster;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_client::{Connection, ConnectionConfig, TcpTransport, parse_bootstrap};
 use headwater_protocol::Request;
 use headwater_protocol::extension::share::ShareProgress;

@@ -6,7 +6,7 @@ use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{
     ConfigOperation, CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
 };
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_consumer::{Consumer, StartAt};
 use headwater_operations::tier;
 use headwater_types::BrokerId;

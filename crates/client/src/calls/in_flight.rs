@@ -10,9 +10,6 @@ use std::task::{Context, Poll};
 /// once, box it in a function that is not generic and is `#[inline(never)]`.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A [`BoxFuture`] for public futures that were released as `Sync`.
-pub type SyncBoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'a>>;
-
 /// A set of futures that yields their results as they complete. Dropping it cancels them all.
 pub struct InFlightCalls<T> {
     futures: Vec<BoxFuture<'static, T>>,

@@ -13,9 +13,9 @@ mod run;
 
 pub(crate) use in_flight::BoxFuture;
 pub use in_flight::InFlightCalls;
-pub use routing::{call, connection, connection_to, find_coordinators, refresh};
-#[doc(hidden)]
-pub use routing::{mark_suspect, mark_suspect_after};
+pub use routing::{
+    call, connection, connection_to, find_coordinators, mark_suspect, mark_suspect_after, refresh,
+};
 pub use run::run;
 #[cfg(feature = "net")]
 pub(crate) use run::run_erased;

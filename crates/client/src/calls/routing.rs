@@ -121,7 +121,6 @@ async fn unsuspected_connection<B: Brokers>(brokers: &B) -> Result<B::Link, Call
 }
 
 /// Marks a broker as possibly isolated from the other nodes. Later requests that may go to any broker avoid it.
-#[doc(hidden)]
 pub fn mark_suspect<B: Brokers>(brokers: &B, broker: &Broker) {
     let now_ms = brokers.now_ms();
     brokers.with_repeats(|repeats| repeats.mark_suspect(broker.id, now_ms));
@@ -129,7 +128,6 @@ pub fn mark_suspect<B: Brokers>(brokers: &B, broker: &Broker) {
 
 /// Calls `mark_suspect` for the broker named in `error`, if the error suggests that this broker is isolated from its
 /// cluster.
-#[doc(hidden)]
 pub fn mark_suspect_after<B: Brokers>(brokers: &B, error: &AdminError) {
     if let Some(broker) = suspect(error) {
         mark_suspect(brokers, broker);

@@ -245,7 +245,7 @@ impl Cluster {
 
     /// Returns a copy of the metadata, updated with the results of FindCoordinator.
     #[must_use]
-    pub fn after_coordinators(&self, found: Vec<FoundCoordinator>) -> Cluster {
+    pub(crate) fn after_coordinators(&self, found: Vec<FoundCoordinator>) -> Cluster {
         let mut next = self.clone();
         for FoundCoordinator { group, outcome } in found {
             let outcome = outcome.map(|address| {

@@ -75,11 +75,6 @@ impl Inbox {
         }
         Ok(Some(frame))
     }
-
-    /// The buffered bytes of an incomplete frame.
-    pub fn pending_bytes(&self) -> usize {
-        self.buffer.len()
-    }
 }
 
 #[cfg(test)]
@@ -106,7 +101,7 @@ mod tests {
                 }
             }
             assert_eq!(frames, [&b"first"[..], b"", b"third one"], "split at {split}");
-            assert_eq!(inbox.pending_bytes(), 0);
+            assert_eq!(inbox.buffer.len(), 0);
         }
     }
 

@@ -19,24 +19,24 @@ pub const READ_BYTES: usize = 8 * 1024;
 
 /// The most bytes reserved for a frame before they arrive. A longer frame's buffer grows with its bytes, so a huge
 /// declared length alone costs little memory.
-pub const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub(crate) const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The longest throttle time that the client honours. It is several times what Kafka's quotas ever impose.
-pub const THROTTLE_MS_MAX: u64 = 60_000;
+pub(crate) const THROTTLE_MS_MAX: u64 = 60_000;
 
 /// How long a connection may be idle by default (`connections.max.idle.ms`): a minute less than
 /// Kafka's brokers allow.
 pub const IDLE_MS_MAX: u64 = 9 * 60 * 1_000;
 
 /// The default idle timeout of an admin client, as in Java.
-pub const ADMIN_IDLE_MS_MAX: u64 = 5 * 60 * 1_000;
+pub(crate) const ADMIN_IDLE_MS_MAX: u64 = 5 * 60 * 1_000;
 
 /// The most topics in one Metadata, CreateTopics or DescribeTopicPartitions request.
-pub const KEYS_PER_REQUEST_MAX: usize = 1_000;
+pub(crate) const KEYS_PER_REQUEST_MAX: usize = 1_000;
 
 /// The maximum number of partitions per DescribeTopicPartitions page. It matches Kafka's default
 /// `max.request.partition.size.limit`.
-pub const PARTITIONS_PER_PAGE: i32 = 2_000;
+pub(crate) const PARTITIONS_PER_PAGE: i32 = 2_000;
 
 /// The least time between two sweeps of the cached topics, or of the cached coordinators.
 pub(crate) const SWEEP_INTERVAL_MS: u64 = 60_000;

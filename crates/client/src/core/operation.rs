@@ -1,20 +1,17 @@
 //! One call with many keys, which are routed, batched by broker, and retried until each has a result.
 //!
 //! An [`Operation`] defines the keys (topics, partitions, config resources), the destination of each, how to build a
-//! request for several, and how to interpret the response. [`Run`] does the rest: it groups keys by broker, refreshes
+//! request for several, and how to interpret the response. `Progress` does the rest: it groups keys by broker, refreshes
 //! metadata when a leader or the controller has moved, backs off, and gives up at the deadline. It does no I/O: it
 //! returns the next [`Action`], and the shell reports the outcome.
 
-use super::cluster::Cluster;
-use super::error::{AdminError, Broker, CallError, Refusal, Subject};
+use super::error::{Refusal, Subject};
 use super::limits::KEYS_PER_REQUEST_MAX;
 use super::metadata::MetadataRequestFor;
-use super::progress::{Progress, Reply, Rules};
 use super::retry::{Advice, BackoffPolicy, advice_for};
 use super::route::{Destination, Route};
-use headwater_protocol::{ApiKey, Message, Request};
+use headwater_protocol::{Message, Request};
 use headwater_types::ErrorCode;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A response's result for each requested key.
@@ -132,9 +129,9 @@ pub(crate) fn controller_advice(refusal: &Refusal) -> Advice {
     }
 }
 
-/// The deadline and retry limits of a [`Run`].
+/// The deadline and retry limits of a call.
 #[derive(Clone, Copy, Debug)]
-pub struct RunPolicy {
+pub(crate) struct RunPolicy {
     /// The call's deadline.
     pub deadline_ms: u64,
     /// The most attempts for a key whose broker is unreachable or drops the connection. The last failure is then
@@ -152,14 +149,14 @@ pub struct RunPolicy {
     pub seed: u64,
 }
 
-/// Identifies one request of a [`Run`].
+/// Identifies one request of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CallId(pub(super) u64);
+pub(crate) struct CallId(pub(super) u64);
 
-/// The next action that a [`Run`] needs from its shell.
+/// The next action that a call needs from its shell.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Action<K> {
-    /// Build the operation's request for these keys, send it to `route`, and report the outcome to [`Run::handle_response`].
+pub(crate) enum Action<K> {
+    /// Build the operation's request for these keys, send it to `route`, and report the outcome to `Progress::handle_reply`.
     Send {
         /// The id to pass back with the outcome.
         call: CallId,
@@ -168,9 +165,9 @@ pub enum Action<K> {
         /// The keys in the request.
         keys: Arc<[K]>,
     },
-    /// Ask any broker for metadata, then call [`Run::refreshed`].
+    /// Ask any broker for metadata, then call `Progress::refreshed`.
     Refresh(MetadataRequestFor),
-    /// Look up the coordinators of these groups at any broker, then call [`Run::refreshed`].
+    /// Look up the coordinators of these groups at any broker, then call `Progress::refreshed`.
     FindCoordinators(Vec<String>),
     /// Wait until this time, or until an in-flight request completes.
     Wait {
@@ -179,84 +176,8 @@ pub enum Action<K> {
     },
     /// Wait for an in-flight request to complete.
     Await,
-    /// Every key has a result. Take the results with [`Run::finish`].
+    /// Every key has a result. Take the results with `Progress::finish`.
     Done,
-}
-
-/// An operation in progress.
-#[derive(Debug)]
-pub struct Run<O: Operation> {
-    operation: Arc<O>,
-    progress: Progress<O::Key, O::Value>,
-}
-
-impl<O: Operation> Run<O> {
-    /// Starts an operation.
-    pub fn new(operation: Arc<O>, policy: RunPolicy, now_ms: u64) -> Self {
-        let progress = Progress::new(&Typed(&*operation), operation.keys(), policy, now_ms);
-        Self { operation, progress }
-    }
-
-    /// Returns the next action. Call it repeatedly until the action is to wait.
-    pub fn poll(&mut self, now_ms: u64, cluster: &Cluster) -> Action<O::Key> {
-        self.progress.poll(&Typed(&*self.operation), now_ms, cluster)
-    }
-
-    /// Reports the outcome of a metadata refresh or coordinator lookup.
-    pub fn refreshed(&mut self, now_ms: u64, outcome: Result<(), CallError>) {
-        self.progress.refreshed(now_ms, outcome);
-    }
-
-    /// Reports a request's outcome: the broker, version and response, or an error.
-    pub fn handle_response(
-        &mut self,
-        now_ms: u64,
-        call: CallId,
-        outcome: Result<(Broker, i16, <O::Request as Request>::Response), CallError>,
-    ) {
-        let Some(asked) = self.progress.keys_of(call) else { return };
-        let outcome = outcome.map(|(broker, version, response)| Reply {
-            broker,
-            throttle_ms: self.operation.throttle_ms(&response),
-            results: self.operation.answered(&asked, response, version),
-        });
-        self.progress.handle_reply(&Typed(&*self.operation), now_ms, call, outcome);
-    }
-
-    /// The result for each key.
-    pub fn finish(self) -> BTreeMap<O::Key, Result<O::Value, AdminError>> {
-        self.progress.finish()
-    }
-
-    /// The call's deadline.
-    pub fn deadline_ms(&self) -> u64 {
-        self.progress.deadline_ms()
-    }
-}
-
-/// The rules of an operation, for its own type of keys.
-struct Typed<'a, O>(&'a O);
-
-impl<O: Operation> Rules<O::Key> for Typed<'_, O> {
-    fn api(&self) -> ApiKey {
-        O::Request::KEY
-    }
-
-    fn keys_per_request_max(&self) -> usize {
-        self.0.keys_per_request_max()
-    }
-
-    fn subject(&self, key: &O::Key) -> Subject {
-        self.0.subject(key)
-    }
-
-    fn destination(&self, key: &O::Key) -> Destination {
-        self.0.destination(key)
-    }
-
-    fn advice(&self, refusal: &Refusal) -> Advice {
-        self.0.advice(refusal)
-    }
 }
 
 #[cfg(test)]

@@ -1,11 +1,15 @@
-//! Tests of the actions that a `Run` requests, and of how it handles their outcomes.
+//! Tests of the actions that a call requests, and of how it handles their outcomes.
 
 use super::*;
 use crate::core::admin::{
     CreateTopics, ListGroupOffsets, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
 };
-use crate::core::{BrokerAddress, FoundCoordinator};
-use crate::core::{ConnectionError, Unroutable};
+use crate::core::coordinator::FoundCoordinator;
+use crate::core::progress::{Progress, Reply, Rules};
+use crate::core::{
+    AdminError, Broker, BrokerAddress, CallError, Cluster, ConnectionError, Unroutable,
+};
+use headwater_protocol::ApiKey;
 use headwater_protocol::messages::create_topics::{CreatableTopicResult, CreateTopicsResponse};
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
@@ -17,6 +21,78 @@ use headwater_protocol::messages::offset_fetch::{OffsetFetchResponse, OffsetFetc
 use headwater_protocol::wire::Str;
 use headwater_types::BrokerId;
 use proptest::prelude::*;
+use std::collections::BTreeMap;
+
+/// Drives `Progress` with an operation's own keys and responses.
+#[derive(Debug)]
+struct Run<O: Operation> {
+    operation: Arc<O>,
+    progress: Progress<O::Key, O::Value>,
+}
+
+impl<O: Operation> Run<O> {
+    /// Starts an operation.
+    fn new(operation: Arc<O>, policy: RunPolicy, now_ms: u64) -> Self {
+        let progress = Progress::new(&Typed(&*operation), operation.keys(), policy, now_ms);
+        Self { operation, progress }
+    }
+
+    /// Returns the next action. Call it repeatedly until the action is to wait.
+    fn poll(&mut self, now_ms: u64, cluster: &Cluster) -> Action<O::Key> {
+        self.progress.poll(&Typed(&*self.operation), now_ms, cluster)
+    }
+
+    /// Reports the outcome of a metadata refresh or coordinator lookup.
+    fn refreshed(&mut self, now_ms: u64, outcome: Result<(), CallError>) {
+        self.progress.refreshed(now_ms, outcome);
+    }
+
+    /// Reports a request's outcome: the broker, version and response, or an error.
+    fn handle_response(
+        &mut self,
+        now_ms: u64,
+        call: CallId,
+        outcome: Result<(Broker, i16, <O::Request as Request>::Response), CallError>,
+    ) {
+        let Some(asked) = self.progress.keys_of(call) else { return };
+        let outcome = outcome.map(|(broker, version, response)| Reply {
+            broker,
+            throttle_ms: self.operation.throttle_ms(&response),
+            results: self.operation.answered(&asked, response, version),
+        });
+        self.progress.handle_reply(&Typed(&*self.operation), now_ms, call, outcome);
+    }
+
+    /// The result for each key.
+    fn finish(self) -> BTreeMap<O::Key, Result<O::Value, AdminError>> {
+        self.progress.finish()
+    }
+}
+
+/// The rules of an operation, for its own type of keys.
+struct Typed<'a, O>(&'a O);
+
+impl<O: Operation> Rules<O::Key> for Typed<'_, O> {
+    fn api(&self) -> ApiKey {
+        O::Request::KEY
+    }
+
+    fn keys_per_request_max(&self) -> usize {
+        self.0.keys_per_request_max()
+    }
+
+    fn subject(&self, key: &O::Key) -> Subject {
+        self.0.subject(key)
+    }
+
+    fn destination(&self, key: &O::Key) -> Destination {
+        self.0.destination(key)
+    }
+
+    fn advice(&self, refusal: &Refusal) -> Advice {
+        self.0.advice(refusal)
+    }
+}
 
 const POLICY: RunPolicy = RunPolicy {
     deadline_ms: 10_000,

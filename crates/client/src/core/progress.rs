@@ -1,4 +1,4 @@
-//! The retry state machine behind [`Run`](super::Run) and [`calls::run`](crate::calls::run).
+//! The retry state machine behind [`calls::run`](crate::calls::run).
 //!
 //! It knows no request or response, only keys and their results. So `calls::run` can replace the keys with indices and
 //! box the values, and one compiled copy serves all operations.
@@ -129,6 +129,7 @@ impl<K: Ord + Clone, V> Progress<K, V> {
     }
 
     /// The keys of a request that is in flight.
+    #[cfg(test)]
     pub fn keys_of(&self, call: CallId) -> Option<Vec<K>> {
         Some(self.in_flight.get(&call)?.keys().cloned().collect())
     }

@@ -114,7 +114,6 @@ impl Client {
     }
 
     /// The transport of the client's connections, with its TLS and SASL settings.
-    #[doc(hidden)]
     pub fn transport(&self) -> &dyn Transport {
         self.inner.common.transport.as_ref()
     }

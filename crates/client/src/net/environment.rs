@@ -4,6 +4,9 @@
 //! thread. So a program runs in simulation without changes. Timers need no replacement, because tokio can pause its own
 //! clock.
 //!
+//! A program that runs in simulation calls [`wall_time`] instead of `SystemTime::now`, and seeds its random numbers from
+//! [`seed`].
+//!
 //! The shells must have no other source of randomness. In particular, each of their `select!`s is `biased`.
 
 use super::transport::Transport;

@@ -12,7 +12,7 @@ pub use service::{Authorization, ServiceClient, ServiceUrl};
 
 use super::security::Security;
 use super::transport::timeout_error;
-use crate::calls::in_flight::SyncBoxFuture;
+use crate::calls::in_flight::BoxFuture;
 use crate::core::Address;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -25,7 +25,7 @@ use std::{io, iter, mem};
 type Request = hyper::Request<Full<Bytes>>;
 type RawResponse = hyper::Response<Incoming>;
 /// A request on its way. The box keeps hyper's client out of the crates that await it.
-type Sending<'a> = SyncBoxFuture<'a, io::Result<RawResponse>>;
+type Sending<'a> = BoxFuture<'a, io::Result<RawResponse>>;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -116,7 +116,7 @@ impl<'a> Call<'a> {
     }
 
     #[inline(never)]
-    fn read_response<'s>(&'s self, sent: Sending<'s>) -> SyncBoxFuture<'s, io::Result<Response>> {
+    fn read_response<'s>(&'s self, sent: Sending<'s>) -> BoxFuture<'s, io::Result<Response>> {
         let whole = async {
             let (head, body) = sent.await?.into_parts();
             let body = Limited::new(body, self.bytes_max).collect().await;

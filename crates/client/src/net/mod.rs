@@ -9,16 +9,12 @@ pub(crate) mod backoff;
 mod blocking;
 mod client;
 mod connection;
-// Only Headwater's other crates use `environment`, `http` and `names`.
-#[doc(hidden)]
 pub mod environment;
 #[cfg(feature = "tls")]
-#[doc(hidden)]
 pub mod http;
 pub(crate) mod latency;
 pub(crate) mod librdkafka;
 pub(crate) mod meter;
-#[doc(hidden)]
 pub mod names;
 mod own_runtime;
 pub(crate) mod record_writer;
@@ -27,7 +23,6 @@ mod security;
 pub(crate) mod token_response;
 mod transport;
 
-pub use crate::core::{CLIENT_SETTINGS, SetClient};
 pub use admin::{AdminClient, Outcomes};
 pub use blocking::BlockingAdminClient;
 pub use client::Client;

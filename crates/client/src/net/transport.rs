@@ -49,19 +49,13 @@ impl Transport for TcpTransport {
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
         match environment::simulated() {
             Some(network) => Box::pin(async move { network.connect(address, timeout).await }),
-            None => Box::pin(connect_tcp(address, timeout, None)),
+            None => Box::pin(connect_tcp(address, timeout)),
         }
     }
 }
 
 impl TcpTransport {
-    /// Plain TCP with a receive buffer of the given size. With `None` the system tunes the buffer.
-    pub fn with_receive_buffer(bytes: Option<usize>) -> impl Transport {
-        WithReceiveBuffer(bytes)
-    }
-
-    /// Plain TCP to a fixed address, ignoring the host name. Only the other crates of Headwater use it.
-    #[doc(hidden)]
+    /// Plain TCP to a fixed address, ignoring the host name. Without `receive_bytes` the system tunes the receive buffer.
     pub fn pinned(at: SocketAddr, receive_bytes: Option<usize>) -> impl Transport {
         Pinned { at, receive_bytes }
     }
@@ -78,23 +72,11 @@ impl Transport for Pinned {
     }
 }
 
-struct WithReceiveBuffer(Option<usize>);
-
-impl Transport for WithReceiveBuffer {
-    fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
-        Box::pin(connect_tcp(address, timeout, self.0))
-    }
-}
-
 /// Tries every address that the host name resolves to, in the resolver's order (KIP-602).
-async fn connect_tcp(
-    address: &Address,
-    timeout: Duration,
-    receive_bytes: Option<usize>,
-) -> io::Result<Streams> {
+async fn connect_tcp(address: &Address, timeout: Duration) -> io::Result<Streams> {
     let mut failures = Vec::new();
     for candidate in look_up(address, Fallback::Recent, timeout).await? {
-        match connect_at(candidate, timeout, receive_bytes).await {
+        match connect_at(candidate, timeout, None).await {
             Ok(streams) => return Ok(streams),
             Err(error) => failures.push((candidate, error)),
         }

@@ -39,7 +39,6 @@ pub trait Deserialize<'a>: Sized {
 
     /// Notifies the type that `deserialize`, which has no topic parameter, will receive bytes of this topic. They come
     /// unchanged from the state store of a Streams global table.
-    #[doc(hidden)]
     fn expect_bytes_of(_topic: &str, _part: Part) {}
 }
 

@@ -39,7 +39,7 @@ async fn the_cache_keeps_existing_topics_and_recent_lookups_only() {
     for number in 0..400 {
         round.store(number, Ordering::Relaxed);
         let names = vec![number.to_string()];
-        headwater_client::calls::find_coordinators(&client, &names).await.unwrap();
+        headwater_client::internal::calls::find_coordinators(&client, &names).await.unwrap();
         client.refresh(&MetadataRequestFor::Topics(names)).await.unwrap();
         let (cluster, recent) = (client.cluster(), number.saturating_sub(50).to_string());
         assert!(cluster.topic("kept").is_some() && cluster.coordinator(&recent).is_some());

@@ -2,7 +2,7 @@
 
 use crate::answer::Answer;
 use crate::config::{IDLE, PASSWORD, PROTOCOL, TIMEOUT, URL, USER};
-use headwater_client::http::{Authorization, Call, Response, ServiceClient};
+use headwater_client::internal::http::{Authorization, Call, Response, ServiceClient};
 use headwater_connector::{Error, Finding, Json, Settings};
 use std::io;
 use std::time::Duration;

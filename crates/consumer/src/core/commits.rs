@@ -8,8 +8,9 @@ use super::finished::FinishedList;
 use super::limits::{COMMIT_ATTEMPTS_MAX, COMMITS_MAX, METADATA_CHARS_MAX};
 use super::offsets::{CommitOffsets, CommittedOffset, Identity};
 use super::partition::TopicPartition;
-use headwater_client::core::admin::PartitionKey;
-use headwater_client::core::{AdminError, Backoff};
+use headwater_client::AdminError;
+use headwater_client::admin::PartitionKey;
+use headwater_client::internal::core::Backoff;
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -296,7 +297,7 @@ fn commit_error(error: &AdminError) -> ConsumerError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_client::core::{Refusal, Subject};
+    use headwater_client::{Refusal, Subject};
     use headwater_protocol::ApiKey;
 
     fn commits() -> Commits {

@@ -22,8 +22,9 @@ use super::ownership::Ownership;
 use super::partition::TopicPartition;
 use super::positions::{Position, Positions};
 use super::settings::{GroupProtocol, Isolation, Settings, StartAt};
-use headwater_client::core::admin::ListOffsets;
-use headwater_client::core::{Backoff, Cluster, Disposition, LeaderHint, MetadataRequestFor};
+use headwater_client::admin::ListOffsets;
+use headwater_client::internal::core::Backoff;
+use headwater_client::{Cluster, Disposition, LeaderHint, MetadataRequestFor};
 use headwater_types::{SplitMix64, Uuid};
 use std::collections::{BTreeSet, VecDeque};
 

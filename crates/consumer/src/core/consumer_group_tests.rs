@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::core::GroupResponse;
-use headwater_client::core::AdminError;
+use headwater_client::AdminError;
 use headwater_protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
@@ -94,10 +94,10 @@ impl Harness {
         let Call::Commit(call) = self.in_flight.remove(at) else { panic!() };
         let outcome = || match code {
             ErrorCode::None => Ok(()),
-            code => Err(AdminError::from(headwater_client::core::Refusal {
+            code => Err(AdminError::from(headwater_client::Refusal {
                 api: ApiKey::OffsetCommit,
                 broker: None,
-                subject: headwater_client::core::Subject::Request,
+                subject: headwater_client::Subject::Request,
                 code: code.code(),
                 message: None,
             })),

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::core::{CommitId, CommitOffsets, CommittedOffset, GroupCall, Next, Rebalance, Record};
-use headwater_client::core::admin::{ListedOffset, PartitionKey};
-use headwater_client::core::{CallError, ConnectionError};
+use headwater_client::admin::{ListedOffset, PartitionKey};
+use headwater_client::{CallError, ConnectionError};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,

@@ -2,7 +2,7 @@
 //! known, a remedy.
 
 use super::partition::TopicPartition;
-use headwater_client::core::{AdminError, Broker, CallError, Cluster, Disposition, Refusal};
+use headwater_client::{AdminError, Broker, CallError, Cluster, Disposition, Refusal};
 use headwater_protocol::records::{BatchError, CompressionError};
 use headwater_types::ErrorCode;
 

@@ -164,7 +164,6 @@ impl Fetched {
     ///
     /// # Errors
     /// The batch has an invalid length or header.
-    #[doc(hidden)]
     pub fn of_batch(source: TopicPartition, batch: Bytes) -> Result<Option<Self>, BatchError> {
         Ok(Self::new(source, 0, 0, batch, None)?.map(|(fetched, _)| fetched))
     }

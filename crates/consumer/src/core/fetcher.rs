@@ -17,8 +17,9 @@ use super::session::{FetchParams, Session};
 use super::settings::{Isolation, Settings, StartAt};
 use buffer::is_deliverable;
 use bytes::Bytes;
-use headwater_client::core::{
-    Backoff, Broker, BrokerAddress, CallError, Cluster, Disposition, LeaderHint, Refusal, Subject,
+use headwater_client::internal::core::Backoff;
+use headwater_client::{
+    Broker, BrokerAddress, CallError, Cluster, Disposition, LeaderHint, Refusal, Subject,
 };
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse, PartitionData};
 use headwater_protocol::wire::Str;

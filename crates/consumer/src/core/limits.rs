@@ -13,10 +13,10 @@ pub const FETCH_BYTES_MIN: usize = 64 << 10;
 pub const ERRORS_MAX: usize = 64;
 
 /// The maximum number of commits queued behind the one in flight.
-pub const COMMITS_MAX: usize = 1_000;
+pub(crate) const COMMITS_MAX: usize = 1_000;
 
 /// The maximum number of attempts for a commit that is rejected because of a rebalance or a stale member epoch.
-pub const COMMIT_ATTEMPTS_MAX: u32 = 12;
+pub(crate) const COMMIT_ATTEMPTS_MAX: u32 = 12;
 
 /// The longest list of finished records in a commit, until a broker refuses one. It is the default of
 /// `offset.metadata.max.bytes`.
@@ -30,10 +30,10 @@ pub(super) const SILENCE_MS_MIN: u64 = 6_000;
 pub(super) const WAITING_BYTES_MAX: usize = 32 << 20;
 
 /// How long a closing consumer waits for its last commit before it leaves its group anyway, in milliseconds.
-pub const CLOSE_MS: u64 = 30_000;
+pub(crate) const CLOSE_MS: u64 = 30_000;
 
 /// How long the consumer uses a preferred read replica before it asks the leader again, in milliseconds (KIP-392).
-pub const REPLICA_MS: u64 = 300_000;
+pub(crate) const REPLICA_MS: u64 = 300_000;
 
 /// The limit on decoded key and value bytes for one partition of a ShareFetch response. Beyond it, the share consumer
 /// decodes no further batch and releases the remaining records.

@@ -1,7 +1,8 @@
 //! Schedules metadata refreshes. Missing metadata is requested with a backoff, so as not to overload a struggling
 //! cluster. All metadata is also refreshed periodically.
 
-use headwater_client::core::{Backoff, CallError, Cluster, ConnectionError, MetadataRequestFor};
+use headwater_client::internal::core::Backoff;
+use headwater_client::{CallError, Cluster, ConnectionError, MetadataRequestFor};
 
 /// The pending metadata requests and their backoff.
 #[derive(Debug)]

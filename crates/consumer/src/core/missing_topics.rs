@@ -2,7 +2,7 @@
 //! application would wait forever without an error.
 
 use super::error::ConsumerError;
-use headwater_client::core::{Cluster, Disposition, Refusal, Subject};
+use headwater_client::{Cluster, Disposition, Refusal, Subject};
 use headwater_protocol::ApiKey;
 use headwater_types::ErrorCode;
 use std::collections::BTreeSet;

@@ -3,8 +3,8 @@
 //! Both go to the group's coordinator and identify topics by name, which every broker supports. Version 10 would
 //! require topic ids.
 
-use headwater_client::core::admin::PartitionKey;
-use headwater_client::core::{Answers, Destination, Operation, Refusal, Subject};
+use headwater_client::admin::PartitionKey;
+use headwater_client::{Answers, Destination, Operation, Refusal, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,

@@ -1,6 +1,6 @@
 //! Defines `TopicPartition`, which identifies a partition by topic name and index.
 
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
 use std::fmt;
 use std::sync::Arc;
 

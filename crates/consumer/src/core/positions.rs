@@ -11,8 +11,8 @@ use super::in_progress::InProgress;
 use super::offsets::CommittedOffset;
 use super::partition::TopicPartition;
 use super::settings::{OffsetReset, StartAt};
-use headwater_client::core::admin::{ListedOffset, OffsetSpec, PartitionKey};
-use headwater_client::core::{AdminError, Cluster, Refusal};
+use headwater_client::admin::{ListedOffset, OffsetSpec, PartitionKey};
+use headwater_client::{AdminError, Cluster, Refusal};
 use headwater_types::{BrokerId, LeaderEpoch, TopicId};
 use std::collections::BTreeMap;
 

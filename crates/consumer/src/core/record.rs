@@ -7,7 +7,7 @@ use super::limits::BATCH_BYTES_MAX;
 use super::partition::TopicPartition;
 use super::unreadable::Unreadable;
 use bytes::{Bytes, BytesMut};
-use headwater_client::core::TraceContext;
+use headwater_client::TraceContext;
 use headwater_client::typed::{Deserialize, Part};
 use headwater_protocol::records::{self, RecordView, read_headers};
 use std::fmt;

@@ -3,7 +3,7 @@
 
 use super::ConsumerInterceptor;
 use super::group::Assignor;
-use headwater_client::core::BackoffPolicy;
+use headwater_client::BackoffPolicy;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Sends a [`Call`] to the group's coordinator, over tokio's connections or those of the simulation.
 
 use crate::membership::core::{Answer, Call, leave_request};
-use headwater_client::calls::{Brokers, Link, connection_to};
-use headwater_client::core::{CallError, Destination};
+use headwater_client::internal::calls::{Brokers, Link, connection_to};
+use headwater_client::{CallError, Destination};
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_protocol::messages::join_group::JoinGroupRequest;
 use headwater_protocol::messages::leave_group::LeaveGroupRequest;

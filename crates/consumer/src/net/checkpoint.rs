@@ -6,10 +6,9 @@
 
 use crate::core::{AtOffset, ConsumerError, Fetched, Isolation, Record, TopicPartition};
 use headwater_client::admin::{ListOffsets, OffsetSpec};
-use headwater_client::core::{CallError, SendError};
 use headwater_client::{
-    AdminClient, AdminError, Client, Destination, Disposition, MetadataRequestFor, Refusal,
-    Subject, TopicId,
+    AdminClient, AdminError, CallError, Client, Destination, Disposition, MetadataRequestFor,
+    Refusal, SendError, Subject, TopicId,
 };
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -196,7 +195,6 @@ impl Checkpoint {
     }
 
     /// The topic that the checkpoint was taken on.
-    #[doc(hidden)]
     pub fn identity(&self) -> TopicIdentity {
         self.identity
     }
@@ -273,7 +271,6 @@ impl Checkpoint {
     }
 
     /// As [`Checkpoint::divergence`], for a position that may lie behind transaction markers after the record.
-    #[doc(hidden)]
     pub async fn divergence_before(
         &self,
         client: &Client,

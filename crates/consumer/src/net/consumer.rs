@@ -14,9 +14,8 @@ use crate::core::{
     Batch, CommittedOffset, ConsumerError, Isolation, Pattern, Rebalance, Record, Settings,
     StartAt, TopicPartition, Topics,
 };
-use headwater_client::core::GroupMember;
 use headwater_client::internal::BrokerMeter;
-use headwater_client::{Client, ConfigError, Security, environment};
+use headwater_client::{Client, ConfigError, GroupMember, Security, environment};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;

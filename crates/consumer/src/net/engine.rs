@@ -5,17 +5,16 @@
 
 use super::meter::ConsumerMetrics;
 use super::warnings::Warnings;
-use crate::calls::{Connections, execute_within};
+use crate::calls::{Connections, execute};
 use crate::core::finished::FinishedList;
 use crate::core::incidents::Incident;
 use crate::core::{
     self, Action, Call, CommitId, CommittedOffset, ConsumerError, ConsumerInterceptor, Outcome,
     Record, Settings, TopicPartition,
 };
-use headwater_client::Client;
-use headwater_client::calls::InFlightCalls;
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
+use headwater_client::internal::calls::InFlightCalls;
+use headwater_client::{AdminError, Client};
 use headwater_protocol::wire::Records;
 use headwater_types::ErrorCode;
 use parking_lot::Mutex;
@@ -228,7 +227,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                     }
                     let timeout_ms = matches!(call, Call::Group { .. })
                         .then(|| shared.state.lock().core.heartbeat_timeout_ms(client.now_ms()));
-                    in_flight.push(execute_within(connections.clone(), call, timeout_ms.flatten()));
+                    in_flight.push(execute(connections.clone(), call, timeout_ms.flatten()));
                 }
                 Action::Learn(hint) => client.update_cluster(|cluster| cluster.after_hint(&hint)),
                 Action::Wait { until_ms } => break until_ms,

@@ -6,9 +6,8 @@ use super::meter::Meter;
 use crate::core::{
     CommitId, CommittedOffset, ConsumerError, FetchOffsets, Record, StartAt, TopicPartition,
 };
-use headwater_client::AdminClient;
-use headwater_client::core::Refusal;
-use headwater_client::core::admin::{ListOffsets, OffsetSpec, PartitionKey};
+use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
+use headwater_client::{AdminClient, Refusal};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -144,7 +143,6 @@ impl ConsumerHandle {
     }
 
     /// From this offset on, the consumer has skipped only transaction markers and aborted records since its last seek.
-    #[doc(hidden)]
     pub fn compacted_end(&self, partition: &TopicPartition) -> i64 {
         self.shared.state.lock().core.compacted_end(partition)
     }

@@ -3,7 +3,7 @@
 use super::Consumer;
 use crate::core::{Batch, ConsumerError, Isolation, TopicPartition};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{ListOffsets, OffsetSpec};
+use headwater_client::admin::{ListOffsets, OffsetSpec};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -5,11 +5,10 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use headwater_broker::{Broker, BrokerOptions};
-use headwater_client::core::admin::{CreateTopics, NewTopic};
-use headwater_client::core::{CallError, Destination};
+use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_client::{
-    Address, AdminClient, Client, ClientConfig, ConnectFuture, Streams, TcpTransport, Transport,
-    parse_bootstrap,
+    Address, AdminClient, CallError, Client, ClientConfig, ConnectFuture, Destination, Streams,
+    TcpTransport, Transport, parse_bootstrap,
 };
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,

@@ -1,7 +1,7 @@
 //! Tests a consumer whose topic is deleted and recreated by another client.
 
 use crate::common::{broker, client, create, numbers, read, soon, write};
-use headwater_client::core::admin::{DeleteTopics, ListGroupOffsets, TopicKey};
+use headwater_client::admin::{DeleteTopics, ListGroupOffsets, TopicKey};
 use headwater_client::{AdminClient, Client};
 use headwater_consumer::{
     Consumer, ConsumerConfig, ConsumerError, OffsetReset, StartAt, TopicPartition,

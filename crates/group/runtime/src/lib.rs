@@ -46,4 +46,4 @@ pub use load::{Loader, Skipped};
 pub use machine::{LogRecord, Machine};
 pub use shard::{Output, Replies, Shard};
 pub use timers::Timers;
-pub use turn::{Conversions, Turn};
+pub use turn::Turn;

@@ -2,13 +2,13 @@
 
 use super::{ClassicGroup, Phase, Step};
 use crate::api::Response;
-use crate::{Cause, GroupCoordinator, Removal, Turn};
+use crate::{Cause, Groups, Removal, Turn};
 use headwater_protocol::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use headwater_protocol::messages::offset_commit::OffsetCommitRequest;
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 
-impl GroupCoordinator {
+impl Groups {
     /// Handles a Heartbeat request for a classic group.
     pub(crate) fn heartbeat_classic_group(
         &mut self,

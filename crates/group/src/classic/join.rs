@@ -5,7 +5,7 @@ use super::{ClassicGroup, Phase, Step};
 use crate::api::{Caller, Response, refused_join};
 use crate::copy::copy_str;
 use crate::event::CoordinatorEvent;
-use crate::{Cause, Event, GroupCoordinator, Removal, Settings, Turn};
+use crate::{Cause, Event, Groups, Removal, Settings, Turn};
 use bytes::Bytes;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::join_group::{
@@ -48,7 +48,7 @@ pub(crate) fn check_join(request: &JoinGroupRequest, settings: &Settings) -> Res
     }
 }
 
-impl GroupCoordinator {
+impl Groups {
     /// Handles JoinGroup for an existing or new classic group.
     pub(crate) fn join_classic_group(
         &mut self,

@@ -2,13 +2,13 @@
 
 use super::{ClassicGroup, Phase, Step};
 use crate::api::Response;
-use crate::{Cause, GroupCoordinator, Turn};
+use crate::{Cause, Groups, Turn};
 use headwater_protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberIdentity, MemberResponse,
 };
 use headwater_types::{ErrorCode, Ticket};
 
-impl GroupCoordinator {
+impl Groups {
     /// Handles LeaveGroup for a classic group. The request must list the leaving members in `members`, as version 3 and
     /// later do.
     pub(crate) fn leave_classic_group(

@@ -19,7 +19,7 @@ mod sync;
 use crate::api::Response;
 use crate::memory::{MEMBER_BYTES, MEMBERS_BYTES, texts_bytes};
 use crate::timer::Timer;
-use crate::{Cause, GroupCoordinator, Settings, Turn};
+use crate::{Cause, Groups, Settings, Turn};
 use headwater_coordinator::Timers;
 use headwater_protocol::messages::classic_group_records::GroupMetadataValue;
 use headwater_protocol::messages::join_group::JoinGroupResponse;
@@ -139,7 +139,7 @@ impl Step<'_, '_> {
     }
 }
 
-impl GroupCoordinator {
+impl Groups {
     /// Runs `act` on a classic group, and writes the group to the log if `act` requests that. Returns `None` if there
     /// is no such group.
     fn classic_step<T>(

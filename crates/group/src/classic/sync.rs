@@ -5,14 +5,14 @@ use super::{ClassicGroup, Phase, Step};
 use crate::api::Response;
 use crate::copy::copy_bytes;
 use crate::event::CoordinatorEvent;
-use crate::{Cause, Event, GroupCoordinator, Removal, Turn};
+use crate::{Cause, Event, Groups, Removal, Turn};
 use bytes::Bytes;
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 use std::collections::BTreeMap;
 
-impl GroupCoordinator {
+impl Groups {
     /// Handles a SyncGroup request for a classic group.
     pub(crate) fn sync_classic_group(
         &mut self,

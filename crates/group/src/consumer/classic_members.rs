@@ -11,7 +11,7 @@ use super::state::{ConsumerGroup, Member, by_topic};
 use crate::api::{Caller, Response, refused_join};
 use crate::classic::{CONSUMER_PROTOCOL_TYPE, check_join, java_address, rebalance_timeout_ms};
 use crate::record::Record;
-use crate::{ClusterView, GroupCoordinator, MigrationPolicy, Turn};
+use crate::{ClusterView, Groups, MigrationPolicy, Turn};
 use bytes::Bytes;
 use headwater_protocol::Message;
 use headwater_protocol::messages::consumer_group_records::{
@@ -33,7 +33,7 @@ use std::collections::BTreeSet;
 /// From this version of JoinGroup on, a member without an id must rejoin with its assigned id (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
-impl GroupCoordinator {
+impl Groups {
     /// Handles JoinGroup from a classic-protocol member for a non-empty consumer group (KIP-848).
     pub(crate) fn join_consumer_group(
         &mut self,

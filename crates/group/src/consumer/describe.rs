@@ -5,7 +5,7 @@ use super::state::{Member, by_topic};
 use super::target::assignor_of;
 use crate::api::{Api, Response};
 use crate::groups::GroupRef;
-use crate::{ClusterView, GroupCoordinator, Turn};
+use crate::{ClusterView, Groups, Turn};
 use headwater_protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
     Member as DescribedMember, TopicPartitions,
@@ -14,7 +14,7 @@ use headwater_protocol::messages::consumer_group_records::ConsumerGroupMemberMet
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket, TopicPartition};
 
-impl GroupCoordinator {
+impl Groups {
     /// Handles ConsumerGroupDescribe.
     pub(crate) fn consumer_group_describe(
         &mut self,

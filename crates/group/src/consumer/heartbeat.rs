@@ -11,7 +11,7 @@ use crate::api::{Caller, Response};
 use crate::classic::java_address;
 use crate::groups::Members;
 use crate::record::Record;
-use crate::{GroupCoordinator, Settings, Turn};
+use crate::{Groups, Settings, Turn};
 use headwater_protocol::extension::group::{asks_for_session_timeout, set_session_timeout};
 use headwater_protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -90,7 +90,7 @@ impl Refusal {
     }
 }
 
-impl GroupCoordinator {
+impl Groups {
     /// Handles a ConsumerGroupHeartbeat request.
     pub(crate) fn consumer_group_heartbeat(
         &mut self,
@@ -180,7 +180,7 @@ impl GroupCoordinator {
     }
 
     /// The time until the member's next heartbeat, in ms. It is shorter while a new target assignment is being delayed;
-    /// see [`GroupCoordinator::update_target_assignment`].
+    /// see [`Groups::update_target_assignment`].
     fn next_heartbeat_ms(&self, turn: &Turn<'_>, group_id: &str) -> i32 {
         let own = turn.world.group_settings(group_id).consumer_heartbeat_interval_ms;
         let interval_ms = own.unwrap_or(turn.world.settings().group_consumer_heartbeat_interval_ms);

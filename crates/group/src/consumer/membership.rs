@@ -8,13 +8,13 @@ use crate::deadlines::Deadlines;
 use crate::event::CoordinatorEvent;
 use crate::record::Record;
 use crate::tombstones::TombstoneBatch;
-use crate::{ClusterView, Event, GroupCoordinator, Turn};
+use crate::{ClusterView, Event, Groups, Turn};
 use headwater_protocol::messages::group_record_keys::ConsumerGroupRegularExpressionKey;
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
 use std::collections::BTreeSet;
 
-impl GroupCoordinator {
+impl Groups {
     /// Removes members from a group, and reassigns their partitions.
     pub(super) fn remove_members(
         &mut self,

@@ -12,7 +12,7 @@ use super::{ConsumerGroup, group_key, member_key};
 use crate::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicMember};
 use crate::groups::Members;
 use crate::record::Record;
-use crate::{ClusterView, GroupCoordinator, MigrationPolicy, Turn};
+use crate::{ClusterView, Groups, MigrationPolicy, Turn};
 use bytes::Bytes;
 use headwater_protocol::messages::classic_group_records::{GroupMetadataValue, MemberMetadata};
 use headwater_protocol::messages::consumer_group_records::{
@@ -27,7 +27,7 @@ use headwater_protocol::wire::{Reader, Str};
 use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
 use std::collections::BTreeSet;
 
-impl GroupCoordinator {
+impl Groups {
     /// Upgrades a classic group, so that a member with the consumer protocol can join.
     pub(super) fn upgrade(&mut self, turn: &mut Turn<'_>, group_id: &Str) -> Result<(), Refusal> {
         let Some(Members::Classic(group)) = self.groups.get_mut(group_id).map(|it| &mut it.members)

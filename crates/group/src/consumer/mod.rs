@@ -25,13 +25,13 @@ pub(crate) use state::{ConsumerGroup, by_topic, target_value};
 use crate::groups::{Group, Members};
 use crate::record::Record;
 use crate::timer::Timer;
-use crate::{ClusterView, GroupCoordinator};
+use crate::{ClusterView, Groups};
 use headwater_protocol::messages::group_record_keys::{ConsumerGroupKey, ConsumerGroupMemberKey};
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
 use std::collections::BTreeSet;
 
-impl GroupCoordinator {
+impl Groups {
     /// The consumer group of that name.
     fn consumer(&self, group_id: &str) -> Option<&ConsumerGroup> {
         match self.groups.get(group_id) {

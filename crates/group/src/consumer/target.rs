@@ -8,7 +8,7 @@ use super::state::{current_value, target_value};
 use super::{ConsumerGroup, group_key, member_key};
 use crate::metadata_hash::hash_of_topics;
 use crate::record::Record;
-use crate::{ClusterView, GroupCoordinator, Settings, Turn};
+use crate::{ClusterView, Groups, Settings, Turn};
 use headwater_protocol::messages::consumer_group_records::{
     ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
     ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue,
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// when thousands of topics are created.
 const RESOLVE_INTERVAL_MS: u64 = 10_000;
 
-impl GroupCoordinator {
+impl Groups {
     /// Bumps the group epoch if the subscribed topics have changed, or if `changed` says that the members have.
     pub(super) fn maybe_bump_consumer_epoch(
         &mut self,

@@ -3,7 +3,7 @@
 use crate::api::{Caller, Response};
 use crate::groups::GroupRef;
 use crate::record::Record;
-use crate::{GroupCoordinator, Turn};
+use crate::{Groups, Turn};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::classic_group_records::OffsetCommitValue;
 use headwater_protocol::messages::group_record_keys::OffsetCommitKey;
@@ -16,7 +16,7 @@ use headwater_types::{ErrorCode, Ticket};
 /// The first OffsetCommit version that supports KIP-848 groups and returns `GROUP_ID_NOT_FOUND` for a missing group.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 
-impl GroupCoordinator {
+impl Groups {
     /// OffsetCommit: commits each partition's offset, or reports an error for that partition.
     pub(crate) fn offset_commit(
         &mut self,

@@ -3,7 +3,7 @@
 use super::PendingOffsets;
 use crate::api::{Api, Response};
 use crate::groups::GroupRef;
-use crate::{GroupCoordinator, Turn};
+use crate::{Groups, Turn};
 use headwater_protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic, OffsetDeleteResponse,
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -11,7 +11,7 @@ use headwater_protocol::messages::offset_delete::{
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 
-impl GroupCoordinator {
+impl Groups {
     /// OffsetDelete: deletes the offsets of topics that no member subscribes to.
     pub(crate) fn offset_delete(
         &mut self,

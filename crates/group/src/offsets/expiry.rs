@@ -5,7 +5,7 @@ use crate::groups::Group;
 use crate::record::Record;
 use crate::timer::Timer;
 use crate::tombstones::TombstoneBatch;
-use crate::{GroupCoordinator, Turn};
+use crate::{Groups, Turn};
 use headwater_protocol::wire::Str;
 use headwater_types::{Now, TopicId, Uuid};
 use std::ops::Bound;
@@ -17,7 +17,7 @@ const PAUSE_MS: i64 = 10;
 /// appends.
 const DELETED_TOPICS_PAUSE_MS: i64 = 100;
 
-impl GroupCoordinator {
+impl Groups {
     /// Sets the timer for the next expiry scan.
     pub(crate) fn schedule_expiry(&mut self, now: Now, delay_ms: i64) {
         self.timers.schedule(Timer::Expiry, now.deadline_after(delay_ms));
@@ -146,7 +146,7 @@ impl Group {
             {
                 left = true;
             } else {
-                batch.push(GroupCoordinator::offset_tombstone(group_id, topic, partition));
+                batch.push(Groups::offset_tombstone(group_id, topic, partition));
             }
         }
         if !left && self.members.is_empty() {

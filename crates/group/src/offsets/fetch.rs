@@ -6,7 +6,7 @@
 use super::{CommittedOffset, Offsets, PendingOffsets};
 use crate::api::Response;
 use crate::groups::GroupRef;
-use crate::{ClusterView, GroupCoordinator, Turn};
+use crate::{ClusterView, Groups, Turn};
 use headwater_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
@@ -14,7 +14,7 @@ use headwater_protocol::messages::offset_fetch::{
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket, Uuid};
 
-impl GroupCoordinator {
+impl Groups {
     /// Handles an OffsetFetch request, which may name several groups.
     pub(crate) fn offset_fetch(
         &self,

@@ -9,7 +9,7 @@ mod pending;
 pub(crate) use pending::PendingOffsets;
 
 use crate::copy::copy_str;
-use crate::groups::GroupCoordinator;
+use crate::groups::Groups;
 use crate::memory::{OFFSET_BYTES, TOPIC_BYTES};
 use crate::record::Record;
 use headwater_protocol::messages::classic_group_records::OffsetCommitValue;
@@ -131,7 +131,7 @@ impl CommittedOffset {
     }
 }
 
-impl GroupCoordinator {
+impl Groups {
     /// Stores or removes an offset, and returns the record that undoes the change.
     pub(crate) fn apply_offset(
         &mut self,

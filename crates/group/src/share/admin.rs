@@ -7,7 +7,7 @@ use super::state::{Member, ShareGroup, group_tombstones, partitions_of};
 use crate::api::Response;
 use crate::consumer::by_topic;
 use crate::copy::copy_str;
-use crate::{ClusterView, GroupCoordinator, Turn};
+use crate::{ClusterView, Groups, Turn};
 use headwater_protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -24,7 +24,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, PartitionIndex, Ticket, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-impl GroupCoordinator {
+impl Groups {
     pub(crate) fn listed_share_groups(&self) -> impl Iterator<Item = ListedGroup> {
         self.share_stats().map(|(group_id, state, _)| ListedGroup {
             group_id: group_id.clone(),

@@ -14,7 +14,7 @@ use crate::consumer::group_key;
 use crate::copy::copy_str;
 use crate::event::CoordinatorEvent;
 use crate::record::Record;
-use crate::{GroupCoordinator, Turn};
+use crate::{Groups, Turn};
 use headwater_coordinator::Replies;
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Now, Ticket, TopicId, TopicPartition};
@@ -72,7 +72,7 @@ pub(super) struct Change {
     request: Option<(Ticket, Response)>,
 }
 
-impl GroupCoordinator {
+impl Groups {
     /// Starts initialising the share state of subscribed partitions that have none yet. Periodically, it also verifies
     /// those already initialised.
     pub(super) fn initialize_share_partitions(&mut self, turn: &mut Turn<'_>, group_id: &Str) {

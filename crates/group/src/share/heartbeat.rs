@@ -13,7 +13,7 @@ use crate::copy::copy_str;
 use crate::event::CoordinatorEvent;
 use crate::metadata_hash::hash_of_topics;
 use crate::record::Record;
-use crate::{Caller, Event, GroupCoordinator, Removal, Turn};
+use crate::{Caller, Event, Groups, Removal, Turn};
 use headwater_protocol::messages::consumer_group_records::ConsumerGroupTargetAssignmentMetadataValue;
 use headwater_protocol::messages::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
@@ -45,7 +45,7 @@ const WAITING_INTERVAL_MS: i32 = 250;
 /// The approximate size limit of one batch of tombstones for expired members.
 const REMOVED_BYTES_MAX: usize = 256 << 10;
 
-impl GroupCoordinator {
+impl Groups {
     /// Handles a ShareGroupHeartbeat request.
     pub(crate) fn share_group_heartbeat(
         &mut self,

@@ -18,7 +18,7 @@ use crate::api::Response;
 use crate::copy::copy_str;
 use crate::groups::GroupRef;
 use crate::record::Record;
-use crate::{ClusterView, GroupCoordinator, Turn};
+use crate::{ClusterView, Groups, Turn};
 use changes::Change;
 use headwater_coordinator::{Replies, Timers};
 use headwater_protocol::wire::Str;
@@ -127,7 +127,7 @@ impl ShareGroups {
     }
 }
 
-impl GroupCoordinator {
+impl Groups {
     /// Runs the due timers. Stops after the first one that emits records, because each tick writes only one batch.
     pub(crate) fn tick_share_groups(&mut self, turn: &mut Turn<'_>) {
         while turn.records() == 0

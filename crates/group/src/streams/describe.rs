@@ -4,7 +4,7 @@ use super::refusal::Refusal;
 use super::state::StreamsGroup;
 use super::tasks::{Role, Task, by_subtopology};
 use crate::api::Response;
-use crate::{ClusterView, GroupCoordinator, Turn};
+use crate::{ClusterView, Groups, Turn};
 use headwater_protocol::messages::streams_group_describe::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, StreamsGroupDescribeRequest,
     StreamsGroupDescribeResponse, Subtopology, TaskIds, TopicInfo, Topology,
@@ -13,7 +13,7 @@ use headwater_protocol::messages::streams_group_records as records;
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 
-impl GroupCoordinator {
+impl Groups {
     pub(crate) fn streams_group_describe(
         &self,
         turn: &mut Turn<'_>,

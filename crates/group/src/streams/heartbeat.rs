@@ -13,7 +13,7 @@ use crate::consumer::{group_key, member_key};
 use crate::copy::copy_str;
 use crate::groups::{GroupRef, Members};
 use crate::record::Record;
-use crate::{ClusterView, GroupCoordinator, StreamsSettings, Turn};
+use crate::{ClusterView, Groups, StreamsSettings, Turn};
 use headwater_protocol::Refuse;
 use headwater_protocol::extension::group::{asks_for_session_timeout, set_session_timeout};
 use headwater_protocol::messages::streams_group_heartbeat::{
@@ -49,7 +49,7 @@ struct ValidHeartbeat {
     owned: Option<Tasks>,
 }
 
-impl GroupCoordinator {
+impl Groups {
     pub(crate) fn streams_group_heartbeat(
         &mut self,
         turn: &mut Turn<'_>,

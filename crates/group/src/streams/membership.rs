@@ -12,7 +12,7 @@ use crate::event::CoordinatorEvent;
 use crate::record::Record;
 use crate::timer::Timer;
 use crate::tombstones::TombstoneBatch;
-use crate::{ClusterView, Event, GroupCoordinator, StreamsSettings, Turn};
+use crate::{ClusterView, Event, Groups, StreamsSettings, Turn};
 use headwater_protocol::messages::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use headwater_protocol::messages::streams_group_records::{
     KeyValue, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMetadataValue,
@@ -20,7 +20,7 @@ use headwater_protocol::messages::streams_group_records::{
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
 
-impl GroupCoordinator {
+impl Groups {
     /// Begins a new epoch if the members, the topics or the number of standbys have changed.
     pub(super) fn maybe_bump_streams_epoch(
         &mut self,

@@ -23,13 +23,13 @@ pub(crate) use state::StreamsGroup;
 
 use crate::groups::{Group, Members};
 use crate::record::Record;
-use crate::{ClusterView, GroupCoordinator};
+use crate::{ClusterView, Groups};
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
 use std::collections::BTreeSet;
 use std::mem;
 
-impl GroupCoordinator {
+impl Groups {
     fn streams(&self, group_id: &str) -> Option<&StreamsGroup> {
         match self.groups.get(group_id) {
             Some(Group { members: Members::Streams(group), .. }) => Some(group),

@@ -2,7 +2,7 @@
 
 use super::offsets::{committing, fetching, offset_of};
 use crate::harness::Coordinator;
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::describe_groups::{DescribeGroupsRequest, DescribedGroup};
 use headwater_protocol::messages::list_groups::ListGroupsRequest;

@@ -3,7 +3,7 @@
 use super::members::joining;
 use super::offsets::{committing, fetching, offset_of};
 use crate::harness::Coordinator;
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use headwater_types::ErrorCode;

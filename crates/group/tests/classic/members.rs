@@ -4,8 +4,7 @@ use super::admin::list;
 use crate::classic::single_broker;
 use crate::harness::Coordinator;
 use bytes::Bytes;
-use headwater_group::internal::{Api, Response};
-use headwater_group::{Cause, Event, Removal};
+use headwater_group::{Api, Cause, Event, Removal, Response};
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_protocol::messages::join_group::{
     JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse,

@@ -1,13 +1,13 @@
 //! Scripted and randomized tests of classic groups and committed offsets.
 
 mod admin;
-mod compat;
 mod failures;
 mod members;
 mod noise;
 mod offsets;
 mod random;
 mod records;
+mod transactions;
 
 use crate::harness::{Cluster, Coordinator};
 use headwater_types::SplitMix64;

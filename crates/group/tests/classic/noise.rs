@@ -3,7 +3,7 @@
 
 use crate::classic::Random;
 use crate::harness::{Cluster, Coordinator};
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::Message;
 use headwater_protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;

@@ -3,7 +3,7 @@
 use super::admin::list;
 use crate::classic::single_broker;
 use crate::harness::Coordinator;
-use headwater_group::internal::{Api, Notification, Response};
+use headwater_group::{Api, Notification, Response};
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };

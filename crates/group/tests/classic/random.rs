@@ -4,7 +4,7 @@
 use super::offsets::{committing, fetching, offset_of};
 use crate::classic::{Random, single_broker};
 use crate::harness::Coordinator;
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse};
 use headwater_protocol::messages::leave_group::{LeaveGroupRequest, MemberIdentity};

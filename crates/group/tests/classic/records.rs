@@ -7,7 +7,7 @@ use crate::harness::{Cluster, Coordinator, to_batch};
 
 use bytes::Bytes;
 use headwater_coordinator::{Loader, LogRecord};
-use headwater_group::internal::{GroupCoordinator, Record};
+use headwater_group::{Groups, Record};
 use headwater_protocol::messages::classic_group_records::{
     GroupMetadataValue, MemberMetadata, OffsetCommitValue,
 };
@@ -128,7 +128,7 @@ fn the_loader_skips_only_the_damaged_records() {
         all.push(broken);
     }
     all.push(LogRecord { key: Bytes::new(), value: None });
-    let mut loader = Loader::new(GroupCoordinator::new());
+    let mut loader = Loader::new(Groups::new());
     loader.apply(&to_batch(&all, 0));
     assert_eq!(loader.skipped().count, whole + 1);
 }

@@ -7,7 +7,7 @@ mod migration;
 mod subscriptions;
 
 use crate::harness::{Cluster, Coordinator};
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::messages::consumer_group_describe::{
     ConsumerGroupDescribeRequest, DescribedGroup,
 };

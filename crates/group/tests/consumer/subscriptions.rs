@@ -84,7 +84,7 @@ fn a_new_expression_is_resolved_at_once() {
 
 #[test]
 fn unused_expressions_are_deleted() {
-    use headwater_group::internal::Record;
+    use headwater_group::Record;
     let mut coordinator = coordinator(&[("a", 1), ("b", 1)]);
     coordinator.beat(matching("m1", "a"));
     coordinator.beat(matching("m2", "b"));

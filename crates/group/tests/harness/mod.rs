@@ -4,11 +4,9 @@
 
 use bytes::Bytes;
 use headwater_coordinator::{Loader, LogRecord, Output, Replies, Shard};
-use headwater_group::internal::{
-    Api, CoordinatorEvent, GroupCoordinator, Notification, Record, Request, Response, ShareSettings,
-};
 use headwater_group::{
-    Caller, ClusterView, Event, GroupSettings, Settings, StreamsSettings, Topic,
+    Api, Caller, ClusterView, CoordinatorEvent, Event, GroupSettings, Groups, Notification, Record,
+    Request, Response, Settings, Topic,
 };
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
 use headwater_protocol::wire::Str;
@@ -28,8 +26,6 @@ const BATCH_BYTES_MAX: usize = 1_048_588;
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     pub settings: Settings,
-    pub streams: StreamsSettings,
-    pub share: ShareSettings,
     pub group_settings: BTreeMap<String, GroupSettings>,
     /// How often the coordinator has read a partition's racks.
     pub rack_lookups: Arc<AtomicUsize>,
@@ -78,14 +74,6 @@ impl ClusterView for Cluster {
         self.group_settings.get(group).copied().unwrap_or_default()
     }
 
-    fn streams_settings(&self, _: &str) -> StreamsSettings {
-        self.streams
-    }
-
-    fn share_settings(&self, _: &str) -> ShareSettings {
-        self.share
-    }
-
     fn topic(&self, name: &str) -> Option<Topic> {
         self.topics.get(name).copied()
     }
@@ -108,7 +96,7 @@ impl ClusterView for Cluster {
 /// A running coordinator for one partition of `__consumer_offsets`.
 pub struct Coordinator {
     pub cluster: Cluster,
-    shard: Shard<GroupCoordinator>,
+    shard: Shard<Groups>,
     now_ms: u64,
     /// The appended records. The records of one coordinator step (a request, notification or timer) form one batch.
     log: Vec<Vec<LogRecord>>,
@@ -132,7 +120,7 @@ pub struct Coordinator {
 
 impl Coordinator {
     pub fn new(cluster: Cluster) -> Self {
-        let loader = Loader::new(GroupCoordinator::new());
+        let loader = Loader::new(Groups::new());
         let now = Now { wall_ms: BEGIN_WALL_MS, monotonic_ms: 0 };
         Self {
             shard: loader.finish(now, &cluster, EndOffset(0)),
@@ -325,8 +313,8 @@ impl Coordinator {
         self.deliver(replies);
     }
 
-    fn load(&self) -> Loader<GroupCoordinator> {
-        let mut loader = Loader::new(GroupCoordinator::new());
+    fn load(&self) -> Loader<Groups> {
+        let mut loader = Loader::new(Groups::new());
         self.batches().iter().for_each(|batch| loader.apply(batch));
         loader
     }

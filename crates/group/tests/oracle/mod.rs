@@ -9,7 +9,7 @@
 
 use crate::harness::{Cluster, Coordinator};
 use bytes::Bytes;
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::Request;
 use headwater_protocol::header::{decode_response, encode_request};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;

@@ -1,7 +1,7 @@
 //! Tests how share groups interact with other group types and their APIs.
 
 use super::{Coordinator, alive, code, deleted, deleting, joining};
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use headwater_protocol::messages::describe_groups::DescribeGroupsRequest;
@@ -122,7 +122,7 @@ fn an_empty_share_group_is_not_replaced_by_another_kind_of_group() {
 fn describing_a_share_group_as_a_streams_group_reports_a_disabled_protocol() {
     let mut it = Coordinator::new();
     it.join("a", &["t"]);
-    it.cluster.streams.is_enabled = false;
+    it.cluster.settings.streams.is_enabled = false;
     let request = StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
     let Response::StreamsGroupDescribe(response) = it.request(Api::StreamsGroupDescribe(request))
     else {

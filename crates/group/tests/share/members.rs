@@ -1,15 +1,14 @@
 //! Tests of share group membership: joins, assignments, sessions and failures.
 
 use super::{Beat, Coordinator, alive, assigned, code, create, initialize, joining};
-use headwater_group::internal::{Failures, Notification};
-use headwater_group::{Event, Removal};
+use headwater_group::{Event, Failures, Notification, Removal};
 use headwater_types::ErrorCode;
 
 #[test]
 fn partitions_are_assigned_after_they_are_initialized() {
     let mut it = Coordinator::new();
     // Set an assignment interval, to check that it does not delay the group's first non-empty assignment.
-    it.cluster.share.assignment_interval_ms = 1_000;
+    it.cluster.settings.share.assignment_interval_ms = 1_000;
     let first = it.beat(joining("a", &["t", "no such topic"]));
     assert_eq!((first.member_epoch, first.heartbeat_interval_ms), (2, 250));
     assert_eq!(assigned(&first), Some(vec![]));
@@ -45,7 +44,7 @@ fn records_have_the_layout_of_kafkas_schemas() {
 #[test]
 fn a_new_member_waits_for_the_assignment_interval_but_not_for_a_revocation() {
     let mut it = Coordinator::new();
-    it.cluster.share.assignment_interval_ms = 1_000;
+    it.cluster.settings.share.assignment_interval_ms = 1_000;
     let epoch = it.join("a", &["t"]);
     let early = it.beat(joining("b", &["t"]));
     assert_eq!((assigned(&early), early.heartbeat_interval_ms), (Some(vec![]), 250));
@@ -57,7 +56,7 @@ fn a_new_member_waits_for_the_assignment_interval_but_not_for_a_revocation() {
 #[test]
 fn a_member_loses_a_topic_as_soon_as_it_unsubscribes() {
     let mut it = Coordinator::new();
-    it.cluster.share.assignment_interval_ms = 1_000;
+    it.cluster.settings.share.assignment_interval_ms = 1_000;
     let member_epoch = it.join("a", &["t", "u"]);
     let answer = it.beat(Beat { member_epoch, ..joining("a", &["u"]) });
     assert_eq!((answer.member_epoch, assigned(&answer)), (member_epoch, Some(vec![(2, 0)])));
@@ -66,7 +65,7 @@ fn a_member_loses_a_topic_as_soon_as_it_unsubscribes() {
 #[test]
 fn a_rejected_heartbeat_writes_nothing() {
     let mut it = Coordinator::new();
-    it.cluster.share.max_size = 2;
+    it.cluster.settings.share.max_size = 2;
     assert_eq!(code(it.beat(alive("a", 1)).error_code), ErrorCode::GroupIdNotFound);
     assert_eq!(it.join("a", &["t"]), 3);
     assert_eq!(code(it.beat(alive("b", 3)).error_code), ErrorCode::UnknownMemberId);

@@ -6,11 +6,10 @@ mod offsets;
 
 use crate::harness::{Cluster, to_batch};
 use headwater_coordinator::{Loader, LogRecord, Output, Shard};
-use headwater_group::internal::{
-    Api, CoordinatorEvent, Failures, GroupCoordinator, Notification, Request, Response,
+use headwater_group::{
+    Api, Caller, CoordinatorEvent, Event, Failures, Groups, Notification, Request, Response,
     StateChange, Step,
 };
-use headwater_group::{Caller, Event};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::share_group_describe::DescribedGroup;
 use headwater_protocol::messages::share_group_heartbeat::{
@@ -23,7 +22,7 @@ use std::net::Ipv4Addr;
 /// A group coordinator whose appends are committed immediately. The test itself acts as the share coordinator.
 struct Coordinator {
     cluster: Cluster,
-    shard: Shard<GroupCoordinator>,
+    shard: Shard<Groups>,
     now: Now,
     log: Vec<LogRecord>,
     append_error: Option<ErrorCode>,
@@ -39,10 +38,10 @@ impl Coordinator {
     /// Creates a coordinator for a cluster with two topics: `t` with two partitions, and `u` with one.
     fn new() -> Self {
         let mut cluster = Cluster::with(&[("t", 2), ("u", 1)]);
-        cluster.share.assignment_interval_ms = 0;
+        cluster.settings.share.assignment_interval_ms = 0;
         let now = Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 };
         Self {
-            shard: Loader::new(GroupCoordinator::default()).finish(now, &cluster, EndOffset(0)),
+            shard: Loader::new(Groups::default()).finish(now, &cluster, EndOffset(0)),
             cluster,
             now,
             log: Vec::new(),
@@ -166,7 +165,7 @@ impl Coordinator {
     }
 
     fn fail_over(&mut self) {
-        let mut loader = Loader::new(GroupCoordinator::default());
+        let mut loader = Loader::new(Groups::default());
         loader.apply(&to_batch(&self.log, 0));
         assert_eq!(loader.skipped().first, None);
         let shard = loader.finish(self.now, &self.cluster, self.end());

@@ -1,7 +1,7 @@
 //! Tests of resetting and deleting a share group's offsets, and of deleting the group.
 
 use super::{Coordinator, alive, assigned, code, create, deleted, deleting, initialize, joining};
-use headwater_group::internal::{Api, Response, Step};
+use headwater_group::{Api, Response, Step};
 use headwater_protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic,

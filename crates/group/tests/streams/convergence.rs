@@ -68,7 +68,7 @@ proptest! {
     #[test]
     fn no_task_is_active_twice_and_the_group_settles(steps in prop::collection::vec(step(), 0..80)) {
         let mut group = coordinator(&[("in", TASKS), ("store", TASKS)]);
-        group.cluster.streams.standby_replicas = 1;
+        group.cluster.settings.streams.standby_replicas = 1;
         let mut members = vec![Member::default(); NAMES.len()];
         for step in steps {
             match step {

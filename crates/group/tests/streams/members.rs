@@ -2,7 +2,7 @@
 
 use crate::harness::Coordinator;
 use crate::streams::{Beat, alive, coordinator, having, joining};
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -87,7 +87,7 @@ fn a_member_that_is_silent_or_does_not_revoke_is_removed_even_after_a_failover()
 #[test]
 fn a_new_group_waits_for_more_members() {
     let mut group = coordinator(&[("in", 2), ("store", 2)]);
-    group.cluster.streams.initial_rebalance_delay_ms = 3_000;
+    group.cluster.settings.streams.initial_rebalance_delay_ms = 3_000;
     let first = group.streams_heartbeat(joining("a")).response;
     assert_eq!((first.status.unwrap()[0].status_code, first.heartbeat_interval_ms), (5, 3_000));
     let (epoch, _) = group.streams_beat(joining("b"));
@@ -100,7 +100,7 @@ fn a_new_group_waits_for_more_members() {
 #[test]
 fn the_threads_of_an_instance_share_its_endpoint() {
     let mut group = coordinator(&[("in", 2), ("store", 2)]);
-    group.cluster.streams.initial_rebalance_delay_ms = 1;
+    group.cluster.settings.streams.initial_rebalance_delay_ms = 1;
     let user_endpoint = Some(Endpoint { host: "a".into(), port: 80, ..Default::default() });
     let [(first, _), (second, _)] = ["a1", "a2"].map(|name| {
         group.streams_beat(Beat { user_endpoint: user_endpoint.clone(), ..joining(name) })
@@ -162,7 +162,7 @@ fn a_deleted_group_leaves_nothing() {
 #[test]
 fn invalid_heartbeats_are_rejected() {
     let (mut group, epoch) = group_of_one();
-    group.cluster.streams.max_size = 1;
+    group.cluster.settings.streams.max_size = 1;
     for (request, error) in [
         (joining("b"), ErrorCode::GroupMaxSizeReached),
         (alive("b", epoch), ErrorCode::UnknownMemberId),
@@ -176,6 +176,6 @@ fn invalid_heartbeats_are_rejected() {
     ] {
         assert_eq!(group.streams_refusal(request.clone()), error, "{request:?}");
     }
-    group.cluster.streams.is_enabled = false;
+    group.cluster.settings.streams.is_enabled = false;
     assert_eq!(group.streams_refusal(alive("a", epoch)), ErrorCode::UnsupportedVersion);
 }

@@ -5,8 +5,7 @@ mod members;
 mod topologies;
 
 use crate::harness::{Cluster, Coordinator};
-use headwater_group::StreamsHeartbeatAnswer;
-use headwater_group::internal::{Api, Response};
+use headwater_group::{Api, Response, StreamsHeartbeatAnswer};
 use headwater_protocol::messages::streams_group_describe::{
     DescribedGroup, StreamsGroupDescribeRequest,
 };
@@ -73,8 +72,8 @@ fn numbers(tasks: Option<Vec<TaskIds>>) -> Option<Vec<i32>> {
 /// A coordinator with no assignment interval and no initial rebalance delay.
 fn coordinator(topics: &[(&str, i32)]) -> Coordinator {
     let mut cluster = Cluster::with(topics);
-    cluster.streams.assignment_interval_ms = 0;
-    cluster.streams.initial_rebalance_delay_ms = 0;
+    cluster.settings.streams.assignment_interval_ms = 0;
+    cluster.settings.streams.initial_rebalance_delay_ms = 0;
     Coordinator::new(cluster)
 }
 

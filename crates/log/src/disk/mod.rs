@@ -32,11 +32,10 @@ pub(crate) use throttle::IoThrottle;
 use crate::journal::commit::{Commit, Reclaim};
 use bytes::Bytes;
 use rustix::io::Errno;
-use std::fmt;
-use std::io;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
 /// A file system.
 pub trait Disk: Send + Sync + fmt::Debug {
@@ -93,7 +92,6 @@ pub trait Disk: Send + Sync + fmt::Debug {
     }
 
     /// How many more files may stay open while they wait for a sync.
-    #[doc(hidden)]
     fn spare_handles(&self) -> usize {
         usize::MAX
     }
@@ -104,7 +102,6 @@ pub trait Disk: Send + Sync + fmt::Debug {
     }
 
     /// Whether a group commit in a log directory takes about as little time as a request to another broker.
-    #[doc(hidden)]
     fn has_fast_commits(&self, _log_dir: &Path) -> bool {
         false
     }
@@ -116,7 +113,6 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn space(&self, path: &Path) -> Result<Space, DiskError>;
 
     /// The total and the free inodes of that file system, if it has a limit.
-    #[doc(hidden)]
     fn inodes(&self, _path: &Path) -> Option<(u64, u64)> {
         None
     }
@@ -167,7 +163,6 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// The write or the sync failed.
-    #[doc(hidden)]
     fn write_blocks_durably(&self, blocks: &[u8], position: u64) -> Result<(), DiskError> {
         self.write_blocks(blocks, position)?;
         self.sync()
@@ -374,7 +369,6 @@ impl DiskError {
     }
 
     /// Whether the operating system itself has found no space, inode or quota.
-    #[doc(hidden)]
     pub fn is_out_of_space(&self) -> bool {
         let codes = [Errno::NOSPC, Errno::DQUOT].map(|errno| Some(errno.raw_os_error()));
         codes.contains(&self.cause.raw_os_error())

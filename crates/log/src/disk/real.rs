@@ -17,9 +17,7 @@ use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::fs::{self, File, OpenOptions};
-use std::io;
 use std::ops::Bound;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -27,6 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Instant, UNIX_EPOCH};
+use std::{fmt, io};
 
 /// The default cap on a disk's open file handles, however high the OS limit is. No broker needs more.
 const HANDLES_MAX: usize = 32 * 1024;
@@ -153,7 +152,6 @@ impl RealDisk {
     }
 
     /// Gives the disk the clock that [`Disk::has_fast_commits`] needs.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_clock(self, now: fn() -> Instant) -> Self {
         self.speed.clock.get_or_init(|| now);

@@ -28,7 +28,6 @@ impl FileSlice {
 
     /// Whether the range's last byte is missing from the page cache, so that sending the range would block on the disk.
     /// The check itself never blocks. Returns false if the OS cannot tell.
-    #[doc(hidden)]
     pub fn is_uncached(&self) -> bool {
         #[cfg(target_os = "linux")]
         if let (Some(fd), Some(last)) = (self.fd(), self.length.checked_sub(1)) {
@@ -41,7 +40,6 @@ impl FileSlice {
     }
 
     /// Reads the range into the page cache. Stops silently at an error, because the next read will report it.
-    #[doc(hidden)]
     pub fn load(mut self) {
         let mut piece = vec![0; LOADED_BYTES];
         while self.length > 0
@@ -72,7 +70,6 @@ impl FileSlice {
 
     /// Advises the kernel to evict the range from the page cache. The kernel starts writeback of dirty pages instead of
     /// evicting them, so this may block on the disk.
-    #[doc(hidden)]
     pub fn evict(&self) {
         #[cfg(target_os = "linux")]
         if let (Some(fd), Some(length)) = (self.fd(), std::num::NonZero::new(self.length.into())) {

@@ -52,7 +52,6 @@ impl EmbeddedOptions {
     }
 
     /// Replaces the file system, for the crash checks.
-    #[doc(hidden)]
     pub fn disk(self, disk: Arc<dyn Disk>) -> Self {
         Self { disk: Some(disk), ..self }
     }

@@ -40,24 +40,8 @@ impl Log {
         now_ms: i64,
         options: AppendOptions,
     ) -> Result<Appended, AppendError> {
-        self.append_within(batches, epoch, now_ms, options, usize::MAX)
-    }
-
-    /// Like [`Log::append_as_leader`], with a lower limit on the decompressed size of a batch.
-    ///
-    /// # Errors
-    /// When a batch breaks a rule, or the file cannot be written.
-    #[doc(hidden)]
-    pub fn append_within(
-        &mut self,
-        batches: Vec<ValidBatch>,
-        epoch: LeaderEpoch,
-        now_ms: i64,
-        options: AppendOptions,
-        decompressed_bytes_max: usize,
-    ) -> Result<Appended, AppendError> {
         self.check_online()?;
-        let checked = self.check_batches(batches, now_ms, options, decompressed_bytes_max)?;
+        let checked = self.check_batches(batches, now_ms, options)?;
         let mut next = self.log_end.0;
         let mut placed = Vec::with_capacity(checked.len());
         for batch in checked {
@@ -72,7 +56,6 @@ impl Log {
 
     /// Runs `append` as on a full disk, if `error` is set. A retry of a stored batch then still gets its offset, and no
     /// batch can overtake a rejected one.
-    #[doc(hidden)]
     pub fn rejecting<T>(
         &mut self,
         error: Option<DiskError>,

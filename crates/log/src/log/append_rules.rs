@@ -95,12 +95,11 @@ impl Log {
         batches: Vec<ValidBatch>,
         now_ms: i64,
         options: AppendOptions,
-        decompressed_bytes_max: usize,
     ) -> Result<Vec<ValidatedBatch>, AppendError> {
         if options.origin == Origin::Client && batches.len() != 1 {
             return Err(invalid("Compressed outer record has more than one batch"));
         }
-        let decompressed_bytes_max = decompressed_bytes_max.min(DECOMPRESSED_BYTES_MAX);
+        let decompressed_bytes_max = self.config.decompressed_bytes_max.min(DECOMPRESSED_BYTES_MAX);
         let (config, partition) = (&*self.config, &*self.identity);
         let rules = LogValidator { config, now_ms, partition, decompressed_bytes_max };
         batches.into_iter().map(|batch| rules.check(batch, options.origin)).collect()

@@ -102,7 +102,6 @@ impl Log {
 
     /// The approximate file range of a read of `bytes` bytes at `from`. Its data is not validated, so use it only to
     /// fill the page cache. `None` near the log end, or if the files cannot be read.
-    #[doc(hidden)]
     pub fn prefetch_range(&self, from: Offset, bytes: usize) -> Option<FileSlice> {
         let segment = self.segment_before_tail(from).filter(|_| self.log_end.covers(from))?;
         let position = self.position_near(segment, from)?;

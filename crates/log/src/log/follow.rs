@@ -77,19 +77,6 @@ impl Log {
         Ok(appended)
     }
 
-    /// Appends batches with a leader's offsets, regardless of their epoch.
-    ///
-    /// # Errors
-    /// As [`append_fetched`](Self::append_fetched).
-    #[deprecated(note = "use `append_fetched`, which takes no batch of a newer epoch")]
-    pub fn append_as_follower(
-        &mut self,
-        batches: Vec<ValidBatch>,
-        now_ms: i64,
-    ) -> Result<Appended, AppendError> {
-        Ok(self.append_fetched(batches, LeaderEpoch(i32::MAX), now_ms)?)
-    }
-
     /// Checks that the fetched batches' offsets and leader epochs do not go backwards. Stops at the first batch with an
     /// epoch newer than `epoch`.
     fn validate_fetched(

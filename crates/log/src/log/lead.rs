@@ -34,11 +34,4 @@ impl Log {
         }
         Ok(())
     }
-
-    /// Records that a leader epoch begins at the log end offset.
-    #[deprecated(note = "use `begin_leadership`, which tells of an epoch that is too old")]
-    pub fn begin_epoch(&mut self, epoch: LeaderEpoch) {
-        // Ignore errors, because the next sync retries the write.
-        let _ = self.begin_leadership(epoch);
-    }
 }

@@ -9,7 +9,6 @@ use super::types::ActiveProducer;
 use crate::error::{LeadError, ReadError};
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
 
-#[doc(hidden)]
 impl Log {
     /// Used instead of [`begin_leadership`](Self::begin_leadership) while mirroring. Adds no leader epoch to the log,
     /// and drops a trailing epoch that has no records. Either would make the log reject the source's batches, whose

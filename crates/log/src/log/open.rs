@@ -75,7 +75,6 @@ impl Log {
     ///
     /// # Errors
     /// As [`Log::open`].
-    #[doc(hidden)]
     pub fn open_checkpointed(
         disk: Arc<dyn Disk>,
         dir: &Path,

@@ -110,7 +110,6 @@ impl Log {
     ///
     /// # Errors
     /// The files cannot be read.
-    #[doc(hidden)]
     pub fn has_records(&self, range: Range<Offset>) -> Result<bool, ReadError> {
         if self.ends_in_record(&range) {
             return Ok(true);
@@ -137,14 +136,12 @@ impl Log {
     }
 
     /// The active segment's base offset and size in bytes.
-    #[doc(hidden)]
     pub fn last_segment(&self) -> Option<(i64, u64)> {
         self.active.as_ref().map(|active| (active.base, active.size))
     }
 
     /// Returns the first `bytes` bytes of a segment without verifying them. `None` if the segment is missing, is too
     /// short, or cannot be opened.
-    #[doc(hidden)]
     pub fn segment_prefix(&self, base: i64, bytes: u64) -> Option<FileSlice> {
         let length = u32::try_from(bytes).ok().filter(|_| bytes <= self.segment_size(base))?;
         Some(FileSlice { file: self.log_file(base).ok()?, position: 0, length })

@@ -136,14 +136,12 @@ impl Log {
     }
 
     /// The number of producer ids that the log has state for.
-    #[doc(hidden)]
     pub fn producer_id_count(&self) -> usize {
         self.producers.count()
     }
 
     /// Expires the least recently active producers until `kept` are left, and returns how many it has expired. A
     /// producer stays if it has an open transaction, an uncommitted batch, or a last timestamp in `recent_ms`.
-    #[doc(hidden)]
     pub fn evict_producers(
         &mut self,
         kept: usize,
@@ -158,7 +156,7 @@ impl Log {
     ///
     /// # Errors
     /// When a file cannot be read or renamed.
-    pub fn delete_oldest_segment(
+    pub(crate) fn delete_oldest_segment(
         &mut self,
         now_ms: i64,
         high_watermark: EndOffset,

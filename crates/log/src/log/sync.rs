@@ -124,7 +124,6 @@ impl Log {
     }
 
     /// Lets the next sync use the log's own files, so that a backlog is not written twice.
-    #[doc(hidden)]
     pub fn bypass_journal(&mut self) {
         self.sync.unsynced.discard();
     }

@@ -72,7 +72,6 @@ impl io::Read for SegmentReader {
     }
 }
 
-#[doc(hidden)]
 impl Log {
     /// The closed segments that end after the log's start, in order.
     pub fn closed_segments(&self) -> impl Iterator<Item = ClosedSegment> {

@@ -183,7 +183,6 @@ impl SyncPlan {
     }
 
     /// The size of the plan's records, if they are small enough to journal.
-    #[doc(hidden)]
     pub fn journaled_bytes(&self) -> Option<usize> {
         Some(self.journal_plan.as_ref()?.extents.as_ref()?.iter().map(|extent| extent.bytes).sum())
     }

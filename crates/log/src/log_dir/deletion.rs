@@ -40,7 +40,6 @@ impl LogDir {
     ///
     /// # Errors
     /// The partition's directory cannot be fsynced or renamed.
-    #[doc(hidden)]
     pub fn keep_as_stray(&self, identity: &LogIdentity) -> Result<(), LogDirError> {
         let name = identity.dir_name();
         // Lock the directory name during the sync. Otherwise a new topic with the same name could move the directory

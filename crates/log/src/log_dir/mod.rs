@@ -294,7 +294,6 @@ impl LogDir {
     }
 
     /// Lowers the memory for the newest batches and for those that await a sync, which share `bytes`. Call it once.
-    #[doc(hidden)]
     pub fn limit_memory(&self, bytes: usize) {
         self.tail_budget.lower_limit(bytes / 2);
         self.journal.lower_retained_limit(bytes / 2);
@@ -529,7 +528,6 @@ impl LogDir {
     }
 
     /// The free space that this log directory keeps.
-    #[doc(hidden)]
     pub fn reserve(&self) -> &crate::reserve::Reserve {
         &self.journal.reserve
     }

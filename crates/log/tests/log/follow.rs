@@ -172,18 +172,6 @@ fn a_record_set_larger_than_a_segment_is_split_across_segments() {
     assert_eq!(read_all(&log, Offset(0)), all);
 }
 
-/// These deprecated methods must keep working, because programs written for the first release call them.
-#[test]
-#[expect(deprecated)]
-fn the_old_calls_still_work() {
-    let (_disk, mut log) = new_log(small());
-    log.append_as_follower(vec![placed(0, 1)], T0).unwrap();
-    log.begin_epoch(LeaderEpoch(2));
-    assert_eq!(epoch_end(&log, 2), Some((2, 1)));
-    let refused = log.append_as_follower(vec![placed(1, 1)], T0).unwrap_err();
-    assert_eq!(refused.code(), ErrorCode::UnknownServerError);
-}
-
 #[test]
 fn a_follower_indexes_each_batch_as_its_leader_did() {
     let config = LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 100, ..small() };

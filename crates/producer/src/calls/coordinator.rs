@@ -4,11 +4,12 @@
 //! bumps its epoch after each abort, and after each request that got no response.
 
 use crate::core::{ProduceError, ProducerIdAndEpoch, TransactionProtocol, TransactionalConfig};
-use headwater_client::calls::{Brokers, Link, connection_to, mark_suspect_after, run};
-use headwater_client::core::admin::{FindTransactionCoordinators, PartitionKey};
-use headwater_client::core::{
-    AdminError, Advice, Backoff, BrokerVersions, CallError, Destination, Disposition, GroupMember,
-    Refusal, Subject, Unroutable, advice_for,
+use headwater_client::admin::{FindTransactionCoordinators, PartitionKey};
+use headwater_client::internal::calls::{Brokers, Link, connection_to, mark_suspect_after, run};
+use headwater_client::internal::core::{Backoff, advice_for};
+use headwater_client::{
+    AdminError, Advice, BrokerVersions, CallError, Destination, Disposition, GroupMember, Refusal,
+    Subject, Unroutable,
 };
 use headwater_protocol::Request;
 use headwater_protocol::messages::add_offsets_to_txn::AddOffsetsToTxnRequest;

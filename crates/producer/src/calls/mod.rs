@@ -6,8 +6,8 @@ mod coordinator;
 pub use coordinator::Coordinator;
 
 use crate::core::{Dispatch, ProduceError, ProduceOutcome, ProducerIdAndEpoch};
-use headwater_client::calls::{Brokers, Link, connection, mark_suspect};
-use headwater_client::core::{Broker, CallError, ConnectionError, Refusal, Route, Subject};
+use headwater_client::internal::calls::{Brokers, Link, connection, mark_suspect};
+use headwater_client::{Broker, CallError, ConnectionError, Refusal, Route, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
@@ -33,18 +33,12 @@ enum PendingResponse<L: Link> {
 
 /// Sends a `Dispatch` (one Produce request) to its broker. Calls for the same broker must run one after the other.
 ///
+/// A few connection attempts can take minutes. If a batch `has_expired` by then, its records were reported as failed, so
+/// the request is not sent.
+///
 /// # Errors
-/// There is no connection, or the connection does not accept the request. In both cases nothing was sent.
+/// There is no connection, a batch has expired, or the connection does not accept the request. Nothing was sent.
 pub async fn send<B: Brokers>(
-    brokers: &B,
-    dispatch: &mut Dispatch,
-) -> Result<Sent<B::Link>, CallError> {
-    send_unless(brokers, dispatch, || false).await
-}
-
-/// Like [`send`], but sends nothing if a batch `has_expired` by the time that the connection is open. Its records were
-/// reported as failed, and a few connection attempts can take minutes.
-pub(crate) async fn send_unless<B: Brokers>(
     brokers: &B,
     dispatch: &mut Dispatch,
     has_expired: impl FnOnce() -> bool,

@@ -1,8 +1,8 @@
 //! The producer's configuration.
 
 use super::limits::IDEMPOTENT_IN_FLIGHT_MAX;
-use headwater_client::core::limits::IDLE_MS_MAX;
-use headwater_client::core::{BackoffPolicy, ConfigError};
+use headwater_client::internal::core::IDLE_MS_MAX;
+use headwater_client::{BackoffPolicy, ConfigError};
 use headwater_protocol::records::{Codec, Compression, compress};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Delivery errors. Each error names the topic and, where applicable, the partition, the broker and the API. It also
 //! says whether a retry can help, and how to fix the problem.
 
-use headwater_client::core::{AdminError, CallError, Disposition, Refusal};
 use headwater_client::typed::{FormatError, Part};
+use headwater_client::{AdminError, CallError, Disposition, Refusal};
 use headwater_protocol::records::BatchError;
 use headwater_types::ErrorCode;
 use std::sync::Arc;

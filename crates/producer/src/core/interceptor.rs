@@ -3,7 +3,7 @@
 
 use super::error::ProduceError;
 use super::record::{Record, Written};
-use headwater_client::core::TraceContext;
+use headwater_client::TraceContext;
 use headwater_protocol::records::RecordHeader;
 use std::borrow::Cow;
 use std::fmt;

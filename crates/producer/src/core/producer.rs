@@ -20,7 +20,8 @@ use super::partition::PartitionSettings;
 use super::record::{Record, Written};
 use super::topics::{IN_USE, PartitionSlot, Partitioner, Topics};
 use super::verdict::{Attempt, IndexedResponse, Verdict, is_retriable, without_response};
-use headwater_client::core::{Backoff, Broker, CallError, Cluster, LeaderHint};
+use headwater_client::internal::core::Backoff;
+use headwater_client::{Broker, CallError, Cluster, LeaderHint};
 use headwater_protocol::messages::produce::ProduceResponse;
 use headwater_protocol::records::{HEADER_BYTES, NewRecord};
 use headwater_types::{BrokerId, ProducerEpoch, ProducerId, SplitMix64};
@@ -470,7 +471,7 @@ impl<T: Clone> Producer<T> {
                 self.producer_id_request.not_before_ms = now_ms.saturating_add(wait_ms);
                 let again = match &error {
                     ProduceError::NoProducerId { cause } => is_retriable(cause),
-                    other => other.disposition() == headwater_client::core::Disposition::Retriable,
+                    other => other.disposition() == headwater_client::Disposition::Retriable,
                 };
                 if !again {
                     // Fail the queued records, but keep the producer open. Later records trigger a new request for a

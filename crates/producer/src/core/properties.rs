@@ -1,8 +1,9 @@
 //! Parses the producer's settings, which have the same names as in Kafka's Java client.
 
 use super::{Acks, ProducerConfig};
-use headwater_client::core::{
-    ConfigError, idle_ms, reconnects_evenly, setting_without_effect, warn_without_effect,
+use headwater_client::ConfigError;
+use headwater_client::internal::core::{
+    idle_ms, reconnects_evenly, setting_without_effect, warn_without_effect,
 };
 use headwater_protocol::records::Codec;
 use std::str::FromStr;

@@ -6,7 +6,7 @@ use super::partitioner::{StickyPartition, partition_for_key, random_partition};
 use super::producer::ProducerIdAndEpoch;
 use super::record::Record;
 use super::{CustomPartitioner, ProducerConfig};
-use headwater_client::core::{BackoffPolicy, Cluster};
+use headwater_client::{BackoffPolicy, Cluster};
 use headwater_protocol::wire::Str;
 use headwater_types::{SplitMix64, TopicId};
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The settings of a transactional producer.
 
 use super::ProducerConfig;
-use headwater_client::core::ConfigError;
+use headwater_client::ConfigError;
 use std::str::FromStr;
 use std::time::Duration;
 

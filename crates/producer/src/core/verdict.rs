@@ -4,8 +4,9 @@ use super::dispatch::OutgoingBatch;
 use super::error::ProduceError;
 use super::partition::SequenceReset;
 use super::record::Written;
-use headwater_client::core::{
-    Advice, Broker, BrokerAddress, CallError, Disposition, LeaderHint, Refusal, Subject, advice_for,
+use headwater_client::internal::core::advice_for;
+use headwater_client::{
+    Advice, Broker, BrokerAddress, CallError, Disposition, LeaderHint, Refusal, Subject,
 };
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::produce::{

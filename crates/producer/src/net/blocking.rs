@@ -3,8 +3,7 @@
 use super::shared::ThreadOwner;
 use super::{CloseError, Delivery, Producer, ShutdownError, Transaction, TransactionalProducer};
 use crate::core::{ProduceError, ProducerConfig, Record, TransactionalConfig};
-use headwater_client::core::ConfigError;
-use headwater_client::{OwnRuntime, Security};
+use headwater_client::{ConfigError, OwnRuntime, Security};
 use std::ops::Deref;
 use std::time::Duration;
 

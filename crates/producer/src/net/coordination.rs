@@ -9,9 +9,8 @@
 use super::shared::Shared;
 use crate::calls::Coordinator;
 use crate::core::ProduceError;
-use headwater_client::Client;
-use headwater_client::core::admin::PartitionKey;
-use headwater_client::core::{AdminError, CallError, GroupMember};
+use headwater_client::admin::PartitionKey;
+use headwater_client::{AdminError, CallError, Client, GroupMember};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;

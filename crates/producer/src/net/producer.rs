@@ -5,11 +5,11 @@ use super::failures::{ShutdownError, without_broker_message};
 use super::queue::Waiter;
 use super::shared::{Shared, ThreadOwner, Token, UnderlyingClient};
 use crate::core::{self, Draft, ProduceError, ProducerConfig, Record, Refused};
-use headwater_client::core::{ConfigError, ConnectionConfig};
 use headwater_client::internal::{BoxFuture, BrokerMeter, RecordWriter, WriteFailure};
 use headwater_client::metrics::Metrics;
 use headwater_client::{
-    Client, ClientConfig, Security, TcpTransport, Transport, environment, parse_bootstrap,
+    Client, ClientConfig, ConfigError, ConnectionConfig, Security, TcpTransport, Transport,
+    environment, parse_bootstrap,
 };
 use headwater_protocol::records::RecordHeader;
 use headwater_protocol::wire::Str;
@@ -304,13 +304,11 @@ impl Producer {
     }
 
     /// Keeps the brokers from creating a missing topic for this producer.
-    #[doc(hidden)]
     pub fn disable_topic_creation(&self) {
         self.inner.shared.creates_topics.store(false, Ordering::Relaxed);
     }
 
     /// Turns off the warning about records that closing abandons. It is for callers that will send them again.
-    #[doc(hidden)]
     pub fn disable_close_warning(&self) {
         self.inner.shared.failures.disable_close_warning();
     }

@@ -129,7 +129,7 @@ impl Pipeline {
                 let (started, expires_ms) = (shared.started, u128::from(dispatch.expires_ms));
                 let has_expired = move || started.elapsed().as_millis() >= expires_ms;
                 none.insert(Box::pin(async move {
-                    let sent = calls::send_unless(&client, &mut dispatch, has_expired).await;
+                    let sent = calls::send(&client, &mut dispatch, has_expired).await;
                     (dispatch, sent)
                 }))
             }

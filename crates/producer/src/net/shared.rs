@@ -12,8 +12,7 @@ use crate::core::{
     self, Accepted, Action, Dispatch, Opening, ProduceError, ProduceOutcome, ProducerInterceptor,
     Record, Refused, Written,
 };
-use headwater_client::Client;
-use headwater_client::core::{LeaderHint, MetadataRequestFor, Refusal, Subject};
+use headwater_client::{Client, LeaderHint, MetadataRequestFor, Refusal, Subject};
 use headwater_protocol::ApiKey;
 use headwater_types::BrokerId;
 use parking_lot::{Mutex, MutexGuard};
@@ -402,7 +401,7 @@ impl Shared {
             code: code?,
             message: None,
         };
-        let is_final = refusal.disposition() == headwater_client::core::Disposition::Fatal;
+        let is_final = refusal.disposition() == headwater_client::Disposition::Fatal;
         is_final.then_some(ProduceError::TopicRefused(refusal))
     }
 

@@ -12,10 +12,12 @@ use super::shared::ThreadOwner;
 use super::{Delivery, Producer};
 use crate::calls::Coordinator;
 use crate::core::{self, ProduceError, ProducerConfig, Record, TransactionalConfig};
-use headwater_client::core::admin::PartitionKey;
-use headwater_client::core::{AdminError, CallError, ConfigError, GroupMember};
+use headwater_client::admin::PartitionKey;
 use headwater_client::metrics::Metrics;
-use headwater_client::{ApiKey, Client, Security, TcpTransport, Transport};
+use headwater_client::{
+    AdminError, ApiKey, CallError, Client, ConfigError, GroupMember, Security, TcpTransport,
+    Transport,
+};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -246,7 +248,6 @@ impl TransactionalProducer {
     }
 
     /// Keeps the brokers from creating a missing topic for this producer.
-    #[doc(hidden)]
     pub fn disable_topic_creation(&self) {
         self.producer.disable_topic_creation();
     }

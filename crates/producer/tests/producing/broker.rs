@@ -3,7 +3,7 @@
 use crate::common::{Refusing, records, values};
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions};
-use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_client::{
     Address, AdminClient, ClientConfig, ConnectFuture, TcpTransport, Transport, parse_bootstrap,
 };

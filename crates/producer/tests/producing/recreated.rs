@@ -2,7 +2,7 @@
 
 use crate::broker::{broker, config, create_topic};
 use crate::common::values;
-use headwater_client::core::admin::{DeleteTopics, TopicKey};
+use headwater_client::admin::{DeleteTopics, TopicKey};
 use headwater_client::{AdminClient, ClientConfig, parse_bootstrap};
 use headwater_producer::{ProduceError, Producer, Record, TrySendError, murmur2};
 

@@ -2,8 +2,7 @@
 
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
-use headwater_client::core::ConnectionConfig;
-use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
+use headwater_client::{AdminClient, Client, ClientConfig, ConnectionConfig, parse_bootstrap};
 use headwater_protocol::wire::Str;
 use std::future::Future;
 use std::time::Duration;

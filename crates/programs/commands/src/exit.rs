@@ -1,7 +1,7 @@
 //! What went wrong, in words and as an exit code that a script can trust.
 
 use crate::words::{counted, printable};
-use headwater_client::core::AdminError;
+use headwater_client::AdminError;
 use headwater_consumer::ConsumerError;
 use std::fmt;
 use std::io::{self, Write};
@@ -215,7 +215,7 @@ impl Failures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_client::core::CallError;
+    use headwater_client::CallError;
 
     #[test]
     fn the_code_says_what_kind_of_failure_it_was() {

@@ -2,7 +2,7 @@
 
 use crate::exit::Failure;
 use crate::options::Global;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 
 /// The default of `metrics.listener`.
 pub const DEFAULT_ADDRESS: &str = "127.0.0.1:9404";

@@ -9,7 +9,7 @@ use crate::exit::Failure;
 use crate::options::Global;
 use crate::outages::tell;
 use headwater_client::Security;
-use headwater_client::http::{Authorization, ServiceClient, ServiceUrl};
+use headwater_client::internal::http::{Authorization, ServiceClient, ServiceUrl};
 use headwater_security::jaas;
 use headwater_security::sasl::Mechanism;
 use std::net::IpAddr;

@@ -2,7 +2,7 @@
 
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
-use headwater_client::core::AdminError;
+use headwater_client::AdminError;
 pub use headwater_operations::ItemError as JsonError;
 use serde::Serialize;
 use std::io::{self, IsTerminal, Write};

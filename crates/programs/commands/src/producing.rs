@@ -6,8 +6,7 @@ use crate::exit::{Failure, Failures};
 use crate::options::Global;
 use crate::output::counted;
 use clap::Args;
-use headwater_client::core::{AdminError, MetadataRequestFor};
-use headwater_client::{AdminClient, Security};
+use headwater_client::{AdminClient, AdminError, MetadataRequestFor, Security};
 use headwater_producer::{
     ConfigError, ProduceError, Producer, ProducerConfig, TransactionalConfig, TransactionalProducer,
 };

@@ -5,7 +5,7 @@ use crate::exit::{Failure, Failures};
 use crate::login::{KafkaLogin, REGISTRY, is_private};
 use crate::options::Global;
 use clap::Args;
-use headwater_client::http::ServiceUrl;
+use headwater_client::internal::http::ServiceUrl;
 use headwater_registry_client::{RegistryClient, RegistryError};
 
 /// The setting that names the registry.

@@ -6,7 +6,7 @@
 use crate::part::{Fault, Part, Run, Running};
 use crate::status::Statuses;
 use clap::{Arg, ArgAction};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::path::Path;

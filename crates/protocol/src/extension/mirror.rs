@@ -10,14 +10,21 @@ pub mod action {
     pub const DESCRIBE_TOPICS: i8 = 1;
     /// Reports what `CREATE` would copy, and what would block it.
     pub const CHECK: i8 = 2;
+    /// Creates a mirror.
     pub const CREATE: i8 = 3;
+    /// Changes a mirror's settings.
     pub const ALTER: i8 = 4;
+    /// Deletes a mirror.
     pub const DELETE: i8 = 5;
+    /// Pauses the copying.
     pub const PAUSE: i8 = 6;
+    /// Undoes `PAUSE`.
     pub const RESUME: i8 = 7;
     /// Begins a cut-over, which the brokers finish.
     pub const STOP: i8 = 8;
+    /// Stops mirroring at once, even if the copy has not caught up.
     pub const FORCE_STOP: i8 = 9;
+    /// Begins the recovery that `PLAN_RECOVERY` reports.
     pub const RECOVER: i8 = 10;
     /// Starts a comparison of both clusters on the broker that gets the request. The response has its
     /// [`ID`](super::verify::ID).
@@ -44,6 +51,7 @@ pub mod verify {
     pub const DEEP: &str = "deep";
     /// How long the copy may take to catch up.
     pub const WAIT_MS: &str = "wait.ms";
+    /// The id of the comparison.
     pub const ID: &str = "id";
     /// The number of offsets that were compared.
     pub const DONE: &str = "done";
@@ -57,7 +65,6 @@ pub mod verify {
 pub const SOURCE_ID_TAG: u32 = 10;
 
 /// The tag that is present if a described topic has stopped with all records of its source. It has no value.
-#[doc(hidden)]
 pub const IS_COMPLETE_TAG: u32 = 19;
 
 /// The tag of a response to `DESCRIBE_TOPICS` that identifies the broker's process: the broker's id, and a checksum of
@@ -87,10 +94,15 @@ pub fn difference_id(kind: &str, subject: &str, message: &str) -> Option<String>
 
 /// The states of a mirror and of its topics.
 pub mod state {
+    /// Records are copied.
     pub const MIRRORING: i8 = 0;
+    /// An operator has paused the copying.
     pub const PAUSED: i8 = 1;
+    /// Mirroring stops once the copy has caught up with the source.
     pub const STOPPING: i8 = 2;
+    /// Mirroring has ended, and the local topic accepts writes.
     pub const STOPPED: i8 = 3;
+    /// A topic's diverged tail is being cut off, or the topic is about to be replaced by a new copy.
     pub const RECOVERING: i8 = 4;
 }
 
@@ -98,7 +110,9 @@ pub mod state {
 pub mod finding {
     /// The source cannot be reached, or is another cluster.
     pub const SOURCE: &str = "source";
+    /// The mirror lacks a permission at the source.
     pub const PERMISSION: &str = "permission";
+    /// The disks of this cluster may be too small for the copy.
     pub const DISK_SPACE: &str = "disk-space";
     /// The topic in `subject` cannot be created here.
     pub const CONFLICT: &str = "conflict";

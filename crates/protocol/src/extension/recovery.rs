@@ -1,7 +1,6 @@
 //! The steps of a mirror's recovery, as the `Mirror` API carries them.
 //!
-//! The API's messages are released and cannot get fields. So each step travels as a `DescribedMirror` with the name of
-//! its topic, and its fields are the settings.
+//! Each step travels as a `DescribedMirror` with the name of its topic, and its fields are the settings.
 
 use crate::messages::mirror::{DescribedMirror, MirrorSetting};
 
@@ -10,23 +9,38 @@ use crate::messages::mirror::{DescribedMirror, MirrorSetting};
 pub enum Step {
     /// The offsets from `offset` to `end` are saved and cut off. Only a recorded cut has `records`.
     Cut {
+        /// The partition's index.
         partition: i32,
+        /// The first offset that is cut off.
         offset: i64,
+        /// The log's end offset before the cut.
         end: i64,
+        /// The topic that holds the saved records.
         saved_in: String,
+        /// The number of saved records.
         records: Option<u64>,
         /// The partition's first leader epoch after the cut.
         leader_epoch: i32,
     },
     /// The group's offsets go back to the cuts.
-    Rewind { group: String },
+    Rewind {
+        /// The group id.
+        group: String,
+    },
     /// The topic is replaced by a new copy.
-    Copy { reason: String },
+    Copy {
+        /// Why a cut is not enough.
+        reason: String,
+    },
     /// The topic cannot recover now.
-    Wait { reason: String },
+    Wait {
+        /// Why the topic must wait.
+        reason: String,
+    },
 }
 
 impl Step {
+    /// Encodes a step of `topic` for a response.
     pub fn describe(&self, topic: &str) -> DescribedMirror {
         let fields = match self.clone() {
             Self::Cut { partition, offset, end, saved_in, records, leader_epoch } => vec![

@@ -28,7 +28,9 @@ pub mod reason {
 
 /// The values of an item's `medium`.
 pub mod medium {
+    /// The item is in a broker's log directory.
     pub const DISK: &str = "disk";
+    /// The item is in tiered storage.
     pub const STORE: &str = "store";
     /// The item's id is the topic's name. A consumer reads it.
     pub const TOPIC: &str = "topic";

@@ -21,7 +21,6 @@ pub fn needs_resume(fields: &TaggedFields) -> bool {
 }
 
 /// The tagged fields that concern backups and restores.
-#[doc(hidden)]
 pub mod backup_tag {
     /// In a listed backup, its index. In the response itself, the page that was read.
     pub const CONTENT: u32 = 10;
@@ -34,7 +33,6 @@ pub mod backup_tag {
 }
 
 /// The tagged fields that concern the store's owner, and the records that the store lacks.
-#[doc(hidden)]
 pub mod store_tag {
     /// In the response to `DESCRIBE_OWNER`, the description as JSON.
     pub const OWNER: u32 = 14;
@@ -48,7 +46,6 @@ pub mod store_tag {
 }
 
 /// The `Mirror` API names this as the mirror of a topic that was restored from the store. No mirror can have the name.
-#[doc(hidden)]
 pub const RESTORE_ORIGIN: &str = "(restore)";
 
 /// The values of a request's `action`.
@@ -68,16 +65,12 @@ pub mod action {
     pub const COPY_CUT: i8 = 5;
     /// Lists the backups of other clusters in the store. Each is a topic of the response, with its id in `tier_id`.
     /// `is_in_use` says that it is restored already.
-    #[doc(hidden)]
     pub const LIST_BACKUPS: i8 = 10;
     /// Reads a page of the backup `tier_id`. The page's name is the only one in `topics`.
-    #[doc(hidden)]
     pub const READ_BACKUP: i8 = 11;
     /// Records that this cluster has restored the backup `tier_id`.
-    #[doc(hidden)]
     pub const MARK_RESTORED: i8 = 12;
     /// Describes the store's owner. With `takes_over` it also watches whether that owner runs, and the client repeats
     /// the request until the answer says so.
-    #[doc(hidden)]
     pub const DESCRIBE_OWNER: i8 = 13;
 }

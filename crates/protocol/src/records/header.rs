@@ -83,7 +83,7 @@ impl Attributes {
 
     /// A copy with the given timestamp type.
     #[must_use]
-    pub const fn with_timestamp_type(self, kind: TimestampType) -> Self {
+    pub(crate) const fn with_timestamp_type(self, kind: TimestampType) -> Self {
         match kind {
             TimestampType::CreateTime => Self(self.0 & !Self::LOG_APPEND_TIME),
             TimestampType::LogAppendTime => Self(self.0 | Self::LOG_APPEND_TIME),

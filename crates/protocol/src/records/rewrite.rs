@@ -21,17 +21,6 @@ impl ValidBatch {
         self.with_header(header)
     }
 
-    /// Corrects the header's largest timestamp, which some producers set wrongly.
-    ///
-    /// # Errors
-    ///
-    /// None in practice, because the size does not change.
-    pub fn with_max_timestamp(self, max_timestamp: i64) -> Result<Self, BatchError> {
-        let mut header = *self.header();
-        header.max_timestamp = max_timestamp;
-        self.with_header(header)
-    }
-
     /// Sets the timestamp type to create time, for producers that send log-append time.
     ///
     /// # Errors

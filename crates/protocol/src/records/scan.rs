@@ -67,7 +67,6 @@ impl ValidBatch {
     /// unless the batch is valid, uncompressed and uses create time, and its records have no headers and only short
     /// varints. [`ValidBatch::scan`] reads other batches. After [`ValidBatch::scan_schema_ids`], their bounds are known
     /// too.
-    #[doc(hidden)]
     pub fn plain_bounds(&self) -> Option<(RangeInclusive<i64>, bool)> {
         let bounds = self.bounds.or_else(|| self.scan_plain(|_| ()))?;
         Some((bounds.earliest..=bounds.latest, bounds.have_keys))

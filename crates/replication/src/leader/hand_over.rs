@@ -33,25 +33,21 @@ pub(super) struct HandOverState {
 
 impl Leader {
     /// Records whether this leader's disk is full.
-    #[doc(hidden)]
     pub fn set_full(&mut self, is_full: bool) {
         self.hand_over.is_full = is_full;
     }
 
     /// Records that the last append was acknowledged at once (`acks=1`).
-    #[doc(hidden)]
     pub fn acknowledged_early(&mut self) {
         self.hand_over.acknowledged_end = self.local.log;
     }
 
     /// Whether an append may be acknowledged before its commit. Not while another replica may be about to lead.
-    #[doc(hidden)]
     pub fn acknowledges_early(&self) -> bool {
         self.hand_over.paused_until_ms.is_none() && !self.has_resigned()
     }
 
     /// Records that a proposal without this leader is on its way to the controller.
-    #[doc(hidden)]
     pub fn resign(&mut self) {
         self.hand_over.resigned_in = Some(self.isr.partition_epoch());
     }
@@ -62,26 +58,22 @@ impl Leader {
     }
 
     /// Keeps the acknowledgements of this broker's previous leader epoch in mind.
-    #[doc(hidden)]
     pub fn continue_from(&mut self, previous: &Self) {
         self.hand_over.acknowledged_end = previous.hand_over.acknowledged_end.min(self.local.log);
     }
 
     /// Whether any record was acknowledged before its commit.
-    #[doc(hidden)]
     pub fn has_acknowledged_early(&self) -> bool {
         self.hand_over.acknowledged_end > EndOffset(0)
     }
 
     /// Whether a replica may lack records that this leader or its predecessor has acknowledged.
-    #[doc(hidden)]
     pub fn may_lack_acknowledged(&self, replica: BrokerId) -> bool {
         let end = self.hand_over.acknowledged_end.max(self.start);
         self.high_watermark < end && self.followers.get(&replica).is_none_or(|it| it.ends.log < end)
     }
 
     /// Records that this broker is about to stop.
-    #[doc(hidden)]
     pub fn set_stopping(&mut self, now_ms: u64) {
         self.hand_over.stopping_since_ms.get_or_insert(now_ms);
     }
@@ -100,7 +92,6 @@ impl Leader {
     }
 
     /// A full in-sync follower without which nothing could commit. The leader must then reject new records.
-    #[doc(hidden)]
     pub fn required_full_follower(&self) -> Option<BrokerId> {
         let in_sync = self.isr.committed();
         let mut full =
@@ -109,17 +100,8 @@ impl Leader {
         (in_sync.len() - 1 - full.count() < self.isr.min_isr()).then_some(*first)
     }
 
-    /// Drops a follower's report of a full disk, unless it lacks records.
-    #[doc(hidden)]
-    pub fn forget_full(&mut self, replica: BrokerId) {
-        if let Some(follower) = self.followers.get_mut(&replica) {
-            follower.is_full &= follower.ends.log < self.local.log;
-        }
-    }
-
     /// Whether an in-sync follower is full, and writes go on without it. The leader sends it no more records, and
     /// removes it from the ISR once it lacks some.
-    #[doc(hidden)]
     pub fn drops_as_full(&self, replica: BrokerId) -> bool {
         self.followers.get(&replica).is_some_and(|one| one.is_full)
             && self.isr.committed().contains(&replica)
@@ -146,7 +128,6 @@ impl Leader {
     ///
     /// The successor is the first silent one of `eligible`. It has all committed records, because nothing has committed
     /// since it left the ISR (KIP-966).
-    #[doc(hidden)]
     pub fn hand_over_if_cut_off(
         &mut self,
         now_ms: u64,

@@ -55,7 +55,10 @@ fn the_slowest_in_sync_replica_counts_and_others_do_not() {
     assert_eq!(leader.appended(EndOffset(20)), None, "broker 2 has not reported");
     assert_eq!(leader.reported(report(OTHER, 15, 12)), Some(EndOffset(15)));
     assert_eq!(leader.reported(report(BrokerId(9), 5, 5)), None, "broker 9 is not in sync");
-    assert_eq!(leader.in_sync_changed(&[ME]), Some(EndOffset(20)));
+    assert_eq!(
+        leader.follow_metadata(&[ME], IsrMetadata { partition_epoch: 1, ..IsrMetadata::default() }),
+        Some(EndOffset(20))
+    );
 }
 
 #[test]

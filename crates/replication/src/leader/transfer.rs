@@ -37,7 +37,6 @@ enum Phase {
     Proposed,
 }
 
-#[doc(hidden)]
 impl Leader {
     /// Starts, changes or ends the transfer, as the metadata says.
     pub fn set_successor(&mut self, successor: Option<BrokerId>) {

@@ -5,9 +5,7 @@ use crate::layout::Layout;
 use crate::report::{commands, noted};
 use crate::{Error, ItemError, Selection, Status};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
-    ElectLeaders, ElectionType, PartitionDescription, PartitionKey,
-};
+use headwater_client::admin::{ElectLeaders, ElectionType, PartitionDescription, PartitionKey};
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -1,13 +1,12 @@
 //! Where a cluster's replicas are: the operations that judge or move them begin here.
 
 use crate::Error;
-use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     BrokerDescription, ConfigResource, DescribeCluster, DescribeConfigs, DescribeLogDirs,
     ListPartitionReassignments, LogDirDescription, PartitionDescription, PartitionKey,
     Reassignment,
 };
-use headwater_client::core::{AdminError, CallError};
+use headwater_client::{AdminClient, AdminError, CallError};
 use headwater_protocol::ApiKey;
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::BTreeMap;

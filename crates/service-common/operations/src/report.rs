@@ -1,7 +1,7 @@
 //! The parts that all reports share.
 
 use crate::Error;
-use headwater_client::core::{AdminError, Disposition};
+use headwater_client::{AdminError, Disposition};
 use serde::Serialize;
 use std::fmt;
 

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::layout::Layout;
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
 
 /// Some partitions. The default is all, those of internal topics too.
 #[derive(Clone, Debug, Default)]

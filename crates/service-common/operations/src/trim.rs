@@ -4,7 +4,7 @@ use crate::Error;
 use crate::delete_records::{Plan, deletable_logs};
 use crate::groups::TopicPartitions;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
 
 /// The reason why records cannot be deleted up to an offset.
 #[derive(Debug)]

@@ -5,11 +5,11 @@ use crate::{Error, TopicSpec};
 use headwater_client::admin::{
     ConfigResource, CreateTopics, DescribeConfigs, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
 };
-use headwater_client::calls::Brokers;
-use headwater_client::core::{Backoff, Topic};
+use headwater_client::internal::calls::Brokers;
+use headwater_client::internal::core::Backoff;
 use headwater_client::{
     AdminClient, AdminError, ApiKey, Client, Disposition, ErrorCode, MetadataRequestFor, Refusal,
-    Subject,
+    Subject, Topic,
 };
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,10 +5,10 @@
 use crate::admin::{Admin, Edge};
 use crate::limits::{APPLIED_AT_ONCE_MAX, BACKOFF, LOOK_EVERY, MISSES_MAX, PREFETCH_BYTES};
 use crate::{Entry, Error, State};
-use headwater_client::core::Topic;
-use headwater_client::{Disposition, TopicId};
-use headwater_consumer::core::{Isolation, OffsetReset, Settings, StartAt};
-use headwater_consumer::{Consumer, ConsumerError, TopicPartition};
+use headwater_client::{Disposition, Topic, TopicId};
+use headwater_consumer::{
+    Consumer, ConsumerError, Isolation, OffsetReset, Settings, StartAt, TopicPartition,
+};
 use parking_lot::RwLock;
 use std::convert::Infallible;
 use std::future::poll_fn;

@@ -2,7 +2,7 @@
 
 use crate::limits::MIRROR_LOOK_EVERY;
 use crate::{Error, State, StateTopic};
-use headwater_client::internal::MirrorOrigin;
+use headwater_client::admin::MirrorOrigin;
 use headwater_client::{AdminClient, AdminError, Disposition};
 use tokio::time::sleep;
 

@@ -9,8 +9,9 @@ use crate::limits::{BATCH_OVERHEAD_BYTES, RECORD_BYTES_MAX};
 use crate::{Error, Fencing, WriteError};
 use bytes::Bytes;
 use headwater_client::{ErrorCode, LeaderEpoch};
-use headwater_producer::core::murmur2;
-use headwater_producer::{Delivery, ProduceError, Producer, Record, TransactionalProducer};
+use headwater_producer::{
+    Delivery, ProduceError, Producer, Record, TransactionalProducer, murmur2,
+};
 use std::ops::Range;
 use std::sync::Arc;
 

@@ -3,7 +3,8 @@
 
 use crate::iceberg::{Location, TableRules, WAREHOUSE};
 use crate::providers::Providers;
-use headwater_client::{CLIENT_SETTINGS, Security};
+use headwater_client::Security;
+use headwater_client::internal::core::CLIENT_SETTINGS;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
 use headwater_http::{HttpSettings, log_warnings, unknown_settings};
 pub(crate) use headwater_settings::joined;
@@ -256,7 +257,6 @@ impl WorkerConfig {
     }
 
     /// The same, but the caller gets the warnings.
-    #[doc(hidden)]
     pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
         let providers = Providers::from_properties(given).map_err(|it| it.to_string())?;
         let mut secrets = Secrets::default();
@@ -274,7 +274,6 @@ impl WorkerConfig {
     }
 
     /// The directories in which connectors may read and write.
-    #[doc(hidden)]
     pub fn allowed_paths(&self) -> &[PathBuf] {
         &self.file_folders
     }

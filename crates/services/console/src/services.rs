@@ -3,7 +3,9 @@
 use crate::config::{ConfigError, Login, name_in_cluster, plain};
 use crate::failure::{Failure, Outcome};
 use axum::http::StatusCode;
-use headwater_client::http::{Authorization, Call, Response, ServiceClient, StreamingResponse};
+use headwater_client::internal::http::{
+    Authorization, Call, Response, ServiceClient, StreamingResponse,
+};
 use headwater_http::{ON_BEHALF_OF, Principal, WHOAMI, on_behalf_of};
 use headwater_registry_client::RegistryClient;
 use headwater_settings::take;

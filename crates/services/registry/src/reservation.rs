@@ -6,7 +6,7 @@ use crate::error::{Code, Refusal};
 use crate::mirror::MIRRORED;
 use crate::store::Store;
 use bytes::Bytes;
-use headwater_client::internal::MirrorOrigin;
+use headwater_client::admin::MirrorOrigin;
 use headwater_client::internal::schema_ids::{HISTORY_KEY, RESERVATION_KEY, reservation};
 use headwater_client::{AdminClient, Disposition, environment};
 

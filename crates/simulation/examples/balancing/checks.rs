@@ -6,8 +6,8 @@ use crate::operator::{Operator, keys};
 use crate::plan::{FAILED_LOG_DIR, HEAL_TIME, REST_TIME};
 use crate::world::World;
 use headwater_log::{Disk, read_whole};
-use headwater_simulation::agenda::{Micros, SECOND};
-use headwater_simulation::network::MachineId;
+use headwater_simulation::Micros;
+use headwater_simulation::internal::{MachineId, SECOND};
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -11,9 +11,11 @@ use headwater_protocol::messages::produce::{
 };
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ReceivedBatches};
 use headwater_protocol::wire::{Reader, Records, Writer};
-use headwater_simulation::agenda::{Micros, SECOND};
-use headwater_simulation::machine::Clock;
-use headwater_simulation::network::{ClientId, Ends, MachineId, Party, Piece, PipeId, Port, Side};
+use headwater_simulation::Micros;
+use headwater_simulation::faults::Side;
+use headwater_simulation::internal::{
+    ClientId, Clock, Ends, MachineId, Party, Piece, PipeId, Port, SECOND,
+};
 use headwater_types::PartitionIndex;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,12 +10,8 @@ use headwater_metadata::command::{
     Command, ConfigChange, ConfigOp, CreateTopics, ElectLeaders, ElectionType,
     IncrementalAlterConfigs, NewTopic, ReassignPartitions, Reassignment, ResourceChanges,
 };
-use headwater_metadata::extension::Extension;
 use headwater_metadata::image::{ConfigResource, PartitionImage};
-use headwater_simulation::agenda::SECOND;
-use headwater_simulation::machine::End;
-use headwater_simulation::network::MachineId;
-use headwater_simulation::random::Random;
+use headwater_simulation::internal::{End, MachineId, Random, SECOND};
 use headwater_types::{BrokerId, PartitionIndex, TopicPartition};
 use std::path::Path;
 
@@ -150,7 +146,7 @@ impl Operator {
             self.limit_disks(percent);
         }
         let command = reassignment(unpinned);
-        self.world.command(Extension::ReassignPlanned { command, unpins: true })
+        self.world.command(Command::ReassignPlanned { command, unpins: true })
     }
 
     /// Gives all disks the size at which the fullest has this load.

@@ -1,10 +1,8 @@
 //! The choices that a seed makes. Both of its runs share them.
 
 use headwater_metadata::config::{ServerConfig, ServerConfigError};
-use headwater_simulation::agenda::{MS, Micros, SECOND};
-use headwater_simulation::machine::MachineConfig;
-use headwater_simulation::network::MachineId;
-use headwater_simulation::random::Random;
+use headwater_simulation::Micros;
+use headwater_simulation::internal::{MS, MachineConfig, MachineId, Random, SECOND};
 
 pub const MACHINES: usize = 5;
 /// The balancer heals after this time.

@@ -3,15 +3,14 @@
 use crate::Attempt;
 use crate::clients::Clients;
 use crate::plan::{MACHINES, Plan};
+use headwater_metadata::command::Command;
 use headwater_metadata::image::Image;
-use headwater_metadata::internal::OpenCommand;
-use headwater_simulation::Trace;
-use headwater_simulation::agenda::{EventQueue, MS, Micros, SECOND};
-use headwater_simulation::machine::{Clock, Machine, Output, StepEffects, Timer};
-use headwater_simulation::network::{
-    Arrival, Ends, MachineId, Network, Party, Piece, PipeId, Side, Speed,
+use headwater_simulation::Micros;
+use headwater_simulation::faults::Side;
+use headwater_simulation::internal::{
+    Arrival, Clock, Ends, EventQueue, MS, Machine, MachineId, Network, Output, Party, Piece,
+    PipeId, Random, SECOND, Speed, StepEffects, Timer, Trace,
 };
-use headwater_simulation::random::Random;
 use headwater_types::TopicPartition;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -118,8 +117,7 @@ impl World {
     }
 
     /// Sends a command to the controller until it has answered.
-    pub fn command(&mut self, command: impl Into<OpenCommand>) -> Attempt {
-        let command = command.into();
+    pub fn command(&mut self, command: Command) -> Attempt {
         self.log(|| format!("COMMAND {command:?}"));
         for id in self.running().into_iter().cycle().take(2 * MACHINES) {
             let number = self.now();

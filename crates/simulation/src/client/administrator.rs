@@ -5,7 +5,7 @@ use crate::faults::Hazard;
 use crate::invariants::Observation;
 use crate::oracle::{Oracle, Partition, TopicKind};
 use crate::random::Random;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_history::Key;
 use headwater_protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,

@@ -32,7 +32,7 @@ use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId};
 use crate::oracle::Oracle;
 use bytes::Bytes;
-use headwater_client::core::ConnectionError;
+use headwater_client::ConnectionError;
 
 /// The connect timeout.
 const CONNECT_TIME_MAX: Micros = 10 * SECOND;

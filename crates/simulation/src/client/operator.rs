@@ -10,7 +10,7 @@ use crate::invariants::PartitionView;
 use crate::network::MachineId;
 use crate::oracle::Oracle;
 use crate::random::Random;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_metadata::image::{Image, Vote};
 use headwater_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use headwater_protocol::messages::alter_partition_reassignments::{

@@ -7,7 +7,7 @@ use crate::invariants::Observation;
 use crate::network::MachineId;
 use crate::oracle::{Partition, TopicKind};
 use bytes::Bytes;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_history::{Key, Micro, Operation, OperationId, Outcome, Process, Seen, Value};
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,

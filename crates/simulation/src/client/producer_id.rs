@@ -3,7 +3,7 @@
 
 use super::workload::{Role, Workload, WorkloadContext};
 use crate::invariants::Observation;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,
 };

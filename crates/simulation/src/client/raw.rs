@@ -7,7 +7,8 @@ use crate::agenda::{MS, Micros};
 use crate::network::{MachineId, PipeId};
 use crate::oracle::Oracle;
 use crate::random::Random;
-use headwater_client::core::{Connection, ConnectionConfig, ConnectionError, Event};
+use headwater_client::internal::core::{Connection, Event};
+use headwater_client::{ConnectionConfig, ConnectionError};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The state of the connection to one machine.

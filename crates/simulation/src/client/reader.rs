@@ -5,7 +5,7 @@ use super::workload::{Role, Workload, WorkloadContext};
 use crate::agenda::Micros;
 use crate::invariants::Observation;
 use crate::oracle::{Partition, TopicKind};
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_history::{
     End, Key, Operation, OperationId, Outcome, Process, Record, Seen, Start, Value,
 };

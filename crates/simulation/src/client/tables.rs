@@ -7,7 +7,7 @@ use super::producer::is_retriable;
 use super::workload::{Role, Workload, WorkloadContext};
 use crate::faults::Hazard;
 use crate::machine::Clock;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_protocol::messages::create_topics::CreateTopicsResponse;
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,

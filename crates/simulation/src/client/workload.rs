@@ -5,7 +5,8 @@ use crate::agenda::{MS, Micros};
 use crate::network::MachineId;
 use crate::oracle::{Oracle, Partition};
 use crate::random::Random;
-use headwater_client::core::{ConnectionError, RawResponse, SendOptions};
+use headwater_client::ConnectionError;
+use headwater_client::internal::core::{RawResponse, SendOptions};
 use headwater_protocol::wire::Reader;
 use headwater_protocol::{Message, Request};
 use headwater_types::TopicId;
@@ -168,7 +169,7 @@ impl<'a> WorkloadContext<'a> {
     }
 }
 
-fn error_is_ours(error: &headwater_client::core::SendError) -> bool {
-    use headwater_client::core::SendError;
+fn error_is_ours(error: &headwater_client::SendError) -> bool {
+    use headwater_client::SendError;
     matches!(error, SendError::Encode { .. } | SendError::Unsupported(_))
 }

@@ -5,20 +5,19 @@ mod atlas;
 mod scenes;
 mod swarm;
 
-pub use atlas::{Corruption, Damage, decay, spared};
-pub(crate) use atlas::{damage_batch, is_journal};
-pub use scenes::scenes;
-pub use swarm::draw;
+pub use crate::network::Side;
+pub(crate) use atlas::{Corruption, Damage, damage_batch, decay, is_journal, spared};
+pub(crate) use scenes::scenes;
+pub(crate) use swarm::draw;
 
 use crate::agenda::{Micros, SECOND};
 use crate::machine::SLOW_COMMANDS_TIME;
-use crate::network::Side;
 
 /// A crash can be scheduled for a future disk operation. This is the longest time that the simulation waits for that
 /// operation.
-pub const PLANNED_CRASH_TIMEOUT: Micros = 2 * SECOND;
+pub(crate) const PLANNED_CRASH_TIMEOUT: Micros = 2 * SECOND;
 /// How long it takes to replace a machine.
-pub const REPLACE_TIME: Micros = SECOND;
+pub(crate) const REPLACE_TIME: Micros = SECOND;
 
 /// One scheduled fault.
 #[derive(Clone, Debug, PartialEq)]
@@ -225,7 +224,7 @@ pub enum FaultKind {
 /// The class of faults that a cluster's topics are configured to survive. No setting protects against all faults at
 /// once, so a run leaves out the faults that would lose acknowledged records by design.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hazard {
+pub(crate) enum Hazard {
     /// Processes are killed, but no machine loses power. Topics may have `durability=replicated`.
     Kills,
     /// Processes are killed, and machines lose power. All topics have `durability=fsync`.
@@ -254,7 +253,7 @@ impl Hazard {
 
 impl Fault {
     /// Weakens the fault so that topics set up for `hazard` survive it. Returns `None` if it must be dropped.
-    pub fn within(self, hazard: Hazard) -> Option<Self> {
+    pub(crate) fn within(self, hazard: Hazard) -> Option<Self> {
         let keeps_power = hazard.allows_unsynced();
         let one_crash = hazard == Hazard::LostTails;
         let kind = match self.kind {

@@ -642,13 +642,13 @@ impl Member {
             Body::Raft(message) => {
                 self.drive(context, |driver, environment| {
                     // Ignore errors, because a message sent before a restart may contradict the node's current state.
-                    let _ = driver.receive_from(Some(sender), message, environment);
+                    let _ = driver.receive_from(sender, message, environment);
                     Ok(())
                 });
                 None
             }
             Body::SnapshotRequest(request) => match &mut self.stage {
-                Stage::Voting(driver) if driver.accepts_calls_from(Some(sender)) => {
+                Stage::Voting(driver) if driver.accepts_calls_from(sender) => {
                     driver.read_snapshot_chunk(&request).run().ok().map(Body::SnapshotResponse)
                 }
                 Stage::Voting(_) | Stage::Bootstrapping(_) => None,
@@ -656,7 +656,7 @@ impl Member {
             Body::Submit(command) => {
                 let waiter = Waiter::Peer(pipe, number);
                 if let Stage::Voting(driver) = &mut self.stage
-                    && !driver.accepts_command_from(Some(sender), &command)
+                    && !driver.accepts_calls_from(sender)
                 {
                     return self.respond(waiter, Err(no_leader()), context);
                 }
@@ -665,7 +665,7 @@ impl Member {
             }
             Body::HeartbeatRequest(heartbeat) => match &mut self.stage {
                 Stage::Voting(driver) => {
-                    Some(Body::HeartbeatResponse(match driver.accepts_calls_from(Some(sender)) {
+                    Some(Body::HeartbeatResponse(match driver.accepts_calls_from(sender) {
                         true => driver.heartbeat(&heartbeat),
                         false => Err(no_leader()),
                     }))

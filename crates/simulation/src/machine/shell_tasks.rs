@@ -4,13 +4,12 @@ use super::{Machine, MachineConfig, Step, StepEffects};
 use crate::agenda::Micros;
 use headwater_controller::QuorumStatus;
 use headwater_log::MemoryDisk;
-use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_metadata::command::{Command, CommandOutcome};
 use headwater_node::Outbox;
 use headwater_types::EndOffset;
 
 impl Machine {
     /// Carries out the effects that a task has caused in the node.
-    #[doc(hidden)]
     pub fn deliver(&mut self, out: &mut Outbox, now: Micros) -> StepEffects {
         let mut step = Step::default();
         if let Some(process) = &mut self.process {
@@ -20,8 +19,7 @@ impl Machine {
     }
 
     /// Submits a task's command to the controller. `take_replies` later returns its outcome with `number`.
-    #[doc(hidden)]
-    pub fn submit(&mut self, number: u64, command: OpenCommand, now: Micros) -> StepEffects {
+    pub fn submit(&mut self, number: u64, command: Command, now: Micros) -> StepEffects {
         let mut step = Step::default();
         if let Some(process) = &mut self.process {
             process.queue_command(super::controller::Waiter::Task(number), command, &mut step);
@@ -30,25 +28,21 @@ impl Machine {
     }
 
     /// Takes the outcomes of the tasks' commands.
-    #[doc(hidden)]
-    pub fn take_replies(&mut self) -> Vec<(u64, OpenOutcome)> {
+    pub fn take_replies(&mut self) -> Vec<(u64, CommandOutcome)> {
         std::mem::take(&mut self.replies)
     }
 
     /// Gives a machine whose broker is down another disk, such as a backup.
-    #[doc(hidden)]
     pub fn set_disk(&mut self, disk: MemoryDisk) {
         self.replace_disk(disk);
     }
 
     /// Replaces the settings. The broker reads them at its next start.
-    #[doc(hidden)]
     pub fn set_config(&mut self, config: MachineConfig) {
         self.config = config;
     }
 
     /// The quorum as the controller knows it, and the end of its metadata log. `None` without other voters.
-    #[doc(hidden)]
     pub fn quorum(&mut self) -> Option<(QuorumStatus, EndOffset)> {
         self.process.as_mut()?.member()?.quorum()
     }

@@ -19,7 +19,6 @@ impl Plan {
     ///
     /// # Errors
     /// A broker's configuration is refused, which is a bug.
-    #[doc(hidden)]
     pub fn with_balancer(mut self) -> Result<Self, ServerConfigError> {
         let mut random = Random::named(self.seed, "balancer");
         let drawn =

@@ -23,7 +23,6 @@ impl Plan {
     ///
     /// # Errors
     /// A generated broker config is invalid, which is a bug.
-    #[doc(hidden)]
     pub fn draw_for_share_group(seed: u64, machines: usize) -> Result<Self, ServerConfigError> {
         let cluster = (machines > 1).then(|| ClusterPlan::draw(seed, machines));
         let settings = SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned()));

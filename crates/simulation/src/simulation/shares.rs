@@ -7,7 +7,6 @@ use crate::random::Random;
 
 impl Simulation {
     /// Adds a share group with its topics. The plan must come from `Plan::draw_for_share_group`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_share_group(mut self) -> Self {
         let mut random = Random::named(self.plan.seed, "share group");

@@ -3,7 +3,8 @@
 
 #![allow(clippy::expect_used, reason = "helpers of tests")]
 
-use headwater_simulation::{Outcome, Plan, Simulation, Trace};
+use headwater_simulation::Outcome;
+use headwater_simulation::internal::{Plan, Simulation, Trace};
 use std::ops::RangeInclusive;
 
 /// Returns all seeds in `full` if the environment variable `FULL_SEEDS` is set, as in `cargo xtask release`. Otherwise

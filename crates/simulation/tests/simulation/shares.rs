@@ -2,7 +2,8 @@
 
 #![allow(clippy::expect_used, reason = "helpers of tests")]
 
-use headwater_simulation::{Outcome, Plan, Simulation, Trace};
+use headwater_simulation::Outcome;
+use headwater_simulation::internal::{Plan, Simulation, Trace};
 use std::collections::BTreeMap;
 
 /// Draws a shortened plan, in which the clients run for 30 s against a single broker, or for 10 s against a cluster.

@@ -11,15 +11,15 @@ use super::application::{Application, Link};
 use super::{StreamsError, topics};
 use crate::runtime::assignor::Tasks;
 use crate::runtime::layout::TaskKey;
-use headwater_client::core::Backoff;
+use headwater_client::internal::core::Backoff;
 use headwater_client::protocol::extension::group::{ask_for_session_timeout, session_timeout_ms};
 use headwater_client::protocol::messages::streams_group_heartbeat::{
     Status, StreamsGroupHeartbeatRequest, Subtopology, Topology,
 };
 use headwater_client::{Client, ErrorCode, Str, environment};
 use headwater_consumer::ConsumerError;
-use headwater_consumer::calls::streams_heartbeat;
-use headwater_consumer::core::membership::{StreamsEvent, StreamsMember};
+use headwater_consumer::internal::calls::streams_heartbeat;
+use headwater_consumer::internal::core::membership::{StreamsEvent, StreamsMember};
 use headwater_consumer::internal::membership::calls::coordinate;
 use headwater_consumer::internal::membership::core::Call;
 use std::collections::BTreeSet;

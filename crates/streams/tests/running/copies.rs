@@ -4,7 +4,7 @@ use crate::shop::{CITIES, Instance, Shop, soon, topology, until};
 use futures_util::FutureExt;
 use headwater_client::Security;
 use headwater_client::admin::{CreatePartitions, MorePartitions, OffsetSpec};
-use headwater_client::http::{Authorization, Call};
+use headwater_client::internal::http::{Authorization, Call};
 use headwater_security::issue::Authority;
 use headwater_streams::TaskPhase::{Running, Standby};
 use headwater_streams::{BoxError, ReadError, StreamThreads, Streams, StreamsConfig, Topology};

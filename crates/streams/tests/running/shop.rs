@@ -3,7 +3,7 @@
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
 use headwater_client::{AdminClient, Client, ErrorCode, environment};
-use headwater_consumer::core::FetchOffsets;
+use headwater_consumer::internal::core::FetchOffsets;
 use headwater_consumer::{Consumer, Isolation, Settings, StartAt};
 use headwater_producer::{Producer, ProducerConfig, Record};
 use headwater_streams::{

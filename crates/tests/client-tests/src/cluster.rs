@@ -3,9 +3,7 @@
 use crate::kafka::Kafka;
 use crate::patience::until;
 use headwater_broker::testing::{TestBroker, TestCluster};
-use headwater_client::core::admin::{
-    CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
-};
+use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
 use std::time::Duration;
 

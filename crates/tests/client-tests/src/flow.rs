@@ -2,7 +2,7 @@
 //! cluster.
 
 use crate::{Cluster, PATIENCE, soon};
-use headwater_client::core::Disposition;
+use headwater_client::Disposition;
 use headwater_consumer::{
     Consumer, ConsumerConfig, ConsumerHandle, GroupProtocol, OffsetReset, RebalanceListener,
     TopicPartition,

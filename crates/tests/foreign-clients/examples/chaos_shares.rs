@@ -16,7 +16,7 @@ use headwater_client::protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
 use headwater_client::{AdminClient, Client, ClientConfig, Destination, ErrorCode, Offset};
-use headwater_consumer::calls::Lanes;
+use headwater_consumer::internal::calls::Connections;
 use headwater_consumer::internal::share::{self, Acknowledged, Action, Call, Options, execute};
 use headwater_consumer::{
     Acknowledgement, Consumer, ConsumerError, Disposition, JobError, Settings, ShareConsumer,
@@ -235,7 +235,8 @@ async fn member(bootstrap: &str, topic: &str, member: Process) -> Outcome {
     let mut core = share::Consumer::new(topic, settings, options, client.now_ms());
     core.subscribe(client.now_ms(), [topic.to_owned()]);
     let fetching = client.with_own_connections();
-    let lanes = Lanes { plain: client.clone(), fetching, group: client.clone(), group_id: None };
+    let lanes =
+        Connections { plain: client.clone(), fetching, group: client.clone(), group_id: None };
     let (stop, mut calls) = (stop_signal(), JoinSet::new());
     // The last broker that has answered a fetch. Each answer's records are taken before the next answer.
     let mut source = -1;

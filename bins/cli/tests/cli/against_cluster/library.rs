@@ -5,7 +5,7 @@
 mod example;
 
 use super::Cluster;
-use headwater_client::core::admin::ElectionType;
+use headwater_client::admin::ElectionType;
 use headwater_client::{AdminClient, BrokerId, ClientConfig, parse_bootstrap};
 use headwater_operations::cluster::{health, remove};
 use headwater_operations::groups::{lag, reset, streams};

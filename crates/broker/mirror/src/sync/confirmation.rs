@@ -8,7 +8,7 @@ use super::Pass;
 use super::findings::{Findings, Side};
 use super::offsets::check;
 use headwater_client::admin::PartitionKey;
-use headwater_client::calls::InFlightCalls;
+use headwater_client::internal::calls::InFlightCalls;
 use headwater_client::{AdminClient, AdminError};
 use headwater_protocol::extension::mirror::action;
 use headwater_protocol::messages::mirror::MirrorRequest;

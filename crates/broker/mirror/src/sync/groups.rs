@@ -3,8 +3,9 @@
 use super::findings::Findings;
 use super::{Pass, ends, split_outcomes};
 use headwater_client::admin::{GroupDescription, GroupListing, GroupOffsets, ListGroupOffsets};
-use headwater_client::core::{Advice, Answers, Operation, Refusal, Subject};
-use headwater_client::{AdminClient, AdminError, Destination, Outcomes};
+use headwater_client::{
+    AdminClient, AdminError, Advice, Answers, Destination, Operation, Outcomes, Refusal, Subject,
+};
 use headwater_protocol::extension::mirror::finding;
 use headwater_protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use headwater_types::ErrorCode;

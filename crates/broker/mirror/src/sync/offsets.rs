@@ -11,7 +11,7 @@ use headwater_client::admin::{
     AlterGroupOffsets, CommittedOffset, GroupListing, GroupOffsets, GroupType, ListGroupOffsets,
     PartitionKey,
 };
-use headwater_client::calls::InFlightCalls;
+use headwater_client::internal::calls::InFlightCalls;
 use headwater_metadata::extension::MirrorTopic;
 use headwater_protocol::extension::mirror::finding;
 use headwater_types::ErrorCode;

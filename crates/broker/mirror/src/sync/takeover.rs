@@ -7,8 +7,7 @@
 use super::Pass;
 use crate::shared::change;
 use headwater_client::AdminError;
-use headwater_client::admin::TopicListing;
-use headwater_client::internal::MirrorOrigin;
+use headwater_client::admin::{MirrorOrigin, TopicListing};
 use headwater_metadata::command::CommandError;
 use headwater_metadata::extension::{Mirror, MirrorChange, MirrorState, MirrorTopic};
 use headwater_metadata::image::Image;

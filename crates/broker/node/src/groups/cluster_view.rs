@@ -4,9 +4,8 @@ use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;
 use crate::node::View;
 use crate::security::authorization::{Authorization, Check};
-use headwater_group::ShareSettings;
 use headwater_group::{
-    ClusterView, GroupSettings, MigrationPolicy, Settings, StreamsSettings, Topic,
+    ClusterView, GroupSettings, MigrationPolicy, Settings, ShareSettings, StreamsSettings, Topic,
 };
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};

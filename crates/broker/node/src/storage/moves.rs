@@ -15,8 +15,9 @@ use crate::outbox::{Outbox, Pool};
 use crate::partition::{FinishOutcome, Partition, PartitionError, SourceRead};
 use crate::storage::log_dir::BrokerLogDir;
 pub(crate) use copy::{Chunk, FutureReplica};
-use headwater_log::SpaceUse;
-use headwater_log::{AppendError, ChangeError, DiskError, LeadError, LogDirError, OpenError};
+use headwater_log::{
+    AppendError, ChangeError, DiskError, LeadError, LogDirError, OpenError, SpaceUse,
+};
 use headwater_protocol::records::BatchError;
 use headwater_types::{EndOffset, Now, Uuid, buggify};
 use parking_lot::Mutex;

@@ -1,5 +1,5 @@
 //! Admin calls as plain values. Each file defines one call's arguments, its result, and their wire form.
-//! [`Run`](super::Run) executes them.
+//! The admin client's methods execute them.
 
 mod acls;
 mod alter_configs;
@@ -25,6 +25,7 @@ mod resource;
 mod security;
 mod transactions;
 
+pub use super::mirror::MirrorOrigin;
 pub use acls::{CreateAcls, DeleteAcls, DescribeAcls};
 pub use alter_configs::{AlterConfigs, ConfigChange, ConfigOperation};
 pub use alter_replica_log_dirs::AlterReplicaLogDirs;

@@ -1,8 +1,9 @@
 //! Tests every admin operation at every API version, plus the special cases of individual operations.
 
 use super::*;
+use crate::core::codec::encode_request;
 use crate::core::operation::Operation;
-use crate::core::{ConnectionConfig, Refusal, Subject, encode_request};
+use crate::core::{ConnectionConfig, Refusal, Subject};
 use headwater_protocol::messages::create_topics::CreateTopicsResponse;
 use headwater_protocol::messages::delete_topics::{DeletableTopicResult, DeleteTopicsResponse};
 use headwater_protocol::messages::describe_topic_partitions::{

@@ -10,7 +10,6 @@ use headwater_protocol::messages::offset_for_leader_epoch::{
 };
 use std::collections::BTreeMap;
 
-#[doc(hidden)]
 impl AdminClient {
     /// For each partition, the offset after the last record of this leader epoch or an earlier one. It is `None` if the
     /// leader does not know the epoch. Cancel-safe: it changes nothing.

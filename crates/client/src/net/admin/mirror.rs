@@ -14,7 +14,6 @@ use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, LeaderEpoch, Uuid};
 use std::collections::BTreeMap;
 
-#[doc(hidden)]
 impl AdminClient {
     /// Sends a Mirror request to `broker`, or to any broker if it is `None`, and retries as needed.
     ///

@@ -10,7 +10,6 @@ use crate::core::{
 use headwater_protocol::messages::tier::{TierRequest, TierResponse};
 use headwater_types::BrokerId;
 
-#[doc(hidden)]
 impl AdminClient {
     /// Sends a tiered storage admin request to `broker`, with retries. The request's broker-side timeout is set
     /// slightly below the client's.

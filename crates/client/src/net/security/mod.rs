@@ -173,7 +173,6 @@ impl Security {
 
     /// Strips the configured protocol from addresses like `SASL_SSL://host:9092`. Any other protocol is left in place
     /// and rejected later.
-    #[doc(hidden)]
     pub fn without_scheme(&self, addresses: &str) -> String {
         let bare = addresses.split(',').map(|address| match address.trim().split_once("://") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case(self.protocol()) => rest,
@@ -184,7 +183,6 @@ impl Security {
 
     /// Configures the login from `sasl.mechanism` and the other SASL settings. This method is for Headwater's own
     /// crates only.
-    #[doc(hidden)]
     pub fn with_sasl(
         mut self,
         lookup: &dyn Fn(&str) -> Option<String>,
@@ -198,7 +196,6 @@ impl Security {
 
     /// Starts a SASL login, with a new nonce or a current token. Returns `None` without SASL. Only the other crates of
     /// Headwater use it.
-    #[doc(hidden)]
     pub async fn begin_login(&self) -> Result<Option<ClientLogin>, ConnectionError> {
         match &self.sasl {
             Some(sasl) => sasl.begin().await.map(Some),
@@ -212,7 +209,6 @@ impl Security {
 
     /// Reports that a broker rejected the login, so that the cached OAuth token is replaced soon. Only the other crates
     /// of Headwater use it.
-    #[doc(hidden)]
     pub fn login_refused(&self) {
         if let Some(tokens) = self.tokens() {
             tokens.expire_soon();

@@ -8,7 +8,7 @@ use crate::ledger::RECORD_BYTES_MAX;
 use crate::name::{path, without_colons};
 use bytes::Bytes;
 use headwater_client::Security;
-use headwater_client::http::{Call, Response, ServiceClient};
+use headwater_client::internal::http::{Call, Response, ServiceClient};
 use headwater_connector::{Error, Finding, Json, Settings};
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::io;

@@ -1,7 +1,7 @@
 //! The sink against a real OpenSearch and a real Elasticsearch. Each starts once, because that is costly.
 
 use crate::{records, rejected, start_before};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_connector::testing::Server;
 use headwater_connector::{Data, Json, SinkTask, json};
 use headwater_formats::{Decimal, Logical, SchemaBuilder, Type, Value};

@@ -12,7 +12,7 @@ use super::super::positions::{FetchState, PartitionState, Position};
 use super::super::record::Record;
 use super::super::settings::StartAt;
 use super::{Closing, Consumer, DeliveredPosition, SubscriptionType, check_offset};
-use headwater_client::core::{GroupMember, Refusal};
+use headwater_client::{GroupMember, Refusal};
 use headwater_types::{BrokerId, LeaderEpoch};
 use std::collections::BTreeMap;
 

@@ -6,7 +6,7 @@
 use super::{Consumer, LeavingMember, SubscriptionType};
 use crate::core::action::Call;
 use crate::core::group::{Member, Step, Topics};
-use headwater_client::core::Cluster;
+use headwater_client::Cluster;
 
 /// A leaving member whose rebalance is still in progress.
 #[derive(Debug)]

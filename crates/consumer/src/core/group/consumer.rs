@@ -9,7 +9,8 @@ use crate::core::error::ConsumerError;
 use crate::core::offsets::Identity;
 use crate::core::partition::TopicPartition;
 use crate::core::settings::{GroupSettings, Settings};
-use headwater_client::core::{Backoff, CallError, Cluster, Disposition, SendError};
+use headwater_client::internal::core::Backoff;
+use headwater_client::{CallError, Cluster, Disposition, SendError};
 use headwater_protocol::Request;
 use headwater_protocol::extension::group::session_timeout_ms;
 use headwater_protocol::messages::consumer_group_heartbeat::{

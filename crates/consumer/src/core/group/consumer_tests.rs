@@ -1,7 +1,7 @@
 //! Step-by-step tests of consumer group heartbeats (KIP-848).
 
 use super::*;
-use headwater_client::core::{MetadataRequestFor, Unsupported};
+use headwater_client::{MetadataRequestFor, Unsupported};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::metadata::{MetadataResponse, MetadataResponseTopic};
 use headwater_types::Uuid;
@@ -192,7 +192,7 @@ fn a_broker_without_kip_848_is_reported_as_unsupported() {
     let mut member = member();
     sent(&mut member, 0);
     let api = ApiKey::ConsumerGroupHeartbeat;
-    let range = headwater_client::core::VersionRange { min: 1, max: 1 };
+    let range = headwater_client::VersionRange { min: 1, max: 1 };
     let cause = SendError::Unsupported(Unsupported { api, ours: range, theirs: None });
     member.handle_response(0, Err(CallError::Send { broker: Default::default(), api, cause }));
     let step = member.poll(0, &names(&["t"]), &cluster());

@@ -22,7 +22,7 @@ use super::limits::SILENCE_MS_MIN;
 use super::offsets::Identity;
 use super::partition::TopicPartition;
 use crate::membership::core::{Answer, Call, leave_request};
-use headwater_client::core::{CallError, Cluster, MetadataRequestFor, Refusal, Subject};
+use headwater_client::{CallError, Cluster, MetadataRequestFor, Refusal, Subject};
 use headwater_protocol::messages::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };

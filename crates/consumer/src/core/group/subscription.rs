@@ -1,7 +1,7 @@
 //! A consumer's subscription.
 
 use crate::core::error::ConsumerError;
-use headwater_client::core::{Cluster, MetadataRequestFor};
+use headwater_client::{Cluster, MetadataRequestFor};
 use regex::bytes::{Regex, RegexBuilder};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,7 +56,6 @@ impl Pattern {
     }
 
     /// Whether the whole name matches.
-    #[doc(hidden)]
     pub fn matches(&self, topic: &str) -> bool {
         self.regex.is_match(topic.as_bytes())
     }

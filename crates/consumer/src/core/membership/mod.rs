@@ -10,7 +10,7 @@ pub use streams::{StreamsEvent, StreamsMember, TaskSet};
 
 use super::error::ConsumerError;
 use super::fetcher::is_transient;
-use headwater_client::core::{AdminError, CallError, Disposition, Unroutable};
+use headwater_client::{AdminError, CallError, Disposition, Unroutable};
 
 /// Turns a transient error into `Ok(None)`.
 ///

@@ -6,7 +6,8 @@
 use super::unless_transient;
 use crate::core::ConsumerError;
 use crate::core::group::refused;
-use headwater_client::core::{Backoff, CallError, GroupMember, SendError};
+use headwater_client::internal::core::Backoff;
+use headwater_client::{CallError, GroupMember, SendError};
 use headwater_protocol::Request;
 use headwater_protocol::messages::streams_group_heartbeat::{
     EndpointToPartitions, Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,

@@ -2,7 +2,7 @@
 
 use crate::core::limits::ERRORS_MAX;
 use crate::core::{ConsumerError, TopicPartition};
-use headwater_client::core::{CallError, Disposition, LeaderHint, MetadataRequestFor};
+use headwater_client::{CallError, Disposition, LeaderHint, MetadataRequestFor};
 use headwater_protocol::messages::share_acknowledge::{
     AcknowledgementBatch, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
 };

@@ -12,7 +12,8 @@ use crate::core::consumer::member_id;
 use crate::core::limits::CLOSE_MS;
 use crate::core::metadata_refresher::MetadataRefresher;
 use crate::core::{ConsumerError, Settings, TopicPartition};
-use headwater_client::core::{Backoff, Cluster, Disposition, MetadataRequestFor};
+use headwater_client::internal::core::Backoff;
+use headwater_client::{Cluster, Disposition, MetadataRequestFor};
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, VecDeque};
 

@@ -3,7 +3,8 @@
 use super::Key;
 use super::action::Output;
 use crate::core::{ConsumerError, Settings};
-use headwater_client::core::{Backoff, CallError, Refusal, SendError, Subject};
+use headwater_client::internal::core::Backoff;
+use headwater_client::{CallError, Refusal, SendError, Subject};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,

@@ -9,8 +9,9 @@ use super::record::{Acknowledgement, ShareRecord};
 use super::{Key, acquired};
 use crate::core::limits::{SHARE_EMPTY_BACKOFF_MS, SHARE_LOCK_MS, SHARE_WAIT_MIN_MS};
 use crate::core::{ConsumerError, Settings, TopicPartition};
-use headwater_client::core::{
-    AdminError, Backoff, Broker, BrokerAddress, CallError, LeaderHint, Refusal, Subject,
+use headwater_client::internal::core::Backoff;
+use headwater_client::{
+    AdminError, Broker, BrokerAddress, CallError, LeaderHint, Refusal, Subject,
 };
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::share_acknowledge::{

@@ -6,13 +6,13 @@ mod worker;
 use super::*;
 use crate::core::{ConsumerError, Settings};
 use bytes::Bytes;
-use headwater_client::core::Cluster;
+use headwater_client::Cluster;
 use headwater_protocol::messages::metadata::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use headwater_protocol::messages::share_acknowledge as ack;
-use headwater_protocol::messages::share_fetch as fetch;
-use headwater_protocol::messages::share_group_heartbeat as beat;
+use headwater_protocol::messages::{
+    share_acknowledge as ack, share_fetch as fetch, share_group_heartbeat as beat,
+};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
 use headwater_protocol::wire::Records;
 use headwater_types::{BrokerId, ErrorCode, Offset, Uuid};
@@ -418,7 +418,7 @@ fn a_missing_codec_is_fatal() {
         offset: 0,
         cause: BatchError::Compression { codec: Codec::Zstd, source },
     };
-    assert_eq!(error.disposition(), headwater_client::core::Disposition::Fatal);
+    assert_eq!(error.disposition(), headwater_client::Disposition::Fatal);
 }
 
 #[test]

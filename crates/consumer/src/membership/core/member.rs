@@ -6,7 +6,8 @@ mod session;
 
 use super::{Answer, Call};
 use bytes::Bytes;
-use headwater_client::core::{AdminError, Backoff, CallError, Disposition, Refusal, Subject};
+use headwater_client::internal::core::Backoff;
+use headwater_client::{AdminError, CallError, Disposition, Refusal, Subject};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::join_group::{
     JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse,

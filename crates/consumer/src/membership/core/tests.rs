@@ -2,7 +2,8 @@
 
 use super::*;
 use bytes::Bytes;
-use headwater_client::core::{AdminError, Backoff, BackoffPolicy, CallError};
+use headwater_client::internal::core::Backoff;
+use headwater_client::{AdminError, BackoffPolicy, CallError};
 use headwater_protocol::messages::heartbeat::HeartbeatResponse;
 use headwater_protocol::messages::join_group::{JoinGroupResponse, JoinGroupResponseMember};
 use headwater_protocol::messages::sync_group::SyncGroupResponse;

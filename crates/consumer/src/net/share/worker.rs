@@ -9,7 +9,7 @@ use crate::core::share::jobs::{JobId, JobLimits, Jobs, Started};
 use crate::core::share::{Acknowledgement, Options, ShareRecord};
 use crate::net::pacer::Pacer;
 use crate::net::stalls::Stalls;
-use headwater_client::core::Disposition;
+use headwater_client::Disposition;
 use headwater_client::internal::LogLimiter;
 use std::collections::BTreeMap;
 use std::fmt::Display;

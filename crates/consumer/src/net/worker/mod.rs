@@ -16,7 +16,7 @@ use crate::core::incidents::Incident;
 use crate::core::schedule::{Room, Schedule};
 use crate::core::{self, ConsumerError, Next, Rebalance, Record, TopicPartition};
 use handlers::{Attempt, Running};
-use headwater_client::core::Disposition;
+use headwater_client::Disposition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::pin;

@@ -54,7 +54,6 @@ impl MemoryDisk {
     }
 
     /// Sets the answer of [`Disk::has_fast_commits`].
-    #[doc(hidden)]
     pub fn set_fast_commits(&self, are_fast: bool) {
         self.state.lock().has_fast_commits = are_fast;
     }

@@ -5,7 +5,7 @@
 use super::super::topics::PartitionSlot;
 use super::super::{ProduceError, TransactionalConfig};
 use super::{Action, Producer, ProducerIdAndEpoch, index_of};
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
 use headwater_protocol::wire::Str;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use crate::core::{
     ProducerIdAndEpoch, Record, Refused, Written,
 };
 use bytes::Bytes;
-use headwater_client::core::{Broker, CallError, Cluster, ConnectionError};
+use headwater_client::{Broker, CallError, Cluster, ConnectionError};
 use headwater_protocol::ApiKey;
 use headwater_protocol::messages::metadata::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,

@@ -2,7 +2,7 @@
 
 use super::brokers::{Harness, TOPIC, broken, config};
 use crate::core::{Acks, Opening, ProduceError, ProduceOutcome, ProducerConfig, Record, Refused};
-use headwater_client::core::Disposition;
+use headwater_client::Disposition;
 use headwater_types::ErrorCode;
 use std::time::Duration;
 

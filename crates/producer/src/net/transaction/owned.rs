@@ -4,8 +4,8 @@ use super::{Transaction, TransactionalProducer, unless_outage};
 use crate::core::{ProduceError, Record};
 use crate::net::coordination::{Command, abortable};
 use crate::net::{Delivery, TrySendError};
-use headwater_client::core::GroupMember;
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::GroupMember;
+use headwater_client::admin::PartitionKey;
 use std::collections::BTreeMap;
 
 /// A producer that is always in a transaction: each commit or abort begins the next one. If it is dropped, the open transaction

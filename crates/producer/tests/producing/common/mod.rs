@@ -3,8 +3,9 @@
 #![allow(dead_code, reason = "each test file uses a part of it")]
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
-use headwater_client::core::Destination;
-use headwater_client::{Address, Client, ClientConfig, ConnectFuture, Transport, parse_bootstrap};
+use headwater_client::{
+    Address, Client, ClientConfig, ConnectFuture, Destination, Transport, parse_bootstrap,
+};
 use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use headwater_protocol::records::{ReceivedBatches, Record};
 use std::io;

@@ -6,7 +6,7 @@
 mod fake;
 
 use fake::{MemoryTransport, ReceivedRequest, Reply, api_versions, handler};
-use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_client::{
     Address, AdminClient, Client, ClientConfig, ConnectFuture, Transport, parse_bootstrap,
 };

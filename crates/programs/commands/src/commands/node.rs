@@ -7,7 +7,7 @@ use crate::options::Global;
 use crate::output::{print, printable};
 use crate::time::parse_duration;
 use clap::{Args, Subcommand};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_service::Signals;
 use serde::Serialize;
 use std::path::PathBuf;

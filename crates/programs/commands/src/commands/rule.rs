@@ -6,9 +6,9 @@ use crate::options::{Format, Global};
 use crate::output::{Table, print};
 use clap::{Args, Subcommand};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::ConfigOperation;
-use headwater_metadata::internal::TopicRule;
+use headwater_client::admin::ConfigOperation;
 use headwater_operations::rules::{self, Report};
+use headwater_settings::topic_rules::TopicRule;
 use serde::Serialize;
 use std::io::{self, Write};
 

@@ -9,7 +9,7 @@ use crate::exit::Failure;
 use crate::options::Global;
 use crate::outages::tell;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResourceKind, GroupListing, GroupState,
 };
 use headwater_operations::PROBE_TIMEOUT;

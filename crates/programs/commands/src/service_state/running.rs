@@ -5,8 +5,8 @@
 use crate::login::{self, SQL};
 use crate::options::Global;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{GroupListing, GroupState};
-use headwater_client::http::Call;
+use headwater_client::admin::{GroupListing, GroupState};
+use headwater_client::internal::http::Call;
 use headwater_operations::PROBE_TIMEOUT;
 use headwater_operations::groups::GroupKind;
 use headwater_operations::services::TopicKind;

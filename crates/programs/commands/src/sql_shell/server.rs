@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use headwater_client::http::{Call, ServiceClient, StreamingResponse};
+use headwater_client::internal::http::{Call, ServiceClient, StreamingResponse};
 use serde_json::Value;
 
 use crate::sql_shell::ShellError;

@@ -23,7 +23,6 @@ impl ValidBatch {
     /// # Errors
     ///
     /// As [`ValidBatch::scan`].
-    #[doc(hidden)]
     #[inline]
     pub fn scan_schema_ids(
         &mut self,
@@ -45,7 +44,6 @@ impl ValidBatch {
     /// # Errors
     ///
     /// As [`ValidBatch::scan`].
-    #[doc(hidden)]
     pub fn for_each_schema_id(
         &self,
         limit_bytes: usize,

@@ -7,7 +7,7 @@ use axum::{Extension, Router};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use headwater_broker::testing::{TestBroker, TestCluster, TestSecurity};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_client::{AdminClient, Security};
 use headwater_http::testing::{basic, check_routes, route_users};
 use headwater_http::{

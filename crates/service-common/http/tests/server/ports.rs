@@ -3,7 +3,7 @@
 use crate::support::*;
 use axum::Router;
 use axum::routing::get;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_http::{HttpSettings, Ports, Server, Service};
 use tokio::sync::oneshot;
 

@@ -4,7 +4,7 @@ use crate::forwarding::{parts, text};
 use crate::support::*;
 use bytes::Bytes;
 use headwater_client::Security;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_security::issue::Authority;
 use tempfile::TempDir;
 

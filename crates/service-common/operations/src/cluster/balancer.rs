@@ -3,9 +3,8 @@
 use crate::Error;
 use crate::layout::{LOOK_EVERY, Layout, PROBE_TIMEOUT, config_values, timed_out};
 use crate::reassign::planner::{EMPTIED, MAINTENANCE, Planner};
-use headwater_client::AdminClient;
-use headwater_client::core::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
-use headwater_client::core::{AdminError, Destination, Refusal, Subject};
+use headwater_client::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
+use headwater_client::{AdminClient, AdminError, Destination, Refusal, Subject};
 use headwater_protocol::ApiKey;
 use headwater_protocol::extension::balancer::BalancerState;
 use headwater_protocol::messages::describe_log_dirs::DescribeLogDirsRequest;

@@ -3,7 +3,7 @@
 use super::drain;
 use crate::Error;
 use crate::layout::Layout;
-use headwater_client::core::admin::{BrokerDescription, LogDirDescription};
+use headwater_client::admin::{BrokerDescription, LogDirDescription};
 use headwater_client::{AdminClient, AdminError};
 
 /// How much the report tells.

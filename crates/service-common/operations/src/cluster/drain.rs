@@ -6,7 +6,7 @@ use crate::reassign::planner::{ALL_FOLDERS, CORDONED, Planner};
 use crate::reassign::{Plan, Purpose};
 use futures_util::future::join_all;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::ConfigResource;
+use headwater_client::admin::ConfigResource;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,10 +4,9 @@
 use crate::Error;
 use crate::layout::PROBE_TIMEOUT;
 use futures_util::future::join_all;
-use headwater_client::AdminClient;
-use headwater_client::calls::{Brokers, Peer};
-use headwater_client::core::{MetadataRequestFor, metadata_request};
-use headwater_client::{Address, Client};
+use headwater_client::internal::calls::{Brokers, Peer};
+use headwater_client::internal::core::metadata_request;
+use headwater_client::{Address, AdminClient, Client, MetadataRequestFor};
 use headwater_protocol::messages::metadata::MetadataRequest;
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::QuorumReplica;
+use headwater_client::admin::QuorumReplica;
 use serde::Serialize;
 
 /// The quorum.

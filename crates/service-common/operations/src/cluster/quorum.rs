@@ -2,11 +2,8 @@
 //! controller.
 
 use crate::layout::LOOK_EVERY;
-use headwater_client::AdminClient;
-use headwater_client::core::admin::DescribeQuorum;
-use headwater_client::core::admin::QuorumDescription;
-use headwater_client::core::{AdminError, Destination};
-use headwater_client::core::{Answers, Operation, Subject};
+use headwater_client::admin::{DescribeQuorum, QuorumDescription};
+use headwater_client::{AdminClient, AdminError, Answers, Destination, Operation, Subject};
 use headwater_protocol::messages::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse,
 };

@@ -5,7 +5,7 @@ use super::quorum;
 use crate::Error;
 use crate::layout::{LOOK_EVERY, Layout};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::RemoveRaftVoter;
+use headwater_client::admin::RemoveRaftVoter;
 use headwater_types::BrokerId;
 use serde::Serialize;
 use std::time::{Duration, Instant};

@@ -5,7 +5,7 @@
 use super::disks::Disk;
 use crate::layout::PROBE_TIMEOUT;
 use futures_util::future::join_all;
-use headwater_client::core::admin::BrokerDescription;
+use headwater_client::admin::BrokerDescription;
 use headwater_client::{Address, AdminClient, CallError, Client, Connection, ConnectionConfig};
 use headwater_protocol::extension::WaitingProducer;
 use headwater_protocol::extension::balancer::{BalancerState, Reserve};

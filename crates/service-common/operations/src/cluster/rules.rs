@@ -8,10 +8,10 @@ use crate::elect::unclean_commands;
 use crate::reassign::planner::CORDONED;
 use crate::report::commands;
 use crate::services::TopicKind;
-use headwater_client::core::admin::{PartitionKey, QuorumDescription, QuorumReplica};
-use headwater_metadata::decide::DEFAULT_REPLICATION_FACTOR_MAX;
+use headwater_client::admin::{PartitionKey, QuorumDescription, QuorumReplica};
 use headwater_protocol::extension::WaitingProducer;
 use headwater_types::BrokerId;
+use headwater_types::topics::DEFAULT_REPLICATION_FACTOR_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The smallest quorum that goes on without one voter.

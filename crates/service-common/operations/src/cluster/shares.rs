@@ -5,7 +5,7 @@ use super::findings::Finding;
 use crate::groups::lag::Deliveries;
 use crate::layout::{Layout, PROBE_TIMEOUT};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{DescribeShareGroups, GroupType, ListGroups, PartitionKey};
+use headwater_client::admin::{DescribeShareGroups, GroupType, ListGroups, PartitionKey};
 use headwater_types::ErrorCode;
 use tokio::time::timeout;
 
@@ -105,7 +105,7 @@ fn judge(queues: &[Queue], unchecked: Vec<String>, unreadable: Vec<String>) -> [
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_client::core::admin::GroupMember;
+    use headwater_client::admin::GroupMember;
     use headwater_protocol::extension::share::{ShareLock, ShareProgress};
 
     fn found(progress: ShareProgress) -> Vec<String> {

@@ -3,16 +3,13 @@
 use super::reports::Reports;
 use super::services::Services;
 use super::{drain, identity, quorum};
-use crate::Error;
-use crate::layout::{Layout, PROBE_TIMEOUT, config_values};
-use crate::layout::{Moving, moving};
+use crate::layout::{Layout, Moving, PROBE_TIMEOUT, config_values, moving};
 use crate::reassign::throttle::throttled_topics;
-use crate::tier;
-use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use crate::{Error, tier};
+use headwater_client::admin::{
     BrokerDescription, ConfigResource, DescribeConfigs, QuorumDescription,
 };
-use headwater_client::core::{Destination, Disposition};
+use headwater_client::{AdminClient, Destination, Disposition};
 use headwater_protocol::extension::WaitingProducer;
 use headwater_protocol::messages::list_transactions::ListTransactionsRequest;
 use headwater_types::{BrokerId, ErrorCode};

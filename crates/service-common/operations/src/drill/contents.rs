@@ -6,7 +6,7 @@ use crate::layout::{Layout, config_values};
 use crate::{Error, iceberg, mirror};
 use headwater_client::AdminClient;
 use headwater_client::acl::AclFilter;
-use headwater_client::core::admin::{ConfigResource, PartitionKey, QuotaEntity};
+use headwater_client::admin::{ConfigResource, PartitionKey, QuotaEntity};
 use headwater_consumer::{Consumer, ConsumerError, Isolation, Settings, StartAt};
 use headwater_types::ErrorCode;
 use serde_json::Value;

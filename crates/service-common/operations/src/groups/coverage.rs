@@ -4,7 +4,7 @@
 use crate::PROBE_TIMEOUT;
 use futures_util::future::join_all;
 use headwater_client::acl::Operation;
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
 use headwater_client::{AdminClient, Destination};
 use headwater_protocol::messages::fetch::{
     AbortedTransaction, FetchPartition, FetchRequest, FetchTopic, PartitionData,

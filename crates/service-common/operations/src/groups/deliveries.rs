@@ -1,6 +1,6 @@
 //! The locks and redeliveries of a share group, as Headwater's partition leaders tell them.
 
-use headwater_client::core::admin::GroupMember;
+use headwater_client::admin::GroupMember;
 use headwater_protocol::extension::share::{ShareLock, ShareProgress};
 use serde::Serialize;
 

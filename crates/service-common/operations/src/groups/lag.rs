@@ -5,7 +5,7 @@ use crate::groups::{Coverage, Lag};
 use crate::report::noted;
 use crate::{Error, ItemError};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     GroupDescription, GroupMember, GroupOffsets, GroupType, ListGroupOffsets, PartitionKey,
     ShareOffset,
 };
@@ -247,7 +247,7 @@ fn described(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_client::core::admin::{CommittedOffset, GroupState};
+    use headwater_client::admin::{CommittedOffset, GroupState};
 
     #[test]
     fn lag_is_known_where_both_offsets_are() {

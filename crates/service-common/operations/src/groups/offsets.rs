@@ -1,7 +1,7 @@
 //! The stored offsets of a group of any type: committed offsets, or the start offsets of a share group.
 
 use crate::Error;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     DeleteGroupOffsets, GroupState, GroupType, ListGroupOffsets, PartitionKey,
 };
 use headwater_client::{AdminClient, Outcomes};

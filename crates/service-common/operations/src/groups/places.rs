@@ -3,7 +3,7 @@
 use crate::Error;
 use crate::groups::{COUNTED_OFFSETS_MAX, Coverage, read_coverage};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{ListOffsets, ListedOffset, OffsetSpec, PartitionKey};
+use headwater_client::admin::{ListOffsets, ListedOffset, OffsetSpec, PartitionKey};
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -7,7 +7,7 @@ use crate::groups::{Coverage, StoredOffsets};
 use crate::report::noted;
 use crate::{Error, ItemError};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{AlterGroupOffsets, CommittedOffset, OffsetSpec, PartitionKey};
+use headwater_client::admin::{AlterGroupOffsets, CommittedOffset, OffsetSpec, PartitionKey};
 use headwater_types::ErrorCode;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -187,7 +187,7 @@ async fn new_offsets(
         _ => BTreeMap::new(),
     };
     let offset = |places: &BTreeMap<PartitionKey, _>, key: &PartitionKey| {
-        places.get(key).and_then(|place: &headwater_client::core::admin::ListedOffset| place.offset)
+        places.get(key).and_then(|place: &headwater_client::admin::ListedOffset| place.offset)
     };
     let mut plan = BTreeMap::new();
     for key in partitions {

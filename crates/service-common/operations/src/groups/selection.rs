@@ -2,7 +2,7 @@
 
 use crate::Error;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
 use std::collections::BTreeSet;
 use std::str::FromStr;
 

@@ -3,7 +3,7 @@
 use super::places::places;
 use crate::Error;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AlterGroupOffsets, CommittedOffset, DeleteGroups, DeleteTopics, DescribeStreamsGroups,
     GroupType, ListGroupOffsets, OffsetSpec, PartitionKey, TopicKey, TopicListing,
 };

@@ -1,7 +1,7 @@
 //! Which offset is meant, given what a partition's log holds.
 
 use crate::Error;
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
 use std::collections::BTreeMap;
 
 /// The place a group shall go to.

@@ -7,11 +7,10 @@ pub mod gaps;
 use crate::Error;
 use crate::groups::places::logs;
 use crate::groups::read_coverage;
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     ConfigEntry, ConfigResource, DescribeConfigs, ListGroupOffsets, PartitionKey, TopicListing,
 };
-use headwater_client::{AdminClient, Disposition, MetadataRequestFor};
+use headwater_client::{AdminClient, AdminError, Disposition, MetadataRequestFor};
 use headwater_types::ErrorCode;
 use headwater_types::drill::is_drill;
 use serde::{Deserialize, Serialize};

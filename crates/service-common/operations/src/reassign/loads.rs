@@ -5,9 +5,8 @@ use futures_util::future::join_all;
 use headwater_balancer::{
     Broker, Cluster, Directory, Log, Partition, Reassignment, Replica, Topic,
 };
-use headwater_client::AdminClient;
-use headwater_client::core::Destination;
-use headwater_client::core::admin::{PartitionDescription, PartitionKey};
+use headwater_client::admin::{PartitionDescription, PartitionKey};
+use headwater_client::{AdminClient, Destination};
 use headwater_protocol::extension::balancer::Reserve;
 use headwater_protocol::messages::describe_log_dirs::{
     DescribeLogDirsRequest, DescribeLogDirsResult,

@@ -6,11 +6,10 @@ use super::{pinning, throttle};
 use crate::layout::{LOOK_EVERY, Layout, config_values, unless_deleted, without};
 use crate::report::noted;
 use crate::{Error, ItemError, Status};
-use headwater_client::AdminClient;
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, PartitionKey,
 };
+use headwater_client::{AdminClient, AdminError};
 use headwater_protocol::extension::balancer::Pinning;
 use headwater_types::{BrokerId, ErrorCode};
 use serde::Serialize;

@@ -4,7 +4,7 @@ use super::throttle;
 use crate::cluster::balancer;
 use crate::layout::{Layout, config_values};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{ConfigResource, PartitionKey};
+use headwater_client::admin::{ConfigResource, PartitionKey};
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 

@@ -3,10 +3,9 @@
 use crate::Error;
 use crate::cluster::balancer;
 use crate::layout::{Layout, unless_deleted};
-use headwater_client::AdminClient;
-use headwater_client::core::admin::{AlterPartitionReassignments, PartitionKey};
-use headwater_client::core::{
-    AdminError, Advice, Answers, Destination, Operation, Refusal, Subject,
+use headwater_client::admin::{AlterPartitionReassignments, PartitionKey};
+use headwater_client::{
+    AdminClient, AdminError, Advice, Answers, Destination, Operation, Refusal, Subject,
 };
 use headwater_protocol::extension::balancer::Pinning;
 use headwater_protocol::messages::alter_partition_reassignments::{

@@ -7,7 +7,7 @@ use headwater_balancer::{
     self as balancer, Cluster, Move, Partition, Refusal, Settings, Status, Topic,
 };
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{ConfigResource, PartitionKey};
+use headwater_client::admin::{ConfigResource, PartitionKey};
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -5,10 +5,10 @@ use super::planner::Targets;
 use crate::Error;
 use crate::layout::{Layout, config_values, unless_deleted, without};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, PartitionKey,
 };
-use headwater_metadata::limits::CONFIG_VALUE_BYTES_MAX;
+use headwater_types::topics::CONFIG_VALUE_BYTES_MAX;
 use serde::Serialize;
 use std::collections::BTreeMap;
 

@@ -10,10 +10,10 @@ use crate::layout::{Layout, moving, partitions};
 use crate::reassign::pinning;
 use crate::reassign::planner::{Planner, Targets};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{ConfigResource, ConfigSource, DescribeConfigs, PartitionKey};
-use headwater_metadata::decide::DEFAULT_REPLICATION_FACTOR_MAX;
+use headwater_client::admin::{ConfigResource, ConfigSource, DescribeConfigs, PartitionKey};
 use headwater_protocol::extension::balancer::Pinning;
 use headwater_types::BrokerId;
+use headwater_types::topics::DEFAULT_REPLICATION_FACTOR_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -185,7 +185,7 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_client::core::admin::Reassignment;
+    use headwater_client::admin::Reassignment;
 
     struct Node {
         core: Core,

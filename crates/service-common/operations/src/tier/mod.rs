@@ -27,12 +27,12 @@ pub use backup::{BackupPlan, RegistryPlan};
 pub use cut::restore_cut;
 pub use owner::StoreOwner;
 pub use restore::{RestorePlan, StoredTopic, plan_restore};
-pub use resume::{ResumeOptions, Resumed, plan_resume, resume, resume_with};
+pub use resume::{ResumeOptions, Resumed, plan_resume, resume};
 pub use status::{BrokerStatus, PartitionStatus, Status, status};
 pub use verify::{Verified, verify};
 
 use crate::Error;
-use headwater_client::core::{AdminError, CallError, SendError};
+use headwater_client::{AdminError, CallError, SendError};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::wire::Str;
 

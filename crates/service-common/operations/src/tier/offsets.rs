@@ -2,11 +2,8 @@
 
 use super::tables::Modes;
 use crate::{Error, iceberg};
-use headwater_client::AdminClient;
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::{
-    AlterGroupOffsets, CommittedOffset, ListGroupOffsets, PartitionKey,
-};
+use headwater_client::admin::{AlterGroupOffsets, CommittedOffset, ListGroupOffsets, PartitionKey};
+use headwater_client::{AdminClient, AdminError};
 use headwater_protocol::extension::mirror::action;
 use headwater_protocol::extension::tier::RESTORE_ORIGIN;
 use headwater_protocol::messages::mirror::MirrorRequest;

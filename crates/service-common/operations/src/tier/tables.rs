@@ -8,7 +8,7 @@ use super::offsets::{Groups, restored_ends, unless_missing};
 use crate::Error;
 use crate::iceberg::{self, MODE, REQUEST_GROUP, TakeOverRequest};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AlterConfigs, AlterGroupOffsets, CommittedOffset, ConfigChange, ConfigOperation,
     ConfigResource, ListGroupOffsets, PartitionKey,
 };

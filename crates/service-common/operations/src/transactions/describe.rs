@@ -1,11 +1,8 @@
 //! Describes transactional ids as their coordinators see them.
 
 use crate::Error;
-use headwater_client::AdminClient;
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::{
-    DescribeTransactions, ListTransactions, TransactionDescription,
-};
+use headwater_client::admin::{DescribeTransactions, ListTransactions, TransactionDescription};
+use headwater_client::{AdminClient, AdminError};
 use serde::Serialize;
 use std::collections::BTreeMap;
 

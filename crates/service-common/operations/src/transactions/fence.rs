@@ -1,11 +1,9 @@
 //! Aborts the open transaction of a transactional id through its coordinator, by fencing the producer (KIP-618).
 
 use crate::{Error, Status};
-use headwater_client::AdminClient;
-use headwater_client::core::admin::TransactionDescription;
-use headwater_client::core::{
-    Advice, Answers, Destination, Operation, Refusal, Subject, advice_for,
-};
+use headwater_client::admin::TransactionDescription;
+use headwater_client::internal::core::advice_for;
+use headwater_client::{AdminClient, Advice, Answers, Destination, Operation, Refusal, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,

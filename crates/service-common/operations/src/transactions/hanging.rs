@@ -10,12 +10,12 @@ use crate::layout::Layout;
 use crate::report::noted;
 use crate::{Error, ItemError, Selection, Status};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AbortTransaction, ActiveProducer, ListOffsets, ListTransactions, OffsetSpec, PartitionKey,
     TransactionDescription,
 };
-use headwater_metadata::decide::TRANSACTIONS_TOPIC;
 use headwater_types::ProducerId;
+use headwater_types::topics::TRANSACTIONS_TOPIC;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};

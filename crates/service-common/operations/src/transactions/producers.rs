@@ -3,7 +3,7 @@
 use crate::layout::Layout;
 use crate::{Error, Selection};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{ActiveProducer, PartitionKey};
+use headwater_client::admin::{ActiveProducer, PartitionKey};
 use serde::Serialize;
 
 /// The producers of some partitions.

@@ -8,8 +8,7 @@
 use super::clients::admin_error;
 use super::mark::{Mark, Scope};
 use super::positions::refresh;
-use headwater_client::admin::ListGroupOffsets;
-use headwater_client::internal::MirrorOrigin;
+use headwater_client::admin::{ListGroupOffsets, MirrorOrigin};
 use headwater_client::{AdminClient, AdminError, Disposition, MetadataRequestFor};
 use headwater_connector::Error;
 use headwater_operations::iceberg::inherited_id;

@@ -9,12 +9,11 @@ use super::status::{Status, now_ms};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use headwater_client::admin::{
-    ConfigResource, DescribeConfigs, ListOffsets, OffsetSpec, PartitionKey,
+    ConfigResource, DescribeConfigs, ListOffsets, MirrorOrigin, OffsetSpec, PartitionKey,
 };
-use headwater_client::core::{Partition, metadata_request};
-use headwater_client::internal::MirrorOrigin;
+use headwater_client::internal::core::metadata_request;
 use headwater_client::{
-    AdminClient, BrokerId, Client, Cluster, Destination, Disposition, MetadataRequestFor,
+    AdminClient, BrokerId, Client, Cluster, Destination, Disposition, MetadataRequestFor, Partition,
 };
 use headwater_connector::{ByteString, Error, SinkPosition, StartReason, Topics, async_trait};
 use headwater_consumer::{

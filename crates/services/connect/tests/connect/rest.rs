@@ -3,7 +3,7 @@
 
 use crate::support::{PATIENCE, broker, call, put, until, until_states, worker};
 use headwater_broker::testing::TestBroker;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_connect::internal::advise_if_missing;
 use headwater_connect::{
     Connector, Error, Json, Kind, RunningWorker, Setting, Settings, Source, SourceContext,

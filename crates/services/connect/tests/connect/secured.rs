@@ -4,7 +4,7 @@
 use crate::support::{PATIENCE, broker, put, until, until_states, worker_settings};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_client::{AdminClient, Security};
 use headwater_connect::{Properties, RunningWorker, StartError, Worker, WorkerConfig, json};
 use tempfile::TempDir;

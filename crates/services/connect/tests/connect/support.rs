@@ -2,7 +2,7 @@
 #![cfg(test)]
 
 use headwater_broker::testing::TestBroker;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_connect::{
     Connector, Error, Json, Properties, RunningWorker, Setting, Settings, Source, SourceContext,
     Worker, WorkerConfig, async_trait,

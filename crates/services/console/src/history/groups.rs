@@ -7,11 +7,12 @@ use crate::failure::{Failure, Outcome};
 use headwater_client::admin::{
     GroupOffsets, GroupState, GroupType, ListGroupOffsets, ListGroups, PartitionKey,
 };
-use headwater_client::core::{Advice, Answers, Operation, Refusal};
 use headwater_client::protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse,
 };
-use headwater_client::{AdminClient, BrokerId, Destination, Outcomes, Subject, acl};
+use headwater_client::{
+    AdminClient, Advice, Answers, BrokerId, Destination, Operation, Outcomes, Refusal, Subject, acl,
+};
 use headwater_http::{Permissions, Resource};
 use headwater_operations::PROBE_TIMEOUT;
 use headwater_operations::groups::GroupKind;

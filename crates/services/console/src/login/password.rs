@@ -17,7 +17,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use headwater_client::core::admin::DescribeCluster;
+use headwater_client::admin::DescribeCluster;
 use headwater_client::{AdminClient, AdminError, CallError, ConnectionError};
 use headwater_http::{LoginThrottle, PeerAddress, Permissions, Principal, failed_login};
 use parking_lot::Mutex;

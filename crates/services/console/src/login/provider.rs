@@ -12,7 +12,7 @@ use axum::http::Uri;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use headwater_client::Security;
-use headwater_client::http::{Authorization, Call};
+use headwater_client::internal::http::{Authorization, Call};
 use headwater_security::{ExpectedToken, Principal, verify_token};
 use headwater_settings::{Finding, Properties, full_name, take, take_table, text};
 use headwater_types::nearest;

@@ -10,7 +10,7 @@ mod settings;
 mod topic;
 
 use headwater_broker::testing::TestBroker;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_registry::{Registry, RegistryConfig, StartError};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};

@@ -8,9 +8,8 @@ use crate::call::Call;
 use crate::caller::Caller;
 use crate::limits::TOPIC_WAIT;
 use crate::refusal::Outcome;
-use headwater_consumer::{
-    Batch, CommittedOffset, Committing, Consumer, StartAt, TopicPartition, core,
-};
+use headwater_consumer::internal::core;
+use headwater_consumer::{Batch, CommittedOffset, Committing, Consumer, StartAt, TopicPartition};
 use headwater_http::{Operation, Resource};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};

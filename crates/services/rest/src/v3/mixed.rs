@@ -4,11 +4,12 @@
 
 use crate::refusal::Outcome;
 use headwater_client::admin::{DescribeConsumerGroups, GroupDescription, GroupType};
-use headwater_client::core::{Advice, Answers};
 use headwater_client::protocol::messages::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
-use headwater_client::{AdminClient, Destination, ErrorCode, Operation, Refusal, Subject};
+use headwater_client::{
+    AdminClient, Advice, Answers, Destination, ErrorCode, Operation, Refusal, Subject,
+};
 use std::collections::BTreeSet;
 
 /// The `member_type` of the consumer protocol. As in Confluent's proxy, an unknown type counts as classic.

@@ -3,7 +3,7 @@
 use crate::support::*;
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_client::{AdminClient, ClientConfig, Security};
 use headwater_http::testing::{basic, route_users};
 use serde_json::Value;

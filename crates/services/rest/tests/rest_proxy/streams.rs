@@ -1,7 +1,7 @@
 //! Reading with version 3, as JSON lines and as server-sent events.
 
 use crate::support::*;
-use headwater_client::http::StreamingResponse;
+use headwater_client::internal::http::StreamingResponse;
 use headwater_producer::{Header, Producer, Record};
 use serde_json::{Value, json};
 

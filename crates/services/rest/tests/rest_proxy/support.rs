@@ -1,6 +1,6 @@
 //! A cluster with a proxy, and a client for it.
 
-use headwater_client::http::{Call, StreamingResponse};
+use headwater_client::internal::http::{Call, StreamingResponse};
 use headwater_registry::testing::TestRegistry;
 use headwater_rest::{RestConfig, RestProxy};
 use serde_json::{Value, json};

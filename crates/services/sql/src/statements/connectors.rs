@@ -10,7 +10,7 @@ use crate::config::{
 };
 use crate::limits::{ANSWER_BYTES_MAX, SERVICE_TIME_MAX};
 use crate::refusal::{Outcome, Refusal};
-use headwater_client::http::{Authorization, Call, ServiceClient};
+use headwater_client::internal::http::{Authorization, Call, ServiceClient};
 use headwater_client::read_properties;
 use headwater_http::{ON_BEHALF_OF, Operation, Resource, WHOAMI, on_behalf_of};
 use headwater_settings::{Settings, below, full_name};

@@ -1,7 +1,7 @@
 //! The life of persistent queries, on one server and on two.
 
 use crate::support::*;
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_sql::Value;
 use serde_json::json;
 use std::time::UNIX_EPOCH;

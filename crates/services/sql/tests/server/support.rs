@@ -2,7 +2,7 @@
 
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{DeleteTopics, TopicKey};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_client::{AdminClient, Security};
 use headwater_http::testing::{OpenPost, basic};
 use headwater_producer::{Producer, Record};

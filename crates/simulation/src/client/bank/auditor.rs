@@ -9,7 +9,7 @@ use crate::agenda::{MS, Micros};
 use crate::client::workload::{Role, Workload, WorkloadContext};
 use crate::invariants::TransactionsEnd;
 use crate::network::MachineId;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };

@@ -2,7 +2,7 @@
 
 use super::{RETRY_MS, TOPIC, one_record, route_to_leader};
 use crate::client::workload::{Role, Workload, WorkloadContext};
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
 };

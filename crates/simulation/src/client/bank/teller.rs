@@ -11,7 +11,7 @@ use crate::client::administrator::create_topics_request;
 use crate::client::workload::{Role, Workload, WorkloadContext};
 use crate::faults::Hazard;
 use crate::network::MachineId;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_protocol::Request;
 use headwater_protocol::messages::add_offsets_to_txn::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse,

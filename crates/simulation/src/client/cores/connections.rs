@@ -5,10 +5,12 @@ use super::super::{NetworkAction, bytes_of, check_disconnect};
 use crate::agenda::{MS, Micros};
 use crate::network::{MachineId, PipeId};
 use crate::oracle::Oracle;
-use headwater_client::calls::{Brokers, Link, Peer};
-use headwater_client::core::{
-    Address, Backoff, Broker, BrokerVersions, CallError, ClientConfig, Cluster, Connection,
-    ConnectionError, Event, RawResponse, Repeats, SendError, SendOptions,
+use headwater_client::internal::calls::{Brokers, Link, Peer};
+use headwater_client::internal::core::{
+    Backoff, Connection, Event, RawResponse, Repeats, SendOptions,
+};
+use headwater_client::{
+    Address, Broker, BrokerVersions, CallError, ClientConfig, Cluster, ConnectionError, SendError,
 };
 use headwater_protocol::wire::Reader;
 use headwater_protocol::{ApiKey, Message, Request};

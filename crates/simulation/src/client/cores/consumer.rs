@@ -10,15 +10,15 @@ use super::{Program, ProgramContext};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::invariants::Observation;
 use crate::oracle::{Partition, TopicKind};
-use headwater_client::calls::{Brokers, InFlightCalls};
-use headwater_client::core::admin::PartitionKey;
-use headwater_client::core::{AdminError, CallError, Disposition, Unroutable};
-use headwater_consumer::calls::{Connections, execute};
-use headwater_consumer::core::{
-    Action, Call, CommitId, Consumer, Next, Outcome, Pattern, Rebalance, Topics,
+use headwater_client::admin::PartitionKey;
+use headwater_client::internal::calls::{Brokers, InFlightCalls};
+use headwater_client::{AdminError, CallError, Disposition, Unroutable};
+use headwater_consumer::internal::calls::{Connections, execute};
+use headwater_consumer::internal::core::{
+    Action, Call, CommitId, Consumer, Next, Outcome, Pattern, Topics,
 };
 use headwater_consumer::{
-    ConsumerError, GroupSettings, OffsetReset, Record, Settings, StartAt, TopicPartition,
+    ConsumerError, GroupSettings, OffsetReset, Rebalance, Record, Settings, StartAt, TopicPartition,
 };
 use headwater_history::{Key, Operation, OperationId, Process, Start, Value};
 use headwater_types::{ErrorCode, Offset};
@@ -514,7 +514,7 @@ impl ConsumerProgram {
                         group: self.connections.for_purpose(2),
                         group_id: group_id.clone(),
                     };
-                    self.in_flight.push(execute(lanes, call));
+                    self.in_flight.push(execute(lanes, call, None));
                 }
                 Action::Learn(hint) => {
                     self.connections.update_cluster(|cluster| cluster.after_hint(&hint));

@@ -1,5 +1,5 @@
 //! Programs that use the client libraries. The cores of `headwater-producer` and `headwater-consumer` reach the
-//! simulated network through their crates' [`calls`](headwater_client::calls). [`ConnectionPool`] replaces the rest of the tokio
+//! simulated network through their crates' [`calls`](headwater_client::internal::calls). [`ConnectionPool`] replaces the rest of the tokio
 //! shells: sockets, tasks and timers.
 
 mod connections;

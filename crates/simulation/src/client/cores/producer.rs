@@ -9,14 +9,14 @@ use crate::agenda::{MS, Micros, SECOND};
 use crate::invariants::Observation;
 use crate::network::MachineId;
 use crate::oracle::{Partition, TopicKind};
-use headwater_client::calls::{Brokers, InFlightCalls, refresh};
-use headwater_client::core::{Address, CallError, ClientConfig, MetadataRequestFor};
+use headwater_client::internal::calls::{Brokers, InFlightCalls, refresh};
+use headwater_client::{Address, CallError, ClientConfig, MetadataRequestFor};
 use headwater_history::{Micro, Operation, OperationId, Outcome, Process, Seen, Value};
-use headwater_producer::calls::{Sent, request_producer_id, send};
-use headwater_producer::core::{
-    Action, Dispatch, Opening, ProduceOutcome, Producer, ProducerIdAndEpoch, Refused, Written,
+use headwater_producer::internal::calls::{Sent, request_producer_id, send};
+use headwater_producer::internal::core::{
+    Action, Dispatch, Opening, ProduceOutcome, Producer, ProducerIdAndEpoch, Refused,
 };
-use headwater_producer::{Acks, Compression, ProduceError, ProducerConfig, Record};
+use headwater_producer::{Acks, Compression, ProduceError, ProducerConfig, Record, Written};
 use headwater_types::{BrokerId, Offset};
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, Waker};
@@ -377,7 +377,7 @@ impl ProducerProgram {
         queue.is_sending = true;
         let connections = self.connections.clone();
         self.in_flight.push(async move {
-            let sent = send(&connections, &mut dispatch).await;
+            let sent = send(&connections, &mut dispatch, || false).await;
             Completion::Sent(dispatch, sent)
         });
     }

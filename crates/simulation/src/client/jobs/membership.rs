@@ -6,7 +6,7 @@ use crate::client::administrator::send_request;
 use crate::client::bank::{GROUP, coordinator_in, find_coordinator_request};
 use crate::client::workload::WorkloadContext;
 use crate::network::MachineId;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_protocol::messages::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };

@@ -9,7 +9,7 @@ use crate::client::administrator::send_request;
 use crate::client::bank::{GROUP, coordinator_in, find_coordinator_request};
 use crate::client::workload::{Role, Workload, WorkloadContext};
 use crate::network::MachineId;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_history::ShareEvent;
 use headwater_protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,

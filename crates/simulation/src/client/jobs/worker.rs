@@ -10,7 +10,7 @@ use crate::agenda::{MS, Micros, SECOND};
 use crate::client::administrator::send_request;
 use crate::client::workload::{Role, Workload, WorkloadContext};
 use crate::network::MachineId;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_history::{AckStatus, Process, Record, ShareEvent};
 use headwater_protocol::messages::share_acknowledge::{
     AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest, ShareAcknowledgeResponse,

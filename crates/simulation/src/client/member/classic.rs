@@ -6,7 +6,7 @@ use crate::agenda::MS;
 use crate::client::workload::WorkloadContext;
 use crate::oracle::TopicKind;
 use bytes::Bytes;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_protocol::Message;
 use headwater_protocol::messages::consumer_protocol::{
     AssignedTopicPartition, ConsumerProtocolAssignment, ConsumerProtocolSubscription,

@@ -3,7 +3,7 @@
 
 use super::{Member, Phase, REBALANCE_MS, TOKEN_HEARTBEAT, TOKEN_LEAVE};
 use crate::client::workload::WorkloadContext;
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };

@@ -10,7 +10,7 @@ use crate::claims::ConfirmedOwnership;
 use crate::invariants::Observation;
 use crate::network::MachineId;
 use crate::oracle::{Topic, TopicKind};
-use headwater_client::core::RawResponse;
+use headwater_client::internal::core::RawResponse;
 use headwater_history::Key;
 use headwater_protocol::messages::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatResponse, TopicPartitions,

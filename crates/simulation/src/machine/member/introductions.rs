@@ -86,7 +86,7 @@ impl Member {
         request: &Report,
     ) -> Option<Report> {
         match &mut self.stage {
-            Stage::Voting(driver) => driver.handle_introduction_from(Some(sender), request),
+            Stage::Voting(driver) => driver.handle_introduction(sender, request),
             Stage::Bootstrapping(_) => Some(self.report.clone()),
         }
     }
@@ -101,7 +101,7 @@ impl Member {
     ) {
         let address = address_of(from);
         match &mut self.stage {
-            Stage::Voting(driver) => driver.take_report_from(&address, Some(sender), report),
+            Stage::Voting(driver) => driver.take_report(&address, sender, report),
             Stage::Bootstrapping(parts) => {
                 parts.0.take_from(&address, report);
                 if let Err(reason) = self.advance_bootstrap(context) {

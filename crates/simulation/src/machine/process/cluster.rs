@@ -26,8 +26,8 @@ impl Process {
         context: &mut MemberContext<'_>,
     ) -> Result<Member, String> {
         // Choose the initial `headwater.version` at random. A cluster that starts at `version::FIRST` upgrades this
-        // feature when it records its quorum members.
-        let level = context.random.pick(&[version::FIRST, version::MEMBERS]).copied();
+        // feature when it records its quorum members, and waits for the automatic raise.
+        let level = context.random.pick(&[version::FIRST, version::SUPPORTED.max_level]).copied();
         let own = options.initialize.features.iter_mut().find(|(name, _)| name == version::FEATURE);
         if let Some(((_, own), level)) = own.zip(level) {
             *own = level;

@@ -6,7 +6,6 @@ use super::{Farewell, Member};
 use crate::net::StreamsError;
 use crate::runtime::assignor::{self, Tasks, from_wire, to_wire};
 use crate::runtime::layout::{differences, sources};
-use headwater_client::core::GroupMember;
 use headwater_client::protocol::Message;
 use headwater_client::protocol::messages::consumer_protocol::{
     AssignedTopicPartition, ConsumerProtocolAssignment, ConsumerProtocolSubscription,
@@ -15,8 +14,8 @@ use headwater_client::protocol::messages::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest as Claim, StreamsGroupHeartbeatResponse as Share, Subtopology,
 };
 use headwater_client::protocol::wire::{Reader, Writer};
-use headwater_client::{AdminError, Str};
-use headwater_consumer::core::membership::unless_transient;
+use headwater_client::{AdminError, GroupMember, Str};
+use headwater_consumer::internal::core::membership::unless_transient;
 use headwater_consumer::internal::membership::calls::coordinate;
 use headwater_consumer::internal::membership::core::{self as classic, Candidate, Change};
 use headwater_consumer::{Bytes, ConsumerError};

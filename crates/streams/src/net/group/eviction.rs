@@ -10,7 +10,7 @@ use headwater_client::protocol::messages::describe_groups::DescribeGroupsRequest
 use headwater_client::protocol::messages::streams_group_describe::StreamsGroupDescribeRequest;
 use headwater_client::protocol::messages::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use headwater_client::{Address, Client, Destination, ErrorCode, Str};
-use headwater_consumer::calls::streams_heartbeat;
+use headwater_consumer::internal::calls::streams_heartbeat;
 use headwater_consumer::internal::membership::calls::coordinate;
 use headwater_consumer::internal::membership::core::Call;
 use headwater_producer::{ProducerConfig, TransactionalConfig, TransactionalProducer};

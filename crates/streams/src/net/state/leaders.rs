@@ -6,7 +6,7 @@
 use crate::net::StreamsError;
 use futures_util::future::try_join_all;
 use headwater_client::admin::PartitionKey;
-use headwater_client::core::metadata_request;
+use headwater_client::internal::core::metadata_request;
 use headwater_client::{AdminError, Client, Destination, MetadataRequestFor};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use crate::net::StreamsError;
 use crate::net::application::Application;
 use headwater_client::admin::{DeleteRecords, PartitionKey};
 use headwater_client::{AdminClient, Client, EndOffset};
-use headwater_consumer::core::FetchOffsets;
+use headwater_consumer::internal::core::FetchOffsets;
 use headwater_consumer::{ConsumerError, GroupMember};
 use std::collections::BTreeMap;
 use std::future::poll_fn;

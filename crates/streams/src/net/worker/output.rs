@@ -1,7 +1,7 @@
 //! The way from a worker's tasks to the brokers: one producer, with or without transactions.
 
 use crate::Header;
-use crate::core::{RawRecord, Route, TopicKind};
+use crate::internal::{RawRecord, Route, TopicKind};
 use crate::net::application::Application;
 use crate::net::state::Changelog;
 use crate::net::{StreamsError, wall_ms};
@@ -9,7 +9,7 @@ use crate::runtime::layout::Layout;
 use crate::runtime::topic_limits::{Outline, Rejection, TopicLimits};
 use headwater_client::admin::{ConfigResource, DescribeConfigs};
 use headwater_client::{Client, ErrorCode};
-use headwater_consumer::core::{CommitOffsets, Identity};
+use headwater_consumer::internal::core::{CommitOffsets, Identity};
 use headwater_consumer::{Checkpoint, CommittedOffset, Fingerprint, GroupMember};
 use headwater_producer::{
     self as producer, Codec, Delivery, OwnedTransaction, PartitionKey, ProduceError, Producer,

@@ -8,7 +8,7 @@ use super::host::{TaskHost, Traffic};
 use super::output::Output;
 use super::running::{Running, Source};
 use super::{Consumers, RETRY_PAUSE, rewind};
-use crate::core::{Task, TopicKind};
+use crate::internal::{Task, TopicKind};
 use crate::net::application::Application;
 use crate::net::global::GlobalStore;
 use crate::net::state::{self, Bounds, State, Verdicts};
@@ -19,7 +19,7 @@ use crate::runtime::metadata::Metadata;
 use crate::runtime::stamp::Stamp;
 use headwater_client::Client;
 use headwater_client::admin::{OffsetSpec, PartitionKey};
-use headwater_consumer::core::FetchOffsets;
+use headwater_consumer::internal::core::FetchOffsets;
 use headwater_consumer::{
     Checkpoint, ConsumerError, Isolation, OffsetReset, StartAt, TopicPartition, Verdict,
 };

@@ -1,11 +1,10 @@
 //! Connections that break after every number of bytes, of requests and of answers: the client goes on
 //! as if nothing had been.
 
-use headwater_client::core::admin::{
-    CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
+use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
+use headwater_client::{
+    AdminClient, BackoffPolicy, Client, ClientConfig, Disposition, parse_bootstrap,
 };
-use headwater_client::core::{BackoffPolicy, Disposition};
-use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
 use headwater_client_tests::{Cluster, Cut, Cutting, await_topic, soon};
 use headwater_consumer::{
     Consumer, ConsumerConfig, GroupProtocol, OffsetReset, StartAt, TopicPartition,

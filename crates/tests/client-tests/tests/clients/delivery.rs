@@ -1,7 +1,7 @@
 //! The producer reports what it does not deliver, cannot be starved, and honours librdkafka's settings.
 
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_client_tests::{Cluster, PATIENCE, await_topic, give_up_after, soon};
 use headwater_consumer::Consumer;
 use headwater_producer::{

@@ -1,9 +1,8 @@
 //! Every future of the clients is dropped after each number of waits, and what its documentation says
 //! of that is so.
 
-use headwater_client::core::admin::{CreateTopics, NewTopic};
-use headwater_client::core::{Destination, MetadataRequestFor};
-use headwater_client::{AdminClient, Client};
+use headwater_client::admin::{CreateTopics, NewTopic};
+use headwater_client::{AdminClient, Client, Destination, MetadataRequestFor};
 use headwater_client_tests::{Cluster, PATIENCE, give_up_after, soon};
 use headwater_consumer::{Consumer, ConsumerConfig, GroupProtocol, OffsetReset, TopicPartition};
 use headwater_producer::{Producer, ProducerConfig, Record};

@@ -1,7 +1,6 @@
 //! Partitions whose leaders move, on Apache Kafka with three nodes.
 
-use headwater_client::Client;
-use headwater_client::core::{Destination, MetadataRequestFor};
+use headwater_client::{Client, Destination, MetadataRequestFor};
 use headwater_client_tests::{Cluster, Kafka, flow, until};
 use headwater_protocol::messages::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,

@@ -3,7 +3,7 @@
 use crate::three_nodes::{admin, create, producer, read, start, strike_leader, write};
 use headwater_broker::testing::{DiskState, ErrorCode, TestCluster};
 use headwater_client::BrokerId;
-use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_client_tests::until;
 use headwater_consumer::StartAt;
 use std::time::Duration;

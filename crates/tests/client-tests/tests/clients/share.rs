@@ -4,7 +4,7 @@ mod safety;
 
 use headwater_broker::testing::TestBroker;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigResource, ConfigResourceKind,
 };
 use headwater_client_tests::{Cluster, Kafka, give_up_after, soon, until};

@@ -2,12 +2,13 @@
 //! middle, and another one is restarted.
 
 use headwater_broker::testing::TestCluster;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AlterPartitionReassignments, CreatePartitions, CreateTopics, DeleteTopics, ElectLeaders,
     ListTopics, MorePartitions, NewTopic, PartitionKey, TopicKey,
 };
-use headwater_client::core::{Destination, Disposition, Operation};
-use headwater_client::{AdminClient, BrokerId, ClientConfig, parse_bootstrap};
+use headwater_client::{
+    AdminClient, BrokerId, ClientConfig, Destination, Disposition, Operation, parse_bootstrap,
+};
 use headwater_client_tests::{Cluster, flow, soon, until};
 use headwater_consumer::{
     Consumer, ConsumerConfig, ConsumerHandle, GroupProtocol, OffsetReset, RebalanceListener,

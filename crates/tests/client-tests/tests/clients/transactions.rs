@@ -3,7 +3,7 @@
 use crate::cuts::{AT_ONCE, cut_everywhere};
 use headwater_broker::testing::{Api, TestBroker};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{UpdateFeatures, UpgradeType};
+use headwater_client::admin::{UpdateFeatures, UpgradeType};
 use headwater_client_tests::{Cluster, give_up_after, soon, until};
 use headwater_consumer::{Consumer, ConsumerConfig, StartAt, TopicPartition};
 use headwater_producer::{

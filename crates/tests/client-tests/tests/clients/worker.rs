@@ -1,7 +1,7 @@
 //! The worker loop with uneven work: slow keys, hanging handlers, bad records and a lost network.
 
 use headwater_broker::testing::TestBroker;
-use headwater_client::core::admin::{CreateTopics, DeleteTopics, NewTopic, TopicKey};
+use headwater_client::admin::{CreateTopics, DeleteTopics, NewTopic, TopicKey};
 use headwater_client::environment::wall_time;
 use headwater_client::{AdminClient, Client};
 use headwater_client_tests::{Cluster, Gate, Kafka, PATIENCE, await_topic, soon, until};

@@ -6,7 +6,7 @@ use crate::sync::recovery::{DECOMPRESSED_BYTES_MAX, FetchOptions, fetch};
 use crate::sync::topics::Listing;
 use crate::sync::{Pass, split_outcomes};
 use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
-use headwater_client::calls::InFlightCalls;
+use headwater_client::internal::calls::InFlightCalls;
 use headwater_protocol::messages::fetch::PartitionData;
 use headwater_protocol::records::ReceivedBatches;
 use headwater_protocol::wire::Records;

@@ -3,8 +3,9 @@
 use super::divergence::EpochEnd;
 use bytes::Bytes;
 use headwater_client::admin::PartitionKey;
-use headwater_client::core::{Answers, Destination, Operation, Refusal, Subject};
-use headwater_client::{AdminClient, AdminError};
+use headwater_client::{
+    AdminClient, AdminError, Answers, Destination, Operation, Refusal, Subject,
+};
 use headwater_protocol::Request;
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchTopic, PartitionData,

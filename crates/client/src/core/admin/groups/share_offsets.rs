@@ -32,7 +32,6 @@ pub struct ShareOffset {
     pub leader_epoch: Option<LeaderEpoch>,
     /// The delivery progress that the partition's leader reports. Only Headwater brokers send it, and only while that
     /// leader responds.
-    #[doc(hidden)]
     pub progress: Option<ShareProgress>,
 }
 

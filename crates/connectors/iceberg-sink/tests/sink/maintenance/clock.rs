@@ -1,8 +1,7 @@
 //! A wall clock that only the test moves. It holds for the sink's code on the test's thread.
 
-use headwater_client::core::Address;
 use headwater_client::environment::{self, Environment, EnvironmentGuard};
-use headwater_client::{ConnectFuture, Transport};
+use headwater_client::{Address, ConnectFuture, Transport};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;

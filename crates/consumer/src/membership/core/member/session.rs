@@ -4,7 +4,7 @@
 //! coordinator removes it after one session timeout. Only heartbeats on a second connection tell the two cases apart.
 
 use super::{Answer, Call, Member};
-use headwater_client::core::CallError;
+use headwater_client::CallError;
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_types::ErrorCode;
 

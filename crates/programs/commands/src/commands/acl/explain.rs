@@ -8,7 +8,7 @@ use crate::output::print;
 use clap::Args;
 use headwater_client::acl::derived::topic_of_dead_letters;
 use headwater_client::acl::{Access, AclFilter, Acls, Decision, Operation, Policy, ResourceType};
-use headwater_client::core::admin::{ConfigResource, DescribeConfigs};
+use headwater_client::admin::{ConfigResource, DescribeConfigs};
 use headwater_client::{AdminClient, ErrorCode};
 use serde::Serialize;
 use std::collections::BTreeSet;

@@ -6,11 +6,10 @@ use crate::options::Format;
 use crate::output::{JsonError, Table, conclude};
 use crate::progress::shown_bytes;
 use clap::Args;
-use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     BrokerDescription, ClusterDescription, DescribeCluster, DescribeLogDirs, LogDirDescription,
 };
-use headwater_client::core::{BrokerVersions, Disposition};
+use headwater_client::{AdminClient, BrokerVersions, Disposition};
 use headwater_operations::PROBE_TIMEOUT;
 use headwater_operations::cluster::drain;
 use headwater_types::BrokerId;

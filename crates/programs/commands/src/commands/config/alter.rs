@@ -8,7 +8,7 @@ use crate::options::Format;
 use crate::output::{JsonError, Table, conclude};
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{AlterConfigs, ConfigChange, ConfigOperation};
+use headwater_client::admin::{AlterConfigs, ConfigChange, ConfigOperation};
 use headwater_types::ErrorCode;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};

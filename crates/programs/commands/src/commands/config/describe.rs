@@ -7,7 +7,7 @@ use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, printable};
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{ConfigEntry, ConfigResource, ConfigSource, DescribeConfigs};
+use headwater_client::admin::{ConfigEntry, ConfigResource, ConfigSource, DescribeConfigs};
 use serde::Serialize;
 use std::io::{self, Write};
 

@@ -4,7 +4,7 @@ use crate::exit::Failures;
 use crate::options::Format;
 use crate::output::{Table, print};
 use clap::{Args, ValueEnum};
-use headwater_client::core::admin::ConfigResourceKind;
+use headwater_client::admin::ConfigResourceKind;
 use headwater_metadata::config::{ConfigSpec, ConfigTable};
 use serde::Serialize;
 

@@ -1,7 +1,7 @@
 //! The things that have configs, in options and in reports.
 
 use clap::Args;
-use headwater_client::core::admin::{ConfigResource, ConfigResourceKind};
+use headwater_client::admin::{ConfigResource, ConfigResourceKind};
 use headwater_types::BrokerId;
 
 /// Whose configs: at least one of these.

@@ -10,14 +10,12 @@ mod start;
 
 use crate::client_settings::ClientSettings;
 use crate::connect::with_client;
-use crate::consuming;
 use crate::exit::{Failure, Failures};
 use crate::options::Global;
-use crate::outages;
+use crate::{consuming, outages};
 use clap::Args;
-use headwater_client::core::Disposition;
-use headwater_client::core::admin::{ListOffsets, OffsetSpec, PartitionKey};
-use headwater_client::{AdminClient, Client};
+use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
+use headwater_client::{AdminClient, Client, Disposition};
 use headwater_consumer::{
     Batch, Consumer, ConsumerConfig, ConsumerError, Isolation, OffsetReset, Settings, StartAt,
     TopicPartition,

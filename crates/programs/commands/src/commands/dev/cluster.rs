@@ -8,7 +8,7 @@ use crate::options::Global;
 use crate::output::{Table, counted, joined};
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::DescribeCluster;
+use headwater_client::admin::DescribeCluster;
 use headwater_service::Signals;
 use std::io::{self, Write};
 use std::net::TcpListener;

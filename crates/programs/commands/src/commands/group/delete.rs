@@ -6,7 +6,7 @@ use crate::output::{JsonError, Table, conclude, noted};
 use crate::service_state::guard_groups;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::DeleteGroups;
+use headwater_client::admin::DeleteGroups;
 use serde::Serialize;
 
 /// Deletes groups.

@@ -7,7 +7,7 @@ use crate::service_state::has_column;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{GroupState, GroupType};
+use headwater_client::admin::{GroupState, GroupType};
 use headwater_operations::groups::GroupKind;
 use serde::Serialize;
 

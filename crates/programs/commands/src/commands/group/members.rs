@@ -5,7 +5,7 @@ use crate::options::Format;
 use crate::output::{JsonError, Table, conclude, joined, noted, printable};
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{GroupDescription, GroupMember, PartitionKey};
+use headwater_client::admin::{GroupDescription, GroupMember, PartitionKey};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io::{self, Write};

@@ -10,12 +10,11 @@ use crate::options::Global;
 use crate::outages::tell;
 use crate::output::{print, printable};
 use clap::Args;
-use headwater_client::AdminClient;
-use headwater_client::core::Address;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     ClusterDescription, ConfigResource, DescribeCluster, DescribeConfigs,
 };
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
+use headwater_client::{Address, AdminClient};
 use headwater_security::Secret;
 use headwater_types::BrokerId;
 use serde::Serialize;

@@ -7,7 +7,7 @@ use crate::output::{NOT_EXECUTED, Table, alarming, conclude, joined};
 use crate::remedies::failures_of;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::ElectionType;
+use headwater_client::admin::ElectionType;
 use headwater_operations::elect::{self, Report};
 use std::io::{self, Write};
 

@@ -6,11 +6,10 @@ use crate::options::Format;
 use crate::output::{JsonError, NOT_EXECUTED, Table, conclude, noted};
 use crate::progress::{Progress, shown_bytes};
 use clap::Args;
-use headwater_client::AdminClient;
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     AlterReplicaLogDirs, DescribeLogDirs, LogDirDescription, PartitionKey,
 };
+use headwater_client::{AdminClient, AdminError};
 use headwater_operations::{Error, Status};
 use headwater_types::{BrokerId, ErrorCode};
 use serde::Serialize;

@@ -6,7 +6,7 @@ use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use clap::{ArgGroup, Args};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
 use headwater_operations::reassign::{self, Change, Targets};
 use headwater_types::BrokerId;
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! The options that select partitions.
 
 use clap::Args;
-use headwater_client::core::admin::PartitionKey;
+use headwater_client::admin::PartitionKey;
 use std::collections::BTreeSet;
 
 /// The partitions that a command is about.

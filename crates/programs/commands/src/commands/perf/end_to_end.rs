@@ -13,8 +13,7 @@ use crate::output::{Table, print};
 use crate::producing::{parse_rate, start};
 use crate::progress::Progress;
 use clap::Args;
-use headwater_client::core::{Destination, Refusal, Subject};
-use headwater_client::{AdminClient, Client};
+use headwater_client::{AdminClient, Client, Destination, Refusal, Subject};
 use headwater_consumer::{Consumer, Settings, StartAt, TopicPartition};
 use headwater_producer::{ProducerConfig, Record};
 use headwater_protocol::messages::produce::{
@@ -115,8 +114,8 @@ impl EndToEnd {
             .with_own_connections()
             .connection_to(&place)
             .await
-            .map_err(headwater_client::core::AdminError::from)?;
-        let call = |error| Failures::from(headwater_client::core::AdminError::Call(error));
+            .map_err(headwater_client::AdminError::from)?;
+        let call = |error| Failures::from(headwater_client::AdminError::Call(error));
         let version = connection.version::<ProduceRequest>().map_err(call)?;
         let version = version.min(PRODUCE_BY_NAME_MAX);
         let timeout = client.config().request_timeout;
@@ -200,7 +199,7 @@ fn placed(
         || Subject::Partition { topic: source.topic.to_string(), partition: source.partition };
     let message = answer.error_message.as_deref();
     match Refusal::from_code(ApiKey::Produce, subject, answer.error_code, message) {
-        Some(refusal) => Err(headwater_client::core::AdminError::from(refusal).into()),
+        Some(refusal) => Err(headwater_client::AdminError::from(refusal).into()),
         None => Ok(answer.base_offset),
     }
 }

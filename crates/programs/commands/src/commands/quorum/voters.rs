@@ -5,7 +5,7 @@ use crate::options::Format;
 use crate::output::{joined, print};
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{AddRaftVoter, QuorumReplica, RemoveRaftVoter, VoterEndpoint};
+use headwater_client::admin::{AddRaftVoter, QuorumReplica, RemoveRaftVoter, VoterEndpoint};
 use headwater_types::ErrorCode;
 use serde::Serialize;
 use std::io::{self, Write};

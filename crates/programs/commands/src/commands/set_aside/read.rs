@@ -12,7 +12,7 @@ use bytes::Bytes;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use headwater_client::AdminClient;
-use headwater_consumer::core::Fetched;
+use headwater_consumer::internal::core::Fetched;
 use headwater_consumer::{Consumer, Record, Settings, StartAt, TopicPartition};
 use headwater_protocol::extension::mirror::SAVED_PREFIX;
 use headwater_protocol::messages::set_aside::SetAsideResponse;

@@ -5,7 +5,7 @@ use crate::options::Format;
 use crate::output::{Table, conclude, joined, printable};
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::DescribeStreamsGroups;
+use headwater_client::admin::DescribeStreamsGroups;
 use headwater_protocol::messages::streams_group_describe::{
     self as wire, DescribedGroup, TaskIds, TopicInfo,
 };

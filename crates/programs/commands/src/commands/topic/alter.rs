@@ -7,7 +7,7 @@ use crate::output::{JsonError, Table, conclude, noted};
 use crate::service_state::guard_partitions;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{CreatePartitions, MorePartitions};
+use headwater_client::admin::{CreatePartitions, MorePartitions};
 use serde::Serialize;
 
 /// Adds partitions to topics.

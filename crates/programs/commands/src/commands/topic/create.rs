@@ -6,9 +6,8 @@ use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{JsonError, Table, conclude};
 use clap::Args;
-use headwater_client::AdminClient;
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::{ConfigResourceKind, CreateTopics, CreatedTopic, NewTopic};
+use headwater_client::admin::{ConfigResourceKind, CreateTopics, CreatedTopic, NewTopic};
+use headwater_client::{AdminClient, AdminError};
 use headwater_types::ErrorCode;
 use serde::Serialize;
 

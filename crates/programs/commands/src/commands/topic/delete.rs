@@ -5,10 +5,9 @@ use crate::options::Global;
 use crate::output::{JsonError, Table, conclude, noted};
 use crate::service_state::guard_deletion;
 use clap::Args;
-use headwater_client::AdminClient;
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::{DeleteTopics, TopicKey};
-use headwater_metadata::decide::{INTERNAL_TOPICS, TRANSACTIONS_TOPIC};
+use headwater_client::admin::{DeleteTopics, TopicKey};
+use headwater_client::{AdminClient, AdminError};
+use headwater_types::topics::{INTERNAL_TOPICS, TRANSACTIONS_TOPIC};
 use headwater_types::{ErrorCode, TopicId};
 use serde::Serialize;
 

@@ -7,7 +7,7 @@ use crate::time::parse_span_ms;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::ListTransactions;
+use headwater_client::admin::ListTransactions;
 use headwater_operations::transactions::OPEN;
 use headwater_types::ProducerId;
 use serde::Serialize;

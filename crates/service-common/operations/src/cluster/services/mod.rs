@@ -15,7 +15,7 @@ use crate::layout::Layout;
 use crate::services::{ServiceTopics, TopicKind};
 use futures_util::future::join_all;
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{GroupListing, ListGroups};
+use headwater_client::admin::{GroupListing, ListGroups};
 use records::Records;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

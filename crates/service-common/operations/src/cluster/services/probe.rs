@@ -4,7 +4,7 @@ use crate::cluster::checks;
 use crate::cluster::findings::Finding;
 use crate::layout::PROBE_TIMEOUT;
 use futures_util::future::join_all;
-use headwater_client::http::{Call, ServiceUrl};
+use headwater_client::internal::http::{Call, ServiceUrl};
 use headwater_client::{AdminClient, Security};
 
 /// A finding quotes so much of an answer.

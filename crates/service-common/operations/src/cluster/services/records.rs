@@ -1,8 +1,7 @@
 //! Reads the last value of each key in a service's compacted topic.
 
 use headwater_client::AdminClient;
-use headwater_consumer::core::{Isolation, Settings};
-use headwater_consumer::{Consumer, ConsumerError, StartAt};
+use headwater_consumer::{Consumer, ConsumerError, Isolation, Settings, StartAt};
 use std::collections::BTreeMap;
 
 /// A larger topic stays unchecked.

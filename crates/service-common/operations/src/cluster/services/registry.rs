@@ -3,8 +3,7 @@
 //! It never calls a member's address, because a copy of a cluster has those of the original.
 
 use super::rules::field;
-use headwater_client::AdminClient;
-use headwater_client::core::Destination;
+use headwater_client::{AdminClient, Destination};
 use headwater_protocol::messages::describe_groups::{DescribeGroupsRequest, DescribedGroupMember};
 use headwater_types::ErrorCode;
 

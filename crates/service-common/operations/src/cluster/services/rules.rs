@@ -7,7 +7,7 @@ use crate::cluster::findings::Finding;
 use crate::cluster::tables::TableFacts;
 use crate::iceberg;
 use crate::services::TopicKind;
-use headwater_client::core::admin::{GroupListing, GroupState};
+use headwater_client::admin::{GroupListing, GroupState};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -206,7 +206,7 @@ pub(super) fn field(record: &[u8], pointer: &str) -> Value {
 mod tests {
     use super::*;
     use crate::services::ServiceTopics;
-    use headwater_client::core::admin::GroupType;
+    use headwater_client::admin::GroupType;
 
     const CATALOG: &str = "_headwater-sql-default__catalog";
 

@@ -5,12 +5,11 @@ use super::{Pace, Risk};
 use crate::groups::places::{coverage, logs};
 use crate::iceberg::{TableSettings, group_name};
 use crate::{Error, layout, tier};
-use headwater_client::AdminClient;
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     ConfigEntry, ConfigResource, DescribeConfigs, DescribeLogDirs, ListGroupOffsets, ListOffsets,
     OffsetSpec, PartitionKey,
 };
+use headwater_client::{AdminClient, AdminError};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

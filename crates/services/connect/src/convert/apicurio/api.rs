@@ -2,7 +2,7 @@
 
 use crate::convert::ConvertError;
 use bytes::Bytes;
-use headwater_client::http::{Call, ServiceClient};
+use headwater_client::internal::http::{Call, ServiceClient};
 use headwater_connector::{Json, json};
 use headwater_registry_client::{Import, ParsedSchema, SchemaType};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};

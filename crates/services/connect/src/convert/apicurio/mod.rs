@@ -12,7 +12,7 @@ use super::{ConvertError, Part};
 use api::{Api, Artifact, IdKind};
 use bytes::Bytes;
 use headwater_client::ConfigError;
-use headwater_client::http::{Authorization, ServiceClient};
+use headwater_client::internal::http::{Authorization, ServiceClient};
 use headwater_connector::{ByteString, Data, Finding, Kind, Setting, Settings};
 use headwater_formats::{ProtobufNulls, Schema, schema_text};
 use headwater_registry_client::{ParsedSchema, SchemaType};

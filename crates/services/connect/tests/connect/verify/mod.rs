@@ -7,7 +7,7 @@ use crate::support::*;
 use database::{Database, NULL, PLACEHOLDER, remove, write};
 use headwater_client::AdminClient;
 use headwater_client::admin::{DeleteRecords, PartitionKey};
-use headwater_client::http::Call;
+use headwater_client::internal::http::Call;
 use headwater_connect::{Json, RunningWorker, json};
 use headwater_producer::{Producer, ProducerConfig, Record, TransactionalProducer};
 

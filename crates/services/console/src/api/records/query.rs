@@ -7,7 +7,7 @@ use super::leaders::{Leaders, after_loss, created_again};
 use crate::calls::Long;
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
-use headwater_client::core::admin::{ListOffsets, OffsetSpec, PartitionKey};
+use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
 use headwater_types::TopicId;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,7 +4,7 @@ use super::batch::{self, Output};
 use super::case::{Case, Row};
 use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
 use headwater_client::{AdminClient, Client};
-use headwater_consumer::core::FetchOffsets;
+use headwater_consumer::internal::core::FetchOffsets;
 use headwater_consumer::{Consumer, Isolation, Settings, StartAt};
 use headwater_producer::{Header, Producer, ProducerConfig, Record};
 use serde_json::{Value, json};

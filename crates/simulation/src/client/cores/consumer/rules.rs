@@ -5,7 +5,7 @@ use crate::client::cores::{Program, ProgramContext};
 use crate::invariants::Observation;
 use crate::oracle::TopicKind;
 use headwater_consumer::TopicPartition;
-use headwater_consumer::core::{CommitOffsets, Outcome};
+use headwater_consumer::internal::core::{CommitOffsets, Outcome};
 use headwater_protocol::messages::fetch::FetchResponse;
 use headwater_types::Offset;
 use std::collections::BTreeSet;

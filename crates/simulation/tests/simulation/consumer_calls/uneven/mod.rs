@@ -8,7 +8,7 @@ mod oracle;
 
 use crate::consumer_calls::member::{below, up_to_ms};
 use crate::consumer_calls::{NAME, PARTITIONS, RECORDS, seeds, with_short_sessions};
-use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_client::{AdminClient, ClientConfig, parse_bootstrap};
 use headwater_consumer::{CommittedOffset, Consumer, ConsumerConfig, StartAt, TopicPartition};
 use headwater_producer::{Producer, ProducerConfig, Record};

@@ -8,9 +8,9 @@ mod table;
 use headwater_broker::testing::TestBroker;
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_client::admin::{CreateAcls, DescribeAcls};
-use headwater_client::core::Operation as _;
 use headwater_client::{
-    ApiKey, Connection, ConnectionConfig, ErrorCode, Request, TcpTransport, parse_bootstrap,
+    ApiKey, Connection, ConnectionConfig, ErrorCode, Operation as _, Request, TcpTransport,
+    parse_bootstrap,
 };
 use headwater_client_tests::{Kafka, PATIENCE, until};
 use headwater_protocol::extension::mirror::action;
