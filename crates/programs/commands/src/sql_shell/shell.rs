@@ -1,7 +1,7 @@
 //! A session: it keeps the settings and variables, and sends each statement to its place.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
