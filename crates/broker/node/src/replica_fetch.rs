@@ -23,9 +23,6 @@ use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, Partitio
 use headwater_replication::RemovedMarkers;
 use headwater_types::{BrokerId, EndOffset, Uuid};
 
-/// The first Fetch version that has all the fields that a follower sends.
-pub(crate) const REPLICA_FETCH_FROM: i16 = 18;
-
 /// Tag of the incarnation id in a request: 16 bytes.
 const INCARNATION_TAG: u32 = 10_000;
 /// The tagged field for a fetch request's sequence number, a big-endian int64.
@@ -190,6 +187,9 @@ mod tests {
     use headwater_protocol::Message;
     use headwater_protocol::messages::fetch::FetchTopic;
     use headwater_protocol::wire::{Reader, Writer};
+
+    /// The first Fetch version that has all the fields that a follower sends.
+    const REPLICA_FETCH_FROM: i16 = 18;
 
     const ME: ReplicaIdentity =
         ReplicaIdentity { broker: BrokerId(2), epoch: 40, incarnation: Uuid([7; 16]) };

@@ -6,7 +6,7 @@ use super::transactions::code;
 use super::{create, create_on};
 use crate::support::{Broker, ME};
 use headwater_metadata::command::Command;
-use headwater_node::{NodeEvent, OutboundRequest, PeerRequest, PeerResponse};
+use headwater_node::{NodeEvent, OutboundRequest, Outbox, PeerRequest, PeerResponse};
 use headwater_protocol::extension::share::find_fence;
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};

@@ -5,7 +5,9 @@ use crate::support::{Broker, ME, Options};
 use headwater_metadata::command::Command;
 use headwater_metadata::image::delta;
 use headwater_node::authorizer::{Authorizer, Operation, Resource, Verdict};
-use headwater_node::{Effect, Outbox, RequestContext};
+use headwater_node::{
+    OutboundRequest, Outbox, Pool, RequestContext, Requester, Shell, Task, Ticket, Timer, Wake,
+};
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use headwater_types::ErrorCode;
 use std::sync::{Arc, Mutex, mpsc};
@@ -24,6 +26,22 @@ impl Authorizer for Interrupting {
         meanwhile.into_iter().for_each(|happens| happens());
         Verdict::Allowed
     }
+}
+
+/// Collects the partitions of the group coordinator's timers, and drops all other effects.
+struct GroupTimers(Vec<i32>);
+
+impl Shell for GroupTimers {
+    fn schedule(&mut self, timer: Timer, _: Option<u64>) {
+        if let Timer::Groups(partition) = timer {
+            self.0.push(partition);
+        }
+    }
+
+    fn wake(&mut self, _: Ticket, _: Wake) {}
+    fn submit(&mut self, _: Command, _: Option<Requester>) {}
+    fn run(&mut self, _: Option<Pool>, _: Task) {}
+    fn send_to_peer(&mut self, _: Box<OutboundRequest>) {}
 }
 
 #[test]
@@ -57,10 +75,10 @@ fn a_topic_that_is_created_during_a_heartbeat_is_not_missed() {
     let meanwhile = move || {
         let (mut out, mut later) = (Outbox::new(), Outbox::new());
         node.apply_image(image, &delta, &mut out);
-        for effect in out.drain() {
-            if let Effect::Attend { partition, .. } = effect {
-                node.poll_groups(partition, now, &mut later);
-            }
+        let mut timers = GroupTimers(Vec::new());
+        out.deliver(&mut timers);
+        for partition in timers.0 {
+            node.poll_groups(partition, now, &mut later);
         }
     };
     *authorizer.0.lock().expect("no panic before") = Some(Box::new(meanwhile));

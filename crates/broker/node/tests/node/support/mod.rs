@@ -2,6 +2,7 @@
 //! and a fake controller decides and applies commands at once.
 
 pub mod acls;
+mod transfers;
 
 use bytes::{Buf, Bytes, BytesMut};
 use headwater_log::{Disk, Fate, LogDir, LogDirOptions, MemoryDisk, OperationKind};
@@ -54,7 +55,7 @@ pub struct Options {
     pub rules: TableRules,
     /// Whether the broker runs the balancer by default, as Headwater's programs do.
     pub balances_by_default: bool,
-    /// Whether brokers register that they transfer their leadership. Otherwise the controller elects at once.
+    /// Whether the test runs the transfers of leadership. Otherwise each leader confirms its transfer at once.
     pub transfers_leaders: bool,
     /// The number of log directories.
     pub folders: u8,
@@ -190,9 +191,6 @@ impl Broker {
             // Called only for its side effect of setting the node's incarnation id.
             start::registration(&self.node, Vec::new(), incarnation(ME));
         }
-        let transfers =
-            self.transfers_leaders.then_some(headwater_metadata::version::LEADER_TRANSFER);
-        let features = [SHARE_FEATURE].into_iter().chain(transfers);
         self.command(Command::RegisterBroker(RegisterBroker {
             broker,
             cluster_id: None,
@@ -203,7 +201,7 @@ impl Broker {
                 port: 9092,
                 security_protocol: SecurityProtocol::Plaintext,
             }],
-            features: features.map(|name| (name.to_owned(), SHARE_LEVELS)).collect(),
+            features: vec![(SHARE_FEATURE.to_owned(), SHARE_LEVELS)],
             rack: self.has_racks.then(|| format!("rack-{broker}")),
             log_dirs,
             fenced: false,
@@ -593,7 +591,7 @@ impl Broker {
         asked: &AlterPartition,
         outcome: Result<CommandReply, CommandError>,
     ) {
-        self.node.partitions_altered(asked, outcome, &mut self.out);
+        self.node.handle_command_reply(Requester::InSync(asked.clone()), outcome, &mut self.out);
         self.settle();
     }
 
@@ -630,7 +628,13 @@ impl Broker {
         }
         let end = EndOffset(self.image.position().end.0 + 1);
         let position = Position { end, epoch: LeaderEpoch(1) };
-        let (image, delta) = decision.after.finish_with_delta(&self.image, position);
+        let (mut image, mut delta) = decision.after.finish_with_delta(&self.image, position);
+        if !self.transfers_leaders {
+            for confirmation in transfers::confirmations(&image) {
+                image = decide(&image, &confirmation, &mut context)?.after.finish(position);
+                delta = self::delta(&self.image, &image);
+            }
+        }
         self.image = image;
         Ok((decision.reply, Some((Arc::new(self.image.clone()), delta))))
     }
