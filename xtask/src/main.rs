@@ -17,6 +17,7 @@ mod interop;
 mod mutants;
 mod old_data;
 mod packages;
+mod promise;
 mod release;
 mod simulate;
 mod steps;
@@ -35,6 +36,7 @@ cargo xtask CHORE [OPTIONS]
   test PACKAGE [FILTER] one package's tests, with the libraries of the workspace's build; --help says more
   codegen [--check]     write the code generated from proto/ (--check: fail where it is stale)
   tidy                  the style test: layering, banned calls, headers, manifests, licences
+  promise               fail if something in the last release's user docs no longer works; --help says more
   features [--each]     check the builds that users make (--each: also each feature alone)
   ignored-tests         the tests that need servers, Java, OpenSSL or C++; --help says more
   interop [--bounded]   foreign clients against the broker; --help says more
@@ -83,6 +85,7 @@ fn run(arguments: &mut Arguments) -> Result<()> {
         "interop" => interop::run(arguments),
         "old-data" => old_data::run(arguments),
         "packages" => packages::run(arguments),
+        "promise" => promise::run(arguments),
         "release" => release::run(arguments),
         "simulate" => simulate::run(arguments),
         "test" => test::run(arguments),

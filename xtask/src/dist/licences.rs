@@ -1,7 +1,7 @@
 //! The licence texts and notices of the crates that the programs link, with the C code that they bundle.
 
-use crate::api::text::{list, word};
 use crate::commands::{self, files_below, output};
+use crate::tidy::packages::{self, list};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,14 +33,13 @@ pub(super) fn of_linked_crates() -> Result<String> {
     let metadata = commands::metadata(true)?;
     let (mut page, mut files_by_text) = (HEAD.to_owned(), BTreeMap::<String, String>::new());
     for (name, version) in linked {
-        let package = list(&metadata, "/packages")
-            .iter()
-            .find(|it| (word(it, "/name"), word(it, "/version")) == (name, version))
+        let package = list(&metadata, "packages")
+            .find(|it| (field(it, "name"), field(it, "version")) == (name, version))
             .with_context(|| format!("`cargo metadata` lacks {name} {version}"))?;
-        if list(&metadata, "/workspace_members").iter().any(|id| id == word(package, "/id")) {
+        if packages::texts(&metadata, "workspace_members").any(|id| id == field(package, "id")) {
             continue;
         }
-        let (licence, source) = (word(package, "/license"), word(package, "/repository"));
+        let (licence, source) = (field(package, "license"), field(package, "repository"));
         writeln!(page, "{name} {version} ({licence}) {source}")?;
         for (file, text) in texts(package).with_context(|| format!("{name} {version}"))? {
             writeln!(files_by_text.entry(text).or_default(), "{name} {version}: {file}")?;
@@ -56,14 +55,14 @@ pub(super) fn of_linked_crates() -> Result<String> {
 
 /// The names and contents of a package's licence files and notices.
 fn texts(package: &Value) -> Result<Vec<(String, String)>> {
-    let directory = Path::new(word(package, "/manifest_path")).with_file_name("");
+    let directory = Path::new(field(package, "manifest_path")).with_file_name("");
     let (mut texts, mut has_own_licence) = (Vec::new(), false);
     for file in files_below(&directory)? {
         let name = file.display().to_string();
         let lower = name.to_lowercase();
         let has = |words: &[&str]| words.iter().any(|it| lower.contains(it));
         let is_licence =
-            has(&["license", "licence", "copying"]) || name == word(package, "/license_file");
+            has(&["license", "licence", "copying"]) || name == field(package, "license_file");
         let is_code =
             lower.starts_with('.') || [".rs", ".c", ".h"].iter().any(|it| lower.ends_with(it));
         if !is_code && (is_licence || has(&["notice", "copyright"])) {
@@ -73,16 +72,21 @@ fn texts(package: &Value) -> Result<Vec<(String, String)>> {
         }
     }
     if !has_own_licence {
-        let licence = word(package, "/license").replace('/', " OR ");
+        let licence = field(package, "license").replace('/', " OR ");
         let is_offered = |id| licence.split(" OR ").any(|choice| choice.trim() == id);
         let Some((id, text)) = STANDARD.iter().find(|(id, _)| is_offered(*id)) else {
             bail!("it has no licence file: add the text of `{licence}` to {}", file!());
         };
-        let authors: Vec<_> = list(package, "/authors").iter().filter_map(Value::as_str).collect();
+        let authors: Vec<_> = packages::texts(package, "authors").collect();
         let authors = if authors.is_empty() { "its authors".into() } else { authors.join(", ") };
         texts.push((format!("standard text of {id}; copyright {authors}"), (*text).to_owned()));
     }
     Ok(texts)
+}
+
+/// A text field of a package, which is empty if the package lacks it.
+fn field<'a>(package: &'a Value, key: &str) -> &'a str {
+    package.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
 #[cfg(test)]

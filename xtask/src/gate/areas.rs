@@ -65,7 +65,7 @@ const ROUNDS: [(Area, &[&str]); 4] = [
 ];
 
 /// The ignored tests: the area, the step and its package. The broker's step "other ignored tests" runs those of all other packages.
-const IGNORED_TESTS: [(Area, &str, &str); 20] = [
+const IGNORED_TESTS: [(Area, &str, &str); 19] = [
     (Area::Connect, "PostgreSQL source", "postgres-source"),
     (Area::Connect, "JDBC source", "jdbc-source"),
     (Area::Connect, "JDBC sink", "jdbc-sink"),
@@ -85,7 +85,6 @@ const IGNORED_TESTS: [(Area, &str, &str); 20] = [
     (Area::Clients, "Streams beside Java", "streams"),
     (Area::Clients, "rdkafka and rskafka", "foreign-clients"),
     (Area::Sql, "ksqlDB cases", "sql-test"),
-    (Area::Packaging, "tests of the API check", "xtask"),
 ];
 
 /// Apache Kafka and its tools live only seconds here. Without Java's optimising compiler they need half the processor time.

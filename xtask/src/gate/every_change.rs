@@ -15,12 +15,9 @@ const FAST: &[&str] = &["format", "style", "generated code"];
 
 /// The README's commands run in their order, and the demo builds alone to show its time.
 ///
-/// Cargo builds one thing at a time, and running tests leave the cores partly idle. So the API check stands where it gets its turn
+/// Cargo builds one thing at a time, and running tests leave the cores partly idle. So rustdoc stands where it gets its turn
 /// while the smoke tests run, and clippy while the other tests do.
 pub fn steps() -> Result<Vec<Step>> {
-    // The features add the fuzz targets and the foreign clients.
-    let mut clippy = cargo(&["clippy", "--workspace", "--all-targets", "--all-features"])?;
-    clippy.args(["--locked", "--keep-going", "--", "-D", "warnings"]);
     let mut tests = cargo(&["test", "--workspace", "--locked", "--no-fail-fast"])?;
     tests.env("PROPTEST_RNG_SEED", PROPERTY_SEED);
     Ok(vec![
@@ -32,17 +29,27 @@ pub fn steps() -> Result<Vec<Step>> {
         step("smoke tests", Lane::Tests, FAST, cargo(&["smoke"])?),
         step("tests", Lane::Tests, FAST, tests),
         step("scripts", Lane::Cores, &["linters", "demo build"], script("xtask/lint/run", &[])?),
-        step("docs and released API", Lane::Cores, FAST, api_check()?),
-        step("clippy", Lane::Cores, FAST, clippy),
+        step("docs", Lane::Cores, FAST, docs()?),
+        step("clippy", Lane::Cores, FAST, clippy(&[])?),
+        step("promise", Lane::Cores, &["clippy"], chore(&["promise"])?),
     ])
+}
+
+/// The step "clippy", with more `options` for cargo.
+pub fn clippy(options: &[&str]) -> Result<Command> {
+    // The features add the fuzz targets and the foreign clients.
+    let mut clippy = cargo(&["clippy", "--workspace", "--all-targets", "--all-features"])?;
+    clippy.args(options).args(["--locked", "--keep-going", "--", "-D", "warnings"]);
+    Ok(clippy)
 }
 
 /// rustdoc needs a type check of each library. With the variables that `cargo clippy -- -D warnings` sets, that check is clippy's,
 /// so the step "clippy" need not repeat it.
-fn api_check() -> Result<Command> {
+fn docs() -> Result<Command> {
     let sysroot = commands::output(Command::new("rustc").args(["--print", "sysroot"]))?;
-    let mut api = chore(&["api"])?;
-    api.env("RUSTC_WORKSPACE_WRAPPER", Path::new(sysroot.trim()).join("bin/clippy-driver"));
-    api.env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__");
-    Ok(api)
+    let mut docs = cargo(&["doc", "--workspace", "--no-deps", "--all-features"])?;
+    docs.args(["--locked", "--keep-going"]).env("RUSTDOCFLAGS", "-D warnings");
+    docs.env("RUSTC_WORKSPACE_WRAPPER", Path::new(sysroot.trim()).join("bin/clippy-driver"));
+    docs.env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__");
+    Ok(docs)
 }

@@ -8,6 +8,7 @@ mod every_change;
 pub mod ignored;
 
 pub use areas::Area;
+pub use every_change::clippy;
 
 use crate::arguments::Arguments;
 use crate::commands;

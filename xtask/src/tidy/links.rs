@@ -7,8 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const INDEX: &str = "docs/README.md";
 const CONTRIBUTORS_INDEX: &str = "docs/contributing/README.md";
 
-const POINTER_BYTES_MAX: usize = 300;
-
 /// The paths of all files, from the workspace's root, and the text of those that have one.
 pub type Files = BTreeMap<String, String>;
 
@@ -23,22 +21,17 @@ pub fn check(files: &Files) -> Vec<Finding> {
         let broken = targets.iter().filter_map(|target| problem(files, target));
         findings.extend(broken.map(|message| Finding::new(path, message)));
     }
-    let pages = files.iter().filter(|(path, _)| path.starts_with("docs/") && path.ends_with(".md"));
-    for (page, text) in pages.filter(|(page, _)| *page != INDEX) {
+    let pages = files.keys().filter(|path| path.starts_with("docs/") && path.ends_with(".md"));
+    for page in pages.filter(|page| *page != INDEX) {
         let has_own_index = page.starts_with("docs/contributing/") && page != CONTRIBUTORS_INDEX;
         let index = if has_own_index { CONTRIBUTORS_INDEX } else { INDEX };
         let is_indexed = links(index, files.get(index).map_or("", String::as_str)).contains(page);
-        if !is_indexed && !is_pointer(page, text) {
+        if !is_indexed {
             let message = format!("no reader finds this page: add it to {index}");
             findings.push(Finding::new(page, message));
         }
     }
     findings
-}
-
-/// Whether a page only sends its reader on, because a released program prints its path.
-fn is_pointer(page: &str, text: &str) -> bool {
-    text.len() <= POINTER_BYTES_MAX && !links(page, text).is_empty()
 }
 
 fn problem(files: &Files, target: &str) -> Option<String> {
@@ -138,7 +131,5 @@ mod tests {
         assert_eq!(places("a.rs", "see D/x/a.md. Or `../D/x/a.md#twice`"), [""; 0]);
         assert_eq!(places("a.rs", "\"see D/a.md.\""), ["a.rs"]);
         assert_eq!(places("D/b.md", "").len(), 1);
-        assert_eq!(places("D/b.md", "This page has [moved](x/a.md)."), [""; 0]);
-        assert_eq!(places("D/b.md", &"[A](x/a.md) long page. ".repeat(20)).len(), 1);
     }
 }
