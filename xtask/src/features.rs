@@ -94,7 +94,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let own = packages::own(&metadata, &commands::root()?)?;
     let tested = resolve(&["--workspace", "--edges=normal,dev,no-proc-macro"])?;
     let mut builds = vec![SERVICES.to_vec(), CLOUD_BROKER.to_vec()];
-    builds.extend(own.iter().filter(|it| it.published).map(|it| vec!["--package", &it.name]));
+    builds.extend(own.iter().filter(|it| it.is_product()).map(|it| vec!["--package", &it.name]));
     let mut findings = BTreeMap::new();
     for build in builds {
         let built = resolve(&[&build[..], &["--edges=normal,no-proc-macro"]].concat())?;
@@ -112,7 +112,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     for name in COMPILED_ALONE {
         check(&[&format!("--package=headwater-{name}")])?;
     }
-    if checks_each { check_each_feature(&metadata) } else { Ok(()) }
+    if checks_each { check_each_feature(&own) } else { Ok(()) }
 }
 
 /// Fails if the demo, `cargo smoke` or `cargo xtask test` with one of `packages` compiles a library with other features than
@@ -161,8 +161,8 @@ fn check(build: &[&str]) -> Result<()> {
     commands::run(commands::cargo(&["check", "--locked", "--quiet"])?.args(build))
 }
 
-fn check_each_feature(metadata: &Value) -> Result<()> {
-    for package in packages::all(metadata)?.iter().filter(|package| package.published) {
+fn check_each_feature(own: &[Package]) -> Result<()> {
+    for package in own.iter().filter(|package| package.is_product()) {
         for feature in package.features.iter().map(String::as_str).chain([""]) {
             check(&["--package", &package.name, "--no-default-features", "--features", feature])?;
         }

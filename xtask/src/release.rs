@@ -55,7 +55,6 @@ const PARTS: &[(&str, &str)] = &[
         "install-wheel",
         "xtask/interop/install && rm -rf target/wheel && cargo xtask dist --out target/wheel && FAULT_SEEDS=50 FAULT_TESTS=40 packaging/check/wheel/run target/wheel/*.whl",
     ),
-    ("install-package", "xtask/tools/installed package release target/installed"),
     ("install-git", "xtask/tools/installed git release target/installed"),
     ("crash", "cargo xtask crash --seconds 3600 --flips 1000000 --operations 50000"),
     ("crash-mutants", "cargo xtask crash --mutants"),

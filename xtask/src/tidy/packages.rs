@@ -35,6 +35,13 @@ impl Package {
         self.name.strip_prefix("headwater-").unwrap_or(&self.name)
     }
 
+    /// Whether users build it, from a registry or from git.
+    pub fn is_product(&self) -> bool {
+        let is_tool = self.folder.starts_with("crates/tests/")
+            || matches!(self.short_name(), "demo-features" | "protobuf-build");
+        (self.folder.starts_with("bins/") || self.folder.starts_with("crates/")) && !is_tool
+    }
+
     /// The packages among `all` that a registry must have before it accepts this one, by name.
     pub fn published_before<'a>(&self, all: &'a [Self]) -> BTreeMap<&'a str, &'a Self> {
         let mut found = BTreeMap::new();
@@ -54,12 +61,10 @@ impl Package {
 /// A library, program, test program, example or benchmark.
 #[derive(Debug, Clone, Default)]
 pub struct Target {
-    pub name: String,
     /// As cargo names it: `lib`, `bin`, `test` and so on.
     pub kind: String,
     /// Its first file, from the workspace's root.
     pub path: PathBuf,
-    pub edition: String,
     pub required_features: Vec<String>,
     pub runs_tests: bool,
     pub runs_doctests: bool,
@@ -173,10 +178,8 @@ fn dependency(value: &Value) -> Result<Dependency> {
 
 fn target(value: &Value, root: &Path) -> Result<Target> {
     Ok(Target {
-        name: text(value, "name")?.to_owned(),
         kind: texts(value, "kind").next().context("a target has no kind")?,
         path: Path::new(text(value, "src_path")?).strip_prefix(root)?.to_owned(),
-        edition: text(value, "edition")?.to_owned(),
         required_features: texts(value, "required-features").collect(),
         runs_tests: value["test"] == true,
         runs_doctests: value["doctest"] == true,
