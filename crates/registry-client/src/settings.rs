@@ -3,8 +3,8 @@
 use crate::error::RegistryError;
 use crate::limits;
 use headwater_client::ConfigError;
-use headwater_client::core::warn_without_effect;
-use headwater_client::http::{Authorization, ServiceClient};
+use headwater_client::internal::core::warn_without_effect;
+use headwater_client::internal::http::{Authorization, ServiceClient};
 use headwater_client::typed::Part;
 use headwater_settings::{Kind, Properties, Setting, Settings as Checked, flag, number, text};
 use std::time::Duration;
@@ -30,8 +30,7 @@ headwater_settings::table! {
     KEY_STRATEGY = text("key.subject.name.strategy").or("TopicNameStrategy");
     LATEST_TTL = Setting::new("latest.cache.ttl.sec", Kind::Int, "");
     RETRIES = number("max.retries", 0, U32_MAX);
-    // It takes any `usize`, and a number in the table ends at `i64::MAX`.
-    CACHED = text("max.schemas.per.subject");
+    CACHED = number("max.schemas.per.subject", 0, i64::MAX);
     NORMALIZES = flag("normalize.schemas");
     PAUSE_MAX = number("retries.max.wait.ms", 0, U32_MAX);
     PAUSE = number("retries.wait.ms", 0, U32_MAX);
@@ -141,9 +140,6 @@ impl Settings {
         let header = |header, setting| Some((header, given.get(setting)?.to_owned()));
         let headers =
             [header("target-sr-cluster", CLUSTER), header("confluent-identity-pool-id", POOL)];
-        let count = |value: &str| {
-            value.parse::<usize>().map_err(|_| ConfigError::value(CACHED.name, value, "a number"))
-        };
         let read_timeout = given.millis(READ_TIMEOUT).filter(|time| !time.is_zero());
         Ok(Self {
             service,
@@ -153,7 +149,7 @@ impl Settings {
             retries: given.value(RETRIES).unwrap_or(limits::RETRIES),
             pause: given.millis(PAUSE).unwrap_or(limits::RETRY_PAUSE),
             pause_max: given.millis(PAUSE_MAX).unwrap_or(limits::RETRY_PAUSE_MAX),
-            cached_max: given.get(CACHED).map_or(Ok(limits::CACHED_MAX), count)?,
+            cached_max: given.value(CACHED).unwrap_or(limits::CACHED_MAX),
             // Confluent's default of -1 means never. Here it gives our default, so the time has a bound.
             rules_interval: given
                 .value(LATEST_TTL)

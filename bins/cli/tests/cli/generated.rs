@@ -279,7 +279,7 @@ fn a_profile_says_where_the_cluster_is() {
     assert_eq!(there["name"], "there");
     assert_eq!((&there["current"], &there["output"]), (&false.into(), &"json".into()));
     assert_eq!(there["bootstrap_server"], second);
-    assert_eq!(there["bootstrap-server"], second, "as release 0.1 called it");
+    assert_eq!(there["bootstrap-server"], second);
 
     printed(&["profile", "delete", "here"], &file);
     assert!(!asks(&[]).contains("profile"), "none is in use any more");

@@ -3,8 +3,8 @@
 //! No error or warning shows a value that a provider gave.
 
 use headwater_settings::{
-    Finding, Kind, PROVIDERS, Properties, Providers, Secrets, Setting, Settings, Source,
-    check_path, file_text, read_bounded, text,
+    Finding, PROVIDERS, Properties, Providers, Secrets, Setting, Settings, Source, check_path,
+    file_text, read_bounded, text,
 };
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -24,15 +24,10 @@ pub fn with_providers<T, E: Display>(
     given: &Properties,
     parse: impl FnOnce(Properties) -> Result<T, E>,
 ) -> Result<T, String> {
-    // Release 0.1.1 ignored `config.providers`, so a provider that nothing uses may have any class.
-    let is_used = |name: &str| given.values().any(|value| value.contains(&format!("${{{name}:")));
     let mut secrets = Secrets::default();
-    let resolved = match Providers::names(given).any(is_used) {
-        true => Providers::parse_strictly(given)
-            .and_then(|providers| providers.resolve(given, &Process, &mut secrets))
-            .map_err(|finding| finding.to_string())?,
-        false => given.clone(),
-    };
+    let resolved = Providers::parse_strictly(given)
+        .and_then(|providers| providers.resolve(given, &Process, &mut secrets))
+        .map_err(|finding| finding.to_string())?;
     parse(resolved).map_err(|error| secrets.hide(&error.to_string()))
 }
 
@@ -44,18 +39,6 @@ pub fn unknown_settings<'a>(
     let of_providers = [text(PROVIDERS), Setting::ignored("config.providers.*")];
     let known = [table, &crate::settings::table(), &of_providers].concat();
     Settings::unknown(&known, names.into_iter().map(String::as_str))
-}
-
-/// Lowers a number that only a `u64` can hold to the greatest one that `table` accepts. Release 0.1.1 took such a
-/// number for a setting without an upper bound.
-pub fn cap_numbers(table: &[Setting], given: &mut Properties) {
-    for setting in table.iter().filter(|it| it.kind == Kind::Long && it.range.1 == i64::MAX) {
-        if let Some(value) = given.get_mut(setting.name)
-            && let Ok(number) = value.trim().parse::<u64>()
-        {
-            *value = i64::try_from(number).unwrap_or(i64::MAX).to_string();
-        }
-    }
 }
 
 /// A reference gives the same value here as in the node's file.

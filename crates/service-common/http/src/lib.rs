@@ -69,9 +69,9 @@ pub use access::{
     Permissions, Resource, Route, WHOAMI, failed_login, on_behalf_of, routes_in_markdown,
     topic_of_subject,
 };
-pub use config::{cap_numbers, log_warnings, unknown_settings, with_providers};
+pub use config::{log_warnings, unknown_settings, with_providers};
 pub use endpoint::Endpoint;
-pub use fault::Fault;
+pub use fault::{Fault, StartError};
 pub use forward::{ForwardError, Forwarder, is_forwarded};
 pub use headwater_security::Principal;
 pub use headwater_security::acl::Operation;

@@ -1,7 +1,8 @@
 //! The registry's settings, under the names of Confluent's `schema-registry.properties`.
 
 use crate::store::Config;
-use headwater_client::{CLIENT_SETTINGS, Security};
+use headwater_client::Security;
+use headwater_client::internal::core::CLIENT_SETTINGS;
 use headwater_http::{HttpSettings, log_warnings, unknown_settings, with_providers};
 use headwater_settings::{
     Finding, Properties, Setting, Settings, flag, number, take, take_table, text,
@@ -23,8 +24,8 @@ const TOPIC_CONFIG: &str = "kafkastore.topic.config.";
 
 const NO_PLUGINS: &str = "the registry runs no Java plug-ins";
 
-/// The value of `api.compatibility` for clients that rely on the error codes of that release.
-const LEGACY: &str = "0.1.1";
+const ONE_CODE: &str = "an incompatible schema has the error_code 40901, as in Confluent's registry. \
+    Make the clients that expect the error_code 409 check for the HTTP status 409, and then remove the setting";
 
 const NO_ENCRYPTION: &str = "the registry does not encrypt new metadata; \
     to accept that and decrypt the existing metadata, rename the setting to metadata.encoder.old.secret";
@@ -53,11 +54,11 @@ headwater_settings::table! {
     VALIDATES_FIELDS = flag("schema.validate.fields");
     VALIDATES_NEW = flag("schema.validate.new.schemas").or("true");
     IS_MODE_MUTABLE = flag("mode.mutability").or("true");
-    COMPATIBILITY = text("api.compatibility").one_of(&["confluent", LEGACY]).or("confluent");
     ID_MIN = number("schema.id.min", 1, ID_MIN_MAX);
     KEYS_TOPIC = text("metadata.encoder.topic").or("_schema_encoders");
     OLD_SECRET = text("metadata.encoder.old.secret");
     OMITS_UNREADABLE = flag("metadata.encoder.omit.unreadable");
+    _ = Setting::refused("api.compatibility", ONE_CODE).one_of(&["confluent"]);
     _ = Setting::refused("confluent.schema.registry.authorizer.class", NO_PLUGINS);
     _ = Setting::refused("kafkastore.update.handlers", NO_PLUGINS);
     _ = Setting::refused("metadata.encoder.secret", NO_ENCRYPTION);
@@ -131,7 +132,6 @@ pub struct RegistryConfig {
     pub(crate) host_name: Option<String>,
     pub(crate) peer_scheme: Option<String>,
     pub(crate) may_lead: bool,
-    pub(crate) is_legacy: bool,
     pub(crate) session_timeout: Duration,
     pub(crate) heartbeat_interval: Duration,
     pub(crate) rebalance_timeout: Duration,
@@ -220,7 +220,6 @@ impl RegistryConfig {
             host_name: settings.value(HOST_NAME),
             peer_scheme: settings.value(PEER_SCHEME),
             may_lead: parsed(&settings, MAY_LEAD)?,
-            is_legacy: settings.text(COMPATIBILITY) == LEGACY,
             session_timeout,
             heartbeat_interval: time(HEARTBEAT),
             rebalance_timeout: time(REBALANCE),

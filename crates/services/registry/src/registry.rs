@@ -13,7 +13,7 @@ use crate::watch::{is_loss, reserve_ids, watch_topic};
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
 use headwater_client::internal::BoxFuture;
-use headwater_http::{Authorizer, PeerGroup, Principal, Server};
+use headwater_http::{Authorizer, PeerGroup, Principal, Server, StartError};
 use headwater_state_topic::{
     Entry, Error as TopicError, Fencing, ReadOnly, State, StateTopic, TopicSpec,
 };
@@ -36,13 +36,6 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 /// The subjects that one error names.
 const NAMED_SUBJECTS_MAX: usize = 100;
 
-headwater_http::start_error! {
-    /// A registry could not start, or cannot go on.
-    ///
-    /// It is permanent only if the settings, the port or the topic must change. The brokers may come back, or get the
-    /// registry's user and its ACLs.
-}
-
 /// A schema registry in this process. If it is dropped, it ends at once.
 pub struct Registry {
     url: String,
@@ -60,7 +53,8 @@ impl Registry {
     ///
     /// # Errors
     /// The port is in use, the topic could lose schemas, or the cluster does not answer or refuses the registry.
-    /// The port is free again then.
+    /// The port is free again then. The error is permanent only if the settings, the port or the topic must change,
+    /// because the brokers may come back, or get the registry's user and its ACLs.
     pub async fn start(config: RegistryConfig) -> Result<Self, StartError> {
         Self::boxed_start(config).await
     }
@@ -94,12 +88,13 @@ impl Registry {
         // This fences a running leader, which then starts a new writer.
         if config.fence == Fence::Transactions && config.may_lead && read_only.is_none() {
             let writer = topic.writer(Fencing::transactional_id(config.transactional_id())).await;
-            writer.map_err(|error| StartError {
-                is_rejection: error.is_unavailable_here(),
-                ..StartError::new(
+            writer.map_err(|error| {
+                let is_permanent = matches!(error, TopicError::TransactionsUnsupported(_));
+                StartError::new(
                     format_args!("kafkastore.fencing=transactions: {error}"),
-                    matches!(error, TopicError::TransactionsUnsupported(_)),
+                    is_permanent,
                 )
+                .rejected(error.is_unavailable_here())
             })?;
         }
         let cluster = admin.describe_cluster(DescribeCluster::default()).await;
@@ -130,13 +125,8 @@ impl Registry {
         let (jobs, queue) = mpsc::channel(JOBS_MAX);
         let (stop, stopped) = oneshot::channel();
         let patience = config.session_timeout + PATIENCE_AFTER_SESSION;
-        let handler = Handler {
-            shared: shared.clone(),
-            jobs,
-            forwarder: server.forwarder(),
-            patience,
-            is_legacy: config.is_legacy,
-        };
+        let handler =
+            Handler { shared: shared.clone(), jobs, forwarder: server.forwarder(), patience };
         let (mut tasks, mut watch) = (JoinSet::new(), JoinSet::new());
         if let Some(read_only) = read_only {
             shared.role.send_replace(Role::Leaderless(MIRRORED));
@@ -211,10 +201,7 @@ async fn load(config: &RegistryConfig) -> Result<StateTopic<Current>, StartError
             let text =
                 format!("cannot load the keys for the encrypted metadata of {subjects}: {error}");
             if !config.decryption.omits_unreadable || error.is_timeout() {
-                return Err(StartError {
-                    is_rejection: !error.is_timeout(),
-                    ..StartError::new(text, false)
-                });
+                return Err(StartError::new(text, false).rejected(!error.is_timeout()));
             }
             tracing::warn!(%error, "the registry cannot load the keys for encrypted metadata");
             Keys::default()
@@ -238,9 +225,8 @@ async fn load(config: &RegistryConfig) -> Result<StateTopic<Current>, StartError
 async fn open(config: &RegistryConfig, store: Store) -> Result<StateTopic<Current>, StartError> {
     let topic =
         StateTopic::open(config.connect.clone(), config.topic.clone(), Current(Arc::new(store)));
-    topic.await.map_err(|error| StartError {
-        is_rejection: !error.is_timeout(),
-        ..StartError::new(&error, error.is_unsuitable())
+    topic.await.map_err(|error| {
+        StartError::new(&error, error.is_unsuitable()).rejected(!error.is_timeout())
     })
 }
 

@@ -42,8 +42,6 @@ pub(crate) struct Handler {
     pub forwarder: Forwarder,
     /// The time that a change may take. It covers an election.
     pub patience: Duration,
-    /// All clients get the error codes of release 0.1.1.
-    pub is_legacy: bool,
 }
 
 impl Handler {
@@ -68,7 +66,7 @@ impl Handler {
         };
         let outcome = self.answer(&parts, body, permissions.clone()).await;
         let mut response = outcome.unwrap_or_else(|refusal| match audited(refusal, permissions) {
-            Refusal { code: Code::Incompatible, message, .. } if self.expects_409(&parts) => {
+            Refusal { code: Code::Incompatible, message, .. } if expects_409(&parts) => {
                 error_answer(StatusCode::CONFLICT, StatusCode::CONFLICT.as_u16(), &message)
             }
             refusal => refused(refusal),
@@ -81,12 +79,6 @@ impl Handler {
                 .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
         response
-    }
-
-    /// An incompatible schema had the code 409 in earlier releases, ours and Confluent's. franz-go knows no other.
-    fn expects_409(&self, parts: &Parts) -> bool {
-        let agent = parts.headers.get(header::USER_AGENT);
-        self.is_legacy || agent.is_some_and(|it| it.as_bytes().starts_with(b"franz-go"))
     }
 
     async fn answer(
@@ -160,7 +152,7 @@ impl Handler {
                 Role::Follower(_) if is_forwarded(parts) => {
                     return Ok(not_made(unknown("the registries disagree about their leader")));
                 }
-                // The error may have come before a check of permissions, and a leader of 0.1.1 makes none.
+                // The error may have come before a check of permissions, and the leader may check none.
                 Role::Follower(_) if checks_acls && decided.outcome.is_err() => {
                     Err(Failure::NotMade(
                         Code::Timeout.because("The registry cannot read its topic to the end."),
@@ -252,6 +244,12 @@ impl Handler {
 
 fn success(body: Vec<u8>) -> Response {
     json_answer(if body.is_empty() { StatusCode::NO_CONTENT } else { StatusCode::OK }, body)
+}
+
+/// Confluent's older registries give an incompatible schema the code 409, and franz-go knows no other.
+fn expects_409(parts: &Parts) -> bool {
+    let agent = parts.headers.get(header::USER_AGENT);
+    agent.is_some_and(|it| it.as_bytes().starts_with(b"franz-go"))
 }
 
 /// Writes a denial to the audit log, and completes its message.

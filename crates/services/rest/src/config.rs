@@ -5,12 +5,13 @@ use crate::limits::{
     ANSWER_BYTES_MAX, ANSWER_BYTES_MIN, CONSUMER_BYTES, INSTANCES_MAX, PREFETCH_BYTES,
     PREFETCH_BYTES_MIN, READERS_MAX,
 };
-use headwater_client::{CLIENT_SETTINGS, ClientConfig, Security};
+use headwater_client::internal::core::CLIENT_SETTINGS;
+use headwater_client::{ClientConfig, Security};
 use headwater_consumer::ConsumerConfig;
-use headwater_http::{HttpSettings, cap_numbers, log_warnings, unknown_settings, with_providers};
+use headwater_http::{HttpSettings, log_warnings, unknown_settings, with_providers};
 use headwater_producer::ProducerConfig;
 use headwater_registry_client::RegistryClient;
-use headwater_registry_client::formats::{JsonForm, JsonStyle};
+use headwater_registry_client::formats::{JsonForm, JsonStyle, UnknownFields};
 use headwater_settings::{
     Budget, Finding, Memory, Properties, Setting, Settings, at_least, flag, number, take,
     take_table, text,
@@ -21,11 +22,17 @@ use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 8082;
 const REGISTRY: &str = "schema.registry.";
-/// The value of `api.compatibility` for clients that rely on the behaviour of that release.
-const LEGACY: &str = "0.1.1";
+/// The JSON of keys and values that have a schema.
+pub(crate) const JSON_STYLE: JsonStyle =
+    JsonStyle { form: JsonForm::Confluent, unknown_fields: UnknownFields::Reject };
 
 const USE_QUOTA: &str = "give the proxy's Kafka user a quota";
 const USE_ACLS: &str = "limit the callers with ACLs";
+/// Without this step, a key that the proxy spells differently would move to another partition.
+const KEEP_KEYS: &str = "the proxy rewrites JSON keys as Confluent's does, which can move a key to another partition. \
+    First make the clients send each `json` key as a `string` with its stored text, and each `jsonschema` key as \
+    `binary` with its stored bytes. No record may name another partition than its path. Then remove the setting. \
+    The changelog's upgrade notes from 0.1.4 have examples, and the other changes";
 
 /// A security setting that the proxy cannot honour.
 const fn refused(name: &'static str, fix: &'static str) -> Setting {
@@ -38,14 +45,14 @@ headwater_settings::table! {
     HOST_NAME = text("host.name");
     SERVES_V2 = flag("api.v2.enable").or("true");
     SERVES_V3 = flag("api.v3.enable").or("true");
-    COMPATIBILITY = text("api.compatibility").one_of(&["confluent", LEGACY]).or("confluent");
-    UNKNOWN_FIELDS = text("avro.unknown.fields").one_of(&["ignore", "reject"]);
+    UNKNOWN_FIELDS = text("avro.unknown.fields").one_of(&["ignore", "reject"]).or("ignore");
     INSTANCE_TIMEOUT = at_least("consumer.instance.timeout.ms", 0).or("300000");
     INSTANCES = at_least("consumer.instances.max", 0);
     FETCH_WAIT = at_least("consumer.request.timeout.ms", 0).or("1000");
     ANSWER_BYTES = at_least("consumer.request.max.bytes", 0);
     FETCH_BYTES = at_least("fetch.min.bytes", i64::MIN).or("-1");
     READERS = number("stream.readers.max", 0, u16::MAX as i64);
+    _ = Setting::refused("api.compatibility", KEEP_KEYS).one_of(&["confluent"]);
     _ = refused("kafka.rest.resource.extension.class", "the proxy runs no Java plug-ins");
     _ = refused("confluent.rest.auth.propagate.method", "set authentication.method=KAFKA, and the callers' ACLs apply");
     _ = refused("rate.limit.enable", USE_QUOTA);
@@ -91,8 +98,6 @@ pub struct RestConfig {
     pub(crate) host_name: Option<String>,
     pub(crate) serves_v2: bool,
     pub(crate) serves_v3: bool,
-    /// Whether it keeps the stored bytes, field names and error codes in which 0.1.1 differed from Confluent's proxy.
-    pub(crate) is_legacy: bool,
     pub(crate) ignores_unknown_fields: bool,
     pub(crate) admin: (Security, ClientConfig),
     pub(crate) producer: (Security, ProducerConfig),
@@ -125,13 +130,7 @@ impl RestConfig {
         with_providers(given, |resolved| Self::parse(resolved, warnings))
     }
 
-    /// The JSON of keys and values that have a schema.
-    pub(crate) fn json_style(&self) -> JsonStyle {
-        JsonStyle::from(if self.is_legacy { JsonForm::Standard } else { JsonForm::Confluent })
-    }
-
     fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
-        cap_numbers(TABLE, &mut given);
         // The proxy's own settings come first, because some of them begin with `consumer.`.
         let own = take_table(TABLE, &mut given).map_err(ConfigError)?;
         let mut registry = of_registry(&mut given);
@@ -163,7 +162,6 @@ impl RestConfig {
         warnings.extend(unknown_settings(&known, given.keys()));
 
         let http = HttpSettings::from_properties(own.given(), DEFAULT_PORT);
-        let is_legacy = own.text(COMPATIBILITY) == LEGACY;
         let instances_max = own.value(INSTANCES).unwrap_or_else(|| consumers(INSTANCES_MAX));
         let mut config = Self {
             http: http.map_err(|error| ConfigError(error.to_string()))?,
@@ -171,8 +169,7 @@ impl RestConfig {
             host_name: own.value(HOST_NAME),
             serves_v2: own.flag(SERVES_V2),
             serves_v3: own.flag(SERVES_V3),
-            is_legacy,
-            ignores_unknown_fields: own.get(UNKNOWN_FIELDS).map_or(!is_legacy, |it| it == "ignore"),
+            ignores_unknown_fields: own.text(UNKNOWN_FIELDS) == "ignore",
             admin: Security::with_config(admin, ClientConfig::from_properties)
                 .map_err(about("client.* or admin.*"))?,
             lingers: producer.contains_key("linger.ms"),

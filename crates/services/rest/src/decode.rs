@@ -2,7 +2,7 @@
 
 use crate::call::write;
 use crate::caller::Caller;
-use crate::config::RestConfig;
+use crate::config::{JSON_STYLE, RestConfig};
 use crate::encode::Strategy;
 use crate::format::{BASE64, Format};
 use crate::refusal::code;
@@ -128,7 +128,7 @@ impl Decoders {
             let (found, wanted) = (format.name(), wanted.name());
             return Err(Undecoded::Record(format!("the {part} is {found}, not {wanted}")));
         }
-        framed.write_json_with(caller.shared.config.json_style(), out).map_err(failed)?;
+        framed.write_json_with(JSON_STYLE, out).map_err(failed)?;
         Ok((format, Some(framed.id())))
     }
 }

@@ -1,6 +1,6 @@
 //! Turns the JSON of a key or a value into the bytes of a record. `encoders` finds the schema for it.
 
-use crate::config::RestConfig;
+use crate::config::JSON_STYLE;
 use crate::format::{BASE64, Format};
 use crate::limits::{ENCODED_BYTES_MAX, SCHEMA_DATA_BYTES_MAX};
 use crate::refusal::{Outcome, Refusal, code};
@@ -104,15 +104,14 @@ impl Writer {
 impl Encoder {
     /// By default it leaves out the members that an Avro record lacks. It then counts the data, and warns.
     pub fn append(&self, shared: &Shared, data: &RawValue, out: &mut Vec<u8>) -> Outcome<()> {
-        let config = &shared.config;
-        let may_ignore = self.format == Format::Avro && config.ignores_unknown_fields;
-        let writer = match (self.append_exactly(config, data, out), &self.writer) {
+        let may_ignore = self.format == Format::Avro && shared.config.ignores_unknown_fields;
+        let writer = match (self.append_exactly(data, out), &self.writer) {
             (Err(error), Some(writer)) if may_ignore && error.error_code == code::CONVERSION => {
                 writer
             }
             (outcome, _) => return outcome,
         };
-        let style = JsonStyle { unknown_fields: UnknownFields::Ignore, ..config.json_style() };
+        let style = JsonStyle { unknown_fields: UnknownFields::Ignore, ..JSON_STYLE };
         writer.append(data.get(), style, out)?;
         shared.values_with_unknown_fields.fetch_add(1, Relaxed);
         if !writer.has_warned.swap(true, Relaxed) {
@@ -126,24 +125,19 @@ impl Encoder {
     }
 
     /// It rejects a member that the schema lacks.
-    pub fn append_exactly(
-        &self,
-        config: &RestConfig,
-        data: &RawValue,
-        out: &mut Vec<u8>,
-    ) -> Outcome<()> {
+    pub fn append_exactly(&self, data: &RawValue, out: &mut Vec<u8>) -> Outcome<()> {
         let json = data.get();
         match (&self.writer, self.format) {
             (Some(_), _) if json.len() > SCHEMA_DATA_BYTES_MAX => {
                 let message = format!("data with a schema may have {SCHEMA_DATA_BYTES_MAX} bytes");
                 return Err(Refusal::new(413, message));
             }
-            (Some(writer), _) => writer.append(json, config.json_style(), out)?,
+            (Some(writer), _) => writer.append(json, JSON_STYLE, out)?,
             (None, Format::Binary) => decode_base64(&string(json)?, out)?,
             (None, Format::String) => out.extend_from_slice(string(json)?.as_bytes()),
             (None, _) => {
                 // Equal keys then have equal bytes, as with Confluent's proxy. Only very deep JSON fails.
-                if config.is_legacy || normalize(json.as_bytes(), out).is_err() {
+                if normalize(json.as_bytes(), out).is_err() {
                     append_compact(json, out);
                 }
             }

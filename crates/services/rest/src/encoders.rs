@@ -221,7 +221,6 @@ impl Lookup<'_> {
                     version = Some(found.version);
                 }
                 Err(error) if error.is_retriable() => return Err(error.into()),
-                Err(_) if self.caller.shared.config.is_legacy => {}
                 Err(_) => self.check_foreign_id(&subject, id).await?,
             }
         }

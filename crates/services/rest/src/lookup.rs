@@ -35,9 +35,8 @@ impl Call {
     }
 
     pub fn no_topic(&self) -> Refusal {
-        let is_legacy = self.shared.config.is_legacy && !self.is_v3();
-        let code = if is_legacy { code::NO_TOPIC } else { code::UNKNOWN_TOPIC_OR_PARTITION };
-        Refusal::new(code, format_args!("The topic {} does not exist", self.name("topic")))
+        let message = format!("The topic {} does not exist", self.name("topic"));
+        Refusal::new(code::UNKNOWN_TOPIC_OR_PARTITION, message)
     }
 
     pub fn topic_name(&self) -> Outcome<&str> {

@@ -1,9 +1,8 @@
 //! Finds the unknown members of a request that the proxy must not ignore.
 //!
-//! Confluent's proxy rejects all unknown members. This proxy has always ignored harmless ones, such as `comment`. It
+//! Confluent's proxy rejects all unknown members. This proxy ignores harmless ones, such as `comment`. It
 //! rejects those that ask for another result, such as `partitions` for a new topic.
 
-use crate::call::Call;
 use crate::refusal::{Outcome, Refusal};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -21,9 +20,9 @@ pub(crate) const NAME_AND_VALUE: Members = Members { known: &["name", "value"], 
 
 impl Members {
     /// Malformed JSON passes, because the request's own parser reports it.
-    pub fn check(&self, call: &Call, json: &[u8]) -> Outcome<()> {
+    pub fn check(&self, json: &[u8]) -> Outcome<()> {
         match serde_json::Deserializer::from_slice(json).deserialize_map(self) {
-            Ok(Some(name)) if !call.shared.config.is_legacy => {
+            Ok(Some(name)) => {
                 let known = self.known.join(", ");
                 let message = format!("The member {name} is unknown. The known ones are {known}");
                 Err(Refusal::new(422, message))

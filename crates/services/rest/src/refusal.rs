@@ -18,8 +18,6 @@ pub(crate) mod code {
     pub const KAFKA_BAD_REQUEST: u32 = 40002;
     pub const UNAUTHENTICATED: u32 = 40101;
     pub const UNAUTHORIZED: u32 = 40301;
-    /// Only for `api.compatibility=0.1.1`.
-    pub const NO_TOPIC: u32 = 40401;
     pub const NO_PARTITION: u32 = 40402;
     pub const NO_INSTANCE: u32 = 40403;
     pub const UNKNOWN_TOPIC_OR_PARTITION: u32 = 40403;

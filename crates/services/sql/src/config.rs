@@ -6,11 +6,11 @@ use crate::refusal::{Outcome, Refusal};
 use crate::session::{OF_SQL, OF_STREAMS, OFFSET_RESET};
 use crate::statements::ConnectApi;
 use crate::topics::Patterns;
-use headwater_client::{CLIENT_SETTINGS, Security};
+use headwater_client::Security;
+use headwater_client::internal::core::CLIENT_SETTINGS;
 use headwater_formats::Value;
 use headwater_http::{
-    AUTHORIZATION_ENABLED, HttpSettings, cap_numbers, log_warnings, unknown_settings,
-    with_providers,
+    AUTHORIZATION_ENABLED, HttpSettings, log_warnings, unknown_settings, with_providers,
 };
 use headwater_registry_client::RegistryClient;
 use headwater_settings::{
@@ -66,8 +66,7 @@ headwater_settings::table! {
     LOG_REPLICAS = number("ksql.logging.processing.topic.replication.factor", -1, i16::MAX as i64);
     LOG_STREAM = text("ksql.logging.processing.stream.name").or("KSQL_PROCESSING_LOG");
     LOG_CREATES_STREAM = flag("ksql.logging.processing.stream.auto.create");
-    // Release 0.1.1 took any value.
-    LOG_ROWS = text("ksql.logging.processing.rows.include");
+    LOG_ROWS = flag("ksql.logging.processing.rows.include");
 
     VALIDATOR = text("ksql.access.validator.enable").one_of(&["auto", "on", "off"]);
     SUPER_USERS = text("ksql.super.users");
@@ -174,7 +173,6 @@ impl SqlConfig {
     }
 
     /// The same, but the caller gets the warnings.
-    #[doc(hidden)]
     pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
         let config = with_providers(given, |resolved| Self::parse(resolved, warnings))?;
         let shown = given.iter().map(|(name, value)| (name.clone(), shown(name, value))).collect();
@@ -183,7 +181,6 @@ impl SqlConfig {
 
     fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
         crate::compatibility::adapt(&mut given, warnings);
-        cap_numbers(TABLE, &mut given);
         let own = take_table(TABLE, &mut given).map_err(ConfigError)?;
         let advertised = advertised(&own, &mut given)?;
         let needs_authorizer = authorization(&own, &mut given)?;
@@ -274,7 +271,6 @@ impl SqlConfig {
     }
 
     /// The directory for the queries' state if the settings name none.
-    #[doc(hidden)]
     #[must_use]
     pub fn default_state_dir(self, default_state_dir: Option<PathBuf>) -> Self {
         Self { default_state_dir, ..self }
@@ -291,7 +287,7 @@ impl LogConfig {
         let creates_topic = own.flag(LOG_CREATES_TOPIC);
         let creates_stream = own.value(LOG_CREATES_STREAM).unwrap_or(creates_topic);
         Ok(Self {
-            includes_rows: own.text(LOG_ROWS).eq_ignore_ascii_case("true"),
+            includes_rows: own.flag(LOG_ROWS),
             topic: own
                 .value(LOG_TOPIC)
                 .unwrap_or_else(|| format!("{service_id}ksql_processing_log")),

@@ -116,17 +116,16 @@ async fn no_way_to_records_shows_a_secret() {
 }
 
 #[tokio::test]
-async fn a_query_of_the_first_release_gets_the_whole_envelope() {
+async fn a_query_detects_an_envelope_unless_it_asks_for_json() {
     let site = Site::start("");
     let envelope = r#"{"schema":null,"payload":{"id":7}}"#;
     site.fill("wrapped", &[(envelope, envelope)]).await;
     let console = site.console_as_node("").await;
-    let mut first = records_of("wrapped");
-    first["formats"] = json!({"key": "detect", "value": "detect", "headers": "detect"});
-    let mut of_page = first.clone();
-    of_page["formats"]["detects_all"] = true.into();
+    let detected = records_of("wrapped");
+    let mut as_json = detected.clone();
+    as_json["formats"] = json!({"key": "json", "value": "json", "headers": "detect"});
     for (mut query, condition, shown) in
-        [(first, "payload->id = 7", envelope), (of_page, "id = 7", r#"{"id":7}"#)]
+        [(as_json, "payload->id = 7", envelope), (detected, "id = 7", r#"{"id":7}"#)]
     {
         query["filter"] = json!({"sql": condition});
         let line = console.ok("records/download?jsonl", query).await;

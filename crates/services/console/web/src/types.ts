@@ -434,12 +434,7 @@ export type RecordFilter = { "text": string } | { "sql": string };
 
 export type RecordFormat = "detect" | "schema" | "json" | "text" | "hex" | "short" | "integer" | "long" | "float" | "double" | "uuid" | "message_pack" | "protobuf" | "connect_envelope" | "consumer_offsets" | "transaction_state" | "share_group_state";
 
-export type RecordFormats = { key: RecordFormat, value: RecordFormat, headers: RecordFormat,
-/**
- * Whether `Detect` also decodes Connect's envelope and the brokers' topics. The pages ask for it. Programs written
- * for 0.1.1 do not, and expect those records unchanged.
- */
-detects_all?: boolean, };
+export type RecordFormats = { key: RecordFormat, value: RecordFormat, headers: RecordFormat, };
 
 export type RecordNews = { topic_id: string,
 /**

@@ -3,7 +3,7 @@ import { createTopic, expect, inspect, open, test } from "./fixtures";
 import { downloaded, fill, query, readAll, rowsOf, search } from "./records";
 
 const LONG = "9007199254740993";
-const decoders = (key: string, value: string) => ({ formats: { key, value, headers: "detect", detects_all: true } }) as Parameters<typeof query>[1];
+const decoders = (key: string, value: string) => ({ formats: { key, value, headers: "detect" } }) as Parameters<typeof query>[1];
 
 test("a decoder shows numbers, UUIDs and MessagePack, and the browser remembers it @kafka", async ({ page, demo }) => {
   const bytes = (size: number, write: (buffer: Buffer) => unknown): string => {

@@ -1,9 +1,10 @@
 //! Registries on a cluster with logins and ACLs.
 
-use crate::{call_with, schema, start, until};
+use crate::{call_with, schema, start};
 use headwater_broker::testing::{TestBroker, TestSecurity};
 use headwater_client::AdminClient;
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
+use headwater_harness::wait::until;
 use headwater_http::on_behalf_of;
 use headwater_http::testing::{basic, check_routes, route_users};
 use headwater_registry::{ROUTES, Registry, StartError};
@@ -118,7 +119,6 @@ async fn the_acls_of_the_caller_decide_also_through_a_follower() {
 async fn a_follower_that_cannot_catch_up_leaves_no_denial_to_its_leader() {
     let cluster = Secured::start();
     cluster.allow(&[Operation::Write], Resource::literal(ResourceType::Topic, "guarded")).await;
-    // Like a registry of 0.1.1, the leader checks nothing.
     let leader = cluster.registry("root", &[("authorization.enabled", "false")]).await.unwrap();
     let money = call_as("root", &leader, "POST /subjects/Money/versions", schema("Money")).await;
     assert_eq!(money.0, 200);

@@ -1,6 +1,6 @@
 //! Confluent's settings.
 
-use crate::{broker, call, config, get, schema, start};
+use crate::{broker, call, call_with, config, get, schema, start};
 use serde_json::json;
 
 #[test]
@@ -48,16 +48,26 @@ async fn a_file_of_confluents_registry_works() {
     assert_eq!(clusters["schema-registry-cluster"], "registries");
 }
 
-/// The round `registry` checks that franz-go gets the old code without the setting.
+#[test]
+fn the_error_codes_of_another_release_are_refused_with_the_upgrade_step() {
+    let read = |value: &str| {
+        let settings = [("api.compatibility".to_owned(), value.to_owned())];
+        headwater_registry::RegistryConfig::from_properties(settings.into())
+    };
+    let error = read("0.1.1").unwrap_err().to_string();
+    assert!(error.contains("check for the HTTP status 409"), "{error}");
+    read("confluent").unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_setting_keeps_the_old_code_of_an_incompatible_schema() {
+async fn only_franz_go_gets_the_code_409_for_an_incompatible_schema() {
     let broker = broker();
-    for (compatibility, code) in [("confluent", 40901), ("0.1.1", 409)] {
-        let registry = start(&broker, &[("api.compatibility", compatibility)]).await.unwrap();
-        let register = "POST /subjects/a/versions";
-        assert_eq!(call(&registry, register, schema("A")).await.0, 200);
-        let (status, answer) = call(&registry, register, schema("B")).await;
+    let registry = start(&broker, &[]).await.unwrap();
+    let register = "POST /subjects/a/versions";
+    assert_eq!(call(&registry, register, schema("A")).await.0, 200);
+    for (agent, code) in [("curl/8", 40901), ("franz-go", 409)] {
+        let headers = vec![("user-agent", agent.to_owned())];
+        let (status, answer) = call_with(&registry, headers, register, schema("B")).await;
         assert_eq!((status, &answer["error_code"]), (409, &json!(code)), "{answer}");
-        registry.shutdown().await;
     }
 }

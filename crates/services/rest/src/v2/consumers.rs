@@ -91,7 +91,7 @@ impl Place {
 
 pub(crate) async fn create(call: Call) -> Outcome {
     let (settings, config) = (Settings(call.json()?), &call.shared.config);
-    SETTINGS.check(&call, &call.body)?;
+    SETTINGS.check(&call.body)?;
     let name = match settings.text("id").or_else(|| settings.text("name")) {
         Some(name) => name,
         None => {
@@ -110,7 +110,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
         call.shared.registry()?;
     }
     let mut own = config.consumer.1.clone().group(group);
-    if let Some(wanted) = settings.text("isolation.level").filter(|_| !config.is_legacy) {
+    if let Some(wanted) = settings.text("isolation.level") {
         check_isolation(&wanted, own.settings.isolation)?;
     }
     let commits_by_default = own.settings.auto_commit_ms.take().is_some();
@@ -326,7 +326,7 @@ pub(crate) async fn seek_to_end(call: Call) -> Outcome {
 /// As in Java, an empty list means all assigned partitions.
 async fn seek_all(call: &Call, to: StartAt) -> Outcome {
     let (mut wanted, mut instance) = (partitions(call)?, call.instance().await?);
-    if wanted.is_empty() && !call.shared.config.is_legacy {
+    if wanted.is_empty() {
         wanted = instance.readable_partitions(&call.caller);
     }
     instance.go_to(wanted.into_iter().map(|partition| (partition, to)).collect())

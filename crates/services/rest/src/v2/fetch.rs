@@ -186,10 +186,9 @@ impl Page {
             let start = self.text.len();
             if let Err(error) = self.add(caller, record).await {
                 self.text.truncate(start);
-                let is_legacy = caller.shared.config.is_legacy;
                 let refusal = match error {
                     Undecoded::Record(why) => Refusal::new(
-                        if is_legacy { code::KAFKA } else { code::DESERIALIZATION },
+                        code::DESERIALIZATION,
                         format_args!("{why}. To skip the record, set the position behind it"),
                     ),
                     Undecoded::Denied(why) => Refusal::new(code::UNAUTHORIZED, why),

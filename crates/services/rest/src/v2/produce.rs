@@ -70,20 +70,19 @@ struct Place {
 }
 
 pub(crate) async fn produce(call: Call) -> Outcome {
-    let (named, is_legacy) = (named_format(&call)?, call.shared.config.is_legacy);
+    let named = named_format(&call)?;
     let request: Request<'_> = serde_json::from_slice(&call.body)?;
     let items = request.records.0;
     if items.is_empty() {
         return Err(Refusal::new(422, "The request has no records"));
     }
-    if named.is_none() && !is_legacy && !is_plainly_base64(&items) {
+    if named.is_none() && !is_plainly_base64(&items) {
         return Err(no_format());
     }
     let format = named.unwrap_or(Format::Binary);
     let of_path = call.param("partition").map(|_| call.number("partition")).transpose()?;
-    let partition_of = |own: Option<i32>| if is_legacy { of_path.or(own) } else { own.or(of_path) };
     let mut sender = Sender::new(&call).await?;
-    for partition in items.iter().filter_map(|item| partition_of(item.partition)) {
+    for partition in items.iter().filter_map(|item| item.partition.or(of_path)) {
         sender.check(partition).await?;
     }
 
@@ -119,7 +118,7 @@ pub(crate) async fn produce(call: Call) -> Outcome {
         }
         let at = |part| {
             move |mut error: Refusal| {
-                if !is_legacy && error.status() == StatusCode::UNPROCESSABLE_ENTITY {
+                if error.status() == StatusCode::UNPROCESSABLE_ENTITY {
                     error.error_code = 400;
                 }
                 error.at(format_args!("records[{index}].{part}"))
@@ -130,7 +129,7 @@ pub(crate) async fn produce(call: Call) -> Outcome {
         let value = append(&call, values.as_deref(), item.value, &mut bytes)
             .await
             .map_err(at(Part::Value))?;
-        spans.push(Ok((partition_of(item.partition), key, value)));
+        spans.push(Ok((item.partition.or(of_path), key, value)));
     }
     // The request must not keep large schemas while it waits for the brokers.
     let [key_schema_id, value_schema_id] = [keys, values].map(|encoder| encoder?.schema_id);
@@ -226,12 +225,7 @@ fn choice(format: Format, id: Option<i32>, text: Option<String>) -> Option<Choic
 async fn encoder(call: &Call, part: Part, choice: Option<Choice>) -> Outcome<Option<Arc<Encoder>>> {
     let Some(choice) = choice else { return Ok(None) };
     let encoder = call.encoder(call.name("topic"), part, &choice, Renewal::WhenDue).await;
-    encoder.map(Some).map_err(|mut error| {
-        if call.shared.config.is_legacy && error.error_code == code::SERIALIZATION {
-            error.error_code = code::INVALID_SCHEMA;
-        }
-        error.at(format_args!("{part}_schema"))
-    })
+    encoder.map(Some).map_err(|error| error.at(format_args!("{part}_schema")))
 }
 
 async fn append(

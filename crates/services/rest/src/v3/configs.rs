@@ -105,7 +105,7 @@ async fn change_one(call: &Call, operation: ConfigOperation) -> Outcome {
 
 pub(crate) async fn alter(call: Call) -> Outcome {
     let Batch { data, validate_only } = call.json()?;
-    BATCH.check(&call, &call.body)?;
+    BATCH.check(&call.body)?;
     let mut changes = Vec::new();
     for Change { name, value, operation } in data {
         let name = name.ok_or_else(|| Refusal::new(422, "An entry lacks its name"))?;

@@ -215,12 +215,12 @@ async fn send(
         Some(partition) => sender.check(partition).await?,
         None => {}
     }
-    let timestamp_ms = request.timestamp.map(|it| milliseconds(call, it)).transpose()?;
+    let timestamp_ms = request.timestamp.map(milliseconds).transpose()?;
     let mut decoded = Vec::new();
     for header in request.headers.into_iter().flat_map(|all| all.0) {
         let NamedBytes { name, value } = serde_json::from_str(header.get())?;
         if value.is_none() {
-            NAME_AND_VALUE.check(call, header.get().as_bytes())?;
+            NAME_AND_VALUE.check(header.get().as_bytes())?;
         }
         let mut bytes = Vec::new();
         let text = value.as_deref().unwrap_or_default();
@@ -238,10 +238,10 @@ async fn send(
     Ok((sender.send(record).await?, [key_used, value_used]))
 }
 
-fn milliseconds(call: &Call, timestamp: &RawValue) -> Outcome<i64> {
+fn milliseconds(timestamp: &RawValue) -> Outcome<i64> {
     let message =
         "timestamp must be the seconds since 1970, or a time such as 2024-05-01T12:00:00Z";
-    let parsed = time::parse(timestamp.get().trim_matches('"'), call.shared.config.is_legacy);
+    let parsed = time::parse(timestamp.get().trim_matches('"'));
     parsed.ok_or_else(|| Refusal::new(400, message))
 }
 
@@ -275,7 +275,7 @@ impl Half {
         self.bytes.clear();
         if let Some(encoder) = current.as_ref().ok().filter(|_| self.may_be_old) {
             let memory = call.reserve_for_data(encoder, data).await.map_err(|it| it.at(part))?;
-            if encoder.append_exactly(&shared.config, data, &mut self.bytes).is_ok() {
+            if encoder.append_exactly(data, &mut self.bytes).is_ok() {
                 call.keep_encoded(data, &mut self.bytes)?;
                 return Ok((Some(Encoded::new(encoder, self.bytes.len())), Some(&self.bytes)));
             }

@@ -6,23 +6,21 @@ use jiff::Timestamp;
 const MILLISECONDS_FROM: i64 = 100_000_000_000;
 
 /// Reads RFC 3339, or the seconds since 1970 with an optional fraction, and gives milliseconds.
-///
-/// Release 0.1.1 read each whole number as milliseconds. With `is_legacy` this holds for small numbers too.
-pub(super) fn parse(text: &str, is_legacy: bool) -> Option<i64> {
+pub(super) fn parse(text: &str) -> Option<i64> {
     let ms = match text.parse::<f64>() {
         // Java writes a large double with an exponent.
-        Ok(number) if text.contains(['e', 'E']) => parse_number(&number.to_string(), false),
-        Ok(_) => parse_number(text, is_legacy),
+        Ok(number) if text.contains(['e', 'E']) => parse_number(&number.to_string()),
+        Ok(_) => parse_number(text),
         Err(_) => text.parse::<Timestamp>().ok().map(|time| time.as_millisecond()),
     };
     ms.filter(|ms| *ms >= 0)
 }
 
 /// It reads the digits, because a double would turn `.123` into 122 ms.
-fn parse_number(text: &str, is_legacy: bool) -> Option<i64> {
+fn parse_number(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let whole = i64::try_from(whole.parse::<u64>().ok()?).ok()?;
-    if whole >= MILLISECONDS_FROM || (is_legacy && fraction.is_empty()) {
+    if whole >= MILLISECONDS_FROM {
         return Some(whole);
     }
     Some(whole * 1000 + format!("{fraction:0<3.3}").parse::<i64>().ok()?)
@@ -55,8 +53,7 @@ mod tests {
             ("NaN", None),
             ("soon", None),
         ] {
-            assert_eq!(parse(text, false), expected, "{text}");
+            assert_eq!(parse(text), expected, "{text}");
         }
-        assert_eq!(parse("1700000000", true), Some(1_700_000_000));
     }
 }

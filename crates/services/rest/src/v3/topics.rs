@@ -156,12 +156,12 @@ pub(crate) async fn one(call: Call) -> Outcome {
 
 pub(crate) async fn create(call: Call) -> Outcome {
     let wanted: Creation = call.json()?;
-    CREATION.check(&call, &call.body)?;
+    CREATION.check(&call.body)?;
     let mut configs = Vec::new();
     for entry in wanted.configs.into_iter().flatten() {
         match serde_json::from_str::<Setting>(entry.get())? {
             Setting { name, value: Some(value) } => configs.push((name, value)),
-            Setting { value: None, .. } => NAME_AND_VALUE.check(&call, entry.get().as_bytes())?,
+            Setting { value: None, .. } => NAME_AND_VALUE.check(entry.get().as_bytes())?,
         }
     }
     let (name, validate_only) = (&wanted.topic_name, wanted.validate_only.unwrap_or_default());
@@ -200,7 +200,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
 
 pub(crate) async fn grow(call: Call) -> Outcome {
     let (Growth { partitions_count: total }, topic) = (call.json()?, call.topic().await?);
-    GROWTH.check(&call, &call.body)?;
+    GROWTH.check(&call.body)?;
     let topics = [(topic.name.clone(), MorePartitions { total, assignment: None })].into();
     only(
         call.shared

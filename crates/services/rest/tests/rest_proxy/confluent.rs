@@ -1,11 +1,9 @@
-//! The proxy stores and answers as Confluent's does, and `api.compatibility=0.1.1` keeps the earlier forms.
+//! The proxy stores and answers as Confluent's does.
 //!
 //! The expected values are those of Confluent's proxy 8.3.1.
 
 use crate::support::*;
 use serde_json::{Value, json};
-
-const LEGACY: (&str, &str) = ("api.compatibility", "0.1.1");
 
 /// Writes one value with a schema to a new topic, and gives it as a consumer instance reads it.
 async fn round_trip(site: &Site, topic: &str, format: &str, schema: &str, value: Value) -> Value {
@@ -113,26 +111,38 @@ async fn a_member_that_an_avro_record_lacks_is_counted_or_rejected() {
     assert_eq!(code(strict.produce("/topics/more", "avro", body).await), 400);
 }
 
+/// The partitions are those that the proxy of 0.1.4 chose for the same requests with `api.compatibility=0.1.1`.
 #[tokio::test]
-async fn one_setting_keeps_the_forms_of_the_last_release() {
-    let site = Site::start(&[LEGACY]).await;
-    assert_eq!(stored_keys(&site).await, json!([r#"["M\u00fcller",1.50]"#, r#"["Müller",1.5]"#]));
-    assert_eq!(stored_time(&site, json!(1_000)).await, "1970-01-01T00:00:01Z");
-    assert_eq!(chosen_partition(&site).await, 0);
-    assert_eq!(generic_status(&site, &["test"]).await, 200);
-    let order = json!({"order_id": "7", "customer_name": "x"});
-    assert_eq!(round_trip(&site, "names", "protobuf", NAMED_FIELDS, order.clone()).await, order);
-
-    assert_eq!(site.refused("GET", "/topics/absent", Value::Null).await, 40401);
-    let schema = avro_record("A", &[("a", json!("int"))]);
-    for (body, expected) in [
-        (json!({"value_schema": schema, "records": [{"value": {"a": 1, "b": 2}}]}), 42203),
-        (json!({"value_schema_id": 77, "records": [{"value": 1}]}), 42205),
-    ] {
-        assert_eq!(code(site.produce("/topics/t", "avro", body).await), expected);
+async fn a_key_that_is_sent_as_its_stored_text_or_bytes_keeps_its_partition() {
+    let site = Site::start(&[]).await;
+    site.create("k", 16).await;
+    let partition = async |format: &str, body: String| {
+        let (status, mut answer) = site.produce("/topics/k", format, body).await;
+        assert_eq!(status, 200, "{answer}");
+        answer["offsets"][0]["partition"].take()
+    };
+    let typed = |format: &str, key: &str| {
+        json!({"key_format": format, "records": [{"key": key}]}).to_string()
+    };
+    for (stored, expected) in
+        [(r#""M\u00fcller""#, 10), (r#"{"id":1.50,"in":"a b"}"#, 1), (r#""😀""#, 5)]
+    {
+        let as_json = format!(r#"{{"records": [{{"key": {stored}}}]}}"#);
+        assert_ne!(partition("json", as_json).await, expected, "{stored} needs no step");
+        assert_eq!(partition("json", typed("string", stored)).await, expected, "{stored}");
+        let of_v3 = json!({"key": {"type": "STRING", "data": stored}}).to_string();
+        let lines = site.lines("POST", "~/topics/k/records", &of_v3).await;
+        assert_eq!(lines[0]["partition_id"], expected, "{stored}");
     }
-    let unfit = site.assigned(json!({"format": "json"}), "names").await;
-    site.expect(&format!("{unfit}/records"), "/error_code", json!(50002)).await;
+
+    let schema = json!(
+        r#"{"type":"object","properties":{"a":{"type":"integer","default":7},"b":{"type":"number"}}}"#
+    );
+    let with_schema =
+        format!(r#"{{"key_schema": {schema}, "records": [{{"key": {{"b": 1.50}}}}]}}"#);
+    assert_ne!(partition("jsonschema", with_schema).await, 15);
+    // A zero byte, the schema's id 1 in four bytes, and `{"b":1.50}`.
+    assert_eq!(partition("jsonschema", typed("binary", "AAAAAAF7ImIiOjEuNTB9")).await, 15);
 }
 
 #[tokio::test]

@@ -62,9 +62,9 @@ struct Row {
     name: String,
     current: bool,
     bootstrap_server: Option<String>,
-    /// The same under the name that the first release gave it. Scripts read it, so it stays.
+    /// The same under the name of its option. The reference of the JSON output shows both.
     #[serde(rename = "bootstrap-server")]
-    bootstrap_server_of_0_1: Option<String>,
+    bootstrap_server_option: Option<String>,
     /// Without user and password.
     #[serde(skip_serializing_if = "Option::is_none")]
     registry: Option<String>,
@@ -126,7 +126,7 @@ fn parse_registry(url: &str) -> Result<Hidden, ConfigError> {
 }
 
 fn parse_url(url: &str) -> Result<Hidden, &'static str> {
-    headwater_client::http::ServiceUrl::parse(url).map(|_| Hidden(url.to_owned()))
+    headwater_client::internal::http::ServiceUrl::parse(url).map(|_| Hidden(url.to_owned()))
 }
 
 fn without_login(url: &str) -> String {
@@ -140,7 +140,7 @@ fn list(profiles: Profiles, format: Format) -> Result<(), Failures> {
         current: current.as_ref() == Some(&name),
         name,
         bootstrap_server: profile.bootstrap_server.clone(),
-        bootstrap_server_of_0_1: profile.bootstrap_server,
+        bootstrap_server_option: profile.bootstrap_server,
         registry: profile.registry.map(|urls| joined(urls.0.split(',').map(without_login))),
         connect: profile.connect.map(|url| without_login(&url.0)),
         sql: profile.sql.map(|url| without_login(&url.0)),

@@ -82,7 +82,7 @@ export function queryOf(topic: string, view: View, files: Stored): RecordQuery {
     cursor: (view.from !== "live" && view.page) || null,
     is_committed_only: !view.uncommitted,
     filter: !view.filter ? null : view.by === "sql" ? { sql: view.filter } : { text: view.filter },
-    formats: { key: format(view.key), value: format(view.value), headers: format(view.headers), detects_all: true },
+    formats: { key: format(view.key), value: format(view.value), headers: format(view.headers) },
     protobuf: usesProtobuf(view) ? { files: protoFiles(files), key: view.key_message, value: view.value_message } : undefined,
     columns: view.columns ? [...new Set(view.columns.split(",").filter(Boolean))].slice(0, COLUMNS_MAX) : undefined,
   };
