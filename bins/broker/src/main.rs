@@ -84,7 +84,7 @@ fn run(arguments: &Arguments) -> Result<Outcome, Failure> {
     let bad = |text: String| Failure::new(Outcome::BadConfiguration, text);
     let log_level = logging::start(&arguments.log_level).map_err(|error| bad(error.to_string()))?;
     let Loaded { server, security_warnings, .. } =
-        headwater_launch::load(&arguments.broker).map_err(bad)?;
+        headwater_launch::load(&arguments.broker, headwater_launch::Reader::Broker).map_err(bad)?;
     if arguments.check {
         security_warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         greeting::checked(&server, &check_folders(&server).map_err(bad)?);

@@ -1,8 +1,9 @@
 //! Tests that the store loses no record to a backup, to a wrong URL, or to being full.
 
+use super::support::until;
 use crate::mirror::support::{Side, UNCOMMITTED, same};
 use crate::tier::bucket::{Bucket, State};
-use crate::tier::support::{TIERED, TOPIC, metric, numbered, start, until};
+use crate::tier::support::{TIERED, TOPIC, metric, numbered, start};
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{
     CreatePartitions, DeleteTopics, MorePartitions, OffsetSpec, TopicKey,
@@ -67,7 +68,7 @@ async fn a_restored_backup_takes_no_writes_until_it_resumes_behind_the_store() {
             operator.expect(&numbered(0..20)).await;
             assert_eq!(metric(&broker, "needs_resume").await.unwrap(), 1);
             assert!(objects(&bucket, "topics/") == before);
-            tier::resume(&operator.admin, false).await.unwrap();
+            tier::resume(&operator.admin, tier::ResumeOptions::default()).await.unwrap();
         };
         let (offsets, ()) = tokio::join!(side.write(TOPIC, end..end + 10), resume);
         assert_eq!(offsets, Vec::from_iter(end..end + 10));
@@ -91,7 +92,7 @@ async fn a_backup_resumes_the_partitions_that_were_added_after_it() {
     .await;
 
     let side = restore(&mut broker, backup.path());
-    tier::resume(&side.admin, false).await.unwrap();
+    tier::resume(&side.admin, tier::ResumeOptions::default()).await.unwrap();
     assert_eq!(side.ends(TOPIC).await.unwrap(), [60, 1]);
 }
 
@@ -119,7 +120,7 @@ async fn records_that_a_backup_took_during_an_outage_are_saved_when_it_resumes()
     assert_eq!(side.write(TOPIC, 1_020..1_070).await, Vec::from_iter(20..70));
     bucket.set(State::Up);
     side.until_status("Its log ends at 70").await;
-    tier::resume(&side.admin, false).await.unwrap();
+    tier::resume(&side.admin, tier::ResumeOptions::default()).await.unwrap();
     assert_eq!(side.write(TOPIC, 60..61).await, [60]);
     side.expect(&numbered(0..61)).await;
 
@@ -166,7 +167,7 @@ async fn a_mistyped_prefix_stays_empty() {
     side.write("second", 0..60).await;
     side.write(TOPIC, 40..80).await;
     side.until_status("this is not the store that the cluster has used").await;
-    assert!(tier::resume(&side.admin, false).await.is_err());
+    assert!(tier::resume(&side.admin, tier::ResumeOptions::default()).await.is_err());
     assert_eq!(objects(&wrong, ""), Vec::new());
 
     broker.set("remote.log.storage.url", bucket.url());

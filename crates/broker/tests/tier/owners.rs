@@ -1,9 +1,10 @@
 //! Tests that the store changes its owner only on request, and that a former owner can take it back.
 
+use super::support::until;
 use crate::mirror::support::{Side, UNCOMMITTED, same};
 use crate::tier::backups::{ALL_REMOTE, copy, delete_topic, objects, restore, with_backup};
 use crate::tier::bucket::{Bucket, State};
-use crate::tier::support::{TOPIC, numbered, start, until, until_positive};
+use crate::tier::support::{TOPIC, numbered, start, until_positive};
 use headwater_broker::testing::TestBroker;
 use headwater_consumer::StartAt;
 use headwater_operations::tier::{self, ResumeOptions, Resumed};
@@ -28,10 +29,11 @@ async fn take_by_force(bucket: &Bucket) -> (TestBroker, Side) {
     (broker, side)
 }
 
+const TAKE_OVER: ResumeOptions = ResumeOptions { takes_over: true, force: false };
+
 async fn resume_by_force(side: &Side, takes_over: bool) -> Resumed {
-    let mut options = ResumeOptions::default();
-    (options.takes_over, options.force) = (takes_over, true);
-    tier::resume_with(&side.admin, options).await.unwrap()
+    let options = ResumeOptions { takes_over, force: true };
+    tier::resume(&side.admin, options).await.unwrap()
 }
 
 #[tokio::test]
@@ -44,8 +46,8 @@ async fn no_command_takes_the_store_from_an_idle_owner() {
     let plan = tier::plan_restore(&new.admin, &[]).await.unwrap();
     for refused in [
         plan.execute(&new.admin, true, None).await,
-        tier::resume(&copied.admin, false).await.map(drop),
-        tier::resume(&copied.admin, true).await.map(drop),
+        tier::resume(&copied.admin, ResumeOptions::default()).await.map(drop),
+        tier::resume(&copied.admin, TAKE_OVER).await.map(drop),
     ] {
         let Err(Error::StoreInUse(named)) = refused else { panic!("{refused:?}") };
         let address = owner.bootstrap();
@@ -68,7 +70,7 @@ async fn a_former_owner_takes_the_store_back_and_keeps_both_clusters_records() {
     side.expect(&numbered(0..23)).await;
     let plan = tier::plan_restore(&side.admin, &[]).await.unwrap();
     assert!(matches!(plan.execute(&side.admin, true, None).await, Err(Error::StoreUnusable(_))));
-    assert!(matches!(tier::resume(&side.admin, true).await, Err(Error::StoreInUse(_))));
+    assert!(matches!(tier::resume(&side.admin, TAKE_OVER).await, Err(Error::StoreInUse(_))));
 
     assert!(resume_by_force(&side, true).await.takes_back);
     assert!(!resume_by_force(&side, true).await.changed);

@@ -1,9 +1,10 @@
 //! A restore brings back topic ids, schemas, committed offsets and the definitions of the other topics.
 
+use super::support::until;
 use crate::mirror::support::{Side, same};
 use crate::tier::backups;
 use crate::tier::bucket::Bucket;
-use crate::tier::support::{TOPIC, start, until};
+use crate::tier::support::{TOPIC, start};
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_client::admin::{
     AlterGroupOffsets, CommittedOffset, DeleteGroups, ListGroupOffsets, PartitionKey,
@@ -141,7 +142,7 @@ async fn a_backup_that_resumes_gets_the_newer_schemas_and_can_restore_the_newer_
 
     let side = backups::restore(&mut broker, backup.path());
     for _ in 0..2 {
-        tier::resume(&side.admin, false).await.unwrap();
+        tier::resume(&side.admin, tier::ResumeOptions::default()).await.unwrap();
         let schemas = side.records_of(SCHEMAS).await;
         assert_eq!(schemas.len(), 2);
         assert_eq!(schemas[1].value().unwrap(), br#"{"id":7,"schema":"a"}"#);
@@ -216,7 +217,7 @@ async fn a_user_who_may_only_create_the_tiered_topics_gets_those_and_warnings() 
     assert!(side.admin.create_acls(acls.into()).await.iter().all(Result::is_ok));
     let restore = async || {
         let plan = tier::plan_restore(&side.admin, &[]).await.unwrap();
-        let denied = plan.execute_with_warnings(&side.admin, true, None).await.unwrap();
+        let denied = plan.execute(&side.admin, true, None).await.unwrap();
         [plan.backup.warnings, denied].concat().concat()
     };
     let warnings = restore().await;

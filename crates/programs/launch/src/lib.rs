@@ -10,7 +10,7 @@
 //!     broker: headwater_launch::BrokerArguments,
 //! }
 //!
-//! let server = headwater_launch::load(&Program::parse().broker)?.server;
+//! let server = headwater_launch::load(&Program::parse().broker, headwater_launch::Reader::Broker)?.server;
 //! headwater_launch::check_new_folders(&server)?;
 //! # Ok::<(), String>(())
 //! ```
@@ -30,7 +30,8 @@ mod zookeeper;
 
 pub use advice::with_remedy;
 pub use arguments::BrokerArguments;
-pub use configuration::{Loaded, load, load_with_services};
+pub use configuration::{Loaded, load};
 pub use folders::{check_folders, check_new_folders};
-pub use headwater_metadata::internal::Servers;
+pub use headwater_settings::Servers;
 pub use options::{broker_options, limit_memory};
+pub use services::Reader;

@@ -16,15 +16,17 @@ const OF_WORKERS: [&str; 7] = [
 
 /// The program that reads the settings.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Reader {
+pub enum Reader {
+    /// A broker without services.
     Broker,
+    /// A node that also runs services.
     Platform,
 }
 
 impl Reader {
     /// Chooses the services' settings among `names`. Without any `services.*` the file may be older than these
     /// prefixes, so a name in doubt stays unknown.
-    pub fn of_services(self, names: &[&str]) -> Vec<String> {
+    pub(crate) fn of_services(self, names: &[&str]) -> Vec<String> {
         let is_marked = names.iter().any(|name| name.starts_with(SHARED));
         let is_chosen = |name: &&str| {
             PREFIXES.iter().any(|prefix| name.starts_with(prefix))

@@ -1,7 +1,7 @@
 //! The embedded broker as a part. It takes its settings as `headwater-broker` does.
 
 use crate::links::Target;
-use crate::node::{Node, Settings, authority};
+use crate::node::{Node, authority};
 use crate::options::{BOOTSTRAP_SERVER, listener};
 use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
 use crate::{demo, describe, serving};

@@ -50,17 +50,12 @@ impl RegistryClient {
     /// other subjects. After an interruption the same call finishes the work.
     ///
     /// New schemas then get ids above the highest one of the exported registry, even if that schema was deleted.
+    /// `progress` gets the count of finished versions, and the count of all.
     ///
     /// # Errors
     /// [`RegistryError::Conflicts`] if an id or a version has another schema. The registry is unchanged then.
     /// [`RegistryError::Schema`] names each version, config or mode that the registry rejects, and the fix.
-    pub async fn import(&self, backup: &Backup) -> Result<Imported, RegistryError> {
-        self.import_with(backup, &mut |_, _| {}).await
-    }
-
-    /// As [`import`](Self::import). `progress` counts versions.
-    #[doc(hidden)]
-    pub async fn import_with(
+    pub async fn import(
         &self,
         backup: &Backup,
         progress: Progress<'_>,

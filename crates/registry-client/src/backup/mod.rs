@@ -20,7 +20,7 @@ const GLOBAL: &str = ":.__GLOBAL:";
 
 const UNLISTED_SETTINGS: &str = "a registry cannot list the configs and modes of subjects without versions, so an \
     export lacks them. If you have any, set them again after the import";
-const UNLISTED_ALIASES: &str = "the registry lists no aliases. Headwater 0.1.1 and older Confluent registries cannot \
+const UNLISTED_ALIASES: &str = "the registry lists no aliases. Older Confluent registries cannot \
     list them, and an export then lacks them. If you have any, set them again after the import";
 
 /// Gets the count of finished steps, and the count of all.
@@ -96,13 +96,10 @@ impl RegistryClient {
     ///
     /// The API cannot list a subject that has a config and no version, unless it is an alias. The export lacks those.
     /// It also lacks the aliases of an older registry, which cannot list them.
-    pub async fn export(&self) -> Result<Backup, RegistryError> {
-        self.export_with(&mut |_, _| {}).await.map(|(backup, _)| backup)
-    }
-
-    /// As [`export`](Self::export). `progress` counts subjects. Each note names something that the export may lack.
-    #[doc(hidden)]
-    pub async fn export_with(
+    ///
+    /// `progress` gets the count of finished subjects, and the count of all. Each returned note names something that
+    /// the export may lack.
+    pub async fn export(
         &self,
         progress: Progress<'_>,
     ) -> Result<(Backup, Vec<String>), RegistryError> {
@@ -132,7 +129,6 @@ impl RegistryClient {
 
     /// All that may have a config or a mode: first the contexts and the aliases, and then the subjects with versions.
     /// The third list has notes on the scopes that may be missing.
-    #[doc(hidden)]
     pub async fn scopes(
         &self,
     ) -> Result<(Vec<String>, BTreeSet<String>, Vec<String>), RegistryError> {

@@ -30,7 +30,7 @@ async fn filled(client: &RegistryClient) -> Backup {
     client.set_config(None, &Compatibility::None.into()).await.unwrap();
     client.set_mode(Some("a"), Mode::ReadOnly).await.unwrap();
     client.set_mode(None, Mode::ReadOnly).await.unwrap();
-    let backup = client.export().await.unwrap();
+    let backup = client.export(&mut |_, _| {}).await.unwrap().0;
     assert_eq!((backup.subject_count(), backup.version_count()), (3, 4));
     serde_json::to_string(&backup).unwrap().parse().unwrap()
 }
@@ -43,7 +43,7 @@ async fn an_import_that_is_interrupted_again_and_again_restores_everything() {
     // Each attempt gets one request further.
     for requests in 0.. {
         gate.allow(requests);
-        match impatient(&gate.url).import(&backup).await {
+        match impatient(&gate.url).import(&backup, &mut |_, _| {}).await {
             Ok(imported) => {
                 assert!(imported.kept.is_empty() && requests > 10, "{imported:?}");
                 break;
@@ -53,10 +53,10 @@ async fn an_import_that_is_interrupted_again_and_again_restores_everything() {
             }
         }
     }
-    assert_eq!(direct.export().await.unwrap(), backup);
-    let again = direct.import(&backup).await.unwrap();
+    assert_eq!(direct.export(&mut |_, _| {}).await.unwrap().0, backup);
+    let again = direct.import(&backup, &mut |_, _| {}).await.unwrap();
     assert_eq!((again.added, again.present), (0, 4));
-    assert_eq!(direct.export().await.unwrap(), backup);
+    assert_eq!(direct.export(&mut |_, _| {}).await.unwrap().0, backup);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,8 +65,9 @@ async fn an_import_overwrites_nothing() {
     let (backup, client) = (filled(&impatient(&source.url())).await, impatient(&target.url()));
     client.register("other", &record("First", "")).await.unwrap();
     client.register("a", &record("Second", "")).await.unwrap();
-    let before = client.export().await.unwrap();
-    let Err(RegistryError::Conflicts(conflicts)) = client.import(&backup).await else {
+    let before = client.export(&mut |_, _| {}).await.unwrap().0;
+    let Err(RegistryError::Conflicts(conflicts)) = client.import(&backup, &mut |_, _| {}).await
+    else {
         panic!("no conflict")
     };
     assert_eq!(
@@ -76,11 +77,11 @@ async fn an_import_overwrites_nothing() {
             "the id 2 of version 1 of z belongs to another schema"
         ]
     );
-    assert_eq!(client.export().await.unwrap(), before);
+    assert_eq!(client.export(&mut |_, _| {}).await.unwrap().0, before);
 
     client.delete_subject("a", Deletion::Soft).await.unwrap();
     client.delete_subject("a", Deletion::Permanent).await.unwrap();
-    let imported = client.import(&backup).await.unwrap();
+    let imported = client.import(&backup, &mut |_, _| {}).await.unwrap();
     assert_eq!(imported.kept, ["the config of the registry", "the mode of the registry"]);
     assert_eq!(client.versions("a", Deleted::Hidden).await.unwrap(), [2]);
     assert!(client.register("new", &record("New", "")).await.unwrap() > 4);
@@ -97,7 +98,7 @@ async fn the_id_of_a_permanently_deleted_schema_is_not_reused() {
             old.delete_subject(subject, Deletion::Permanent).await.unwrap();
         }
     }
-    let (backup, notes) = old.export_with(&mut |_, _| {}).await.unwrap();
+    let (backup, notes) = old.export(&mut |_, _| {}).await.unwrap();
     for part in ["without versions", "no aliases", "context '.empty'"] {
         assert!(notes.iter().any(|note| note.contains(part)), "{part}: {notes:?}");
     }
@@ -105,9 +106,12 @@ async fn the_id_of_a_permanently_deleted_schema_is_not_reused() {
     let highest_ids = file.as_object_mut().unwrap().remove("highest_ids");
     assert_eq!(highest_ids, Some(json!({ ".": 2, ".eu": 3 })));
     // A file of an older release lacks that member.
-    assert_eq!(new.import(&file.to_string().parse().unwrap()).await.unwrap().added, 3);
-    new.import(&backup).await.unwrap();
-    assert_eq!(new.export().await.unwrap(), backup);
+    assert_eq!(
+        new.import(&file.to_string().parse().unwrap(), &mut |_, _| {}).await.unwrap().added,
+        3
+    );
+    new.import(&backup, &mut |_, _| {}).await.unwrap();
+    assert_eq!(new.export(&mut |_, _| {}).await.unwrap().0, backup);
     assert!(new.by_id(2).await.unwrap_err().is_not_found());
     for (subject, id) in [("next", 3), (":.eu:next", 4)] {
         assert_eq!(new.register(subject, &record("Next", "")).await.unwrap(), id);
@@ -137,10 +141,10 @@ async fn contracts_aliases_and_the_global_config_carry_over() {
         old.set_config(Some(name), &config(json!({ *member: value }))).await.unwrap();
     }
     old.set_mode(Some(":.eu:"), Mode::ReadOnly).await.unwrap();
-    let backup = old.export().await.unwrap();
-    let imported = new.import(&backup).await.unwrap();
+    let backup = old.export(&mut |_, _| {}).await.unwrap().0;
+    let imported = new.import(&backup, &mut |_, _| {}).await.unwrap();
     assert!(imported.kept.is_empty() && imported.lost.is_empty(), "{imported:?}");
-    assert_eq!(new.export().await.unwrap(), backup);
+    assert_eq!(new.export(&mut |_, _| {}).await.unwrap().0, backup);
     for (name, member, value) in configs {
         assert_eq!(new.config(Some(name)).await.unwrap().unwrap().others[member], value);
     }
@@ -159,7 +163,9 @@ async fn each_rejection_names_its_subject_and_a_fix_that_works() {
     });
     let guid = "00000000-0000-0000-0000-000000000001";
     file["versions"][0]["guid"] = guid.into();
-    let import = async |file: &Value| client.import(&file.to_string().parse().unwrap()).await;
+    let import = async |file: &Value| {
+        client.import(&file.to_string().parse().unwrap(), &mut |_, _| {}).await
+    };
     let fails = async |file: &Value, parts: &[&str]| {
         let error = import(file).await.unwrap_err().to_string();
         assert!(parts.iter().all(|part| error.contains(part)), "{error}");
@@ -176,7 +182,8 @@ async fn each_rejection_names_its_subject_and_a_fix_that_works() {
     }
 
     let empty = start().await.unwrap();
-    let imported = impatient(&empty.url()).import(&file.to_string().parse().unwrap()).await;
+    let imported =
+        impatient(&empty.url()).import(&file.to_string().parse().unwrap(), &mut |_, _| {}).await;
     let lost = [format!("the GUID {guid} of version 1 of a"), "future in the config of a".into()];
     assert_eq!(imported.unwrap().lost, lost);
 }

@@ -26,45 +26,40 @@ impl Fault {
     }
 }
 
-/// Declares a service's public `StartError`, with the given doc comment. Each service has released a type of its own.
-#[macro_export]
-macro_rules! start_error {
-    ($(#[$doc:meta])*) => {
-        $(#[$doc])*
-        #[derive(Clone, Debug)]
-        pub struct StartError {
-            fault: $crate::Fault,
-            /// The brokers have rejected the service. A caller may retry, but the platform asks the user to act.
-            is_rejection: bool,
-        }
+/// A service could not start, or cannot go on.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{}", .fault.text)]
+pub struct StartError {
+    fault: Fault,
+    /// The brokers have rejected the service. A caller may retry, but the platform asks the user to act.
+    is_rejection: bool,
+}
 
-        impl StartError {
-            pub(crate) fn new(cause: impl ToString, is_permanent: bool) -> Self {
-                Self { fault: $crate::Fault::new(cause, is_permanent), is_rejection: false }
-            }
+impl StartError {
+    /// An error of either kind.
+    pub fn new(cause: impl ToString, is_permanent: bool) -> Self {
+        Self { fault: Fault::new(cause, is_permanent), is_rejection: false }
+    }
 
-            pub(crate) fn permanent(cause: impl ToString) -> Self {
-                Self::new(cause, true)
-            }
+    /// An error that lasts until a person acts.
+    pub fn permanent(cause: impl ToString) -> Self {
+        Self::new(cause, true)
+    }
 
-            /// Whether a person must act before another start can succeed. Otherwise the caller should retry.
-            pub fn is_permanent(&self) -> bool {
-                self.fault.is_permanent
-            }
-        }
+    /// Says whether the brokers have rejected the service, as they do while they lack its user or its ACLs.
+    #[must_use]
+    pub fn rejected(self, is_rejection: bool) -> Self {
+        Self { is_rejection, ..self }
+    }
 
-        impl std::fmt::Display for StartError {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str(&self.fault.text)
-            }
-        }
+    /// Whether a person must act before another start can succeed. Otherwise the caller should retry.
+    pub fn is_permanent(&self) -> bool {
+        self.fault.is_permanent
+    }
+}
 
-        impl std::error::Error for StartError {}
-
-        impl From<StartError> for $crate::Fault {
-            fn from(StartError { fault, is_rejection }: StartError) -> Self {
-                Self::new(fault.text, fault.is_permanent || is_rejection)
-            }
-        }
-    };
+impl From<StartError> for Fault {
+    fn from(StartError { fault, is_rejection }: StartError) -> Self {
+        Self::new(fault.text, fault.is_permanent || is_rejection)
+    }
 }

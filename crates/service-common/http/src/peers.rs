@@ -20,7 +20,7 @@ pub fn set_sender(parts: &mut Parts, sender: &str) {
     }
 }
 
-/// The server that has forwarded this request. Older servers and those of other vendors do not name themselves.
+/// The server that has forwarded this request. The servers of other vendors do not name themselves.
 pub fn sender_of(parts: &Parts) -> Option<String> {
     let value = parts.headers.get(SENDER).filter(|_| is_forwarded(parts))?;
     Some(percent_decode(value.as_bytes()).decode_utf8_lossy().into_owned())

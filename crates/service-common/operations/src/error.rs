@@ -1,7 +1,7 @@
 //! The errors of all operations.
 
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::{GroupState, PartitionKey};
+use headwater_client::AdminError;
+use headwater_client::admin::{GroupState, PartitionKey};
 use headwater_types::{BrokerId, ProducerId};
 
 /// The reason why an operation, or one of its items, has failed.
@@ -151,13 +151,10 @@ pub enum Error {
         /// The topic's name.
         topic: String,
     },
-    /// The broker is an older Headwater.
-    #[error("the broker is too old to compare a mirror's clusters")]
-    NoMirrorComparison,
     /// A cut-over was refused, because it could never deny writes at the source. The text says why.
     #[error("the cut-over has not begun. {0}")]
     CannotFence(String),
-    /// The broker is Apache Kafka, or an older Headwater.
+    /// The broker is Apache Kafka.
     #[error("the broker does not offer Headwater's API for tiered storage")]
     NoTieredStorage,
     /// The topic does not exist, is not tiered, or is hidden from the caller.
@@ -206,7 +203,7 @@ pub enum Error {
     /// No broker has this `broker.rack`.
     #[error("the cluster has no rack {0}")]
     NoSuchRack(String),
-    /// The broker is Apache Kafka, or an older Headwater.
+    /// The broker is Apache Kafka.
     #[error("the broker does not have Headwater's balancer")]
     NoBalancer,
 }

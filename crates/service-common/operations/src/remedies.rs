@@ -66,7 +66,7 @@ impl Error {
             Error::NotMirrored { mirror, .. } => {
                 &format!("`headwater mirror describe {mirror}` shows its topics")
             }
-            Error::NoTieredStorage => "use a cluster of a newer Headwater",
+            Error::NoTieredStorage => "use a cluster of Headwater's brokers",
             Error::NotTiered(_) => "`headwater tier status` shows the tiered topics",
             Error::NotResumed(_) => {
                 "fix the cause that `headwater tier status` shows, and repeat the command"

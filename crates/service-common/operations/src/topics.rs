@@ -4,7 +4,7 @@ use crate::reassign::pinning;
 use crate::report::noted;
 use crate::{Error, ItemError};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{
+use headwater_client::admin::{
     Compaction, ConfigResource, ConfigSource, DescribeConfigs, DescribeLogDirs, ListOffsets,
     OffsetSpec, PartitionDescription, PartitionKey, TopicDescription,
 };
@@ -228,7 +228,7 @@ async fn add_configs(admin: &AdminClient, report: &mut Report, errors: &mut Vec<
     }
 }
 
-/// Apache Kafka and older brokers have no pins, and may not know the request.
+/// Apache Kafka has no pins, and does not know the request.
 async fn add_pins(admin: &AdminClient, report: &mut Report) {
     for topics in report.topics.chunks_mut(PIN_TOPICS_MAX) {
         let known = topics.iter().filter(|topic| topic.error.is_none());

@@ -66,7 +66,6 @@ mod builtin;
 mod config;
 mod connector_config;
 mod convert;
-mod error;
 mod herder;
 mod iceberg;
 #[doc(hidden)]
@@ -82,7 +81,7 @@ mod task;
 mod worker;
 
 pub use config::{ConfigError, WorkerConfig};
-pub use error::StartError;
 pub use headwater_connector::*;
+pub use headwater_http::StartError;
 pub use reference::settings_in_markdown;
 pub use worker::{AnyConnector, RunningWorker, Worker};

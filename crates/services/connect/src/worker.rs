@@ -2,7 +2,6 @@
 
 use crate::builtin::{FileSink, FileSource, Generator};
 use crate::config::{Mode, WorkerConfig, joined};
-use crate::error::StartError;
 use crate::herder::{Crew, Herder, Submission, TargetState};
 use crate::iceberg::{Life, TableMetrics, Tables, WAREHOUSE, check_stopped_tables};
 use crate::offsets::OffsetFile;
@@ -15,7 +14,7 @@ use headwater_client::admin::DescribeCluster;
 use headwater_client::internal::BoxFuture;
 use headwater_connector::internal::Warehouse;
 use headwater_connector::{Definition, Finding, Properties, Sink, Source};
-use headwater_http::Server;
+use headwater_http::{Server, StartError};
 use headwater_state_topic::ReadOnly;
 use std::fmt;
 use std::sync::Arc;
@@ -26,7 +25,6 @@ use tokio::time::timeout;
 /// A [`Source`] or a [`Sink`]. The compiler chooses `Kind`.
 pub trait AnyConnector<Kind: ?Sized> {
     /// Does the work of [`Worker::with`].
-    #[doc(hidden)]
     fn add_to(self, worker: &mut Worker);
 }
 
@@ -107,7 +105,6 @@ impl Worker {
     }
 
     /// Checks the worker's settings for its tasks and its offset file, as a start does. It gives the warnings.
-    #[doc(hidden)]
     pub fn check_clients(&self) -> Result<Vec<String>, String> {
         let worker = Environment::new(&self.config).map_err(|it| joined(&it))?;
         if let Mode::Standalone { offset_file } = &self.config.mode {

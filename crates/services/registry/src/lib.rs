@@ -44,7 +44,8 @@ pub mod testing;
 mod watch;
 
 pub use config::{ConfigError, RegistryConfig};
-pub use registry::{Registry, StartError};
+pub use headwater_http::StartError;
+pub use registry::Registry;
 
 #[doc = include_str!("../manual/details.md")]
 pub mod guide {}

@@ -47,7 +47,8 @@ mod v2;
 mod v3;
 
 pub use config::{ConfigError, RestConfig};
-pub use server::{RestProxy, StartError};
+pub use headwater_http::StartError;
+pub use server::RestProxy;
 
 #[doc = include_str!("../manual/api.md")]
 pub mod guide {}

@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
 use headwater_client::internal::{BoxFuture, Page};
-use headwater_http::{Authorizer, Endpoint, Server, Service};
+use headwater_http::{Authorizer, Endpoint, Server, Service, StartError};
 use headwater_producer::Producer;
 use headwater_registry_client::formats::invalid_utf8_texts;
 use std::fmt;
@@ -53,10 +53,6 @@ impl Shared {
     pub async fn stopped(&self) {
         let _ = self.stopping.clone().wait_for(|is_stopping| *is_stopping).await;
     }
-}
-
-headwater_http::start_error! {
-    /// A proxy could not start.
 }
 
 /// A REST proxy in this process. If it is dropped, it ends as in a crash.

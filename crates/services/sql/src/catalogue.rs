@@ -16,10 +16,8 @@ use crate::limits::{CATCH_UP_TIME_MAX, CHANGE_TIME_MAX, REFUSALS_MAX};
 use crate::persistent::failures::{FAILED, Failure};
 use crate::refusal::{Outcome, Refusal};
 use headwater_http::Principal;
-use headwater_sql_plan::{Catalog, Change, Query};
-use headwater_state_topic::{
-    Entry, Fencing, OpenError, State, StateTopic, TopicSpec, WriteError, Writer,
-};
+use headwater_sql_plan::{Catalog, Change};
+use headwater_state_topic::{Entry, Fencing, State, StateTopic, TopicSpec, WriteError, Writer};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,18 +31,11 @@ pub(crate) const QUERY: &str = "query/";
 pub(crate) const RUN: &str = "run/";
 pub(crate) const ENDED: &str = "ended/";
 pub(crate) const PROGRESS: &str = "progress/";
-/// Older releases skip a record under `progress/` that they cannot read. With a new prefix they would count it as damaged.
 const WARNINGS: &str = "progress/warnings/";
 const CREATOR: &str = "creator/";
 
-const RUN_VERSION: u32 = 1;
-/// It keeps a server of 0.1.1 from starting a run before its reset has ended, with another topology, or without
-/// checking its creator.
-const NEWER_RUN_VERSION: u32 = 2;
-/// It keeps a server of 0.1.2 from running a query without the planner's later settings.
-const NEWEST_RUN_VERSION: u32 = 3;
-/// It keeps a server of 0.1.3 from running a query without three-valued logic, exact sums or the newer joins.
-const STANDARD_RUN_VERSION: u32 = 4;
+/// A server writes this version of a run, and also reads the earlier ones, which have the same fields.
+const RUN_VERSION: u32 = 4;
 const WARNINGS_VERSION: u32 = 1;
 pub(crate) const PROGRESS_VERSION: u32 = 1;
 const CREATOR_VERSION: u32 = 1;
@@ -111,21 +102,9 @@ impl Run {
         }
     }
 
-    /// The same run with the oldest version that describes it.
-    pub fn versioned(self, query: &Query) -> Self {
-        let is_newer =
-            !self.replaces.is_empty() || self.creator.is_some() || query.has_added_repartitions();
-        let version = match is_newer {
-            _ if query.has_newer_results() => STANDARD_RUN_VERSION,
-            _ if query.has_newer_plan() => NEWEST_RUN_VERSION,
-            true => NEWER_RUN_VERSION,
-            false => RUN_VERSION,
-        };
-        Self { version, ..self }
-    }
-
     pub fn record(&self, key: String) -> Outcome<Change> {
-        Ok(Change { key, value: Some(serde_json::to_vec(self).map_err(Refusal::failed)?) })
+        let run = Self { version: RUN_VERSION, ..self.clone() };
+        Ok(Change { key, value: Some(serde_json::to_vec(&run).map_err(Refusal::failed)?) })
     }
 }
 
@@ -226,7 +205,7 @@ impl Content {
         self.catalog.apply(key, value);
     }
 
-    /// It leaves out the record of an earlier run, which a server of an older release does not remove.
+    /// It leaves out the record of an earlier run, which the topic may hold from an older release.
     pub fn warnings(&self, query: &str) -> Option<&Warnings> {
         let run = self.runs.get(query)?;
         self.warnings.get(query).filter(|it| it.application == run.application)
@@ -294,9 +273,7 @@ impl State for Follower {
                 (_, Some(application)) => (&mut content.ended, application),
                 _ => return content.put_object(key, record.value),
             };
-            put(runs, name, record.value, |run| {
-                (RUN_VERSION..=STANDARD_RUN_VERSION).contains(&run.version)
-            });
+            put(runs, name, record.value, |run| (1..=RUN_VERSION).contains(&run.version));
         });
     }
 }
@@ -320,7 +297,7 @@ impl Catalogue {
         &self.name
     }
 
-    pub async fn open(config: &SqlConfig) -> Result<Self, OpenError> {
+    pub async fn open(config: &SqlConfig) -> Result<Self, headwater_state_topic::Error> {
         let (name, (sender, content)) =
             (config.own_name("_catalog"), watch::channel(Arc::default()));
         let spec = TopicSpec::new(&name)
@@ -394,6 +371,20 @@ impl Turn<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_run_of_each_version_is_written_with_the_newest() {
+        let text = |version: u32| {
+            format!(
+                r#"{{"version":{version},"application":"a","internal_topics":[],"starts":{{}}}}"#
+            )
+        };
+        for version in 1..=RUN_VERSION {
+            let run: Run = serde_json::from_str(&text(version)).unwrap();
+            let written = run.record("run/Q".to_owned()).ok().and_then(|change| change.value);
+            assert_eq!(written, Some(text(4).into_bytes()));
+        }
+    }
 
     #[test]
     fn a_run_of_the_first_release_has_no_creator_and_keeps_its_bytes() {

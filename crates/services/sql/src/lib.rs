@@ -57,7 +57,8 @@ mod transient;
 
 pub use config::{ConfigError, SqlConfig};
 pub use headwater_formats::Value;
-pub use server::{SqlServer, StartError};
+pub use headwater_http::StartError;
+pub use server::SqlServer;
 
 /// Guides to the details of the language and the server. These modules hold only documentation.
 pub mod guide {

@@ -17,7 +17,7 @@ use futures_util::FutureExt;
 use headwater_client::AdminClient;
 use headwater_client::admin::{DescribeCluster, NewTopic};
 use headwater_client::internal::{BoxFuture, ExponentialBackoff};
-use headwater_http::{Authorizer, Server};
+use headwater_http::{Authorizer, Server, StartError};
 use headwater_producer::{Producer, ProducerConfig};
 use headwater_sql_plan::pull::PlanCache;
 use headwater_state_topic::ReadOnly;
@@ -27,10 +27,6 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-
-headwater_http::start_error! {
-    /// A server could not start, or cannot go on.
-}
 
 /// A SQL server in this process. If it is dropped, it ends as in a crash.
 pub struct SqlServer {

@@ -276,8 +276,7 @@ impl Restore {
             if let Some(take_over) = self.take_over_of(&plan).filter(|_| is_planned) {
                 take_over.announce();
             }
-            let warnings =
-                plan.execute_with_warnings(admin, self.take_over, self.replication_factor).await?;
+            let warnings = plan.execute(admin, self.take_over, self.replication_factor).await?;
             plan.backup.warnings.extend(warnings);
             plan.needs_take_over &= !is_planned;
             plan.store_problem = None;

@@ -6,8 +6,7 @@ use super::checks::{self, Check};
 use super::findings::Finding;
 use crate::Error;
 use crate::mirror::{self, MirrorReport, State, TopicReport};
-use headwater_client::AdminClient;
-use headwater_client::core::{AdminError, CallError, SendError};
+use headwater_client::{AdminClient, AdminError, CallError, SendError};
 use headwater_protocol::extension::mirror::finding;
 use std::collections::BTreeSet;
 
@@ -26,7 +25,7 @@ pub struct Mirrors {
 type Rule = fn(&MirrorReport) -> Vec<String>;
 
 impl Mirrors {
-    /// Apache Kafka and old brokers have none.
+    /// Apache Kafka has none.
     pub async fn read(admin: &AdminClient) -> Self {
         match mirror::list(admin).await {
             Ok(reports) => Self { reports, error: None },

@@ -9,7 +9,7 @@ mod survey;
 use crate::layout::Layout;
 use crate::{Error, tier};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::DescribeCluster;
+use headwater_client::admin::DescribeCluster;
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_tier::DELETED_BY_ORIGINAL;
@@ -134,7 +134,7 @@ async fn restore_from_store(
     // A drill from a backup sees its own id in the store, as the restored backup would.
     if *admin.tier(broker, list).await?.store_cluster_id == *report.cluster_id {
         let forced = tier::ResumeOptions { takes_over: true, force: true };
-        report.warnings.extend(tier::resume_with(admin, forced).await?.warnings);
+        report.warnings.extend(tier::resume(admin, forced).await?.warnings);
     }
     let mut plan = tier::plan_restore(admin, &[]).await?;
     plan.force();
@@ -164,7 +164,7 @@ async fn restore_from_store(
     report.problems.extend(plan.backup.problems.iter().cloned());
     report.warnings.extend(plan.backup.warnings.iter().cloned());
     // Each warning names a part that the caller may not restore.
-    report.problems.extend(plan.execute_with_warnings(admin, true, None).await?);
+    report.problems.extend(plan.execute(admin, true, None).await?);
     Ok(())
 }
 

@@ -281,8 +281,7 @@ async fn planned_steps(
     }
     let for_all = |step: Step| topics.iter().map(|topic| (topic.clone(), step.clone())).collect();
     Ok(match steps(admin, action::PLAN_RECOVERY, name, topics).await {
-        Ok(Some(steps)) => steps,
-        Ok(None) => for_all(Step::Copy { reason: "a broker is too old to cut a log".to_owned() }),
+        Ok(steps) => steps,
         Err(Error::Admin(error)) if error.error_code() == Some(ErrorCode::InvalidConfig) => {
             for_all(Step::Wait { reason: error.to_string() })
         }
@@ -292,7 +291,7 @@ async fn planned_steps(
 
 async fn recorded_cuts(admin: &AdminClient, name: &str) -> Result<Vec<Cut>, Error> {
     let steps = steps(admin, action::DESCRIBE_CUTS, name, &[]).await?;
-    Ok(steps.into_iter().flatten().filter_map(|(topic, step)| cut_of(topic, step)).collect())
+    Ok(steps.into_iter().filter_map(|(topic, step)| cut_of(topic, step)).collect())
 }
 
 async fn saved_topics(admin: &AdminClient) -> Result<Vec<String>, Error> {
@@ -300,21 +299,15 @@ async fn saved_topics(admin: &AdminClient) -> Result<Vec<String>, Error> {
     Ok(names.filter(|name| name.starts_with(SAVED_PREFIX)).collect())
 }
 
-/// Returns `None` if the broker does not know the action.
 async fn steps(
     admin: &AdminClient,
     action: i8,
     name: &str,
     topics: &[String],
-) -> Result<Option<Vec<(String, Step)>>, Error> {
-    let response = match send(admin, request(action, name, topics)).await {
-        Err(Error::Admin(error)) if error.error_code() == Some(ErrorCode::InvalidRequest) => {
-            return Ok(None);
-        }
-        response => response?,
-    };
+) -> Result<Vec<(String, Step)>, Error> {
+    let response = send(admin, request(action, name, topics)).await?;
     let steps = response.mirrors.iter();
-    Ok(Some(steps.filter_map(|one| Some((one.name.to_string(), Step::read(one)?))).collect()))
+    Ok(steps.filter_map(|one| Some((one.name.to_string(), Step::read(one)?))).collect())
 }
 
 fn cut_of(topic: String, step: Step) -> Option<Cut> {

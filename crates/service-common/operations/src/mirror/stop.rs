@@ -7,7 +7,7 @@ use super::{check_topics, pause, request, send};
 use crate::Error;
 use crate::layout::{PROBE_TIMEOUT, partitions, timed_out};
 use futures_util::future::join_all;
-use headwater_client::core::admin::{ActiveProducer, PartitionKey};
+use headwater_client::admin::{ActiveProducer, PartitionKey};
 use headwater_client::{AdminClient, Outcomes};
 use headwater_protocol::ApiKey;
 use headwater_protocol::extension::mirror::{action, finding};
@@ -106,7 +106,7 @@ pub async fn plan_stop(
     let is_running = mirror.topics.iter().any(|topic| topic.state != State::Stopped)
         || (mirror.topics.is_empty() && mirror.state != State::Stopped);
     if options.fences_source && !options.is_forced && is_running {
-        // An older broker, a caller without ALTER and an unreachable source give no answer. The cut-over then reports it.
+        // A caller without ALTER and an unreachable source give no answer. The cut-over then reports it.
         let checked = send(admin, request(action::CHECK_FENCE, name, &[])).await.ok();
         let mut mirrors = checked.iter().flat_map(|response| &response.mirrors);
         if let Some(problem) = mirrors.find_map(|one| one.findings.first().map(Finding::of)) {
@@ -207,12 +207,7 @@ impl StopPlan {
             || report.findings.iter().any(|one| one.kind == finding::FORGOTTEN_PRODUCER);
         let options = VerifyOptions { topics, wait: Some(Duration::ZERO), is_deep: false };
         let mut findings =
-            match compare_on(admin, survey, &self.mirror.name, &options, |_, _| {}).await {
-                Err(error @ Error::NoMirrorComparison) => {
-                    vec![Finding { is_blocker: true, ..not_compared(&error) }]
-                }
-                outcome => outcome?.findings,
-            };
+            compare_on(admin, survey, &self.mirror.name, &options, |_, _| {}).await?.findings;
         // After a cut-over the source may be gone. After a forced stop or a later write there, only a comparison can show
         // that nothing is missing.
         for one in &mut findings {

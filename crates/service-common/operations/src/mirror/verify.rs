@@ -8,7 +8,7 @@ use crate::Error;
 use headwater_client::AdminClient;
 use headwater_protocol::extension::mirror::{action, verify};
 use headwater_protocol::messages::mirror::{DescribedMirror, MirrorRequest};
-use headwater_types::{BrokerId, ErrorCode};
+use headwater_types::BrokerId;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub struct VerifyReport {
 /// broker ends the comparison.
 ///
 /// # Errors
-/// No broker answers, the brokers are too old, or the mirror does not exist or lacks one of the topics. An unreadable
+/// No broker answers, or the mirror does not exist or lacks one of the topics. An unreadable
 /// source is no error: see [`VerifyReport::is_equal`].
 pub async fn verify(
     admin: &AdminClient,
@@ -93,9 +93,9 @@ pub(super) async fn compare_on(
 /// changes, it gets another id and blocks again. A cut-over aborts an accepted open transaction.
 ///
 /// # Errors
-/// The mirror does not exist, an id is malformed, or the brokers are too old.
+/// The mirror does not exist, or an id is malformed.
 pub async fn accept(admin: &AdminClient, name: &str, ids: &[String]) -> Result<(), Error> {
-    send(admin, request(action::ACCEPT, name, ids)).await.map(drop).map_err(explained)
+    send(admin, request(action::ACCEPT, name, ids)).await.map(drop)
 }
 
 /// Undoes [`accept`].
@@ -103,7 +103,7 @@ pub async fn accept(admin: &AdminClient, name: &str, ids: &[String]) -> Result<(
 /// # Errors
 /// Those of [`accept`].
 pub async fn revoke(admin: &AdminClient, name: &str, ids: &[String]) -> Result<(), Error> {
-    send(admin, request(action::REVOKE, name, ids)).await.map(drop).map_err(explained)
+    send(admin, request(action::REVOKE, name, ids)).await.map(drop)
 }
 
 async fn ask(
@@ -111,22 +111,8 @@ async fn ask(
     broker: BrokerId,
     request: MirrorRequest,
 ) -> Result<DescribedMirror, Error> {
-    let response =
-        admin.mirror(Some(broker), request).await.map_err(|error| explained(error.into()))?;
+    let response = admin.mirror(Some(broker), request).await?;
     Ok(response.mirrors.into_iter().next().unwrap_or_default())
-}
-
-/// Recognises the response of a broker of release 0.1.2, which has no other way to say that it lacks an action.
-fn explained(error: Error) -> Error {
-    match &error {
-        Error::Admin(cause)
-            if cause.error_code() == Some(ErrorCode::InvalidRequest)
-                && cause.to_string().contains("Unknown action") =>
-        {
-            Error::NoMirrorComparison
-        }
-        _ => error,
-    }
 }
 
 fn with_numbers(action: i8, name: &str, numbers: &[(&str, u64)]) -> MirrorRequest {

@@ -7,9 +7,8 @@ use super::schemas::{self, SchemaLog};
 use super::tables::{self, Modes};
 use super::{RestorePlan, request};
 use crate::{Error, Status, iceberg};
-use headwater_client::AdminClient;
-use headwater_client::core::AdminError;
-use headwater_client::core::admin::{CreateTopics, NewTopic};
+use headwater_client::admin::{CreateTopics, NewTopic};
+use headwater_client::{AdminClient, AdminError};
 use headwater_protocol::extension::mirror::SAVED_PREFIX;
 use headwater_protocol::extension::tier::{action, backup_tag};
 use headwater_protocol::messages::tier::TierRequest;
@@ -160,15 +159,7 @@ impl BackupPlan {
         warns: bool,
         is_wanted: fn(Option<&BackupIndex>) -> bool,
     ) -> Result<(), Error> {
-        let listed = match admin.tier(broker, request(action::LIST_BACKUPS, &[])).await {
-            Err(error) if error.error_code() == Some(ErrorCode::InvalidRequest) => {
-                let text =
-                    "the brokers are too old to restore topic ids, schemas and committed offsets";
-                self.warnings.extend(warns.then(|| text.to_owned()));
-                return Ok(());
-            }
-            listed => listed?.topics,
-        };
+        let listed = admin.tier(broker, request(action::LIST_BACKUPS, &[])).await?.topics;
         let mut indexes = Vec::new();
         for one in listed.iter().filter(|it| !it.is_in_use) {
             match BackupIndex::decode(one.tier_id, content(&one.unknown_tagged_fields)) {
@@ -390,7 +381,7 @@ impl Saved {
     }
 }
 
-/// Release 0.1.2 needed only CREATE on the tiered topics, so a caller without further permissions still gets those.
+/// A caller that has only CREATE on the tiered topics still gets those, with a warning for each other part.
 fn warn_if_denied(
     outcome: Result<(), Error>,
     part: &str,

@@ -8,7 +8,7 @@ use headwater_protocol::extension::tier::{action, store_tag};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::wire::TaggedFields;
 use headwater_tier::{Liveness, OwnerReport, Relation, name_owner};
-use headwater_types::{BrokerId, ErrorCode};
+use headwater_types::BrokerId;
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;
@@ -16,9 +16,6 @@ use tokio::time::Instant;
 
 /// The limit of a watch. It ends much earlier unless the store is too slow for it.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(180);
-
-pub(super) const TOO_OLD: &str =
-    "the brokers are too old to check that the store's owner is gone, so make sure of that";
 
 /// Another cluster that owns the store. It stops taking writes to its tiered topics if it loses the store.
 #[derive(Clone, Debug, Serialize)]
@@ -59,11 +56,7 @@ impl StoreOwner {
     }
 }
 
-/// `None` if the broker is too old.
-pub(super) async fn describe(
-    admin: &AdminClient,
-    broker: BrokerId,
-) -> Result<Option<OwnerReport>, Error> {
+pub(super) async fn describe(admin: &AdminClient, broker: BrokerId) -> Result<OwnerReport, Error> {
     ask(admin, broker, request(action::DESCRIBE_OWNER, &[])).await
 }
 
@@ -71,11 +64,11 @@ pub(super) async fn describe(
 pub(super) async fn wait_until_gone(admin: &AdminClient, broker: BrokerId) -> Result<(), Error> {
     let watch = TierRequest { takes_over: true, ..request(action::DESCRIBE_OWNER, &[]) };
     let began = Instant::now();
-    while let Some(report) = ask(admin, broker, watch.clone()).await?
-        && let Some(owner) = StoreOwner::of(&report)
-    {
+    loop {
+        let report = ask(admin, broker, watch.clone()).await?;
+        let Some(owner) = StoreOwner::of(&report) else { return Ok(()) };
         match report.liveness {
-            Liveness::Gone => break,
+            Liveness::Gone => return Ok(()),
             Liveness::Unknown if began.elapsed() < WATCH_TIMEOUT => {
                 tokio::time::sleep(LOOK_EVERY).await
             }
@@ -84,7 +77,6 @@ pub(super) async fn wait_until_gone(admin: &AdminClient, broker: BrokerId) -> Re
             }
         }
     }
-    Ok(())
 }
 
 pub(super) fn with_force(mut request: TierRequest, force: bool) -> TierRequest {
@@ -104,10 +96,10 @@ async fn ask(
     admin: &AdminClient,
     broker: BrokerId,
     request: TierRequest,
-) -> Result<Option<OwnerReport>, Error> {
-    let fields = match admin.tier(broker, request).await {
-        Err(error) if error.error_code() == Some(ErrorCode::InvalidRequest) => return Ok(None),
-        response => response.map_err(explained)?.unknown_tagged_fields,
-    };
-    Ok(fields.get(store_tag::OWNER).and_then(|bytes| OwnerReport::decode(bytes)))
+) -> Result<OwnerReport, Error> {
+    let fields = admin.tier(broker, request).await.map_err(explained)?.unknown_tagged_fields;
+    let report = fields.get(store_tag::OWNER).and_then(|bytes| OwnerReport::decode(bytes));
+    report.ok_or_else(|| {
+        Error::StoreUnusable(format!("broker {broker} has sent no readable report of its owner"))
+    })
 }

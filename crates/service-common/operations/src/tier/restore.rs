@@ -1,13 +1,13 @@
 //! Creates topics from their data in the store. No record is copied: the new topics read from the store.
 
-use super::owner::{self, TOO_OLD, with_force};
+use super::owner::{self, with_force};
 use super::{BackupPlan, StoreOwner, explained, request, unsigned};
 use crate::iceberg::MODE;
 use crate::layout::{LOOK_EVERY, Layout};
 use crate::{Error, Status};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{ListOffsets, OffsetSpec, PartitionKey};
-use headwater_protocol::extension::tier::{action, backup_tag, needs_resume};
+use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
+use headwater_protocol::extension::tier::{action, backup_tag};
 use headwater_protocol::messages::tier::{TierRequest, TierTopicStatus};
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 use serde::Serialize;
@@ -31,7 +31,7 @@ pub struct RestorePlan {
     pub store_cluster_id: String,
     /// Whether that is not this cluster.
     pub needs_take_over: bool,
-    /// That owner, unless it is this cluster or the brokers are too old to describe it.
+    /// That owner, unless it is this cluster.
     pub owner: Option<StoreOwner>,
     /// The reason why this cluster cannot use the store now.
     pub store_problem: Option<String>,
@@ -110,20 +110,15 @@ pub async fn plan_restore(admin: &AdminClient, topics: &[String]) -> Result<Rest
     }
     check_choice(&chosen, topics)?;
     let report = owner::describe(admin, broker).await?;
-    let store_problem = match &report {
-        Some(report) => report.position.problem.clone(),
-        None => listed.store_problem.as_deref().map(str::to_owned),
-    };
+    let store_problem = report.position.problem.clone();
     let mut plan = RestorePlan {
         url: listed.url.to_string(),
         store_cluster_id: listed.store_cluster_id.to_string(),
         // A new cluster may have the id of the lost one.
         needs_take_over: own_id.as_deref() != Some(&*listed.store_cluster_id)
-            || report
-                .as_ref()
-                .map_or(needs_resume(&listed.unknown_tagged_fields), |_| store_problem.is_some()),
-        owner: report.as_ref().and_then(StoreOwner::of),
-        needs_resume: report.as_ref().is_some_and(|it| it.position.must_resume),
+            || store_problem.is_some(),
+        owner: StoreOwner::of(&report),
+        needs_resume: report.position.must_resume,
         store_problem,
         topics: chosen,
         backup: BackupPlan::default(),
@@ -132,9 +127,6 @@ pub async fn plan_restore(admin: &AdminClient, topics: &[String]) -> Result<Rest
         is_forced: false,
     };
     plan.backup = BackupPlan::read(admin, &plan, topics.is_empty(), brokers.len()).await?;
-    if report.is_none() && plan.needs_take_over {
-        plan.backup.warnings.push(TOO_OLD.to_owned());
-    }
     Ok(plan)
 }
 
@@ -214,8 +206,9 @@ impl RestorePlan {
     /// Restores the schemas, creates the planned topics, waits until each partition answers, and then commits the
     /// offsets. It is safe to repeat. It leaves out the topics with a [`StoredTopic::problem`].
     ///
-    /// It needs CREATE on each tiered topic. It leaves out the other parts if the caller lacks their permissions: use
-    /// [`RestorePlan::execute_with_warnings`] to learn of that.
+    /// It needs CREATE on each tiered topic. The schemas need READ and WRITE on the registry's topic, the offsets READ on
+    /// the groups and their topics, and each new topic CREATE. It leaves out a part that the caller may not restore, and
+    /// returns a warning for it.
     ///
     /// `takes_over` makes this cluster the owner of the whole store, once it has watched that the old cluster is gone.
     /// Without a `replication_factor` the cluster's default counts.
@@ -225,20 +218,6 @@ impl RestorePlan {
     /// the backup has problems, a topic cannot be created, a partition does not answer, or a group refuses its offsets.
     /// All that came before stays restored.
     pub async fn execute(
-        &self,
-        admin: &AdminClient,
-        takes_over: bool,
-        replication_factor: Option<i16>,
-    ) -> Result<(), Error> {
-        self.execute_with_warnings(admin, takes_over, replication_factor).await.map(drop)
-    }
-
-    /// As [`RestorePlan::execute`], and returns a warning for each part that the caller may not restore. The schemas need
-    /// READ and WRITE on the registry's topic, the offsets READ on the groups and their topics, and each new topic CREATE.
-    ///
-    /// # Errors
-    /// As [`RestorePlan::execute`].
-    pub async fn execute_with_warnings(
         &self,
         admin: &AdminClient,
         takes_over: bool,

@@ -2,7 +2,7 @@
 //! lets a former owner take the store back.
 
 use super::backup::restore_missing_schemas;
-use super::owner::{self, TOO_OLD, with_force};
+use super::owner::{self, with_force};
 use super::{Status, StoreOwner, explained, request, status};
 use crate::Error;
 use crate::layout::LOOK_EVERY;
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 /// How long the brokers may take to compare their logs with the store.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The options of [`resume_with`].
+/// The options of [`resume()`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ResumeOptions {
     /// Takes the store back from a cluster that has taken it over, and keeps this cluster's logs. The other cluster's
@@ -48,7 +48,7 @@ pub struct Resumed {
     pub warnings: Vec<String>,
 }
 
-/// Tells what [`resume_with`] would do, and changes nothing. It needs DESCRIBE on the cluster, and ALTER to describe the
+/// Tells what [`resume()`] would do, and changes nothing. It needs DESCRIBE on the cluster, and ALTER to describe the
 /// store's owner.
 ///
 /// # Errors
@@ -56,7 +56,7 @@ pub struct Resumed {
 pub async fn plan_resume(admin: &AdminClient, options: ResumeOptions) -> Result<Resumed, Error> {
     let status = status(admin, &[]).await?;
     let described = owner::describe(admin, broker_of(&status)).await;
-    let mut plan = Resumed::plan(status, described.as_ref().ok().and_then(Option::as_ref), options);
+    let mut plan = Resumed::plan(status, described.as_ref().ok(), options);
     if let Err(error) = described {
         plan.warnings = vec![format!("the store's owner is unknown: {error}")];
     }
@@ -80,18 +80,10 @@ impl Resumed {
             owner: report.and_then(StoreOwner::of),
             takes_back: options.takes_over && position.is_some_and(|it| it.is_former_owner),
             refusal: refusing.and_then(|it| it.problem.clone()),
-            warnings: Vec::from_iter((report.is_none() && is_outdated).then(|| TOO_OLD.to_owned())),
+            warnings: Vec::new(),
             status,
         }
     }
-}
-
-/// As [`resume_with`] without force. It returns only the status.
-///
-/// # Errors
-/// As [`resume_with`].
-pub async fn resume(admin: &AdminClient, takes_over: bool) -> Result<Status, Error> {
-    Ok(resume_with(admin, ResumeOptions { takes_over, force: false }).await?.status)
 }
 
 /// Makes this cluster the store's current owner, and lets each partition that is behind the store continue at the store's
@@ -104,9 +96,9 @@ pub async fn resume(admin: &AdminClient, takes_over: bool) -> Result<Status, Err
 /// first saves the records that it has at the store's offsets.
 ///
 /// # Errors
-/// The store's owner runs, the store cannot be used or belongs to an unrelated cluster, a node is too old, a partition
+/// The store's owner runs, the store cannot be used or belongs to an unrelated cluster, a partition
 /// does not continue, or the schemas cannot be restored.
-pub async fn resume_with(admin: &AdminClient, options: ResumeOptions) -> Result<Resumed, Error> {
+pub async fn resume(admin: &AdminClient, options: ResumeOptions) -> Result<Resumed, Error> {
     let ResumeOptions { takes_over, force } = options;
     // A leader that has just started has not compared its logs yet.
     let before = until(admin, |status| {
@@ -121,7 +113,7 @@ pub async fn resume_with(admin: &AdminClient, options: ResumeOptions) -> Result<
     topics.dedup();
     let broker = broker_of(&before);
     let report = owner::describe(admin, broker).await?;
-    let mut result = Resumed::plan(before.clone(), report.as_ref(), options);
+    let mut result = Resumed::plan(before.clone(), Some(&report), options);
     // The broker explains a refusal itself.
     if result.owner.is_some() && result.refusal.is_none() && !force {
         owner::wait_until_gone(admin, broker).await?;

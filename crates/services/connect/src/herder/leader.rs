@@ -5,7 +5,6 @@
 use super::shared::{Role, Shared};
 use super::{HerderError, Submission, held_reason};
 use crate::config::{WorkerConfig, joined};
-use crate::error::StartError;
 use crate::iceberg::is_managed;
 use crate::memory::{TABLES_FRACTION, connector_bytes};
 use crate::offsets::OffsetsError;
@@ -17,7 +16,7 @@ use crate::storage::config::{
 use crate::storage::status::{Key, State};
 use crate::storage::{LogWriter, Record};
 use headwater_connector::{Json, Properties};
-use headwater_http::Principal;
+use headwater_http::{Principal, StartError};
 use headwater_state_topic::{Fencing, WriteError};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -5,14 +5,13 @@ use super::leader::Leader;
 use super::member::Member;
 use super::reporter::{self, Reports};
 use crate::config::{Mode, WorkerConfig};
-use crate::error::StartError;
 use crate::storage::Log;
 use crate::storage::config::Configs;
 use crate::storage::status::Statuses;
 use crate::task::{Runtime, TaskHandle};
 use futures_util::FutureExt;
 use headwater_client::AdminClient;
-use headwater_http::{Endpoint, MemoryBudget, PeerGroup};
+use headwater_http::{Endpoint, MemoryBudget, PeerGroup, StartError};
 use headwater_state_topic::Fencing;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,15 +91,18 @@ impl Crew {
         own: &Endpoint,
         cluster_id: &str,
     ) -> Result<(Self, Herder), StartError> {
+        let failed =
+            |error: headwater_state_topic::Error| StartError::new(&error, !error.is_timeout());
         let empty = Configs::of_cluster(cluster_id);
         let (configs, statuses) = match &config.mode {
             Mode::Standalone { .. } => (Log::in_memory(empty), Log::in_memory(Statuses::default())),
             Mode::Distributed { config: configs, status, .. } => tokio::try_join!(
                 Log::open(&config.connect, configs.clone(), empty),
                 Log::open_as_found(&config.connect, status.clone()),
-            )?,
+            )
+            .map_err(failed)?,
         };
-        let status_writer = statuses.writer(Fencing::none()).await?;
+        let status_writer = statuses.writer(Fencing::none()).await.map_err(failed)?;
         let url = own.to_string();
         let worker_id = url.split_once("://").map_or(&*url, |(_, address)| address).to_owned();
         let shared = Arc::new(Shared {

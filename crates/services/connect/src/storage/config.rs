@@ -19,7 +19,7 @@ const FENCING: &str = "tasks-fencing-";
 /// The beginnings of keys that only Java's workers need.
 const TOLERATED: [&str; 2] = ["session-key", "logger-cluster-"];
 
-/// This member of a connector's record stands beside `properties`, where no config can reach and older workers do not look.
+/// This member of a connector's record stands beside `properties`, where no config can reach.
 const AUTHOR: &str = "headwater.author";
 const AUTHOR_VERSION: u64 = 1;
 

@@ -46,7 +46,6 @@ pub(crate) use verify::VerifyOptions;
 
 use crate::config::{Mode, WorkerConfig, joined};
 use crate::connector_config::{self, Checked, ConnectorConfig, NAME, TASKS_MAX};
-use crate::error::StartError;
 use crate::offsets::{
     OffsetFile, OffsetTopic, Offsets, OffsetsError, Partition, Store, check_flat, group,
 };
@@ -57,7 +56,7 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use headwater_client::AdminClient;
 use headwater_client::internal::Page;
 use headwater_connector::{Error, Finding, Json, Properties, Source};
-use headwater_http::{Authorizer, Permissions, Principal};
+use headwater_http::{Authorizer, Permissions, Principal, StartError};
 use parking_lot::Mutex;
 use status::Status;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -22,26 +22,13 @@ const USUAL_PRECISION: u32 = 64;
 ///
 /// With a schema id the names keep their case. Otherwise the latest version of the topic's subject
 /// counts, and the names are in upper case. A bare key is `ROWKEY`, and a bare value is `ROWVAL`.
+/// The logical types are for [`FormatSpec::times`].
 /// The result is `None` if the format has no registry, or if the subject does not exist.
 ///
 /// # Errors
 ///
 /// The registry gave no answer, the schema id is unknown, or SQL has no types for the schema.
 pub fn infer_columns(
-    registry: &dyn Registry,
-    topic: &str,
-    part: Part,
-    spec: &FormatSpec,
-) -> Result<Option<Vec<Column>>, Error> {
-    Ok(infer_with_times(registry, topic, part, spec)?.map(|(columns, _)| columns))
-}
-
-/// As [`infer_columns`], with the logical types for [`FormatSpec::times`].
-///
-/// # Errors
-///
-/// As [`infer_columns`].
-pub fn infer_with_times(
     registry: &dyn Registry,
     topic: &str,
     part: Part,

@@ -1,6 +1,6 @@
 //! How streaming SQL reads and writes the rows of topics.
 //!
-//! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
+//! This crate is a part of `headwater-sql`. Any release may change its items.
 //!
 //! A [`Layout`] names the format and the columns of a topic's keys or values. It makes a
 //! [`RowReader`] and a [`RowWriter`]. The crate does no I/O: the caller supplies a [`Registry`].
@@ -53,7 +53,7 @@ pub use error::Error;
 pub use guess::Guesser;
 pub use headwater_formats::framing::SchemaId;
 pub use headwater_schemas::{Import, ParsedSchema, SchemaType};
-pub use infer::{infer_columns, infer_with_times};
+pub use infer::infer_columns;
 pub use json::{Content, JsonCopier, Places};
 pub use layout::Layout;
 pub use logical::{Times, TimesByName};

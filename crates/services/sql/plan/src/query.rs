@@ -5,11 +5,7 @@
 use crate::data::{Row, decode};
 use crate::key_check::Partitioner;
 use crate::relation::{Context, Stored};
-use crate::select::{Projection, Select, compares_times, drops_key, shows_unknown};
-use crate::settings::{
-    COMPARES_TIMES, CONVERTS_TIMES, EXACT_SUMS, REPARTITION_SOURCES, REPARTITIONED_TOPICS,
-    RESULT_PARTITIONS, STANDARD_AGGREGATES, STANDARD_NULLS,
-};
+use crate::select::{Projection, Select, drops_key};
 use crate::source::columns_text;
 use crate::view::{self, View};
 use crate::write::write;
@@ -101,32 +97,6 @@ impl Query {
             value_format: self.sink.value_format.clone(),
             stored,
         })
-    }
-
-    /// Whether the settings add repartition topics. Release 0.1.1 would build the topology without them.
-    pub fn has_added_repartitions(&self) -> bool {
-        self.settings.flag(REPARTITION_SOURCES) == Ok(Some(true))
-            || self.settings.get(RESULT_PARTITIONS).is_some()
-    }
-
-    /// Whether release 0.1.2 would build other stores or topics, because it ignores some of the settings.
-    pub fn has_newer_plan(&self) -> bool {
-        self.settings.get(REPARTITIONED_TOPICS).is_some()
-            || self.settings.get(CONVERTS_TIMES).is_some()
-            || (self.settings.flag(STANDARD_AGGREGATES) == Ok(Some(true))
-                && self.select().is_ok_and(|query| !query.group_by.is_empty()))
-    }
-
-    /// Whether release 0.1.3 could give other results, misread the state, or refuse a join.
-    pub fn has_newer_results(&self) -> bool {
-        let nulls = self.settings.flag(STANDARD_NULLS).unwrap_or_default();
-        let joins_unlike = self.partitions.values().min() != self.partitions.values().max();
-        let holds = |test: &dyn Fn(&ast::Query) -> bool| self.select().is_ok_and(|it| test(&it));
-        self.settings.get(EXACT_SUMS).is_some()
-            || (nulls.is_some() && joins_unlike)
-            || (nulls == Some(true) && holds(&shows_unknown))
-            || (self.settings.get(COMPARES_TIMES).is_some()
-                && holds(&|query| compares_times(query, &self.sources)))
     }
 
     /// Whether an aggregate takes a table's doubles back. That of a view is always exact.

@@ -27,7 +27,7 @@ const KEEPING: [&str; 10] = [
 ];
 
 /// These functions give one of their arguments.
-pub(crate) const CHOOSING: [&str; 4] = ["COALESCE", "GREATEST", "IFNULL", "LEAST"];
+const CHOOSING: [&str; 4] = ["COALESCE", "GREATEST", "IFNULL", "LEAST"];
 
 /// Whether a pseudo column or a bound of a window has this name.
 pub(crate) fn is_reserved(name: &str) -> bool {
@@ -150,7 +150,7 @@ impl Scope {
     ///
     /// # Errors
     /// A name is unknown or ambiguous.
-    pub fn resolve(&self, expr: &Expr) -> Result<Expr, SqlError> {
+    pub(crate) fn resolve(&self, expr: &Expr) -> Result<Expr, SqlError> {
         expr.rewrite(&mut |node| self.resolve_node(node))
     }
 
@@ -162,7 +162,7 @@ impl Scope {
     }
 
     /// The times in the value of an expression that passes columns on unchanged.
-    pub fn times_of(&self, expr: &Expr) -> Option<Times> {
+    pub(crate) fn times_of(&self, expr: &Expr) -> Option<Times> {
         self.times_with(expr, true)
     }
 
@@ -200,12 +200,12 @@ impl Scope {
     }
 
     /// The type of time that an integer or a text holds, and the count of its units in a millisecond.
-    pub fn logical_time(&self, expr: &Expr) -> Option<(SqlType, i64)> {
+    pub(crate) fn logical_time(&self, expr: &Expr) -> Option<(SqlType, i64)> {
         self.times_of(expr)?.meaning()
     }
 
     /// As [`add_hidden`](Self::add_hidden), for a result that may hold times.
-    pub fn add_result(&mut self, ty: SqlType, times: Option<Times>) -> Expr {
+    pub(crate) fn add_result(&mut self, ty: SqlType, times: Option<Times>) -> Expr {
         let reference = self.add_hidden(ty);
         if let Some(field) = self.fields.last_mut() {
             field.times = times;
@@ -214,7 +214,7 @@ impl Scope {
     }
 
     /// Appends a field for an intermediate result, and gives the reference to it.
-    pub fn add_hidden(&mut self, ty: SqlType) -> Expr {
+    pub(crate) fn add_hidden(&mut self, ty: SqlType) -> Expr {
         let mut name = format!("#{}", self.fields.len());
         while self.fields.iter().any(|field| field.name == name) {
             name.push('#');

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Older releases skip a record under `progress/` that they cannot read.
 pub(crate) const FAILED: &str = "progress/failed/";
 const VERSION: u32 = 1;
 

@@ -50,7 +50,7 @@ pub(super) async fn finish(shared: &Shared, query: &Query, run: &Run) -> Outcome
 }
 
 async fn mark_done(shared: &Shared, query: &Query, run: &Run) -> Outcome {
-    let done = Run { replaces: Vec::new(), ..run.clone() }.versioned(query);
+    let done = Run { replaces: Vec::new(), ..run.clone() };
     let record = done.record(format!("{RUN}{}", query.id))?;
     let mut turn = shared.catalogue.turn().await;
     let content = turn.begin().await?;

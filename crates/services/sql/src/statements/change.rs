@@ -23,7 +23,7 @@ use headwater_sql_plan::{
     Captured, Catalog, Change, Decision, NewRecord, Query, QueryKind, plan, plan_tables,
 };
 use headwater_sql_syntax::{Name, Statement};
-use headwater_streams::core::TopicKind;
+use headwater_streams::internal::TopicKind;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -182,7 +182,7 @@ async fn prepare(
                 let run = run_of(shared, query, Some(&run), &topics).await?;
                 last.push(Change { key: format!("{PROGRESS}{id}"), value: None });
                 last.extend(warnings_record(id, &run, &lost)?.or(before.warnings_removal(id)));
-                changes.push(run.versioned(query).record(format!("{RUN}{id}"))?);
+                changes.push(run.record(format!("{RUN}{id}"))?);
                 warnings.extend(lost);
                 last.push(old.record(format!("{ENDED}{}", old.application))?);
             }
@@ -194,7 +194,7 @@ async fn prepare(
                     warnings.extend(found);
                 }
                 run.creator = caller.cloned().map(User).or(run.creator);
-                changes.push(run.versioned(query).record(format!("{RUN}{id}"))?);
+                changes.push(run.record(format!("{RUN}{id}"))?);
             }
             (Err(_), run) => {
                 last.push(Change { key: format!("{RUN}{id}"), value: None });

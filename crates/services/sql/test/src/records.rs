@@ -103,7 +103,7 @@ impl<'a> Shape<'a> {
             // As one bare column, a schema of any type has the JSON that the test spells.
             spec.schema_id = id;
             spec.wrap = (spec.format != Format::Protobuf).then_some(false);
-            columns = infer_columns(&**registry, topic, part, &spec)?.unwrap_or_default();
+            columns = infer_columns(&**registry, topic, part, &spec)?.unwrap_or_default().0;
         }
         let wrap = (columns.len() == 1).then(|| !spec.unwraps(part, 1));
         Ok(Self {

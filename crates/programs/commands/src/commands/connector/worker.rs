@@ -4,7 +4,7 @@ use crate::exit::Failure;
 use crate::login::{self, CONNECT};
 use crate::options::Global;
 use clap::Args;
-use headwater_client::http::{Call, ServiceClient, StreamingResponse};
+use headwater_client::internal::http::{Call, ServiceClient, StreamingResponse};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::io;
@@ -172,14 +172,8 @@ fn remedy(status: u16, path: &str) -> Option<&'static str> {
         404 if path.ends_with("/verify") => {
             Some("`headwater connector list` shows the connectors; Java's workers cannot verify")
         }
-        404 if path.ends_with("/verify-table") => {
-            Some("`headwater iceberg status` shows the tables; older workers cannot verify one")
-        }
-        404 if path.ends_with("/replay") => {
-            Some("`headwater iceberg status` shows the tables; older workers cannot replay")
-        }
-        404 if path.ends_with("/take-over") => {
-            Some("`headwater iceberg status` shows the tables; older workers cannot take one over")
+        404 if ["/verify-table", "/replay", "/take-over"].iter().any(|it| path.ends_with(it)) => {
+            Some("`headwater iceberg status` shows the tables")
         }
         404 if path.starts_with("/connectors/") => {
             Some("`headwater connector list` shows the connectors")

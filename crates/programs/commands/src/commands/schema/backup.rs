@@ -36,7 +36,7 @@ struct Exported {
 
 impl Export {
     pub async fn run(self, registry: &RegistryClient, format: Format) -> Result<(), Failures> {
-        let exported = registry.export_with(&mut Progress::subjects("exporting")).await;
+        let exported = registry.export(&mut Progress::subjects("exporting")).await;
         let (backup, notes) = exported.map_err(|error| match &error {
             // The reason begins with the version that the answer was about.
             RegistryError::Answer { reason, .. } if reason.starts_with("version ") => Failure::failed(error)
@@ -87,7 +87,7 @@ impl Import {
         let backup: Backup = read_text(&self.file, EXPORT_BYTES_MAX)?
             .parse()
             .map_err(|error| Failure::failed(format!("{}: {error}", self.file.display())))?;
-        let imported = registry.import_with(&backup, &mut Progress::versions("importing")).await;
+        let imported = registry.import(&backup, &mut Progress::versions("importing")).await;
         let imported = imported.map_err(|error| match error {
             RegistryError::Conflicts(_)
             | RegistryError::Unreachable { .. }

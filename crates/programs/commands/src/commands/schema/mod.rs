@@ -72,7 +72,7 @@ impl Schema {
             Target::ReserveIds(command) => return command.run(global),
         };
         let mut global = global.clone();
-        // Released scripts run the other commands with further addresses of the profile's cluster.
+        // The other commands only warn, because the brokers may be further addresses of the profile's cluster.
         match &command {
             Command::Delete(_) => global.services.make_strict(),
             Command::Compatibility(level) if level.is_change() => global.services.make_strict(),

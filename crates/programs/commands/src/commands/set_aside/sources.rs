@@ -143,10 +143,11 @@ async fn ask(
             let reason = response.error_message.as_deref().unwrap_or("it has refused the request");
             Err(Failure::failed(format!("broker {broker}: {reason}")))
         }
-        Err(CallError::Send { cause: SendError::Unsupported(_), .. }) => Err(Failure::failed(format!(
-            "broker {broker} cannot list records that were set aside, because it is an older Headwater or Apache Kafka"
-        ))
-        .with_remedy("upgrade it, or run the command with --data DIR on its machine")),
+        Err(CallError::Send { cause: SendError::Unsupported(_), .. }) => {
+            Err(Failure::failed(format!(
+                "broker {broker} cannot list records that were set aside, because it is no Headwater broker"
+            )))
+        }
         Err(error) => Err(AdminError::from(error).into()),
     }
 }

@@ -59,7 +59,7 @@ impl Resume {
             if let Some(take_over) = self.take_over_of(&resumed) {
                 take_over.announce();
             }
-            resumed = tier::resume_with(admin, options).await?;
+            resumed = tier::resume(admin, options).await?;
         }
         conclude(format, failures_of(&resumed.status.errors), &resumed, |resumed, out| {
             write_status(&resumed.status, out)?;

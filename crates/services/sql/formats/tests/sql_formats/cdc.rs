@@ -140,7 +140,7 @@ fn a_column_keeps_its_unit_when_the_schema_changes() {
         &schema_text(&field("Timestamp"), SchemaType::Avro).unwrap().0,
     );
     let inferred =
-        headwater_sql_formats::infer_with_times(&*topic.registry, "trips", topic.part, &topic.spec);
+        headwater_sql_formats::infer_columns(&*topic.registry, "trips", topic.part, &topic.spec);
     (topic.columns, topic.spec.times) = inferred.unwrap().unwrap();
     assert_eq!(
         read(&topic, &field("MicroTimestamp"), &Struct(vec![Int64(MS * 1000)])),

@@ -20,7 +20,7 @@ const TWO_MESSAGES: &str = r#"syntax = "proto3"; package cab;
 
 fn inferred(topic: &Topic) -> Result<String, Error> {
     let columns = infer_columns(&*topic.registry, "trips", topic.part, &topic.spec)?;
-    Ok(columns.unwrap_or_default().iter().map(|it| it.to_string()).collect::<Vec<_>>().join(", "))
+    Ok(columns.unwrap_or_default().0.iter().map(|it| it.to_string()).collect::<Vec<_>>().join(", "))
 }
 
 /// A registry that counts its lookups, that can be down, and that refuses every new schema.
@@ -140,7 +140,7 @@ fn a_json_schema_decides_unions_and_decimals_in_base64() {
         "stop":{"oneOf":[{"type":"integer"},{"type":"string"}]}}}"#;
     trips.add_schema(SchemaType::Json, schema);
     trips.columns =
-        infer_columns(&*trips.registry, "trips", trips.part, &trips.spec).unwrap().unwrap();
+        infer_columns(&*trips.registry, "trips", trips.part, &trips.spec).unwrap().unwrap().0;
     let row = trips.row(b"\0\0\0\0\x01{\"fare\":\"BOI=\",\"stop\":\"Ulm\"}");
     assert_eq!(row, [decimal("12.50"), Struct(vec![Null, "Ulm".into()])]);
 }

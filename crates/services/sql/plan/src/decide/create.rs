@@ -7,7 +7,7 @@ use crate::scope::is_reserved;
 use crate::settings::WRAP_SINGLE_VALUES;
 use crate::source::noun;
 use crate::{Change, Query, QueryKind, Source};
-use headwater_sql_formats::{Format, FormatSpec, Part, TimesByName, infer_with_times};
+use headwater_sql_formats::{Format, FormatSpec, Part, TimesByName, infer_columns};
 use headwater_sql_syntax::{Column, Create, Identifier, Name, Role, SourceKind, SqlError, SqlType};
 use std::collections::BTreeSet;
 
@@ -116,7 +116,7 @@ impl Planner<'_> {
                 part.prefix()
             )));
         }
-        let found = infer_with_times(&*self.environment.registry, &source.topic, part, spec);
+        let found = infer_columns(&*self.environment.registry, &source.topic, part, spec);
         match found.map_err(refusal)? {
             None if part == Part::Value && spec.format.has_registry() => {
                 Err(SqlError::new(format!(

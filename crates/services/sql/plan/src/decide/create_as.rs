@@ -12,7 +12,7 @@ use crate::select::{Select, drops_key};
 use crate::settings::{CONVERTS_TIMES, TOPIC_PREFIX, WRAP_SINGLE_VALUES};
 use crate::source::noun;
 use crate::{Catalog, Change, Query, QueryKind, Settings, Source, View, Windowing};
-use headwater_sql_formats::{Error, Format, FormatSpec, Part, TimesByName, infer_with_times};
+use headwater_sql_formats::{Error, Format, FormatSpec, Part, TimesByName, infer_columns};
 use headwater_sql_syntax::{
     self as ast, Column, CreateAs, Name, Property, Role, SourceKind, SqlError,
 };
@@ -241,7 +241,7 @@ impl Planner<'_> {
     /// Whether the topic has a schema of keys without logical types. Another schema would give each key other bytes.
     fn has_plain_keys(&self, sink: &Source) -> Result<bool, SqlError> {
         let registry = &*self.environment.registry;
-        match infer_with_times(registry, &sink.topic, Part::Key, &sink.key_format) {
+        match infer_columns(registry, &sink.topic, Part::Key, &sink.key_format) {
             Err(error @ Error::Registry(_)) => Err(refusal(error)),
             found => Ok(found.ok().flatten().is_some_and(|(_, times)| times.is_empty())),
         }

@@ -5,7 +5,7 @@ use super::{Decision, NewTopic, Planner};
 use crate::runtime::refusal;
 use crate::settings::REPARTITION_SOURCES;
 use crate::{Catalog, Query, QueryKind, Source};
-use headwater_sql_formats::{Error, Part, infer_with_times};
+use headwater_sql_formats::{Error, Part, infer_columns};
 use headwater_sql_syntax::{Name, Role, SourceKind, SqlError, Statement, Types, parse_statement};
 
 impl Planner<'_> {
@@ -46,11 +46,11 @@ impl Planner<'_> {
                 if create.columns.iter().all(|it| it.role != role));
             if is_inferred && times.is_empty() && !columns.is_empty() {
                 let registry = &*self.environment.registry;
-                (columns, times) =
-                    match infer_with_times(registry, &now.topic, part, now.format(part)) {
-                        Err(error @ Error::Registry(_)) => return Err(refusal(error)),
-                        found => found.ok().flatten().unwrap_or_default(),
-                    };
+                (columns, times) = match infer_columns(registry, &now.topic, part, now.format(part))
+                {
+                    Err(error @ Error::Registry(_)) => return Err(refusal(error)),
+                    found => found.ok().flatten().unwrap_or_default(),
+                };
             }
             source.set_times(part, &columns, times);
         }

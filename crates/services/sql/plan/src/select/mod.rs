@@ -13,7 +13,6 @@ pub(crate) use project::{Output, Outputs, Projection, Selected};
 use crate::data::Row;
 use crate::items::Shape;
 use crate::relation::{Context, Input, Relation};
-use crate::scope::CHOOSING;
 use crate::source::COLUMNS_MAX;
 use crate::{Field, FieldKind, Scope, Source, group, join, read};
 use headwater_formats::Value;
@@ -255,56 +254,6 @@ pub(crate) fn expressions(query: &ast::Query) -> impl Iterator<Item = &Expr> {
         .chain(&query.group_by)
         .chain(&query.partition_by)
         .chain(&query.having)
-}
-
-/// Whether the results can show that a comparison is NULL and not false, or that a quotient is NULL and not infinite.
-/// A plain condition rejects both NULL and false.
-pub(crate) fn shows_unknown(query: &ast::Query) -> bool {
-    fn shows(expr: &Expr, is_condition: bool) -> bool {
-        let in_operands = |is_condition| expr.children().iter().any(|it| shows(it, is_condition));
-        match &expr.kind {
-            ExprKind::Compare { .. } | ExprKind::Between { .. } | ExprKind::In { .. } => {
-                !is_condition || in_operands(false)
-            }
-            ExprKind::And(_) | ExprKind::Or(_) => in_operands(is_condition),
-            ExprKind::Filter(_) => in_operands(true),
-            ExprKind::Arithmetic {
-                op: ast::ArithmeticOp::Divide | ast::ArithmeticOp::Modulo,
-                right,
-                ..
-            } => !is_nonzero(right) || in_operands(false),
-            ExprKind::Case { operand: None, branches, otherwise } => {
-                branches.iter().any(|(when, then)| shows(when, true) || shows(then, is_condition))
-                    || otherwise.iter().any(|it| shows(it, is_condition))
-            }
-            _ => in_operands(false),
-        }
-    }
-    let joins = query.joins.iter().map(|join| &join.on);
-    let conditions = Vec::from_iter(joins.chain(&query.filter).chain(&query.having));
-    expressions(query).any(|expr| shows(expr, conditions.iter().any(|it| std::ptr::eq(*it, expr))))
-}
-
-fn is_nonzero(expr: &Expr) -> bool {
-    let ExprKind::Literal(literal) = &expr.kind else { return false };
-    literal.text().parse::<f64>().is_ok_and(|number| number != 0.0)
-}
-
-/// Whether a comparison or a choice may have an operand that holds a time in a number or a text.
-pub(crate) fn compares_times(query: &ast::Query, sources: &[Source]) -> bool {
-    let times = || sources.iter().flat_map(|it| [&it.key_format.times, &it.value_format.times]);
-    let may_be_time = |node: &Expr| {
-        let ExprKind::Column { name, .. } = &node.kind else { return false };
-        let is_alias = || sources.iter().flat_map(|it| &it.columns).all(|it| it.name != *name);
-        times().any(|it| it.contains_key(name) || (!it.is_empty() && is_alias()))
-    };
-    let compares = |node: &&Expr| match &node.kind {
-        ExprKind::Compare { .. } | ExprKind::Between { .. } | ExprKind::In { .. } => true,
-        ExprKind::Case { operand, .. } => operand.is_some(),
-        ExprKind::Call { name, .. } => name == "NULLIF" || CHOOSING.contains(&name.as_str()),
-        _ => false,
-    };
-    expressions(query).flat_map(Expr::walk).filter(compares).flat_map(Expr::walk).any(may_be_time)
 }
 
 /// The sources after `FROM` and `JOIN`.

@@ -109,18 +109,23 @@ fn a_reset_repartitions_for_good_once_a_source_has_grown() {
     service.refuses(&[(reset, "would delete the rows"), ("RESET QUERY x", "no persistent query")]);
 }
 
+fn adds_repartitions(query: &headwater_sql_plan::Query) -> bool {
+    query.settings.flag("ksql.query.repartition.sources") == Ok(Some(true))
+        || query.settings.get("ksql.query.repartition.results.partitions").is_some()
+}
+
 #[test]
 fn a_reset_applies_the_setting_that_a_replacement_ignores() {
     let counts = "CREATE OR REPLACE TABLE n AS SELECT rider, COUNT(*) FROM trips GROUP BY rider";
     let mut service = Service::with(&[TRIPS, counts]);
     service.settings.set("ksql.query.repartition.sources", "true");
     assert!(service.run(counts).message.ends_with("takes effect with RESET QUERY CTAS_N_1."));
-    assert!(!service.query(counts).has_added_repartitions());
+    assert!(!adds_repartitions(&service.query(counts)));
     let query = service.query("RESET QUERY CTAS_N_1");
     assert!(query.table_store(&service.runtime).unwrap().is_routed);
     service.settings.set("ksql.query.repartition.sources", "false");
     assert!(!service.run(counts).message.contains("RESET"));
-    assert!(service.query("RESET QUERY CTAS_N_1").has_added_repartitions());
+    assert!(adds_repartitions(&service.query("RESET QUERY CTAS_N_1")));
     let other = counts.replace("COUNT(*)", "COUNT(km)");
     service.refuses(&[(&other, "SET 'ksql.query.repartition.sources'='true'")]);
 }
@@ -178,13 +183,13 @@ fn only_a_reset_changes_whether_results_are_repartitioned() {
     let moved = "CREATE OR REPLACE STREAM s AS SELECT * FROM trips PARTITION BY town";
     let (mut service, setting) = (Service::with(&[TRIPS]), "ksql.query.repartition.results");
     service.settings.set(setting, "false");
-    assert!(!service.query(moved).has_added_repartitions());
+    assert!(!adds_repartitions(&service.query(moved)));
     service.settings.unset(setting);
     for (statement, is_ordered) in [(moved, false), ("RESET QUERY CSAS_S_1", false)] {
-        assert_eq!(service.query(statement).has_added_repartitions(), is_ordered);
+        assert_eq!(adds_repartitions(&service.query(statement)), is_ordered);
     }
     service.settings.set(setting, "true");
     for (statement, is_ordered) in [(moved, false), ("RESET QUERY CSAS_S_1", true), (moved, true)] {
-        assert_eq!(service.query(statement).has_added_repartitions(), is_ordered);
+        assert_eq!(adds_repartitions(&service.query(statement)), is_ordered);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::service::*;
 use headwater_sql_plan::Query;
-use headwater_streams::core::{ByteStore, Host, MemoryStore, RawRecord, Route, Task};
+use headwater_streams::internal::{ByteStore, Host, MemoryStore, RawRecord, Route, Task};
 
 const SETTING: &str = "ksql.query.repartition.sources";
 const COUNTS: &str = "CREATE TABLE out AS SELECT rider, COUNT(*) FROM trips GROUP BY rider";
@@ -81,13 +81,13 @@ fn a_replacement_keeps_the_plan_of_its_query_and_a_reset_takes_the_default() {
     let mut old = service.query(COPY);
     service.run("ALTER TABLE bikes ADD COLUMN age INT");
     let replaced = service.query(COPY);
-    assert_eq!((&*moves(&service, &replaced), replaced.has_newer_plan()), ("source", true));
+    assert_eq!(moves(&service, &replaced), "source");
 
     old.settings = Default::default();
     let record = serde_json::json!({"version": 1, "object": old}).to_string();
     service.catalog.apply(&format!("query/{}", old.id), Some(record.as_bytes()));
     let replaced = service.query(COPY);
-    assert_eq!((&replaced.settings, replaced.has_newer_plan()), (&old.settings, false));
+    assert_eq!(replaced.settings, old.settings);
     assert_eq!(moves(&service, &replaced), "");
     let reset = service.query(&format!("RESET QUERY {}", old.id));
     assert_eq!(moves(&service, &reset), "source");

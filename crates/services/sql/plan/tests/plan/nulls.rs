@@ -19,7 +19,7 @@ fn passes_null(service: &Service, query: &Query) -> bool {
 fn only_a_reset_with_the_setting_changes_the_logic_of_a_stored_query() {
     let mut service = Service::with(&[TRIPS]);
     let mut query = service.query(OTHERS);
-    assert!(!passes_null(&service, &query) && query.has_newer_results());
+    assert!(!passes_null(&service, &query));
 
     query.settings.unset(SETTING);
     let record = serde_json::json!({"version": 1, "object": query}).to_string();
@@ -27,7 +27,7 @@ fn only_a_reset_with_the_setting_changes_the_logic_of_a_stored_query() {
     let reset = format!("RESET QUERY {}", query.id);
     for statement in [OTHERS, &reset] {
         let kept = service.query(statement);
-        assert!(passes_null(&service, &kept) && !kept.has_newer_results(), "{statement}");
+        assert!(passes_null(&service, &kept), "{statement}");
     }
     service.settings.set(SETTING, "true");
     let replaced = service.query(OTHERS);
@@ -44,22 +44,4 @@ fn a_push_query_has_three_valued_logic() {
         driver.send("trips", "ada", value, 1).unwrap();
     }
     assert_eq!(rows.lock().unwrap().len(), 1);
-}
-
-#[test]
-fn an_older_server_may_run_a_query_whose_results_do_not_depend_on_the_logic() {
-    for (select, depends) in [
-        ("km FROM trips WHERE km > 1 AND (town = 'Ulm' OR km IN (7, 8))", false),
-        ("CASE WHEN km BETWEEN 1 AND 2 THEN 1 END AS near FROM trips", false),
-        ("km / 2e0 AS half FROM trips", false),
-        ("km / 0e0 AS none FROM trips", true),
-        ("2e0 / km AS share FROM trips", true),
-        ("km > 1 AS far FROM trips WHERE km > 1", true),
-        ("km FROM trips WHERE km > 1 OR NOT town = 'Ulm'", true),
-        ("km FROM trips WHERE (km > 1) IS NULL", true),
-    ] {
-        let query =
-            Service::with(&[TRIPS]).query(&format!("CREATE STREAM s AS SELECT rider, {select}"));
-        assert_eq!(query.has_newer_results(), depends, "{select}");
-    }
 }

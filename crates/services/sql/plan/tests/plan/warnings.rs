@@ -352,30 +352,28 @@ fn a_stored_query_compares_bare_numbers_until_a_reset() {
         let fields = ["at:io.debezium.time.MicroTimestamp", "ms:io.debezium.time.Timestamp"];
         let id = register(&service, &fields);
         service.run("CREATE STREAM s (k STRING KEY) WITH (kafka_topic='s', value_format='avro', partitions=1)");
-        let plain = service.query("CREATE STREAM p AS SELECT k, at FROM s WHERE k = 'a'");
-        assert!(!plain.has_newer_results());
         let outcome = |service: &Service, query: &Query| {
             let mut driver =
                 TestDriver::new(&query.topology("app", &service.runtime).unwrap()).unwrap();
             send_avro(&mut driver, id, &[7_000, 7]);
-            (lines(&mut driver, "O").concat(), query.has_newer_results())
+            lines(&mut driver, "O").concat()
         };
         let sql =
             format!("CREATE OR REPLACE {kind} o WITH (format='delimited') AS SELECT {select}");
         let mut old = service.query(&sql);
-        assert_eq!(outcome(&service, &old), (after.to_owned(), true), "{select}");
+        assert_eq!(outcome(&service, &old), after, "{select}");
 
         old.settings.unset("ksql.query.compares.times");
         old.settings.unset("ksql.query.standard.nulls");
         let record = json!({"version": 1, "object": old}).to_string();
         service.catalog.apply(&format!("query/{}", old.id), Some(record.as_bytes()));
-        assert_eq!(outcome(&service, &old), (before.to_owned(), false), "{select}");
+        assert_eq!(outcome(&service, &old), before, "{select}");
         if !select.contains("JOIN") {
             let replaced = service.query(&sql);
-            assert_eq!(outcome(&service, &replaced), (before.to_owned(), false), "{select}");
+            assert_eq!(outcome(&service, &replaced), before, "{select}");
         }
         let reset = service.query(&format!("RESET QUERY {}", old.id));
-        assert_eq!(outcome(&service, &reset), (after.to_owned(), true), "{select}");
+        assert_eq!(outcome(&service, &reset), after, "{select}");
     }
 }
 

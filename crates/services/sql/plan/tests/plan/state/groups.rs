@@ -128,12 +128,11 @@ fn a_sum_of_doubles_is_exact_in_a_new_query_and_warns_in_a_stored_one() {
                   r b=~ @3 -> ulm=30.0 @3";
     check(sql, script);
     let mut planned = plan_all(sql);
-    assert!(planned.query.has_newer_results());
     planned.query.settings.unset("ksql.query.exact.sums");
     planned.play(&mut planned.driver(), &script.replace("30.0 @3", "0.0 @3"));
     assert!(warnings(&planned).concat().contains("RESET QUERY"));
     let of_stream = plan_all(&table("city, SUM(CAST(n AS DOUBLE)) FROM sales GROUP BY city"));
-    assert!(!of_stream.query.has_newer_results());
+    assert_eq!(of_stream.query.settings.get("ksql.query.exact.sums"), None);
 }
 
 #[test]
