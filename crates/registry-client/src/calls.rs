@@ -87,7 +87,6 @@ impl RegistryClient {
     }
 
     /// The list at a path that only some registries have, such as `exporters`. Other registries give `None`.
-    #[doc(hidden)]
     pub async fn list_at(&self, segments: &[&str]) -> Outcome<Option<Vec<Value>>> {
         let path: String = segments.iter().map(|it| format!("/{}", encoded(it))).collect();
         match self.get(&path).await {
@@ -157,7 +156,6 @@ impl RegistryClient {
     }
 
     /// As [`subjects_of`](Self::subjects_of) with deleted versions. While the registry is down, its last answer counts.
-    #[doc(hidden)]
     pub async fn last_subjects_of(&self, subject: &str, id: i32) -> Outcome<Vec<String>> {
         let path = holders_path(&self.origin_of(subject, id), id, Deleted::Included);
         let answer = self.get_or_last(&path).await?;
@@ -165,7 +163,6 @@ impl RegistryClient {
     }
 
     /// The first of `subjects` that has a version with this GUID. The API lists no subjects for a GUID.
-    #[doc(hidden)]
     pub async fn subject_with_guid(
         &self,
         guid: &str,
@@ -260,7 +257,6 @@ impl RegistryClient {
 
     /// The compatibility level that applies to a subject or a context, even an inherited one. `None` asks for the
     /// registry's.
-    #[doc(hidden)]
     pub async fn compatibility(&self, subject: Option<&str>) -> Outcome<crate::Compatibility> {
         #[derive(Deserialize)]
         struct Answer {

@@ -140,7 +140,6 @@ impl RecordReader {
     }
 
     /// Remembers unknown ids for a few seconds, as a reader of keys does. This is for values that may only look framed.
-    #[doc(hidden)]
     #[must_use]
     pub fn guessing(self) -> Self {
         Self { remembers_unknown: true, ..self }
@@ -243,7 +242,6 @@ impl Framed {
     }
 
     /// The `subject` for a permission check, as [`RegistryClient::origin_of`] gives it.
-    #[doc(hidden)]
     pub fn origin(&self) -> &str {
         &self.found.origin
     }
@@ -254,7 +252,6 @@ impl Framed {
     }
 
     /// Appends it as JSON in the given style.
-    #[doc(hidden)]
     pub fn write_json_with(
         &self,
         style: JsonStyle,
@@ -405,14 +402,12 @@ impl RecordWriter {
     }
 
     /// For a caller that checks the rules again itself.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_rule_check(self) -> Self {
         Self { rules: None, ..self }
     }
 
     /// The estimated memory of its schema.
-    #[doc(hidden)]
     pub fn schema_bytes(&self) -> usize {
         self.schema_bytes
     }
@@ -447,7 +442,6 @@ impl RecordWriter {
     }
 
     /// The framed bytes of a JSON text in the given style.
-    #[doc(hidden)]
     pub fn encode_json_with(
         &self,
         json: &[u8],

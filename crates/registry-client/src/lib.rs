@@ -34,6 +34,7 @@ mod client;
 mod comparison;
 mod dynamic;
 mod error;
+/// Items for Headwater's own programs. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::rule_check::RuleCheck;

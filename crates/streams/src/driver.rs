@@ -198,7 +198,6 @@ impl TestDriver {
     }
 
     /// Gives all keys of a store with their rows.
-    #[doc(hidden)]
     pub fn scan(&mut self, name: &str) -> Result<Vec<(Vec<u8>, Found)>, DriverError> {
         let (spec, store) = self.store(name)?;
         Ok(spec.scan(store, &[], usize::MAX)?.rows)
@@ -234,7 +233,6 @@ impl TestDriver {
     }
 
     /// Restarts with another topology, which takes over the topics and stores of the same names.
-    #[doc(hidden)]
     pub fn upgrade(&mut self, topology: &Topology) -> Result<(), DriverError> {
         let old = std::mem::replace(self, Self::new(topology)?);
         for (topic, log) in old.plan.topics.iter().zip(old.world.topics) {
@@ -254,7 +252,6 @@ impl TestDriver {
     }
 
     /// The count of records that a shortcut has kept from the operators since the last start.
-    #[doc(hidden)]
     pub fn shortcuts(&self) -> u64 {
         self.task.shortcuts()
     }

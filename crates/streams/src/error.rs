@@ -38,7 +38,7 @@ pub struct TopologyError(pub(crate) Vec<String>);
 pub struct StoreError(String);
 
 impl StoreError {
-    #[doc(hidden)]
+    /// An error with this text.
     pub fn new(reason: impl Display) -> Self {
         Self(reason.to_string())
     }

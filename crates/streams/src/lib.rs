@@ -68,12 +68,16 @@ pub use headwater_client::typed::{self, Json, Text};
 pub use net::*;
 pub use task::{Clock, Timer};
 
-/// The parts that a shell needs to run tasks. They have no I/O, clock or threads.
+/// Items for Headwater's SQL, which also runs tasks in a shell of its own. Any release may change them.
 #[doc(hidden)]
-pub mod core {
+pub mod internal {
     pub use crate::data::{Data, Header, RawRecord};
+    pub use crate::dsl::buffered::Buffered;
+    pub use crate::dsl::raw::{Draft, RawTime};
     pub use crate::error::{StoreError, TaskError};
     pub use crate::graph::{Plan, Subtopology, TopicKind, TopicSpec};
+    #[cfg(feature = "net")]
+    pub use crate::net::{application::Lookup, header_name::invalid_header_names};
     #[cfg(feature = "net")]
     pub use crate::runtime::inputs::{Inputs, Next};
     #[cfg(feature = "net")]

@@ -4,14 +4,18 @@ use std::fmt::Write;
 
 /// The treatment of characters that Avro does not allow in a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
+#[allow(clippy::exhaustive_enums, reason = "it is internal")]
 pub enum Adjustment {
+    /// They stay.
     None,
+    /// Each becomes `_`.
     Underscore,
+    /// Each becomes `_u` and its code.
     Unicode,
 }
 
 impl Adjustment {
+    /// Reads the value of a setting such as `field.name.adjustment.mode`.
     pub fn new(mode: &str) -> Self {
         match mode {
             "avro" => Self::Underscore,
@@ -20,10 +24,12 @@ impl Adjustment {
         }
     }
 
+    /// Adjusts a schema's name, and keeps its dots.
     pub fn schema(self, name: &str) -> String {
         self.adjust(name, true)
     }
 
+    /// Adjusts a field's name.
     pub fn field(self, name: &str) -> String {
         self.adjust(name, false)
     }

@@ -18,7 +18,6 @@ pub trait Connector: Send + Sync + 'static {
     }
 
     /// The risks of a valid config. It may log in to the other system.
-    #[doc(hidden)]
     async fn warnings(&self, _settings: &Settings) -> Vec<Finding> {
         Vec::new()
     }

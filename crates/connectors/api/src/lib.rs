@@ -46,21 +46,24 @@
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![warn(missing_docs)]
 
-#[doc(hidden)]
-pub mod adjustment;
+mod adjustment;
 mod connector;
 mod definition;
 mod error;
 mod folders;
 #[allow(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 mod gaps;
+/// Items for Headwater's own connectors and its worker. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::adjustment::Adjustment;
     pub use crate::folders::Folders;
     pub use crate::gaps::{Loss, Notice, Verify};
     pub use crate::ownership::{
         Presence, READ_ONLY, REFUSED, Request, TableSource, TakeOver, TakenOver,
     };
+    pub use crate::pattern::Pattern;
+    pub use crate::position::Checkpoints;
     pub use crate::replay::{DeadLetter, Replay, Replayed};
     pub use crate::scan::TableSchemas;
     pub use crate::source::Needed;
@@ -70,8 +73,7 @@ pub mod internal {
 }
 #[allow(clippy::exhaustive_structs)]
 mod ownership;
-#[doc(hidden)]
-pub mod pattern;
+mod pattern;
 mod position;
 mod progress;
 mod record;
@@ -83,7 +85,6 @@ mod sink;
 mod source;
 mod template;
 #[cfg(feature = "testing")]
-#[doc(hidden)]
 pub mod testing;
 mod warehouse;
 
@@ -94,8 +95,6 @@ pub use definition::Definition;
 pub use error::Error;
 pub use headwater_formats as formats;
 pub use headwater_settings::{Finding, Kind, Properties, Setting, Settings};
-#[doc(hidden)]
-pub use position::Checkpoints;
 pub use position::{SinkPosition, SinkStart, StartReason};
 pub use progress::Progress;
 pub use record::{Data, Header, Origin, Record};

@@ -26,7 +26,6 @@ impl SinkPosition {
 
     /// The sink would have a position if it had the partition's records. The worker gives it those that the group has
     /// already read.
-    #[doc(hidden)]
     pub fn missing() -> Self {
         Self::new(i64::MIN, None)
     }
@@ -74,7 +73,6 @@ impl StartReason {
 }
 
 /// The checkpoints of some records of one partition. The worker implements it.
-#[doc(hidden)]
 pub trait Checkpoints: Debug + Send + Sync {
     /// The checkpoint after the record with this offset.
     fn after(&self, offset: i64) -> Option<String>;

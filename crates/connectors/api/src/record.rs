@@ -60,17 +60,13 @@ pub struct Record {
     /// Only the records of a sink have it.
     pub origin: Option<Origin>,
     /// A record that has one must be sent with `SourceContext::send_with_templates`.
-    #[doc(hidden)]
     pub template: Option<Arc<Template>>,
     /// A source's key under the schemas that it has had, from the oldest on. The first chooses the partition, and a tombstone is
     /// repeated for each.
-    #[doc(hidden)]
     pub former_keys: Vec<Data>,
     /// The content of the key's bytes, for a topic's Iceberg table. It is null if they cannot be decoded.
-    #[doc(hidden)]
     pub decoded_key: Data,
     /// The record of such a table had a value in Kafka. So it is no tombstone, even if that value is a null.
-    #[doc(hidden)]
     pub has_value_bytes: bool,
 }
 
@@ -110,7 +106,7 @@ impl Origin {
         SinkPosition::new(self.offset.saturating_add(1), checkpoint)
     }
 
-    #[doc(hidden)]
+    /// Adds the source of the checkpoint in the record's position. The worker calls it.
     pub fn with_checkpoints(self, checkpoints: Arc<dyn Checkpoints>) -> Self {
         Self { proof: Proof(Some(checkpoints)), ..self }
     }

@@ -13,7 +13,6 @@ pub trait ScanContext: SourceContext {
     fn wants(&self, table: ScanTable) -> bool;
 
     /// Whether the scan must give each table its schemas, and must call `note_table`.
-    #[doc(hidden)]
     fn wants_schemas(&self) -> bool {
         false
     }
@@ -38,7 +37,6 @@ pub struct ScanTable {
     /// A possible cause of differences, which the report shows beside them.
     pub hints: Vec<(Difference, String)>,
     /// The schemas of its records, or the reason why it has none.
-    #[doc(hidden)]
     pub schemas: Option<Result<TableSchemas, String>>,
 }
 

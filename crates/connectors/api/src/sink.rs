@@ -32,25 +32,21 @@ pub trait Sink: Connector {
     }
 
     /// Whether the tasks use the records' keys. The worker then rejects bytes after an Avro key, such as a window.
-    #[doc(hidden)]
     fn uses_keys(&self, _settings: &Settings) -> bool {
         false
     }
 
     /// Whether the target has one row for each key. The worker then warns of a topic that has lost rows.
-    #[doc(hidden)]
     fn copies_tables(&self, _settings: &Settings) -> bool {
         false
     }
 
     /// Opens the built-in Iceberg catalog, without the network. `settings` has only `iceberg.catalog.*`.
-    #[doc(hidden)]
     fn open_warehouse(&self, _settings: &Settings) -> Result<Arc<dyn Warehouse>, Error> {
         Err(Error::fatal("the sink has no built-in catalog"))
     }
 
     /// Makes this cluster the owner of a topic's table, and sets the offsets for its log.
-    #[doc(hidden)]
     async fn take_over(
         &self,
         _settings: &Settings,
@@ -61,7 +57,6 @@ pub trait Sink: Connector {
     }
 
     /// Notes the records of a topic's table that this cluster lacks. Returns true if it lacks some of its own table.
-    #[doc(hidden)]
     async fn check_table(
         &self,
         _settings: &Settings,
@@ -115,7 +110,6 @@ pub struct SinkContext {
     /// A sink puts it into the key of its stored positions, so that two clusters or groups do not share one.
     pub reader: String,
     /// Only the connector of a topic's table has it.
-    #[doc(hidden)]
     pub table_source: Option<Arc<dyn TableSource>>,
 }
 
@@ -126,13 +120,11 @@ pub trait Topics: Debug + Send + Sync {
     async fn id(&self, topic: &str) -> Result<Option<String>, Error>;
 
     /// The cluster's own id, also if the reader has inherited another one.
-    #[doc(hidden)]
     fn cluster_id(&self) -> Option<String> {
         None
     }
 
     /// The topic's number of partitions. By default it is unknown.
-    #[doc(hidden)]
     async fn partitions(&self, _topic: &str) -> Result<Option<usize>, Error> {
         Ok(None)
     }
@@ -256,17 +248,14 @@ pub trait SinkTask: Send {
     /// Writes those dead letters that the other system lacks, and returns an outcome for each.
     ///
     /// The worker starts a task for this call alone, while the connector's tasks may run.
-    #[doc(hidden)]
     async fn replay(&mut self, _replay: &Replay) -> Result<Vec<Replayed>, Error> {
         Err(Error::fatal("this connector cannot replay dead letters"))
     }
 
     /// Tells the connector of a topic's table about offsets that have no record.
-    #[doc(hidden)]
     fn notice(&mut self, _partition: &TopicPartition, _notice: Notice) {}
 
     /// Compares a topic's table with the topic, and returns the report. The worker starts a task for this call alone.
-    #[doc(hidden)]
     async fn verify_table(&mut self, _options: Verify) -> Result<serde_json::Value, Error> {
         Err(Error::fatal("this connector has no table to verify"))
     }

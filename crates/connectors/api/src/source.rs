@@ -82,7 +82,6 @@ pub trait SourceContext: Send + Sync {
     async fn send(&self, batch: Batch) -> Result<(), Error>;
 
     /// As [`send`](Self::send), for records that may have templates. Only the worker takes them as they are.
-    #[doc(hidden)]
     async fn send_with_templates(&self, mut batch: Batch) -> Result<(), Error> {
         batch.records.iter_mut().for_each(Record::complete);
         self.send(batch).await
@@ -93,18 +92,15 @@ pub trait SourceContext: Send + Sync {
     fn committed(&self, partition: &Json) -> Option<Json>;
 
     /// Sends an offset without records, and waits until no later record can be committed without it.
-    #[doc(hidden)]
     async fn store_offset(&self, _partition: Json, _offset: Json) -> Result<(), Error> {
         Ok(())
     }
 
     /// Names the topic of a captured table, before the transforms. A source calls it for each table at its start, and
     /// before the first record of a later table.
-    #[doc(hidden)]
     fn note_table(&self, _topic: &ByteString, _needed: Needed) {}
 
     /// The earliest timestamp among the first records of a topic's partitions. An empty or missing topic has none.
-    #[doc(hidden)]
     async fn first_timestamp(&self, _topic: &str) -> Result<Option<i64>, Error> {
         Ok(None)
     }

@@ -27,7 +27,6 @@ impl Template {
 
 impl Record {
     /// Replaces the record's template with copies of its parts.
-    #[doc(hidden)]
     pub fn complete(&mut self) {
         let Some(template) = self.template.take() else { return };
         self.headers.extend_from_slice(&template.headers);

@@ -1,6 +1,6 @@
 //! Lists of regular expressions that choose schemas, tables and columns.
 
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::Pattern;
 use headwater_connector::{Finding, Setting, Settings};
 
 /// Expressions that match a whole name, in any case.
@@ -29,7 +29,7 @@ impl Patterns {
     }
 
     /// For lists that hide data. See [`Pattern::may_match`].
-    pub fn may_match(&self, name: &str) -> bool {
+    pub(crate) fn may_match(&self, name: &str) -> bool {
         self.0.iter().any(|it| it.may_match(name))
     }
 }

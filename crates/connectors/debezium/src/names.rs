@@ -1,6 +1,6 @@
 //! The names of topics, schemas and fields.
 
-pub use headwater_connector::adjustment::Adjustment;
+pub use headwater_connector::internal::Adjustment;
 
 /// Replaces each character that a topic's name may not have.
 pub fn topic(name: &str) -> String {

@@ -8,8 +8,7 @@ use crate::settings::{
     FORCE_OPTIONAL, INTERVAL, LAYOUT, MEMORY, MIN_AGE, PARTITION_BY, ROUTE_FIELD, ROUTE_REGEX,
     TABLE_BRANCH, TABLE_PARTITION_BY, TABLES, TYPE, UPSERT, URI, USE_DEFAULTS, WRITE_PROPERTIES,
 };
-use headwater_connector::internal::{BUILT_IN_CATALOG, Term, parse_terms};
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::{BUILT_IN_CATALOG, Pattern, Term, parse_terms};
 use headwater_connector::{Finding, Properties, Setting, Settings};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Chooses the tables, their task and their position columns.
 
 use crate::settings::*;
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::Pattern;
 use headwater_connector::{Error, Finding, Setting, Settings};
 use std::collections::BTreeMap;
 use std::fmt;

@@ -4,7 +4,7 @@ use crate::documents::{ID, Parts, remove_nulls};
 use crate::ids::{Ids, Position};
 use crate::projection::Projection;
 use crate::settings::*;
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::Pattern;
 use headwater_connector::{Finding, Setting, Settings};
 use headwater_mongodb::parse;
 use mongodb::bson::{Bson, Document, doc};

@@ -2,7 +2,7 @@
 
 use crate::plugins::{Plugin, Plugins};
 use crate::task::{Clients, Creation, Environment, Pipeline, Secrets};
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::Pattern;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings, Source};
 use headwater_operations::iceberg::{HISTORY, MARKER, RETENTION};
 use headwater_settings::full_name;

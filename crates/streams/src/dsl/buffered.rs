@@ -9,7 +9,6 @@ use crate::graph::{Node, Role, step};
 use crate::task::Route;
 
 /// A processor that keeps input in its fields. It reports their size with [`Context::set_buffered`].
-#[doc(hidden)]
 pub trait Buffered<K, V>: Processor<K, V> {
     /// Processes all that is buffered. The task calls it before a commit, and when its record cache is full.
     fn flush(&mut self, context: &mut Context<'_, Self::Key, Self::Value>) -> Result<(), BoxError>;
@@ -17,14 +16,12 @@ pub trait Buffered<K, V>: Processor<K, V> {
 
 impl<K, V> Context<'_, K, V> {
     /// Counts the processor's buffer as a part of the record cache, until its next [`Buffered::flush`].
-    #[doc(hidden)]
     pub fn set_buffered(&mut self, bytes: usize) {
         self.cx.set_buffered(bytes);
     }
 
     /// While a processor is busy, its task takes no input, and flushes it again whenever the producer has room. The
     /// task may commit meanwhile, so the unfinished work must be in a store.
-    #[doc(hidden)]
     pub fn set_busy(&mut self, is_busy: bool) {
         self.cx.set_busy(is_busy);
     }
@@ -32,7 +29,6 @@ impl<K, V> Context<'_, K, V> {
 
 impl<K: Item, V: Item> Stream<K, V> {
     /// As [`process`](Self::process). Earlier processors are flushed first.
-    #[doc(hidden)]
     pub fn process_buffered<P: Buffered<K, V>>(
         &self,
         name: &str,
@@ -50,7 +46,6 @@ impl<V: Data> Stream<i32, V> {
     /// Moves each record of this stream and the others to the partition that its key names, through the one topic
     /// `APP-NAME-repartition`. Only the records of each upstream task keep their order, so no reader waits for a
     /// watermark. No rule skips a record that the topic rejects.
-    #[doc(hidden)]
     pub fn shuffle(&self, others: &[Self], name: &str, partitions: i32) -> Self {
         let name = format!("{name}-repartition");
         let topic = self.place.repartition_topic(&name, Some(partitions));

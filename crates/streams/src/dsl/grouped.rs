@@ -101,7 +101,6 @@ impl<K: Data, V: Data, R: Data> Grouped<K, V, R> {
     }
 
     /// As [`aggregate`](Self::aggregate), but `add` may use the `others`. It also gets the start of the window, or 0.
-    #[doc(hidden)]
     pub fn aggregate_raw<A: Data>(
         &self,
         store: impl Into<Store>,
@@ -359,7 +358,6 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
     }
 
     /// Brings all groups to one task.
-    #[doc(hidden)]
     #[must_use]
     pub fn in_one_partition(self) -> Self {
         Self { partitions: Some(1), ..self }
@@ -367,7 +365,6 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
 
     /// As [`aggregate`](Self::aggregate), but `update` may use the `others`. It gets a row's old and new value at once.
     /// With `None` it deletes the group.
-    #[doc(hidden)]
     pub fn aggregate_raw<A: Data>(
         &self,
         store: impl Into<Store>,
@@ -471,7 +468,6 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
 impl<K: Data + Sync, A: Data + Sync> Table<K, A> {
     /// Gives the result of an aggregation this row, at time 0, if a task starts without the key.
     /// The aggregation must have one partition and no windows.
-    #[doc(hidden)]
     pub fn start_with(&self, key: K, value: A) {
         let Some(&store) = self.stores.first() else { return };
         self.place.graph().nodes[self.place.node].wake = Some(Arc::new(move |cx, _| {

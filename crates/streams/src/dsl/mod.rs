@@ -4,25 +4,21 @@
 
 #![allow(clippy::indexing_slicing, reason = "a handle holds an index that its own graph gave out")]
 
-mod buffered;
+pub(crate) mod buffered;
 mod foreign;
 mod grouped;
 mod joins;
 mod processor;
-mod raw;
+pub(crate) mod raw;
 mod stores;
 mod stream;
 mod table;
 mod topology;
 mod windows;
 
-#[doc(hidden)]
-pub use buffered::Buffered;
 pub use grouped::{Cogrouped, Grouped, GroupedTable, Sessions};
 pub use processor::{Context, Processor};
 pub use raw::SourceRecord;
-#[doc(hidden)]
-pub use raw::{Draft, RawTime};
 pub use stores::{KeyValueStore, SessionStore, Store, StoreId, VersionedStore, WindowStore};
 pub use stream::Stream;
 pub use table::{GlobalTable, Table};

@@ -26,11 +26,9 @@ pub struct SourceRecord<'a> {
 }
 
 /// Gives the time of a record before a task processes it, or -1 if the record is bad.
-#[doc(hidden)]
 pub type RawTime = Arc<dyn Fn(RawRecord<'_>) -> i64 + Send + Sync>;
 
 /// A record that a sink's closure fills. It begins without a key and a value.
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct Draft<'a> {
     /// The key, if `has_key`.
@@ -77,7 +75,6 @@ impl<'a> Draft<'a> {
 impl Topology {
     /// Sets a separate rule for records that a topic rejects. `Ok` skips the record.
     /// `Err` stops the application, and its text tells the user how to skip such records.
-    #[doc(hidden)]
     pub fn on_rejected(
         &mut self,
         rule: impl Fn(&TaskError) -> Result<(), &'static str> + Send + Sync + 'static,
@@ -125,7 +122,6 @@ impl Topology {
 
     /// Reads a topic. `read` gets a record with its partition and offset, and gives a key, a value
     /// and a timestamp, or `None` to drop the record.
-    #[doc(hidden)]
     pub fn raw_source<K: Item, V: Item>(
         &mut self,
         topic: &str,
@@ -155,7 +151,6 @@ impl Topology {
     /// `write` gives true if it has filled a record for `sink`, and false if the record has no result. With `None` the
     /// operators get the record. Each task has its own `S`. After [`to_raw_in_order`](Stream::to_raw_in_order), the filled
     /// record also passes through that repartition topic.
-    #[doc(hidden)]
     pub fn shortcut<S: Default + Send + 'static>(
         &mut self,
         source: &str,
@@ -194,7 +189,6 @@ impl Topology {
 
 impl<K: Item, V: Item> Stream<K, V> {
     /// Writes to a topic. `write` fills the record, or gives false to drop it.
-    #[doc(hidden)]
     pub fn to_raw(
         &self,
         topic: &str,
@@ -209,7 +203,6 @@ impl<K: Item, V: Item> Stream<K, V> {
     /// They pass through the topic `APP-NAME-repartition`, whose readers merge them by their watermarks.
     /// `partitions` is the count of `topic`, so that each of its partitions has one writer.
     /// `sets_time` says that `write` can change the timestamp.
-    #[doc(hidden)]
     pub fn to_raw_in_order(
         &self,
         topic: &str,

@@ -176,7 +176,6 @@ impl Topology {
     }
 
     /// As [`key_value_store`](Self::key_value_store), with faster writes and lookups, and slow scans.
-    #[doc(hidden)]
     pub fn lookup_store<K: Data, V: Data>(&mut self, store: Store) -> KeyValueStore<K, V> {
         let index = store.add::<K, V>(&self.0, "", StoreKind::KeyValue);
         KeyValueStore(StoreId::new(&self.0, index), PhantomData)

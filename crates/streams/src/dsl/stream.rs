@@ -135,7 +135,6 @@ impl<K: Item, V: Item> Stream<K, V> {
 
     /// A `flat_map` whose node's name begins with `kind`, and which causes no repartition.
     /// `map` sets its flag to have the record counted and logged as skipped.
-    #[doc(hidden)]
     pub fn flat_map_raw<W: Item, I: IntoIterator<Item = (K, W)>>(
         &self,
         kind: &str,
@@ -239,7 +238,6 @@ impl<K: Data, V: Data> Stream<K, V> {
     ///
     /// It is hidden because the caller must place both sides of a join alike, and nothing checks that. Queries by key
     /// and foreign-key joins look in the partition of the key's own bytes, so they would miss rows behind it.
-    #[doc(hidden)]
     pub fn repartition_by(
         &self,
         name: &str,
@@ -287,7 +285,6 @@ impl<K: Data, V: Data> Stream<K, V> {
 
 impl<K: Data, V: Data> Stream<K, Option<V>> {
     /// As [`to_table`](Self::to_table), for a table whose values lack the `Option`.
-    #[doc(hidden)]
     pub fn changes_to_table(&self, store: impl Into<Store>) -> Table<K, V> {
         let store = store.into();
         let parent = self.by_key(&store.name);

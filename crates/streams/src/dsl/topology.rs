@@ -127,7 +127,10 @@ impl Topology {
         graph.describe()
     }
 
-    #[doc(hidden)]
+    /// Checks the topology, and splits it into the subtopologies that tasks run.
+    ///
+    /// # Errors
+    /// The topology has a problem that would also fail a start.
     pub fn plan(&self) -> Result<Arc<Plan>, TopologyError> {
         self.0.graph().clone().plan().map(Arc::new)
     }

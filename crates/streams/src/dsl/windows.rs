@@ -105,7 +105,6 @@ impl JoinWindow {
 
     /// A left or outer join emits a record without a partner at once, as Java did before KIP-633.
     /// A later partner gives a second result.
-    #[doc(hidden)]
     #[must_use]
     pub fn eager(self) -> Self {
         Self { is_eager: true, ..self }
@@ -168,7 +167,6 @@ impl Suppress {
 
     /// As [`until_window_closes`](Self::until_window_closes), but a quiet task does not wait for a newer record.
     /// The low watermark closes all windows of the task, so the task should have no other aggregation.
-    #[doc(hidden)]
     pub fn until_input_passes() -> Self {
         Self { has_low_watermark: true, ..Self::until_window_closes() }
     }

@@ -9,7 +9,7 @@ use super::state::{Folder, State};
 use super::watermarks::Watermarks;
 use super::worker::Idle;
 use super::{ReadError, StreamsError};
-use crate::core::{Page, Plan, Subtopology, TopicKind};
+use crate::internal::{Page, Plan, Subtopology, TopicKind};
 use crate::runtime::assignor::Tasks;
 use crate::runtime::layout::{Layout, TaskKey};
 use headwater_client::protocol::messages::streams_group_heartbeat as wire;
@@ -143,7 +143,6 @@ pub(super) enum Freshness {
 }
 
 /// The rows that a read asks for.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub enum Lookup {
     /// The value or the windows of a key. The page does not repeat the key.

@@ -1,6 +1,6 @@
 //! The settings of an application, under the names that Java's Kafka Streams has for them.
 
-use crate::core::{Plan, TopicKind};
+use crate::internal::{Plan, TopicKind};
 use headwater_client::{Address, Client, ClientConfig, ConfigError, Security, parse_bootstrap};
 use headwater_consumer::{ConsumerConfig, GroupSettings, Isolation};
 use headwater_producer::{ProducerConfig, TransactionalConfig};
@@ -138,14 +138,12 @@ impl StreamsConfig {
     }
 
     /// A missing output topic stops the application, even if the broker would create it.
-    #[doc(hidden)]
     #[must_use]
     pub fn require_sinks(self) -> Self {
         Self { creates_sinks: false, ..self }
     }
 
     /// The caller knows that the group has lost no offsets. So a task without any has a new or recreated source.
-    #[doc(hidden)]
     #[must_use]
     pub fn offsets_checked(self) -> Self {
         Self { has_checked_offsets: true, ..self }
@@ -153,7 +151,6 @@ impl StreamsConfig {
 
     /// The default cache merges only updates within one commit interval of event time, so a backlog gives a table the
     /// history of a live run. A cache size in the settings turns this off.
-    #[doc(hidden)]
     #[must_use]
     pub fn keep_history(self) -> Self {
         let sizes = ["statestore.cache.max.bytes", "cache.max.bytes.buffering"];
@@ -161,7 +158,6 @@ impl StreamsConfig {
     }
 
     /// Shrinks buffers and caches to about this size, unless `memory.max.bytes` is set. It never stops an application.
-    #[doc(hidden)]
     #[must_use]
     pub fn memory_target(self, bytes: Option<usize>) -> Self {
         Self { memory_target: bytes.filter(|_| self.get("memory.max.bytes").is_none()), ..self }

@@ -5,7 +5,7 @@ use super::state::{self, REBUILDS_MAX, State};
 use super::worker::{PROGRESS_INTERVAL_MS, RETRY_PAUSE, TURN_MS_MAX};
 use super::{StreamsError, wall_ms};
 use crate::StoreError;
-use crate::core::ByteStore;
+use crate::internal::ByteStore;
 use headwater_client::Client;
 use headwater_consumer::Verdict;
 use std::future::poll_fn;

@@ -4,7 +4,7 @@ use super::application::{Application, Freshness, Link, Lookup, Query};
 use super::group::{Eviction, address};
 use super::worker::{partition_of, read_while_idle};
 use super::{Progress, ReadError, StreamsError};
-use crate::core::{Found, Page, Subtopology};
+use crate::internal::{Found, Page, Subtopology};
 use crate::runtime::layout::{Layout, TaskKey};
 use crate::runtime::writers::WriterInput;
 use headwater_client::Address;
@@ -179,13 +179,11 @@ impl StreamsHandle {
     }
 
     /// The endpoints of the other copies in the group.
-    #[doc(hidden)]
     pub fn peers(&self) -> Vec<String> {
         self.application.upgrade().map(|it| it.peers()).unwrap_or_default()
     }
 
     /// Whether a copy with this endpoint is in the group. Only a new or a foreign one costs a request.
-    #[doc(hidden)]
     pub async fn has_peer(&self, endpoint: &str) -> bool {
         if self.peers().iter().any(|it| it == endpoint) {
             return true;
@@ -197,7 +195,6 @@ impl StreamsHandle {
 
     /// Names the inputs of the applications that write a source topic, in the order in which records pass them.
     /// The source then counts as caught up only if they have caught up too. None of them may wait for this application.
-    #[doc(hidden)]
     pub fn set_writers(&self, source: &str, inputs: Vec<WriterInput>) {
         let Some(application) = self.application.upgrade() else { return };
         let mut writers = application.watermarks.writers.lock();
@@ -211,7 +208,6 @@ impl StreamsHandle {
     /// Removes the copies with these endpoints from the group, and aborts their transactions.
     ///
     /// Cancel-safe: the brokers' timeouts do the rest.
-    #[doc(hidden)]
     pub async fn evict(&self, endpoints: &[String]) -> Result<(), StreamsError> {
         let eviction = self.application.upgrade().map(|it| Eviction::new(&it));
         let Some(eviction) = eviction else { return Ok(()) };
@@ -258,7 +254,6 @@ impl StreamsHandle {
     }
 
     /// The number of a store's partitions.
-    #[doc(hidden)]
     pub fn partitions(&self, store: &str) -> Result<i32, ReadError> {
         let application = self.application.upgrade().ok_or(ReadError::Unavailable)?;
         let (layout, (_, one)) = (application.layout(), find(&application, store)?);
@@ -267,7 +262,6 @@ impl StreamsHandle {
     }
 
     /// Reads committed rows of one partition. Without a partition, the key chooses it.
-    #[doc(hidden)]
     pub async fn look_up(
         &self,
         store: &str,
@@ -281,7 +275,6 @@ impl StreamsHandle {
     /// As `look_up`, but a standby of this copy answers too. It may lack the newest changes.
     ///
     /// Cancel-safe: it changes nothing.
-    #[doc(hidden)]
     pub async fn look_up_standby(
         &self,
         store: &str,

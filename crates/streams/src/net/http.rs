@@ -5,7 +5,7 @@
 use super::application::Application;
 use super::config::Settings;
 use super::{ReadError, StreamsError, StreamsHandle, StreamsState};
-use crate::core::{Found, StoreSpec};
+use crate::internal::{Found, StoreSpec};
 use axum::Router;
 use axum::extract::State;
 use axum::http::request::Parts;

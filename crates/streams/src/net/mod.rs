@@ -5,13 +5,13 @@
 //!
 //! The shell must run in a simulation too: each `select!` is biased, and time and chance come from the client's environment.
 
-mod application;
+pub(crate) mod application;
 mod config;
 mod error;
 mod global;
 mod group;
 mod handle;
-mod header_name;
+pub(crate) mod header_name;
 #[cfg(feature = "http")]
 mod http;
 mod memory;
@@ -24,13 +24,9 @@ mod topics;
 mod watermarks;
 mod worker;
 
-#[doc(hidden)]
-pub use application::Lookup;
 pub use config::StreamsConfig;
 pub use error::{ReadError, StreamsError};
 pub use handle::{StreamsHandle, StreamsState, TaskPhase, TaskStatus};
-#[doc(hidden)]
-pub use header_name::invalid_header_names;
 pub use headwater_client::Security;
 pub use progress::Progress;
 pub use streams::Streams;

@@ -11,7 +11,7 @@ use super::worker::Worker;
 use super::{
     StreamThreads, StreamsConfig, StreamsError, StreamsHandle, StreamsState, global, topics,
 };
-use crate::core::TopicKind;
+use crate::internal::TopicKind;
 use crate::runtime::layout::Layout;
 use crate::runtime::watermark::Stages;
 use crate::{OnError, Topology};
@@ -277,8 +277,9 @@ impl std::fmt::Debug for Streams {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::internal::Lookup;
+    use crate::net::ReadError;
     use crate::net::state::State;
-    use crate::net::{Lookup, ReadError};
 
     #[tokio::test]
     async fn a_global_table_answers_no_read_after_a_failed_save() {

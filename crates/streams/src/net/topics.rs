@@ -3,7 +3,7 @@
 use super::StreamsError;
 use super::application::Application;
 use super::config::Settings;
-use crate::core::{Plan, TopicKind, TopicSpec};
+use crate::internal::{Plan, TopicKind, TopicSpec};
 use crate::runtime::layout::{Counts, Layout, differences, internal_topics, needed_counts};
 use headwater_client::admin::{CreateTopics, NewTopic};
 use headwater_client::protocol::messages::streams_group_describe::{

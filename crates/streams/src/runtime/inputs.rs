@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 /// The records of one partition.
-#[doc(hidden)]
 pub struct Queue<R> {
     pub records: VecDeque<R>,
     /// Whether the broker has no records beside these, as of its last answer.
@@ -16,8 +15,9 @@ pub struct Queue<R> {
     idle_since_ms: Option<u64>,
 }
 
-#[doc(hidden)]
+/// The records that wait for one task.
 pub struct Inputs<R> {
+    /// One for each partition.
     pub queues: Vec<Queue<R>>,
     /// `max.task.idle.ms`; `None` stands for -1.
     idle_ms_max: Option<u64>,
@@ -26,7 +26,7 @@ pub struct Inputs<R> {
 }
 
 #[derive(Debug, PartialEq)]
-#[doc(hidden)]
+/// The next step of a task.
 pub enum Next<R> {
     /// A record with the index of its queue.
     Record(usize, R),

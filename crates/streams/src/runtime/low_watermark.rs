@@ -4,8 +4,8 @@
 //! back, because its next record may be old. Only an empty partition does not.
 
 use super::watermark::{Committed, Partition, Snapshot, Stages, Upstream};
-use crate::core::Plan;
 use crate::graph::Role;
+use crate::internal::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The low watermark of input without records.

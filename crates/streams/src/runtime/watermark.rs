@@ -6,7 +6,7 @@
 use super::low_watermark::{Paths, low_watermarks};
 use super::stamp::Stamp;
 use super::writers::{Step, Writers};
-use crate::core::{Plan, TopicKind};
+use crate::internal::{Plan, TopicKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

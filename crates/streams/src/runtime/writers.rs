@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 /// A topic that a writer reads.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct WriterInput {
     pub(crate) group: String,

@@ -68,7 +68,7 @@ fn parse(kind: StoreKind, key: &[u8], value: &[u8]) -> Result<(Vec<u8>, Found), 
 
 #[cfg(test)]
 mod tests {
-    use crate::core::{MemoryStore, RawRecord};
+    use crate::internal::{MemoryStore, RawRecord};
     use crate::{SECOND, Topology, Tumbling};
 
     #[test]

@@ -1,14 +1,16 @@
 //! Deleted topics, deleted offsets, and clusters that were restored from a backup.
 
-use crate::shop::{Instance, PARTITIONS, Shop, topology, until};
+use crate::running::shop::{Instance, PARTITIONS, Shop, topology};
 use headwater_client::admin::{
     AlterGroupOffsets, DeleteGroupOffsets, DeleteGroups, DeleteTopics, GroupOffsets,
     ListGroupOffsets, OffsetSpec, PartitionKey, TopicKey,
 };
+use headwater_harness::wait::until;
 use headwater_producer::{
     Producer, ProducerConfig, Record, TransactionalConfig, TransactionalProducer,
 };
-use headwater_streams::{Lookup, ReadError, StreamsConfig, TaskPhase, Topology};
+use headwater_streams::internal::Lookup;
+use headwater_streams::{ReadError, StreamsConfig, TaskPhase, Topology};
 use std::path::Path;
 use std::time::Duration;
 
@@ -252,7 +254,7 @@ async fn run_past_a_backup(shop: &mut Shop, config: StreamsConfig) -> Instance {
     await_value(&copy, "joined", "1").await;
     copy.close().await;
     shop.broker.stop();
-    copy_directory(shop.broker.folder(), &shop.folder.path().join("backup"));
+    copy_directory(shop.broker.log_dir(), &shop.folder.path().join("backup"));
     shop.broker.restart();
     let copy = start_joining(config);
     add(shop, "a", "2").await;
@@ -263,7 +265,7 @@ async fn run_past_a_backup(shop: &mut Shop, config: StreamsConfig) -> Instance {
 
 fn restore(shop: &mut Shop) {
     shop.broker.lose_disk();
-    copy_directory(&shop.folder.path().join("backup"), shop.broker.folder());
+    copy_directory(&shop.folder.path().join("backup"), shop.broker.log_dir());
     shop.broker.restart();
 }
 
@@ -309,7 +311,7 @@ async fn a_global_table_notices_a_restored_log_that_has_passed_its_position() {
             add(&shop, key, "1").await;
         }
         shop.broker.stop();
-        copy_directory(shop.broker.folder(), directory);
+        copy_directory(shop.broker.log_dir(), directory);
         shop.broker.restart();
     }
     restore(&mut shop);
@@ -322,7 +324,7 @@ async fn a_global_table_notices_a_restored_log_that_has_passed_its_position() {
     // The outage is part of the scenario: a real restore takes longer than 10 s.
     let outage = tokio::time::timeout(Duration::from_secs(11), await_value(&copy, "last", "1"));
     assert!(outage.await.is_err());
-    copy_directory(&longer, shop.broker.folder());
+    copy_directory(&longer, shop.broker.log_dir());
     shop.broker.restart();
     await_value(&copy, "last", "1").await;
 }

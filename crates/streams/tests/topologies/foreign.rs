@@ -1,6 +1,6 @@
 //! A foreign-key join equals a batch join, in whatever order its subscriptions and responses arrive.
 
-use headwater_streams::core::{
+use headwater_streams::internal::{
     ByteStore, Dropped, Host, MemoryStore, Plan, RawRecord, Route, Task,
 };
 use headwater_streams::{Header, Record, Topology};

@@ -1,6 +1,6 @@
 //! The behaviour that Java's driver cannot show: long commit intervals, async calls and expiry.
 
-use headwater_streams::core::{ByteStore, Host, MemoryStore, RawRecord, Route, Task};
+use headwater_streams::internal::{ByteStore, Host, MemoryStore, RawRecord, Route, Task};
 use headwater_streams::*;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};

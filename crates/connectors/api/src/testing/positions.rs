@@ -1,8 +1,7 @@
 //! Plays the worker's part for a sink that keeps its own offsets.
 
-use crate::{
-    Checkpoints, Error, Origin, SinkPosition, SinkStart, SinkTask, StartReason, TopicPartition,
-};
+use crate::internal::Checkpoints;
+use crate::{Error, Origin, SinkPosition, SinkStart, SinkTask, StartReason, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -47,10 +47,8 @@ pub struct Recorded {
     /// Kafka stores nothing.
     pub withholds_commits: bool,
     /// The timestamp of each topic's first record.
-    #[doc(hidden)]
     pub first_timestamp: Option<i64>,
     /// The topics of the tables that the source has named.
-    #[doc(hidden)]
     pub tables: std::collections::BTreeMap<String, crate::internal::Needed>,
     /// The keys and values in the topic for signals.
     signals: Vec<(String, String)>,

@@ -2,7 +2,7 @@
 
 use super::plan::Wanted;
 use super::topic::{self, Channel};
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::Pattern;
 use headwater_connector::{Json, Kind, Setting, Settings};
 
 /// The longest `data` of a signal.

@@ -5,9 +5,9 @@ mod seeded;
 
 use crate::*;
 use headwater_connector::internal::{
-    Presence, READ_ONLY, Request, TableSource, TakeOver, TakenOver,
+    Checkpoints, Presence, READ_ONLY, Request, TableSource, TakeOver, TakenOver,
 };
-use headwater_connector::{Checkpoints, Origin, SinkPosition, TopicPartition, Topics, async_trait};
+use headwater_connector::{Origin, SinkPosition, TopicPartition, Topics, async_trait};
 use headwater_types::drill;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -13,8 +13,9 @@ mod offsets;
 mod rows;
 mod values;
 
+use headwater_connector::internal::Checkpoints;
 use headwater_connector::{
-    Checkpoints, Connector, Data, Origin, Properties, Record, Settings, Sink, SinkContext, SinkTask,
+    Connector, Data, Origin, Properties, Record, Settings, Sink, SinkContext, SinkTask,
 };
 use headwater_formats::{Schema, SchemaBuilder, Type, Value};
 use headwater_jdbc_sink::JdbcSink;

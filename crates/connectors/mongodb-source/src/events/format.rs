@@ -10,7 +10,7 @@ use crate::history::History;
 use crate::print::{Mode, Style};
 use crate::reader::{Format, Plan, Stored};
 use crate::stream::Scope;
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::Pattern;
 use headwater_connector::{
     Data, Error, Finding, Json, Record, Settings, SourceContext, async_trait, json,
 };

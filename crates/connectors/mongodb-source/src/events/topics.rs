@@ -1,8 +1,7 @@
 //! The topic for a database and a collection.
 
 use super::settings::{PREFIX, SEPARATOR, SUFFIX, TOPIC_MAP};
-use headwater_connector::internal::Needed;
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::{Needed, Pattern};
 use headwater_connector::{ByteString, Finding, Settings};
 use headwater_mongodb::parse;
 use std::collections::BTreeMap;

@@ -6,8 +6,8 @@ use crate::data::{Row, like, with_fields};
 use crate::error::{Result, failure};
 use crate::kafka::route::RegexRouter;
 use crate::plugin::{Built, Transform};
-use headwater_connector::adjustment::Adjustment;
 use headwater_connector::formats::{Schema, SchemaBuilder, Type};
+use headwater_connector::internal::Adjustment;
 use headwater_connector::{ByteString, Finding, Kind, Record, Setting, Settings};
 
 const REGEX: Setting =

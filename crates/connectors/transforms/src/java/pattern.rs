@@ -1,6 +1,6 @@
 //! Java's replacements in texts that match a regular expression.
 
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::Pattern;
 
 /// An expression that must match the whole text, as with `Matcher.matches`.
 pub(crate) fn whole(pattern: &str) -> Result<Pattern, String> {

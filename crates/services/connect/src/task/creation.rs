@@ -7,7 +7,7 @@ use super::positions::refresh;
 use crate::connector_config::GROUPS;
 use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
 use headwater_client::{AdminClient, ErrorCode, MetadataRequestFor};
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::Pattern;
 use headwater_connector::{Error, Finding, Settings};
 
 /// One request creates at most so many topics.

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
 use headwater_client::{AdminClient, Client, MetadataRequestFor};
 use headwater_connector::Error;
-use headwater_connector::pattern::Pattern;
+use headwater_connector::internal::Pattern;
 use headwater_consumer::{
     Batch, Consumer, ConsumerError, ConsumerHandle, Isolation, RebalanceListener, Record, StartAt,
     TopicPartition,

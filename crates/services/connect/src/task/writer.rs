@@ -7,8 +7,9 @@ use super::status::now_ms;
 use super::supervisor::Usage;
 use super::tolerance::{DeadLetters, Retries, Tolerance};
 use crate::connector_config::CLASS;
+use headwater_connector::internal::Checkpoints;
 use headwater_connector::{
-    ByteString, Checkpoints, Data, Error, Record, Rejected, Reporter, SinkTask, async_trait,
+    ByteString, Data, Error, Record, Rejected, Reporter, SinkTask, async_trait,
 };
 use headwater_consumer::{Checkpoint, Record as Raw, TopicIdentity, TopicPartition};
 use headwater_formats::intern;

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use headwater_formats::Value;
 use headwater_sql_formats::{Error, Part, RowReader, Watch};
 use headwater_sql_syntax::{Identifier, Role, SourceKind, SqlError};
-use headwater_streams::core::RawRecord;
-use headwater_streams::{Header, RawTime, Topology};
+use headwater_streams::internal::{RawRecord, RawTime};
+use headwater_streams::{Header, Topology};
 use std::sync::Arc;
 
 /// The pseudo columns, the bounds of a window, and a field that a later step adds.

@@ -14,7 +14,8 @@ use headwater_formats::Value;
 use headwater_sql_expr::FunctionKind;
 use headwater_sql_formats::{Content, Format, JsonCopier, Part, Places, RowReader, RowWriter};
 use headwater_sql_syntax::{Role, SourceKind, SqlError, SqlType};
-use headwater_streams::{Draft, SourceRecord, Topology};
+use headwater_streams::internal::Draft;
+use headwater_streams::{SourceRecord, Topology};
 use std::sync::Arc;
 
 /// Adds the shortcut to the operators of a persistent query, if the query can have one.

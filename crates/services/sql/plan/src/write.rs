@@ -8,7 +8,8 @@ use crate::{Problem, ProblemKind, Source, Windowing};
 use headwater_formats::Value;
 use headwater_sql_formats::{Error, Part, RowWriter};
 use headwater_sql_syntax::{Column, Identifier, SqlError, SqlType};
-use headwater_streams::{Draft, Topology};
+use headwater_streams::Topology;
+use headwater_streams::internal::Draft;
 
 /// The topic that puts the results in order. Stored queries rely on the name.
 const RESULTS: &str = "results";

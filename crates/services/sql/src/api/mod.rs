@@ -26,7 +26,7 @@ use headwater_client::internal::Page;
 use headwater_formats::{invalid_utf8_texts, replaced_surrogates};
 use headwater_http::{Memory, MemoryBudget, Service, sender_of, shortened};
 use headwater_sql_plan::pull::Form;
-use headwater_streams::invalid_header_names;
+use headwater_streams::internal::invalid_header_names;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, json};
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@ use crate::catalogue::{Content, Run};
 use crate::shared::Shared;
 use headwater_sql_plan::{Query, QueryKind};
 use headwater_streams::StreamsHandle;
-use headwater_streams::core::WriterInput;
+use headwater_streams::internal::WriterInput;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 

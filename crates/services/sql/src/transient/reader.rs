@@ -13,7 +13,7 @@ use headwater_consumer::{
     Batch, Consumer, ConsumerError, Isolation, OffsetReset, Settings, StartAt, TopicPartition,
 };
 use headwater_http::{Charge, MemoryBudget};
-use headwater_streams::core::{Inputs, Next};
+use headwater_streams::internal::{Inputs, Next};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

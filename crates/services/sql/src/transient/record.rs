@@ -4,7 +4,7 @@ use bytes::Bytes;
 use headwater_consumer::{Record as Fetched, TopicPartition};
 use headwater_formats::lossy_utf8;
 use headwater_streams::Header;
-use headwater_streams::core::RawRecord;
+use headwater_streams::internal::RawRecord;
 
 pub(crate) enum Record {
     /// It keeps its whole batch in memory.

@@ -7,7 +7,7 @@ use crate::limits::PUSH_STORE_BYTES_MAX;
 use crate::refusal::{Outcome, Refusal};
 use crate::shared::{Shared, now_ms};
 use crate::throttle::Throttle;
-use headwater_streams::core::{
+use headwater_streams::internal::{
     ByteStore, Dropped, Host, MemoryStore, Plan, RawRecord, Route, StoreError, Task, TopicKind,
 };
 use headwater_streams::{Header, Topology};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use headwater_sql_expr::Functions;
 use headwater_sql_formats::{MemoryRegistry, Part};
 use headwater_sql_plan::{Catalog, Query, QueryKind, Runtime, Source, TopicInfo};
-use headwater_streams::core::RawRecord;
+use headwater_streams::internal::RawRecord;
 use headwater_streams::{DriverError, Failure, Header, TestDriver, Topology};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

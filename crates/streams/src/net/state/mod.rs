@@ -24,7 +24,7 @@ pub(super) use restore::{
 use super::application::{Application, Lookup};
 use super::memory::{Account, Usage};
 use super::{ReadError, StreamsError, wall_ms};
-use crate::core::{ByteStore, Page, Plan, STORE_FORMAT, StoreKind};
+use crate::internal::{ByteStore, Page, Plan, STORE_FORMAT, StoreKind};
 use crate::runtime::hashed::Hashed;
 use crate::runtime::memtable::Memtable;
 use headwater_client::{TopicId, environment};

@@ -2,7 +2,7 @@
 
 use super::{Changelog, Last, State};
 use crate::Header;
-use crate::core::RawRecord;
+use crate::internal::RawRecord;
 use crate::net::application::Application;
 use crate::net::header_name::header_name;
 use crate::net::{StreamsError, wall_ms};

@@ -8,7 +8,7 @@ use super::run_file::{FreeSpace, RunFile};
 use super::runs::{LIMITS, Limits, Runs};
 use super::tree_filter::TreeFilter;
 use crate::StoreError;
-use crate::core::ByteStore;
+use crate::internal::ByteStore;
 use crate::runtime::memtable::Memtable;
 use redb::{Error, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, WriteTransaction};
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 //! it processes a record, so records in its internal topics prove that it has had offsets. A deliberate reset removes both.
 
 use super::running::Source;
-use crate::core::TopicKind;
+use crate::internal::TopicKind;
 use crate::net::application::Application;
 use crate::net::{StreamsError, state};
 use crate::runtime::layout::{Layout, TaskKey};

@@ -1,8 +1,8 @@
 //! Reads the watermark header of a repartition record, and copies the record for a reorder buffer.
 
 use crate::Header;
-use crate::core::RawRecord;
 use crate::data::{Reader, put_sized};
+use crate::internal::RawRecord;
 use crate::net::header_name::header_name;
 use crate::runtime::reorder::Held;
 use crate::runtime::stamp::{HEADER, Stamp, Stamps};

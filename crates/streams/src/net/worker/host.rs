@@ -1,7 +1,7 @@
 //! A task's way to its stores and to the producer. It stamps, counts and logs records on their way.
 
 use super::output::Output;
-use crate::core::{ByteStore, Dropped, Host, RawRecord, Route, TopicKind};
+use crate::internal::{ByteStore, Dropped, Host, RawRecord, Route, TopicKind};
 use crate::net::Progress;
 use crate::net::global::GlobalStore;
 use crate::net::state::State;

@@ -7,7 +7,7 @@ use super::Worker;
 use super::output::Output;
 use super::slot::{Phase, Slot};
 use crate::StoreError;
-use crate::core::Page;
+use crate::internal::Page;
 use crate::net::application::{Freshness, Link, Lookup};
 use crate::net::{ReadError, StreamsError};
 use crate::runtime::layout::TaskKey;

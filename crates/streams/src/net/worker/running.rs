@@ -2,7 +2,7 @@
 
 use super::held::{pack, stamps_of, unpack};
 use super::host::TaskHost;
-use crate::core::Task;
+use crate::internal::Task;
 use crate::net::application::Application;
 use crate::net::state::{headers_of, raw};
 use crate::net::{StreamsError, TaskStatus, wall_ms};

@@ -1,7 +1,7 @@
 //! A store beside a plain map, and the bytes that it reads and writes.
 
 use super::*;
-use crate::core::MemoryStore;
+use crate::internal::MemoryStore;
 use crate::net::state::run_file::EXTENT_BYTES;
 use crate::runtime::hashed::Hashed;
 use headwater_types::SplitMix64;

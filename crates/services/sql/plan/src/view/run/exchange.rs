@@ -6,7 +6,8 @@
 use super::changes::{Buffer, KeyedRow};
 use super::{Keyed, Outcome};
 use bytes::{Buf, BufMut};
-use headwater_streams::{Buffered, Context, Processor};
+use headwater_streams::internal::Buffered;
+use headwater_streams::{Context, Processor};
 use std::collections::BTreeMap;
 
 const VERSION: u8 = 1;

@@ -10,7 +10,8 @@ use super::changes::{Buffer, Delta, KeyedRow, ROW_OVERHEAD_BYTES};
 use super::{Outcome, State, too_many_rows};
 use crate::data::{Row, decode, encode};
 use headwater_formats::Value;
-use headwater_streams::{Buffered, Context, Item, Processor};
+use headwater_streams::internal::Buffered;
+use headwater_streams::{Context, Item, Processor};
 use std::sync::Arc;
 
 /// The results of one flush, beyond one for each change.

@@ -2,7 +2,7 @@
 
 use super::Bytes;
 use crate::service::Service;
-use headwater_streams::core::{
+use headwater_streams::internal::{
     ByteStore, Dropped, Host, MemoryStore, Plan, RawRecord, Route, Task,
 };
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Aggregations of random changes equal a batch computation, and cost the same in a group of any size.
 
 use super::{Planned, plan_all};
-use headwater_streams::core::{ByteStore, Host, RawRecord, Route, StoreError, Task};
+use headwater_streams::internal::{ByteStore, Host, RawRecord, Route, StoreError, Task};
 use headwater_streams::{Record, TestDriver};
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -2,7 +2,7 @@
 
 use crate::service::Service;
 use headwater_sql_plan::Query;
-use headwater_streams::core::{
+use headwater_streams::internal::{
     ByteStore, Host, MemoryStore, Plan, RawRecord, Route, Task, TopicKind,
 };
 use serde_json::Value as Json;
