@@ -1,7 +1,6 @@
 //! The parts of Debezium's format that are the same for each database.
 //!
-//! Only Headwater's own sources use this crate. Its items are hidden from the documentation, and any release may
-//! change them.
+//! Only Headwater's own sources use this crate. Any release may change its items.
 //!
 //! A source reads its settings into a `settings::Common`, describes each table as a `table::Table`, and hands each
 //! change to an `envelope::Emitter`. The module `incremental` takes the snapshots that signals ask for. Nothing here

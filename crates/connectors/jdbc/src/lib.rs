@@ -1,7 +1,7 @@
 //! JDBC URLs and connections for the JDBC source and sink.
 //!
-//! Only Headwater's own connectors use this crate. Its items are hidden from the documentation, and any release may
-//! change them. A driver's security option is honoured or rejected, and its tuning options are accepted.
+//! Only Headwater's own connectors use this crate. Any release may change its items.
+//! A driver's security option is honoured or rejected, and its tuning options are accepted.
 //!
 //! ```
 //! use headwater_connector::{Properties, Settings};

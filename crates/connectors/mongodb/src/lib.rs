@@ -1,6 +1,6 @@
 //! The code that the MongoDB sources and sinks share: the login, commands, errors and extended JSON.
 //!
-//! It has no public API. Use `headwater-mongodb-source` or `headwater-mongodb-sink`.
+//! Any release may change its items. Applications use `headwater-mongodb-source` or `headwater-mongodb-sink`.
 //!
 //! ```
 //! let filter = headwater_mongodb::parse::document("{paid: true}")?;

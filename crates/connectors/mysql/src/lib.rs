@@ -1,7 +1,7 @@
 //! Connections to MySQL and MariaDB for connectors: TLS, quoting and errors.
 //!
-//! Only Headwater's own connectors use this crate. Its items are hidden from the documentation, and any release may
-//! change them. A `Target` opens a connection of the driver, and a `Session` adds time limits to it.
+//! Only Headwater's own connectors use this crate. Any release may change its items.
+//! A `Target` opens a connection of the driver, and a `Session` adds time limits to it.
 //!
 //! ```
 //! use headwater_mysql::{Target, quote_name};
@@ -13,8 +13,6 @@
 //! assert_eq!(quote_name("a`b"), "`a``b`");
 //! # Ok::<(), headwater_connector::Error>(())
 //! ```
-
-#![allow(missing_docs, reason = "all items are hidden")]
 
 mod error;
 mod session;

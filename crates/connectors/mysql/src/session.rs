@@ -92,10 +92,6 @@ impl Session {
             within(self.limit, connection.exec_iter(sql.to_owned(), texts.to_vec())).await?;
         Ok(Rows { result, is_busy: &mut self.is_busy, limit: self.limit })
     }
-
-    pub fn into_connection(mut self) -> Result<Conn, Error> {
-        self.connection.take().ok_or_else(closed)
-    }
 }
 
 impl Drop for Session {

@@ -55,7 +55,7 @@ impl Share {
     }
 
     /// Whether this task would soon have to free memory again.
-    pub fn is_nearly_over(&self) -> bool {
+    pub(crate) fn is_nearly_over(&self) -> bool {
         self.exceeds(self.equal_part() / 4)
     }
 

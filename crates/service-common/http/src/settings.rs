@@ -116,11 +116,6 @@ impl HttpSettings {
         }
     }
 
-    /// Whether the server learns the names of callers, by their passwords or their certificates.
-    pub fn names_callers(&self) -> bool {
-        self.login.is_some() || self.tls.as_ref().is_some_and(|tls| tls.asks_for_certificate)
-    }
-
     /// Whether the password or token of an admitted request is still valid. A stream asks every few seconds.
     pub async fn still_admits(&self, headers: &axum::http::HeaderMap) -> bool {
         let header = headers.get(axum::http::header::AUTHORIZATION);

@@ -36,7 +36,6 @@ headwater_settings::table! {
 pub(crate) struct Tls {
     pub current: CurrentTls,
     pub requires_certificate: bool,
-    pub asks_for_certificate: bool,
     /// Under Kafka's names.
     settings: BTreeMap<&'static str, Secret>,
     stores: Watched,
@@ -75,8 +74,7 @@ impl Tls {
         }
         loaded.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         let (current, requires_certificate) = (CurrentTls::new(loaded), client_auth == "required");
-        let asks_for_certificate = client_auth != "none";
-        Ok(Some(Tls { current, requires_certificate, asks_for_certificate, settings, stores }))
+        Ok(Some(Tls { current, requires_certificate, settings, stores }))
     }
 
     /// Reads the stores again if they have changed. It blocks.

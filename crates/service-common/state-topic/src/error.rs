@@ -5,12 +5,8 @@ use headwater_consumer::ConsumerError;
 use headwater_producer::ProduceError;
 use std::time::Duration;
 
-/// The error of [`StateTopic::open`](crate::StateTopic::open).
-pub type OpenError = Error;
-
 /// Why a state topic cannot be opened, followed or written.
 #[derive(Clone, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the texts explain the fields")]
 pub enum Error {
     /// The topic does not exist, and the spec forbids to create it.
     #[error(

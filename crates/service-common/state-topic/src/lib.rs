@@ -50,7 +50,7 @@ mod writer;
 
 pub use bytes::Bytes;
 pub use connect::Connect;
-pub use error::{Error, OpenError, WriteError};
+pub use error::{Error, WriteError};
 pub use fencing::Fencing;
 pub use mirror::ReadOnly;
 pub use spec::TopicSpec;

@@ -3,7 +3,7 @@
 use crate::admin::{Admin, Edge};
 use crate::follower::Follower;
 use crate::limits::REPORT_EVERY;
-use crate::{Connect, Error, Fencing, OpenError, TopicSpec, Writer};
+use crate::{Connect, Error, Fencing, TopicSpec, Writer};
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -55,7 +55,7 @@ impl<S: State> StateTopic<S> {
     ///
     /// # Errors
     /// The topic is unsuitable or cannot be read. Or a step has made no progress for the client's `default.api.timeout.ms`.
-    pub async fn open(connection: Connect, spec: TopicSpec, state: S) -> Result<Self, OpenError> {
+    pub async fn open(connection: Connect, spec: TopicSpec, state: S) -> Result<Self, Error> {
         let admin = Admin { client: connection.client(), spec: Arc::new(spec) };
         let found = admin.find_or_create().await?;
         let ((), starts, ends) = tokio::try_join!(

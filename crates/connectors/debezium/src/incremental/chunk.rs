@@ -4,7 +4,7 @@ use super::Request;
 use std::collections::BTreeMap;
 
 /// A chunk takes no row after it has this size. It becomes one batch.
-pub const CHUNK_BYTES_MAX: usize = 1 << 20;
+pub(super) const CHUNK_BYTES_MAX: usize = 1 << 20;
 /// Changes may let a held chunk grow to this size. A larger one is read again.
 const GROWN_BYTES_MAX: usize = 4 * CHUNK_BYTES_MAX;
 /// The cost of a row apart from its key and its values.

@@ -56,7 +56,7 @@ mod signal;
 mod tests;
 mod topic;
 
-pub use chunk::{CHUNK_BYTES_MAX, Chunk};
+pub use chunk::Chunk;
 pub use signal::{SETTINGS, Signal, Signals};
 pub(crate) use topic::check_channels;
 

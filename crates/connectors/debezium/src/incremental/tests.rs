@@ -1,5 +1,6 @@
 //! Signals, chunks and offsets, without a database.
 
+use super::chunk::CHUNK_BYTES_MAX;
 use super::plan::LIST_BYTES_MAX;
 use super::signal::DATA_BYTES_MAX;
 use super::*;

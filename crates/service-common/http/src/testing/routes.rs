@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// The name of each topic, group and connector that [`check_routes`] uses. Its subject is `guarded-value`.
-pub const GUARDED: &str = "guarded";
+const GUARDED: &str = "guarded";
 
 /// It has a login and no ACL.
 const NOBODY: &str = "nobody";

@@ -37,7 +37,7 @@ pub(crate) fn start_of(date: Date) -> i64 {
 ///
 /// # Errors
 /// The text has another form, or it names no real day.
-pub fn parse_timestamp(text: &str) -> Result<i64, EvalError> {
+pub(crate) fn parse_timestamp(text: &str) -> Result<i64, EvalError> {
     let read = || {
         let (date, rest) = text.split_once(['T', ' ']).unwrap_or((text, ""));
         let (time, offset) = rest.split_at(rest.find(['+', '-', 'Z']).unwrap_or(rest.len()));

@@ -1,6 +1,6 @@
 //! Typed expressions and the functions of streaming SQL.
 //!
-//! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
+//! This crate is a part of `headwater-sql`. Any release may change its items.
 //!
 //! `bind` checks the types of an expression once. The result, a [`Bound`], computes a value for
 //! each row. [`Functions`] is the one table of scalar, aggregate and table functions.
@@ -50,7 +50,6 @@ pub use bind::{Bound, Scope, bind, bind_condition, comparison_type};
 pub use bounds::{ITEMS_MAX, VALUE_BYTES_MAX, weight};
 pub(crate) use bounds::{check_bytes, check_items};
 pub use cast::cast;
-pub use clock::parse_timestamp;
 pub use constant::{constant_as, key_as, keys_as};
 pub use error::EvalError;
 pub(crate) use error::OVERFLOW_WRAPS;

@@ -86,7 +86,7 @@ impl Binder {
     }
 
     /// The parts of the types and constants in all expressions so far.
-    pub fn statement_size(&self) -> usize {
+    pub(crate) fn statement_size(&self) -> usize {
         self.statement_size.get()
     }
 
@@ -145,7 +145,7 @@ impl Calculation {
     }
 
     /// The result as one of many for a row. If the row grows too large, the further results are `NULL`.
-    pub fn value_within(&self, row: &[Value], size: &mut RowSize) -> Value {
+    pub(crate) fn value_within(&self, row: &[Value], size: &mut RowSize) -> Value {
         if size.is_full() {
             return Value::Null;
         }

@@ -1,6 +1,6 @@
 //! The catalog of streaming SQL, and the planner that makes topologies of statements.
 //!
-//! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
+//! This crate is a part of `headwater-sql`. Any release may change its items.
 //!
 //! The crate does no I/O of its own. [`plan`] decides what a statement means, the caller records the
 //! [`Change`]s, and [`Catalog::apply`] applies them. A stored [`Query`] gives its topology.
@@ -65,7 +65,6 @@ mod write;
 pub use binder::{Binder, Calculation, RowSize};
 pub use catalog::{Catalog, Change};
 pub use cdc::Cdc;
-pub use data::{decode as decode_row, encode as encode_row};
 pub use decide::{
     Captured, Decision, Environment, Inserter, NewRecord, NewRow, NewSchema, NewTopic, TopicInfo,
     plan, plan_tables, topics_named,

@@ -1,6 +1,6 @@
 //! The syntax of streaming SQL: types, the tree of a statement, and the parser.
 //!
-//! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
+//! This crate is a part of `headwater-sql`. Any release may change its items.
 //!
 //! [`split`] cuts a script into statements, and [`Piece::parse`] parses one of them. The two steps are
 //! separate because a statement may use the types and variables that earlier ones define.

@@ -43,7 +43,7 @@ impl Bound {
     ///
     /// # Errors
     /// As for [`eval`](Self::eval).
-    pub fn eval_ref<'a>(&'a self, row: &'a [Value]) -> Result<Cow<'a, Value>, EvalError> {
+    fn eval_ref<'a>(&'a self, row: &'a [Value]) -> Result<Cow<'a, Value>, EvalError> {
         match self.eval_within(row, WORK_MAX) {
             (value, Some(error)) if value.is_null() => Err(error),
             (value, _) => Ok(value),

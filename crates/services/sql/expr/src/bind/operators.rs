@@ -5,11 +5,12 @@ use headwater_sql_syntax::{ArithmeticOp, CompareOp, Expr, ExprKind, SqlError, Sq
 
 use super::times::Shift;
 use super::{Binder, Bound, Scope, boolean, is_on, mismatch, untyped_null, wraps};
+use crate::clock::parse_timestamp;
 use crate::decimal::Quotient;
 use crate::error::{STANDARD_AGGREGATES, STANDARD_NULLS};
 use crate::eval::{Node, Unknown};
 use crate::types::{self, as_decimal, common, is_time};
-use crate::{cast, compare, parse_timestamp};
+use crate::{cast, compare};
 
 /// The columns of milliseconds that a condition may compare with a timestamp in a text.
 const CLOCK_COLUMNS: [&str; 3] = ["ROWTIME", "WINDOWSTART", "WINDOWEND"];

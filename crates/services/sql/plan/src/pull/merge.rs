@@ -27,7 +27,7 @@ impl<'a> Merge<'a> {
     ///
     /// # Errors
     ///
-    /// The query needs more than [`PULL_BYTES_MAX`], or an aggregate failed.
+    /// The query needs more than `PULL_BYTES_MAX`, or an aggregate failed.
     pub fn push(&mut self, mut part: Row) -> Result<Option<Row>, PullError> {
         if self.is_full() {
             return Ok(None);

@@ -32,7 +32,7 @@ use std::fmt;
 use std::time::Duration;
 
 /// The most memory that one pull query holds for `ORDER BY` and `GROUP BY`.
-pub const PULL_BYTES_MAX: usize = 256 << 20;
+const PULL_BYTES_MAX: usize = 256 << 20;
 
 /// The longest time for one pull query. The caller has the clock, and ends the query.
 pub const PULL_TIME_MAX: Duration = Duration::from_secs(10);

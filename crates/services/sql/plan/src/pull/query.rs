@@ -6,10 +6,7 @@
 use crate::pull::access::{self, Access};
 use crate::pull::groups::Grouping;
 use crate::pull::{Answer, Form, Merge, PullError, Row};
-use crate::{
-    Binder, Calculation, Catalog, Field, FieldKind, Item, RowSize, Scope, Source, decode_row,
-    encode_row,
-};
+use crate::{Binder, Calculation, Catalog, Field, FieldKind, Item, RowSize, Scope, Source, data};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_formats::Value;
@@ -199,7 +196,7 @@ impl PullQuery {
     /// Appends a part as a JSON string, for the way to another server.
     pub fn write_part(&self, part: &[Value], out: &mut Vec<u8>) {
         out.push(b'"');
-        out.extend_from_slice(STANDARD.encode(encode_row(part)).as_bytes());
+        out.extend_from_slice(STANDARD.encode(data::encode(part)).as_bytes());
         out.push(b'"');
     }
 
@@ -210,7 +207,7 @@ impl PullQuery {
     /// The text is damaged, or it belongs to a query with other columns.
     pub fn read_part(&self, text: &[u8]) -> Result<Row, PullError> {
         let inner = text.trim_ascii().strip_prefix(b"\"").and_then(|it| it.strip_suffix(b"\""));
-        let part = inner.and_then(|it| decode_row(&STANDARD.decode(it).ok()?).ok());
+        let part = inner.and_then(|it| data::decode(&STANDARD.decode(it).ok()?).ok());
         let count = self.plan.grouping.as_ref().map_or(self.plan.results.len(), Grouping::part_len);
         part.filter(|part| part.len() == count)
             .ok_or_else(|| PullError::new("another server sent a row that does not fit this query"))
